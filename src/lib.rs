@@ -62,6 +62,8 @@ pub mod protocol;
 #[cfg(target_os = "linux")]
 pub mod record;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+mod session;
+#[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod storage;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 #[expect(

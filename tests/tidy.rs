@@ -49,9 +49,15 @@ const LAYERS: &[(&str, &[&str])] = &[
     ),
     ("config", &["broker", "storage"]),
     (
-        "net",
+        "session",
         &[
             "addr", "api", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys",
+        ],
+    ),
+    (
+        "net",
+        &[
+            "addr", "api", "broker", "clock", "fs", "outbox", "protocol", "session", "sys",
         ],
     ),
     (
@@ -238,10 +244,10 @@ fn unsafe_code_is_in_one_module() {
     let mut found = Vec::new();
     for source in sources("src", ".rs") {
         let is_sys = source.module() == "sys";
-        // Test modules are below a module that forbids it.
-        let is_test = source.is_test();
+        // Inner modules inherit the attribute.
+        let is_top = source.path.trim_end_matches("/mod.rs").matches('/').count() == 1;
         let has_forbid = source.text.contains("#![forbid(unsafe_code)]");
-        if !is_sys && !is_test && source.path != "src/lib.rs" && !has_forbid {
+        if !is_sys && is_top && source.path != "src/lib.rs" && !has_forbid {
             found.push(format!("{}: no #![forbid(unsafe_code)]", source.path));
         }
         for (number, line) in source.code() {

@@ -16,7 +16,7 @@
 #![forbid(unsafe_code)]
 
 pub mod configs;
-mod consume;
+mod coordinator;
 mod errors;
 mod groups;
 mod partition;

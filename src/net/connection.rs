@@ -12,9 +12,9 @@ use mio::{Registry, Token};
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
 
-use super::input::ReadBuffer;
-use super::session::{Session, Turn};
 use super::socket::{Peer, Socket};
+use crate::session::input::ReadBuffer;
+use crate::session::{Session, Turn};
 
 /// A peer whose machine answers nothing for so long is given up. One that only does not read is not: its machine says that it has no room.
 const SILENCE_MAX: Duration = Duration::from_mins(2);

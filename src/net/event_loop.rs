@@ -32,16 +32,16 @@ use crate::protocol::line::{self, LineCodec};
 
 use super::bind::Bound;
 use super::connection::Stage;
-use super::http::{Access, HttpSettings};
-use super::input::ReadBuffer;
-use super::kafka;
 use super::listener::{Accepted, LISTENERS_MAX, Listener};
 use super::refused::Refused;
-use super::session::{Session, TURN_BYTES, Turn, Undecided};
 use super::socket::{Peer, Socket};
 use super::table::Table;
 use super::tails::Tails;
 use super::underway::{Underway, commit_taken};
+use crate::session::http::{Access, HttpSettings};
+use crate::session::input::ReadBuffer;
+use crate::session::kafka;
+use crate::session::{Session, TURN_BYTES, Turn, Undecided};
 
 /// What bounds the loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::fs;
 use std::io;
 use std::time::Duration;
 
@@ -161,7 +160,7 @@ impl Listener {
         let reserved = RESERVED_DESCRIPTORS.min(self.descriptors_max / 4);
         self.descriptors_max
             .saturating_sub(reserved)
-            .saturating_sub(open_descriptors())
+            .saturating_sub(crate::sys::open_descriptors())
     }
 
     fn pause(&mut self, now: Duration, why: &str) {
@@ -192,14 +191,4 @@ fn next_ready<'d>(doors: &'d mut [Door], next: &mut usize) -> Option<&'d mut Doo
     let at = turns.find(|at| doors.get(*at).is_some_and(|door| door.is_ready))?;
     *next = at + 1;
     doors.get_mut(at)
-}
-
-/// How many descriptors this process has open. Newer kernels tell it as the size of the directory, older ones want it counted.
-pub(super) fn open_descriptors() -> u64 {
-    const OWN: &str = "/proc/self/fd";
-    match fs::metadata(OWN) {
-        Ok(metadata) if metadata.len() > 0 => metadata.len(),
-        Ok(_) => fs::read_dir(OWN).map_or(0, |names| names.count() as u64),
-        Err(_) => 0,
-    }
 }

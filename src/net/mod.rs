@@ -9,22 +9,18 @@
 mod bind;
 mod connection;
 mod event_loop;
-mod http;
-mod input;
-mod kafka;
 mod listener;
-mod news;
 mod refused;
-mod session;
 mod socket;
-mod stranger;
 mod table;
 mod tails;
 mod underway;
 
+use crate::session::input;
+
+pub use crate::session::http::HttpSettings;
 pub use bind::{Bound, bind, bind_all};
 pub use event_loop::{EventLoop, Limits};
-pub use http::HttpSettings;
 pub use listener::LISTENERS_MAX;
 
 /// How many bytes a connection reads in one turn, about: a millisecond of work, so that other connections wait little, and as many records of 100

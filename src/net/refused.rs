@@ -10,8 +10,8 @@ use std::time::Duration;
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
 use crate::clock::Warnings;
 
-use super::session::Session;
 use super::table::Table;
+use crate::session::Session;
 
 /// How long the first bytes are waited for.
 const SILENCE: Duration = Duration::from_secs(1);

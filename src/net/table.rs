@@ -12,8 +12,8 @@ use slab::Slab;
 use crate::api::ConnectionId;
 
 use super::connection::{Connection, Stage};
-use super::session::Session;
 use super::socket::{Peer, Socket};
+use crate::session::Session;
 
 /// The connections, and which of them have something to do.
 #[derive(Debug)]

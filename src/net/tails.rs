@@ -14,10 +14,10 @@ use crate::fs::Fs;
 use crate::protocol::Codec;
 
 use super::connection::{Connection, Stage};
-use super::news::News;
-use super::session::Session;
 use super::table::Table;
 use super::underway::Underway;
+use crate::session::Session;
+use crate::session::line::news::News;
 
 /// How many answers and events are handed out in one turn at most: to those that wake, and as many to those that a budget stopped or that were
 /// held.

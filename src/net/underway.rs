@@ -13,8 +13,8 @@ use crate::broker::Broker;
 use crate::fs::Fs;
 
 use super::connection::{Connection, Stage};
-use super::input::ReadBuffer;
 use super::table::Table;
+use crate::session::input::ReadBuffer;
 
 /// How often a connection that was sent its last reply is looked at, where its peer does not end its side.
 const LINGER: Duration = Duration::from_secs(2);

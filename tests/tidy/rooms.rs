@@ -20,7 +20,7 @@ const ROOMS: &[(&str, &str, &[&str])] = &[
     ("broker", "write", &["read"]),
     ("broker", "upkeep", &[]),
     ("broker", "topics", &["read", "upkeep", "write"]),
-    ("broker", "consume", &["groups", "read"]),
+    ("broker", "coordinator", &["groups", "read"]),
 ];
 
 /// Files that put the parts of a module together, as its `mod.rs` does: they may import every folder.

@@ -14,17 +14,10 @@
 
 #![forbid(unsafe_code)]
 
-mod assignment;
 pub(super) mod classic;
 pub(super) mod committed;
-pub(super) mod forgotten;
-mod member;
-pub(super) mod offset_record;
-mod owners;
-mod rebalance;
-mod shown;
-mod unacked;
-mod underway;
+mod line;
+mod ownership;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
@@ -35,10 +28,10 @@ use slab::Slab;
 use crate::api::{ApiError, CommitAnswer, ConnectionId, ErrorCode, GroupInfo, counted, quoted};
 
 use committed::Committed;
-pub(super) use member::{Acknowledged, Held, Member, Next};
-use offset_record::Place;
-pub use underway::ConsumeId;
-use underway::Underway;
+use committed::offset_record::Place;
+pub(super) use line::member::{Acknowledged, Held, Member, Next};
+pub use line::underway::ConsumeId;
+use line::underway::Underway;
 
 /// The longest name of a group, bytes.
 const NAME_BYTES_MAX: usize = 249;

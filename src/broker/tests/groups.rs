@@ -6,7 +6,7 @@ mod underway;
 
 use super::*;
 use crate::api::{AckMode, CommitAnswer, Consume, StartAt};
-use crate::broker::groups::offset_record::{Commit, Place};
+use crate::broker::groups::committed::offset_record::{Commit, Place};
 
 const CONSUME: Consume<'_> = Consume {
     group: b"g",

@@ -11,12 +11,12 @@ use crate::api::{Payload, Request, Stretch, Target};
 use crate::broker::Settings;
 use crate::clock::{Clock, ManualClock};
 use crate::fs::mem::MemFs;
-use crate::net::http::Access;
-use crate::net::input::ReadBuffer;
-use crate::net::kafka;
-use crate::net::session::Turn;
 use crate::net::socket::{Peer, Socket};
 use crate::protocol::line::{Limits, LineCodec};
+use crate::session::Turn;
+use crate::session::http::Access;
+use crate::session::input::ReadBuffer;
+use crate::session::kafka;
 
 /// A broker with a topic `t` of two partitions, and its clock. Compaction has left nothing of the three records of the first; the second has five.
 fn with_a_gap() -> (Broker<MemFs>, ManualClock) {

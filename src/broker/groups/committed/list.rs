@@ -5,7 +5,7 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use super::Committed;
-use crate::broker::groups::offset_record::Place;
+use crate::broker::groups::committed::offset_record::Place;
 
 impl Committed {
     /// The offsets in force from that place on, in the order of groups, topics and partitions.
@@ -53,7 +53,7 @@ impl Committed {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::broker::groups::offset_record::Commit;
+    use crate::broker::groups::committed::offset_record::Commit;
 
     #[test]
     fn a_list_goes_on_from_any_place() {

@@ -6,7 +6,7 @@ use std::ops::{Bound, Range};
 use std::rc::Rc;
 
 use super::Committed;
-use crate::broker::groups::offset_record::{self, Commit, Place};
+use crate::broker::groups::committed::offset_record::{self, Commit, Place};
 
 impl Committed {
     /// The first group with offsets whose name comes after that one, or the first of all.

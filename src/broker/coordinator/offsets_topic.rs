@@ -1,0 +1,332 @@
+//! `__consumer_offsets`: each flush writes committed offsets to it, and a start reads them back.
+
+#![forbid(unsafe_code)]
+
+use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Payload, Run, quoted};
+use crate::clock::Clock;
+use crate::fs::Fs;
+use crate::record::{Records, StoredRecord};
+use crate::storage::Error;
+
+use crate::broker::Broker;
+use crate::broker::configs::{Config, Overrides};
+use crate::broker::groups::committed::Pending;
+use crate::broker::groups::committed::forgotten::ForgottenKey;
+use crate::broker::groups::committed::offset_record::{self, Place, TOPIC};
+use crate::broker::partition::Before;
+
+/// Bytes that a start reads at a time.
+const LOAD_BYTES: u64 = 1024 * 1024;
+
+/// What became of an append so far.
+type Appended = Result<Run, ApiError>;
+
+/// What a flush appended, to be decided when it was written.
+#[derive(Debug)]
+pub(in crate::broker) struct Written {
+    forgotten: Vec<(ForgottenKey, Appended)>,
+    commits: Vec<(Pending, Option<Appended>)>,
+}
+
+impl<F: Fs> Broker<F> {
+    /// Appends what this turn commits, and so much of what is forgotten. What becomes of it is known after the flush.
+    pub(in crate::broker) fn write_commits(
+        &mut self,
+        most_forgotten: usize,
+        clock: &dyn Clock,
+    ) -> Option<Written> {
+        self.groups.committed.begin_flush();
+        let committed = &self.groups.committed;
+        // The group of a commit may be gone by now.
+        if self.groups.is_empty() && !committed.has_pending() && committed.forgotten.is_empty() {
+            return None;
+        }
+        let now = clock.now();
+        self.groups.set_time(now.wall_ms);
+        if !self.groups.committed.has_writes(now.mono) {
+            return None;
+        }
+        let committed = &mut self.groups.committed;
+        let (forgotten, pending) = committed.take_writes(most_forgotten, now.mono);
+        let mut written = Written {
+            forgotten: Vec::new(),
+            commits: Vec::new(),
+        };
+        for forgotten in forgotten {
+            let appended = self.append_forgotten(&forgotten, now);
+            written.forgotten.push((forgotten, appended));
+        }
+        for pending in pending {
+            let key = pending.place().map(offset_record::key);
+            let appended = key.map(|key| {
+                let value = offset_record::value(&pending.commit);
+                self.append_commit(&key, Some(&value), now)
+            });
+            written.commits.push((pending, appended));
+        }
+        Some(written)
+    }
+
+    fn append_forgotten(&mut self, (_, key): &ForgottenKey, now: Now) -> Appended {
+        let appended = self.append_commit(key, None, now);
+        let forgotten = &mut self.groups.committed.forgotten;
+        appended.inspect(|run| forgotten.note_end(run.first_offset + 1))
+    }
+
+    /// Has what was committed of a topic that had this name forgotten on the disk before there is another: a start after a kill would
+    /// take it for the new one's.
+    ///
+    /// # Errors
+    /// Why that cannot be written; the name is not free then.
+    pub(in crate::broker) fn forget_durably(
+        &mut self,
+        topic: &str,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        self.write_forgotten(topic, now).map_err(|mut error| {
+            error.message = format!(
+                "{topic} cannot be made before what groups had committed of the topic that had its name is forgotten: {}",
+                error.message
+            );
+            error
+        })
+    }
+
+    /// Writes and syncs what is to be forgotten of a topic.
+    ///
+    /// # Errors
+    /// Why it cannot; it is tried again later.
+    pub fn write_forgotten(&mut self, topic: &str, now: Now) -> Result<(), ApiError> {
+        let forgotten = self.groups.committed.forgotten.take_topic(topic);
+        let written = forgotten
+            .iter()
+            .try_for_each(|key| self.append_forgotten(key, now).map(drop))
+            .and_then(|()| self.sync_forgotten(now));
+        if written.is_err() {
+            for key in forgotten {
+                self.groups.committed.forgotten.retry(key, now.mono);
+            }
+        }
+        written
+    }
+
+    /// Makes the records durable that forget something.
+    fn sync_forgotten(&mut self, now: Now) -> Result<(), ApiError> {
+        if self.topics.find(TOPIC.as_bytes()).is_none() {
+            return Ok(());
+        }
+        let key = self.offsets_partition(now)?;
+        let Some(partition) = self.partitions.get_mut(key) else {
+            return Ok(());
+        };
+        let log = &mut partition.log;
+        if log.durable_offset() >= self.groups.committed.forgotten.end() {
+            return Ok(());
+        }
+        let before = Before::of(log);
+        if let Err(error) = log.write() {
+            return Err(self.fail_turn(key, &error));
+        }
+        let result = log.sync();
+        self.note_work(key, before, now.mono);
+        self.stats.fsyncs += u64::from(result.is_ok());
+        result.map_err(|error| self.explain_error(key, &error))
+    }
+
+    fn append_commit(&mut self, key: &[u8], value: Option<&str>, now: Now) -> Appended {
+        if self.space.is_watched() && self.durability.dirty.is_empty() {
+            self.check_space(now)?;
+        }
+        let to = self.offsets_partition(now)?;
+        let payload = Payload::Record {
+            timestamp: None,
+            key: Some(key),
+            value: value.map(str::as_bytes),
+            headers: &[],
+        };
+        self.append_to(to, 0, &payload, now)
+    }
+
+    /// The partition that holds committed offsets; the topic is made where it is missing.
+    fn offsets_partition(&mut self, now: Now) -> Result<PartitionKey, ApiError> {
+        let id = match self.topics.find(TOPIC.as_bytes()) {
+            Some(id) => id,
+            None => self.create(TOPIC, 1, Overrides::of_topic(offset_record::CONFIGS)?, now)?,
+        };
+        let topic = self.topics.get(id);
+        let first = topic.and_then(|topic| topic.partitions.first().copied());
+        first.ok_or_else(crate::broker::errors::topic_is_gone)
+    }
+
+    /// After the flush: what is committed is in force, what is not is as it was before.
+    pub(in crate::broker) fn decide_commits(&mut self, written: Written, clock: &dyn Clock) {
+        let mono = clock.now().mono;
+        for (forgotten, appended) in written.forgotten {
+            if let Some(error) = self.error_of(appended) {
+                // That the partition takes nothing is known, and this is tried again each second.
+                let level = if error.code == ErrorCode::ReadOnly {
+                    log::Level::Debug
+                } else {
+                    log::Level::Warn
+                };
+                log::log!(
+                    level,
+                    "a committed offset is not forgotten on the disk yet: {error}"
+                );
+                self.groups.committed.forgotten.retry(forgotten, mono);
+            }
+        }
+        for (pending, appended) in written.commits {
+            let is_appended = matches!(appended, Some(Ok(_)));
+            let error = appended.and_then(|appended| self.error_of(appended));
+            let is_refused = error.is_some();
+            if let Some(owner) = self.groups.decide(&pending, error) {
+                self.renew_deadline(owner);
+            }
+            if is_appended
+                && is_refused
+                && let Some(place) = pending.place()
+            {
+                self.groups.committed.forget_refused(place);
+            }
+        }
+    }
+
+    fn error_of(&self, appended: Appended) -> Option<ApiError> {
+        match appended {
+            Err(error) => Some(error),
+            Ok(run) => {
+                let verdict = self.verdict(&run);
+                let is_good = run.first_offset < verdict.good_below;
+                (!is_good).then(|| verdict.error.clone()).flatten()
+            }
+        }
+    }
+
+    /// Reads what was committed. Offsets of topics that are gone are forgotten; one beyond the end of its log goes back to the end.
+    pub(in crate::broker) fn load_commits(&mut self, now: Now) {
+        let id = self.topics.find(TOPIC.as_bytes());
+        let Some(topic) = id.and_then(|id| self.topics.get(id)) else {
+            return;
+        };
+        for key in topic.partitions.clone() {
+            self.load_partition(key);
+        }
+        self.groups.set_time(now.wall_ms);
+        let (topics, partitions, unserved) = (&self.topics, &self.partitions, &self.unserved);
+        let count = self.groups.committed.compare(|topic, number| {
+            if unserved.contains_key(topic) {
+                // Nobody knows where it ends.
+                return Some(i64::MAX);
+            }
+            let topic = topics.get(topics.find(topic.as_bytes())?)?;
+            let key = topic.partitions.get(usize::try_from(number).ok()?)?;
+            // Where the start could not sync, readers do not see all that is there.
+            Some(partitions.get(*key)?.log.written_offset())
+        });
+        log::info!("opened groups={} commits={count}", self.groups.len());
+    }
+
+    /// Whether the committed offsets are known. A group that is taken for a new one misses records, or gets them again.
+    ///
+    /// # Errors
+    /// `STORAGE`: the start could not read them.
+    pub fn check_commits(&self) -> Result<(), ApiError> {
+        self.check_served(TOPIC.as_bytes())
+    }
+
+    fn load_partition(&mut self, key: PartitionKey) {
+        let Some(partition) = self.partitions.get_mut(key) else {
+            return;
+        };
+        let mut offset = partition.log.log_start_offset();
+        // Not only what readers see: a commit that a start could not sync was in force before.
+        let end = partition.log.written_offset();
+        self.groups.committed.forgotten.note_end(end);
+        let mut records = Records::new();
+        while offset < end {
+            records.clear();
+            let Some(partition) = self.partitions.get_mut(key) else {
+                return;
+            };
+            let read = partition.log.read_written(offset, LOAD_BYTES, &mut records);
+            let next = match read {
+                Ok(outcome) => outcome.next_offset,
+                Err(Error::Corrupt(damage)) => {
+                    log::error!(
+                        "{TOPIC} is damaged at offset {offset}: commits before {} are lost",
+                        damage.next
+                    );
+                    self.stats.corrupt_records += 1;
+                    damage.next
+                }
+                Err(error) => {
+                    log::error!("committed offsets could not be read: {error}");
+                    self.unserved.insert(TOPIC.to_owned(), error.to_string());
+                    return;
+                }
+            };
+            for record in records.iter() {
+                self.load_record(&record);
+            }
+            if next <= offset {
+                return;
+            }
+            offset = next;
+        }
+    }
+
+    fn load_record(&mut self, stored: &StoredRecord<'_>) {
+        let record = &stored.record;
+        let key = record.key.and_then(offset_record::parse_key);
+        let value = record.value.map(offset_record::parse_value);
+        let (Some((group, topic, partition)), None | Some(Some(_))) = (key, &value) else {
+            log::warn!(
+                "{TOPIC} has a record at offset {} that is no commit",
+                stored.offset
+            );
+            return;
+        };
+        let place = Place {
+            group: &group,
+            topic,
+            partition,
+        };
+        let committed = &mut self.groups.committed;
+        match value.flatten() {
+            None => committed.remove(place),
+            Some(commit) => {
+                if let Err(error) = committed.set(place, commit, record.timestamp) {
+                    log::error!("a committed offset is left out: {error}");
+                }
+            }
+        }
+    }
+
+    /// Forgets the groups that nobody uses any more.
+    pub(in crate::broker) fn expire_groups(&mut self, now: Now) {
+        let retention_ms = self.note_members(now);
+        let context = &self.context;
+        let age_ms = |time| context.age_ms(time, now.wall_ms, retention_ms);
+        for name in self.groups.expire(retention_ms, now.mono, age_ms) {
+            log::info!(
+                "forgot group={}, unused for minutes={}",
+                quoted(&name),
+                retention_ms / 60_000
+            );
+        }
+    }
+
+    /// Has the next flush write which groups have members, or had some lately, so that `offsets.retention.minutes` counts from then after a start, too. Returns that
+    /// time in milliseconds; what a start knows is late by a hundredth of it at most.
+    pub(in crate::broker) fn note_members(&mut self, now: Now) -> i64 {
+        let minutes = self.in_force(None).value(Config::OffsetsRetentionMinutes);
+        let retention_ms = minutes.saturating_mul(60_000);
+        self.groups.set_time(now.wall_ms);
+        let classic = &self.classic;
+        self.groups.note_members(retention_ms / 100, |group| {
+            std::str::from_utf8(group).is_ok_and(|name| classic.has_members(name))
+        });
+        retention_ms
+    }
+}

@@ -1,0 +1,403 @@
+//! The requests of consumers: CONSUME, ACK, COMMIT, COMMITTED.
+
+#![forbid(unsafe_code)]
+
+use crate::api::{
+    AckMode, ApiError, CommitAnswer, CommittedInfo, ConnectionId, Consume, ErrorCode, Now,
+    OffsetSpec, Response, StartAt, Target, counted, quoted,
+};
+use crate::fs::Fs;
+use crate::storage::Log;
+
+use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
+use crate::broker::groups::{Acknowledged, ConsumeId, Leave, Member, ShareId, Ticket, check_name};
+use crate::broker::read::waiters::Wait;
+use crate::broker::{Broker, Outcome, errors};
+
+impl<F: Fs> Broker<F> {
+    /// Names a connection that may consume. COMMITTED shows the name.
+    pub fn introduce(&mut self, connection: ConnectionId, name: &str) {
+        self.groups.introduce(connection, name);
+    }
+
+    /// CONSUME.
+    pub(in crate::broker) fn consume(
+        &mut self,
+        connection: ConnectionId,
+        consume: &Consume<'_>,
+        now: Now,
+    ) -> Result<Outcome, ApiError> {
+        check_name(consume.group)?;
+        self.check_commits()?;
+        if consume.topic == TOPIC.as_bytes() {
+            return Err(ApiError::new(
+                ErrorCode::BadArgument,
+                format!(
+                    "{TOPIC} cannot be consumed, because every commit adds a record to it; use TAIL or READ"
+                ),
+            ));
+        }
+        let name = std::str::from_utf8(consume.group);
+        if name.is_ok_and(|name| self.classic.has_members(name)) {
+            return Err(ApiError::new(
+                ErrorCode::BadArgument,
+                format!(
+                    "group {} has members that share the partitions among themselves, as Kafka clients do; take another group, or stop them first",
+                    quoted(consume.group)
+                ),
+            ));
+        }
+        let topic = self.topic_name(consume.topic)?;
+        self.groups.set_time(now.wall_ms);
+        let share = self.groups.share(consume.group, &topic)?;
+        self.waiters
+            .park(connection, Wait::Consume(Vec::new()), None);
+        self.groups.join(connection, share, consume);
+        self.rebalance(share);
+        self.waiters.wake_one(connection);
+        Ok(Outcome::Streaming(Response::Consuming))
+    }
+
+    fn topic_name(&self, name: &[u8]) -> Result<String, ApiError> {
+        Ok(self.find_topic(name)?.1.name.to_string())
+    }
+
+    /// Takes a consumer out of its group, if it is in one.
+    pub(in crate::broker) fn leave(&mut self, connection: ConnectionId, how: Leave) {
+        if !self.groups.has_members() {
+            return;
+        }
+        if let Some(share) = self.groups.leave(connection, how, self.turn) {
+            self.rebalance(share);
+        }
+    }
+
+    /// Assigns the partitions of a topic anew, after a member joined or left or partitions were added.
+    fn rebalance(&mut self, share: ShareId) {
+        let topic = self.groups.get(share).map(|share| &share.topic);
+        let id = topic.and_then(|topic| self.topics.find(topic.as_bytes()));
+        let topic = id.and_then(|id| self.topics.get(id));
+        let keys = topic.map(|topic| topic.partitions.as_slice());
+        let keys = keys.unwrap_or_default();
+        let changed = self.groups.rebalance(share, keys, self.turn);
+        for &connection in &changed {
+            self.set_starts(share, connection);
+        }
+        for connection in changed {
+            if let Some(member) = self.groups.member(connection) {
+                let deadline = member.deadline();
+                self.waiters.set_partitions(connection, member.keys());
+                self.waiters.set_deadline(connection, deadline);
+                self.waiters.wake_one(connection);
+            }
+        }
+    }
+
+    /// Sets where a member that starts at the latest offset begins in its new partitions, and has that committed: a group that is restarted before its
+    /// first record came continues there.
+    fn set_starts(&mut self, share: ShareId, connection: ConnectionId) {
+        let Some(member) = self.groups.member(connection) else {
+            return;
+        };
+        if member.from != StartAt::Latest {
+            return;
+        }
+        for (number, key) in member.unbegun() {
+            let log = self.partitions.get(key).map(|partition| &partition.log);
+            if let Some(latest) = log.map(Log::high_watermark) {
+                let first = self.groups.start_of(share, number, latest);
+                if self.groups.latest(share, number).is_none() {
+                    self.groups.commit_start(share, number, first);
+                }
+            }
+        }
+    }
+
+    /// Assigns the partitions of a topic that has more of them now.
+    pub(in crate::broker) fn share_anew(&mut self, topic: &str) {
+        for share in self.groups.of_topic(topic) {
+            self.rebalance(share);
+        }
+    }
+
+    /// Ends the consumers of a deleted topic, and forgets its committed offsets.
+    pub(in crate::broker) fn end_consumers(&mut self, topic: &str) {
+        for share in self.groups.of_topic(topic) {
+            for connection in self.groups.drop_share(share) {
+                self.waiters
+                    .end_one(connection, errors::topic_deleted(topic));
+            }
+        }
+        self.groups.committed.forget_topic(topic);
+    }
+
+    /// ACK.
+    pub(in crate::broker) fn acknowledge(
+        &mut self,
+        connection: ConnectionId,
+        partition: u32,
+        offset: i64,
+        now: Now,
+    ) -> Result<Ticket, ApiError> {
+        let below = offset.saturating_add(1);
+        let member = self.groups.member(connection);
+        let Some(share) = member.map(|member| member.share) else {
+            return Err(not_assigned(format!(
+                "partition {partition} is not this connection's: it consumes nothing"
+            )));
+        };
+        let committed = self.groups.latest(share, partition);
+        let Some(member) = self.groups.member_mut(connection) else {
+            return Err(errors::topic_is_gone());
+        };
+        let was_full = member.room() == 0;
+        let done = member.acknowledge(partition, below, committed, now.mono);
+        let is_woken = was_full && member.room() > 0;
+        self.renew_deadline(connection);
+        if is_woken {
+            self.waiters.wake_one(connection);
+        }
+        let pending = match done {
+            Acknowledged::NotHeld => {
+                let member = self.groups.member(connection);
+                let has = member.map_or_else(String::new, Member::numbers);
+                return Err(not_assigned(format!(
+                    "partition {partition} is not this connection's; it has {has}"
+                )));
+            }
+            // The offset is committed already, so nothing has to be written.
+            Acknowledged::NotSent(None) if self.has_committed(share, partition, below) => None,
+            Acknowledged::NotSent(None) => {
+                return Err(not_assigned(format!(
+                    "nothing of partition {partition} was sent since this connection has it"
+                )));
+            }
+            Acknowledged::NotSent(Some(position)) => {
+                return Err(not_sent(partition, offset, position));
+            }
+            Acknowledged::Nothing => self.groups.pending(share, partition),
+            Acknowledged::Commit(below) => {
+                let pending = self.groups.commit(share, partition, below);
+                if pending.is_err() {
+                    self.groups.take_back(share, partition);
+                    self.renew_deadline(connection);
+                }
+                pending?
+            }
+        };
+        Ok(Ticket {
+            pending,
+            answer: CommitAnswer::Done,
+        })
+    }
+
+    /// A consumer's time to acknowledge something has changed.
+    pub(in crate::broker) fn renew_deadline(&mut self, connection: ConnectionId) {
+        let member = self.groups.member(connection);
+        let deadline = member.and_then(Member::deadline);
+        self.waiters.set_deadline(connection, deadline);
+    }
+
+    /// Whether everything below that offset is committed.
+    fn has_committed(&self, share: ShareId, partition: u32, below: i64) -> bool {
+        let commit = self.groups.committed(share, partition);
+        commit.is_some_and(|commit| below <= commit.offset)
+    }
+
+    /// COMMIT.
+    pub(in crate::broker) fn commit(
+        &mut self,
+        group: &[u8],
+        target: Target<'_>,
+        offset: OffsetSpec,
+        now: Now,
+    ) -> Result<Ticket, ApiError> {
+        check_name(group)?;
+        let (key, partition) = self.find_partition(target)?;
+        let offset = self.offset_of(key, offset, now)?;
+        self.check_range(key, offset)?;
+        let topic = self.topic_name(target.topic)?;
+        self.groups.set_time(now.wall_ms);
+        let place = Place {
+            group,
+            topic: &topic,
+            partition,
+        };
+        let pending = self.groups.committed.commit(place, Commit::at(offset))?;
+        self.groups.overrule(place, self.turn);
+        let name = std::str::from_utf8(group).unwrap_or_default();
+        let is_contested = self.groups.contest(place) || self.classic.has_members(name);
+        let answer = if is_contested {
+            CommitAnswer::Held
+        } else {
+            CommitAnswer::Done
+        };
+        Ok(Ticket {
+            pending: Some(pending),
+            answer,
+        })
+    }
+
+    /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and [`Broker::end_turn`].
+    #[must_use]
+    pub fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
+        self.groups.committed.error(ticket.pending?)
+    }
+
+    /// Refuses the name of a group that nobody ever used.
+    pub(super) fn check_known(&self, group: &[u8]) -> Result<(), ApiError> {
+        check_name(group)?;
+        self.check_commits()?;
+        let name = std::str::from_utf8(group);
+        if !self.groups.is_unknown(group) || name.is_ok_and(|name| self.classic.has_members(name)) {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            ErrorCode::UnknownGroup,
+            format!(
+                "there is no group {}; CONSUME or COMMIT creates it, GROUPS lists all groups",
+                quoted(group)
+            ),
+        ))
+    }
+
+    /// FORGET.
+    pub(in crate::broker) fn forget_group(
+        &mut self,
+        group: &[u8],
+        now: Now,
+    ) -> Result<(), ApiError> {
+        self.check_known(group)?;
+        let name = std::str::from_utf8(group).unwrap_or_default();
+        let members = self.groups.members_of(group) + self.classic.members_of(name);
+        if members > 0 {
+            return Err(ApiError::new(
+                ErrorCode::BadArgument,
+                format!(
+                    "group {} has {}; it can be deleted when it has none",
+                    quoted(group),
+                    counted(members, "consumer")
+                ),
+            ));
+        }
+        self.delete_group(group, now)
+    }
+
+    /// COMMITTED.
+    pub(in crate::broker) fn committed(
+        &self,
+        group: &[u8],
+        target: Target<'_>,
+    ) -> Result<Response, ApiError> {
+        self.check_known(group)?;
+        let topic = self.topic_name(target.topic)?;
+        let keys = self.find_partitions(target)?;
+        let id = self.groups.find(group, &topic);
+        let name = std::str::from_utf8(group).unwrap_or_default();
+        let rows = keys.into_iter().filter_map(|key| {
+            let partition = self.partitions.get(key)?;
+            let number = partition.number;
+            let commit = self.groups.committed.get(Place {
+                group,
+                topic: &topic,
+                partition: number,
+            });
+            let committed = commit.map(|commit| commit.offset);
+            let latest = partition.log.high_watermark();
+            let earliest = partition.log.log_start_offset();
+            let from = committed.unwrap_or(earliest).max(earliest);
+            let consumer = id.and_then(|id| self.groups.owner_name(id, number));
+            let owner = consumer.map_or_else(
+                || self.classic.owner_of(name, &topic, number).map(Into::into),
+                |owner| Some(owner.into()),
+            );
+            Some(CommittedInfo {
+                partition: number,
+                committed,
+                latest,
+                lag: u64::try_from(latest.saturating_sub(from)).unwrap_or(0),
+                owner,
+            })
+        });
+        Ok(Response::Committed(rows.collect()))
+    }
+
+    /// Ends a consumer that acknowledged nothing within its `ack_wait`.
+    pub(in crate::broker) fn check_ack_wait(&mut self, connection: ConnectionId, now: Now) {
+        let Some(member) = self.groups.member(connection) else {
+            return;
+        };
+        if member.deadline().is_none_or(|deadline| deadline > now.mono) {
+            return;
+        }
+        let waited = member.ack_wait().as_millis();
+        let had = member.numbers();
+        let error = not_assigned(format!(
+            "the CONSUME ended: no ACK came for ack_wait={waited} ms; it had {had}"
+        ));
+        self.waiters.end_one(connection, error);
+        self.leave(connection, Leave::Gone);
+    }
+
+    /// The CONSUME of a connection whose records [`Broker::taken`] commits, without an ACK.
+    #[must_use]
+    pub fn commits_taken(&self, connection: ConnectionId) -> Option<ConsumeId> {
+        let member = self.groups.member(connection)?;
+        (member.ack == AckMode::Auto).then_some(member.id)
+    }
+
+    /// The peer's machine has taken the records of such a CONSUME below `next_offset`, which commits them.
+    pub fn taken(
+        &mut self,
+        connection: ConnectionId,
+        consume: ConsumeId,
+        partition: u32,
+        next_offset: i64,
+        now: Now,
+    ) {
+        let whose = (connection, consume);
+        if self.groups.taken(whose, partition, next_offset, self.turn)
+            || self.commits_taken(connection) != Some(consume)
+        {
+            return;
+        }
+        let offset = next_offset.saturating_sub(1);
+        if let Err(error) = self.acknowledge(connection, partition, offset, now) {
+            log::debug!(
+                "connection={} what was taken is not committed: {error}",
+                connection.0
+            );
+        }
+    }
+
+    /// The peer takes nothing for long: the partitions that it lost are delivered from the first record on that its machine has not taken.
+    pub fn give_up(&mut self, connection: ConnectionId) {
+        self.groups.give_up(connection, self.turn);
+    }
+
+    /// Whether a consumer is to be told of its partitions or its end. That does not wait for room in its backlog, because other members wait for
+    /// it.
+    #[must_use]
+    pub fn has_notice(&self, connection: ConnectionId) -> bool {
+        let waiter = self.waiters.get(connection);
+        let ends = waiter.is_some_and(|waiter| {
+            matches!(waiter.wait, Wait::Consume(_)) && waiter.ended.is_some()
+        });
+        ends || self.groups.is_untold(connection)
+    }
+}
+
+fn not_assigned(words: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::NotAssigned, words)
+}
+
+fn not_sent(partition: u32, offset: i64, position: i64) -> ApiError {
+    let sent = match position.saturating_sub(1) {
+        last if last >= 0 => format!("{last} is the last offset that can be"),
+        _ => "nothing of it was sent yet".to_owned(),
+    };
+    ApiError::new(
+        ErrorCode::BadArgument,
+        format!("offset {offset} of partition {partition} cannot be acknowledged; {sent}"),
+    )
+}

@@ -1,0 +1,454 @@
+//! The committed offsets of all groups: what is in force, what the next flush writes, what is to be forgotten on the disk.
+//!
+//! Neither members nor connections are known here: the line protocol's groups and any other kind commit alike. A commit is in force once
+//! the flush of its turn wrote it; several commits of one partition in a turn become one record.
+
+#![forbid(unsafe_code)]
+
+pub(in crate::broker) mod forgotten;
+mod list;
+pub(in crate::broker) mod offset_record;
+mod usage;
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::{ApiError, ErrorCode, counted, quoted};
+
+use self::forgotten::{Forgotten, ForgottenKey};
+use self::offset_record::{Commit, Place};
+
+/// Committed offsets of all groups together, at most: they are in memory.
+const COMMITS_MAX: usize = 1_000_000;
+
+/// Pairs of a group and a topic with committed offsets, at most: each costs about a kilobyte.
+const PAIRS_MAX: usize = 100_000;
+
+/// The longest note beside an offset, bytes.
+pub(in crate::broker) const METADATA_BYTES_MAX: usize = 4096;
+
+/// The notes of all offsets in force, bytes at most.
+const METADATA_TOTAL_MAX: usize = 256 * 1024 * 1024;
+
+/// A commit that the next flush writes.
+#[derive(Debug)]
+pub(in crate::broker) struct Pending {
+    /// Group, topic and partition; `None` once they are forgotten.
+    place: Option<(Rc<[u8]>, Rc<str>, u32)>,
+    pub(in crate::broker) commit: Commit,
+}
+
+impl Pending {
+    /// Where it belongs; `None` once that is forgotten.
+    pub(in crate::broker) fn place(&self) -> Option<Place<'_>> {
+        let (group, topic, partition) = self.place.as_ref()?;
+        Some(Place {
+            group,
+            topic,
+            partition: *partition,
+        })
+    }
+}
+
+/// A partition's offset; one of the two is there.
+#[derive(Debug, Default)]
+struct Entry {
+    commit: Option<Commit>,
+    /// Its place among the commits that the next flush writes.
+    pending: Option<usize>,
+}
+
+/// The offsets of one group. No topic is without any.
+#[derive(Debug)]
+struct GroupOffsets {
+    topics: BTreeMap<Rc<str>, BTreeMap<u32, Entry>>,
+    /// When it last committed or had members, by the wall clock.
+    used_ms: i64,
+    /// The same as a start would know it: the time of the newest record.
+    noted_ms: i64,
+}
+
+/// The committed offsets of all groups.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Committed {
+    /// No group is without any.
+    groups: BTreeMap<Rc<[u8]>, GroupOffsets>,
+    /// Number of pairs of a group and a topic in `groups`.
+    pairs: usize,
+    /// Number of entries in `groups`.
+    entries: usize,
+    /// Length of all notes in force.
+    metadata_bytes: usize,
+    pending: Vec<Pending>,
+    /// The errors of the last flush, in the order of its commits.
+    decided: Vec<Option<ApiError>>,
+    /// Offsets to be forgotten on the disk.
+    pub(in crate::broker) forgotten: Forgotten,
+}
+
+impl Committed {
+    /// The offset in force.
+    pub(in crate::broker) fn get(&self, place: Place<'_>) -> Option<&Commit> {
+        self.entry(place)?.commit.as_ref()
+    }
+
+    /// The next offset that is in force once the next flush succeeds.
+    pub(in crate::broker) fn latest(&self, place: Place<'_>) -> Option<i64> {
+        let entry = self.entry(place)?;
+        let pending = entry.pending.and_then(|at| self.pending.get(at));
+        let commit = pending.map(|pending| &pending.commit);
+        commit.or(entry.commit.as_ref()).map(|commit| commit.offset)
+    }
+
+    /// The offsets in force of one group, by topic and partition.
+    pub(in crate::broker) fn of_group(
+        &self,
+        group: &[u8],
+    ) -> impl Iterator<Item = (&str, u32, &Commit)> {
+        let topics = self.groups.get(group).into_iter();
+        let topics = topics.flat_map(|offsets| &offsets.topics);
+        topics.flat_map(|(topic, partitions)| {
+            let entries = partitions.iter();
+            entries.filter_map(|(&partition, entry)| {
+                let commit = entry.commit.as_ref()?;
+                Some((&**topic, partition, commit))
+            })
+        })
+    }
+
+    /// The names of all groups with offsets, in their order.
+    pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = &Rc<[u8]>> {
+        self.groups.keys()
+    }
+
+    /// How many groups have offsets.
+    pub(in crate::broker) fn len(&self) -> usize {
+        self.groups.len()
+    }
+
+    /// Whether a group has offsets.
+    pub(in crate::broker) fn has_group(&self, group: &[u8]) -> bool {
+        self.groups.contains_key(group)
+    }
+
+    /// Whether a group has offsets in a topic.
+    pub(in crate::broker) fn has_topic(&self, group: &[u8], topic: &str) -> bool {
+        let offsets = self.groups.get(group);
+        offsets.is_some_and(|offsets| offsets.topics.contains_key(topic))
+    }
+
+    /// The topics in which a group has offsets.
+    pub(in crate::broker) fn topics(&self, group: &[u8]) -> impl Iterator<Item = &str> {
+        let offsets = self.groups.get(group).into_iter();
+        offsets.flat_map(|offsets| offsets.topics.keys().map(|topic| &**topic))
+    }
+
+    /// When a group last committed or had members, by the wall clock.
+    pub(in crate::broker) fn used_ms(&self, group: &[u8]) -> Option<i64> {
+        Some(self.groups.get(group)?.used_ms)
+    }
+
+    /// Has the next flush write a commit. Returns its place among those, for [`Committed::error`].
+    ///
+    /// # Errors
+    /// `BAD_ARGUMENT` where there are too many offsets, or too long notes.
+    pub(in crate::broker) fn commit(
+        &mut self,
+        place: Place<'_>,
+        commit: Commit,
+    ) -> Result<usize, ApiError> {
+        let metadata = commit.metadata.as_deref().map_or(0, str::len);
+        if metadata > METADATA_BYTES_MAX {
+            return Err(refusal(format!(
+                "the metadata of a committed offset has {}; at most {METADATA_BYTES_MAX} are kept",
+                counted(metadata, "byte")
+            )));
+        }
+        if self.metadata_bytes + metadata > METADATA_TOTAL_MAX {
+            return Err(refusal(format!(
+                "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
+            )));
+        }
+        self.check_room(place)?;
+        let next = self.pending.len();
+        let (group, topic, entry) = self.entry_or_new(place);
+        let at = *entry.pending.get_or_insert(next);
+        if let Some(before) = self.pending.get_mut(at) {
+            before.commit = commit;
+        } else {
+            self.pending.push(Pending {
+                place: Some((group, topic, place.partition)),
+                commit,
+            });
+        }
+        Ok(at)
+    }
+
+    /// The place of a partition's commit among those that the next flush writes.
+    pub(in crate::broker) fn pending(&self, place: Place<'_>) -> Option<usize> {
+        self.entry(place)?.pending
+    }
+
+    /// Whether commits wait for the next flush.
+    pub(in crate::broker) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Whether the next flush has something to write.
+    pub(in crate::broker) fn has_writes(&self, mono: Duration) -> bool {
+        self.has_pending() || self.forgotten.due().is_some_and(|due| due <= mono)
+    }
+
+    /// Begins a flush: the errors of the last one are dropped.
+    pub(in crate::broker) fn begin_flush(&mut self) {
+        self.decided.clear();
+    }
+
+    /// Takes out what the flush writes: up to `most_forgotten` forgotten offsets, and behind them all commits.
+    pub(in crate::broker) fn take_writes(
+        &mut self,
+        most_forgotten: usize,
+        mono: Duration,
+    ) -> (Vec<ForgottenKey>, Vec<Pending>) {
+        let pending = std::mem::take(&mut self.pending);
+        for place in pending.iter().filter_map(Pending::place) {
+            if let Some(entry) = self.entry_mut(place) {
+                entry.pending = None;
+            }
+        }
+        (self.forgotten.take(most_forgotten, mono), pending)
+    }
+
+    /// The flush wrote a commit, or failed to. To be called for each commit that was taken out, in their order.
+    pub(in crate::broker) fn decide(
+        &mut self,
+        pending: &Pending,
+        error: Option<ApiError>,
+        wall_ms: i64,
+    ) {
+        if let Some(place) = pending.place() {
+            if error.is_none() {
+                self.put(place, pending.commit.clone(), wall_ms);
+            } else if self.get(place).is_none() {
+                let may_be_written = [ErrorCode::Storage, ErrorCode::DiskFull];
+                if error
+                    .as_ref()
+                    .is_some_and(|e| may_be_written.contains(&e.code))
+                {
+                    self.forget_refused(place);
+                }
+                self.remove(place);
+            }
+        }
+        self.decided.push(error);
+    }
+
+    /// Why the last flush could not write the commit at that place.
+    pub(in crate::broker) fn error(&self, place: usize) -> Option<&ApiError> {
+        self.decided.get(place)?.as_ref()
+    }
+
+    /// Puts an offset in force that the disk has.
+    ///
+    /// # Errors
+    /// `BAD_ARGUMENT` where there are too many.
+    pub(in crate::broker) fn set(
+        &mut self,
+        place: Place<'_>,
+        commit: Commit,
+        at_ms: i64,
+    ) -> Result<(), ApiError> {
+        self.check_room(place)?;
+        self.put(place, commit, at_ms);
+        Ok(())
+    }
+
+    fn put(&mut self, place: Place<'_>, commit: Commit, at_ms: i64) {
+        let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
+        let added = length(&commit);
+        let (.., entry) = self.entry_or_new(place);
+        let before = entry.commit.replace(commit);
+        self.metadata_bytes += added;
+        self.metadata_bytes -= before.as_ref().map_or(0, length);
+        if let Some(offsets) = self.groups.get_mut(place.group) {
+            offsets.used_ms = offsets.used_ms.max(at_ms);
+            offsets.noted_ms = offsets.noted_ms.max(at_ms);
+        }
+        self.forgotten
+            .remove(place.topic, || offset_record::key(place));
+    }
+
+    /// Compares each offset with the end of its log, which `end_of` tells. An offset beyond the end goes back to it, and the next flush
+    /// writes that; one without a log is forgotten. Returns the number of offsets.
+    pub(in crate::broker) fn compare(
+        &mut self,
+        end_of: impl Fn(&str, u32) -> Option<i64>,
+    ) -> usize {
+        let mut wrong = Vec::new();
+        for (group, offsets) in &self.groups {
+            for (topic, partitions) in &offsets.topics {
+                for (&partition, entry) in partitions {
+                    let end = end_of(topic, partition);
+                    let offset = entry.commit.as_ref().map(|commit| commit.offset);
+                    if end.is_none_or(|end| offset.is_some_and(|offset| offset > end)) {
+                        wrong.push((Rc::clone(group), Rc::clone(topic), partition, end));
+                    }
+                }
+            }
+        }
+        let count = self.entries;
+        for (group, topic, partition, end) in wrong {
+            let place = Place {
+                group: &group,
+                topic: &topic,
+                partition,
+            };
+            match end {
+                Some(end) => self.set_lost(place, end),
+                None => self.forget(place),
+            }
+        }
+        count
+    }
+
+    fn set_lost(&mut self, place: Place<'_>, end: i64) {
+        let entry = self.entry_mut(place);
+        if let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) {
+            commit.lost.get_or_insert(commit.offset);
+            commit.offset = end;
+            let commit = commit.clone();
+            // It has its place in the table, so there is room for it.
+            drop(self.commit(place, commit));
+        }
+    }
+
+    /// Forgets an offset, on the disk as well.
+    pub(in crate::broker) fn forget(&mut self, place: Place<'_>) {
+        if self.get(place).is_some() {
+            let key = offset_record::key(place);
+            self.forgotten.insert(&place.topic.into(), key);
+        }
+        self.remove(place);
+    }
+
+    /// Forgets all offsets of a group, on the disk as well.
+    pub(in crate::broker) fn forget_group(&mut self, group: &[u8]) {
+        let offsets = self.groups.get(group);
+        let topics = offsets.map(|offsets| offsets.topics.keys().cloned().collect::<Vec<_>>());
+        for topic in topics.into_iter().flatten() {
+            self.forget_pair(group, &topic);
+        }
+    }
+
+    /// Forgets the offsets of all groups in a topic, on the disk as well.
+    pub(in crate::broker) fn forget_topic(&mut self, topic: &str) {
+        for group in self.groups_in(topic) {
+            self.forget_pair(&group, topic);
+        }
+    }
+
+    fn forget_pair(&mut self, group: &[u8], topic: &str) {
+        let offsets = self.groups.get(group);
+        let partitions = offsets.and_then(|offsets| offsets.topics.get(topic));
+        let partitions = partitions.map(|partitions| partitions.keys().copied().collect());
+        let partitions: Vec<u32> = partitions.unwrap_or_default();
+        for partition in partitions {
+            self.forget(Place {
+                group,
+                topic,
+                partition,
+            });
+        }
+    }
+
+    fn entry(&self, place: Place<'_>) -> Option<&Entry> {
+        let offsets = self.groups.get(place.group)?;
+        offsets.topics.get(place.topic)?.get(&place.partition)
+    }
+
+    fn entry_mut(&mut self, place: Place<'_>) -> Option<&mut Entry> {
+        let offsets = self.groups.get_mut(place.group)?;
+        let partitions = offsets.topics.get_mut(place.topic)?;
+        partitions.get_mut(&place.partition)
+    }
+
+    /// Refuses a new entry where there are too many.
+    fn check_room(&self, place: Place<'_>) -> Result<(), ApiError> {
+        let offsets = self.groups.get(place.group);
+        let partitions = offsets.and_then(|offsets| offsets.topics.get(place.topic));
+        if partitions.is_none() && self.pairs >= PAIRS_MAX {
+            return Err(refusal(format!(
+                "group {} in topic {} would be one too many: the broker remembers {PAIRS_MAX} pairs of a group and a topic",
+                quoted(place.group),
+                place.topic
+            )));
+        }
+        let is_new = partitions.is_none_or(|entries| !entries.contains_key(&place.partition));
+        if is_new && self.entries >= COMMITS_MAX {
+            return Err(refusal(format!(
+                "there are {COMMITS_MAX} committed offsets already, and no more are kept"
+            )));
+        }
+        Ok(())
+    }
+
+    /// A partition's entry, and the names of its group and topic as the table has them.
+    fn entry_or_new(&mut self, place: Place<'_>) -> (Rc<[u8]>, Rc<str>, &mut Entry) {
+        let known = self.groups.get_key_value(place.group);
+        let group = known.map_or_else(|| place.group.into(), |(group, _)| Rc::clone(group));
+        let offsets = self.groups.entry(Rc::clone(&group));
+        let offsets = offsets.or_insert_with(|| GroupOffsets {
+            topics: BTreeMap::new(),
+            used_ms: i64::MIN,
+            noted_ms: i64::MIN,
+        });
+        let known = offsets.topics.get_key_value(place.topic);
+        let topic = known.map_or_else(|| place.topic.into(), |(topic, _)| Rc::clone(topic));
+        let partitions = offsets.topics.entry(Rc::clone(&topic));
+        let partitions = partitions.or_insert_with(|| {
+            self.pairs += 1;
+            BTreeMap::new()
+        });
+        let entry = partitions.entry(place.partition).or_insert_with(|| {
+            self.entries += 1;
+            Entry::default()
+        });
+        (group, topic, entry)
+    }
+
+    /// Takes an offset out of the table, and its topic and group where it was their last.
+    pub(in crate::broker) fn remove(&mut self, place: Place<'_>) {
+        let Some(offsets) = self.groups.get_mut(place.group) else {
+            return;
+        };
+        let Some(partitions) = offsets.topics.get_mut(place.topic) else {
+            return;
+        };
+        let Some(entry) = partitions.remove(&place.partition) else {
+            return;
+        };
+        self.entries -= 1;
+        if partitions.is_empty() {
+            offsets.topics.remove(place.topic);
+            self.pairs -= 1;
+        }
+        if offsets.topics.is_empty() {
+            self.groups.remove(place.group);
+        }
+        let metadata = entry.commit.and_then(|commit| commit.metadata);
+        self.metadata_bytes -= metadata.map_or(0, |metadata| metadata.len());
+        let pending = entry.pending.and_then(|at| self.pending.get_mut(at));
+        if let Some(pending) = pending {
+            pending.place = None;
+        }
+    }
+}
+
+fn refusal(words: String) -> ApiError {
+    ApiError::new(ErrorCode::BadArgument, words)
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests;

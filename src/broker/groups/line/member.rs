@@ -1,0 +1,371 @@
+//! One consumer: its partitions, its position in each, and the records that it has not acknowledged.
+
+#![forbid(unsafe_code)]
+
+use std::time::Duration;
+
+use crate::api::{AckMode, ApiError, Consume, PartitionKey, StartAt};
+use crate::record::Records;
+
+use super::unacked::Unacked;
+use super::underway::Sent;
+use crate::broker::groups::{ConsumeId, ShareId};
+
+/// A partition that a member has.
+#[derive(Debug)]
+pub(in crate::broker) struct Held {
+    pub(in crate::broker) number: u32,
+    pub(in crate::broker) key: PartitionKey,
+    /// The next offset to be sent; `None` until it is looked up.
+    pub(in crate::broker) position: Option<i64>,
+    /// Below it, this member has acknowledged everything or had nothing to.
+    acked: i64,
+    /// Whether the next ACK is committed whatever it says: what is committed may have come from elsewhere.
+    is_contested: bool,
+    unacked: Unacked,
+    /// Since when the member was idle before it acknowledged something here that is not committed yet.
+    idle_before: Option<Duration>,
+    /// Whether it could not be read.
+    pub(in crate::broker) is_failed: bool,
+}
+
+impl Held {
+    /// What was sent, where that is more than was acknowledged.
+    pub(in crate::broker::groups) fn sent(&self) -> Option<Sent> {
+        let next = self.position.filter(|position| *position > self.acked)?;
+        let end = self.unacked.end();
+        Some(Sent { end, next })
+    }
+}
+
+/// What an acknowledgement did.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::broker) enum Acknowledged {
+    /// The connection does not have the partition.
+    NotHeld,
+    /// It was sent less: up to and without that offset.
+    NotSent(Option<i64>),
+    /// Nothing is to be committed.
+    Nothing,
+    /// That is to be committed.
+    Commit(i64),
+}
+
+/// What a member is given next.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::broker) struct Next {
+    /// Its place among the member's partitions.
+    pub(in crate::broker) place: usize,
+    pub(in crate::broker) number: u32,
+    pub(in crate::broker) key: PartitionKey,
+    /// See [`Held::position`].
+    pub(in crate::broker) position: Option<i64>,
+}
+
+/// A consumer.
+#[derive(Debug)]
+pub(in crate::broker) struct Member {
+    pub(in crate::broker) id: ConsumeId,
+    pub(in crate::broker) share: ShareId,
+    pub(in crate::broker) name: Box<str>,
+    pub(in crate::broker) ack: AckMode,
+    pub(in crate::broker) from: StartAt,
+    max_inflight: u64,
+    ack_wait: Option<Duration>,
+    /// By number.
+    pub(in crate::broker) held: Vec<Held>,
+    /// Partitions that it lost and was not told about. If one returns before that, its position and unacknowledged records are kept.
+    parted: Vec<Held>,
+    /// The place in `held` that is looked at first.
+    turn: usize,
+    inflight: u64,
+    /// Whether it is to be told which partitions it has.
+    pub(in crate::broker) is_untold: bool,
+    /// Whether it was told that delivery is held back, since it last was not.
+    is_told_full: bool,
+    /// Since when it has records and acknowledges none.
+    idle_since: Option<Duration>,
+    /// `idle_since` from before it lost its last partition with unacknowledged records; restored if such a partition returns.
+    parted_idle_since: Option<Duration>,
+    /// Why one of its partitions could not be read.
+    failure: Option<ApiError>,
+}
+
+impl Member {
+    pub(in crate::broker::groups) fn new(
+        id: ConsumeId,
+        share: ShareId,
+        name: Box<str>,
+        consume: &Consume<'_>,
+    ) -> Self {
+        Self {
+            id,
+            share,
+            name,
+            ack: consume.ack,
+            from: consume.from,
+            max_inflight: consume.max_inflight,
+            ack_wait: consume.ack_wait,
+            held: Vec::new(),
+            parted: Vec::new(),
+            turn: 0,
+            inflight: 0,
+            is_untold: true,
+            is_told_full: false,
+            idle_since: None,
+            parted_idle_since: None,
+            failure: None,
+        }
+    }
+
+    /// It has a partition from here on.
+    pub(in crate::broker::groups) fn hold(&mut self, number: u32, key: PartitionKey) {
+        let place = self.held.partition_point(|held| held.number < number);
+        let parted = self.parted.iter().position(|held| held.number == number);
+        let held = match parted.map(|at| self.parted.swap_remove(at)) {
+            Some(held) => Held {
+                // What is committed may be somebody else's word by now.
+                is_contested: true,
+                ..held
+            },
+            None => Held {
+                number,
+                key,
+                position: None,
+                acked: 0,
+                is_contested: false,
+                unacked: Unacked::default(),
+                idle_before: None,
+                is_failed: false,
+            },
+        };
+        self.inflight += held.unacked.len();
+        if self.inflight > 0 && self.idle_since.is_none() {
+            self.idle_since = self.parted_idle_since;
+        }
+        self.held.insert(place, held);
+        self.is_untold = true;
+    }
+
+    /// It has a partition no more; returns what it was sent of it, where it does not acknowledge.
+    pub(in crate::broker::groups) fn release(&mut self, number: u32) -> Option<Sent> {
+        let place = self.place(number)?;
+        let held = self.held.remove(place);
+        let sent = held.sent().filter(|_| self.ack == AckMode::Auto);
+        self.inflight = self.inflight.saturating_sub(held.unacked.len());
+        self.is_untold = true;
+        self.turn = 0;
+        if self.room() > 0 {
+            self.is_told_full = false;
+        }
+        if self.inflight == 0 {
+            self.parted_idle_since = self.idle_since.take().or(self.parted_idle_since);
+        }
+        self.parted.push(held);
+        sent
+    }
+
+    /// All that it was sent of a partition that it lost is taken.
+    pub(in crate::broker::groups) fn note_taken(&mut self, number: u32) {
+        let parted = self.parted.iter_mut().find(|held| held.number == number);
+        if let Some(held) = parted {
+            held.unacked = Unacked::default();
+        }
+    }
+
+    /// It is told which partitions it has: their numbers.
+    pub(in crate::broker::groups) fn tell(&mut self) -> Option<Vec<u32>> {
+        if !std::mem::take(&mut self.is_untold) {
+            return None;
+        }
+        self.parted.clear();
+        self.parted_idle_since = None;
+        Some(self.held.iter().map(|held| held.number).collect())
+    }
+
+    fn place(&self, number: u32) -> Option<usize> {
+        self.held
+            .binary_search_by_key(&number, |held| held.number)
+            .ok()
+    }
+
+    /// The keys of its partitions.
+    pub(in crate::broker) fn keys(&self) -> Vec<PartitionKey> {
+        self.held.iter().map(|held| held.key).collect()
+    }
+
+    /// Number and key of the partitions in which it has not begun.
+    pub(in crate::broker) fn unbegun(&self) -> Vec<(u32, PartitionKey)> {
+        let unbegun = self.held.iter().filter(|held| held.position.is_none());
+        unbegun.map(|held| (held.number, held.key)).collect()
+    }
+
+    /// The numbers of its partitions, for a person.
+    pub(in crate::broker) fn numbers(&self) -> String {
+        if self.held.is_empty() {
+            return "none".to_owned();
+        }
+        let numbers: Vec<String> = self
+            .held
+            .iter()
+            .map(|held| held.number.to_string())
+            .collect();
+        numbers.join(",")
+    }
+
+    pub(in crate::broker::groups) fn next(
+        &self,
+        is_wanted: impl Fn(&Held) -> bool,
+    ) -> Option<Next> {
+        let places = (self.turn..self.held.len()).chain(0..self.turn);
+        let mut found = places.filter_map(|place| Some((place, self.held.get(place)?)));
+        let (place, held) = found.find(|(_, held)| is_wanted(held))?;
+        Some(Next {
+            place,
+            number: held.number,
+            key: held.key,
+            position: held.position,
+        })
+    }
+
+    /// How many records it may be sent now.
+    pub(in crate::broker) fn room(&self) -> u64 {
+        self.max_inflight.saturating_sub(self.inflight)
+    }
+
+    /// How many records are out, where it has to be told that this holds delivery back.
+    pub(in crate::broker) fn tell_full(&mut self) -> Option<u64> {
+        let is_told = std::mem::replace(&mut self.is_told_full, true);
+        (!is_told).then_some(self.inflight)
+    }
+
+    /// Begins or goes on at that offset, in the partition at that place; `acked` where nothing before it is waited for.
+    pub(in crate::broker) fn begin(&mut self, place: usize, offset: i64) {
+        if let Some(held) = self.held.get_mut(place) {
+            held.position = Some(offset);
+            held.acked = offset;
+        }
+    }
+
+    /// The partition at that place cannot be read.
+    pub(in crate::broker) fn fail(&mut self, place: usize, error: ApiError) {
+        if let Some(held) = self.held.get_mut(place) {
+            held.is_failed = true;
+        }
+        self.failure.get_or_insert(error);
+    }
+
+    /// Why a partition that it still has cannot be read.
+    pub(in crate::broker) fn take_failure(&mut self) -> Option<ApiError> {
+        let error = self.failure.take()?;
+        self.held.iter().any(|held| held.is_failed).then_some(error)
+    }
+
+    /// Goes on behind what is not to be had, in the partition at that place.
+    pub(in crate::broker) fn skip(&mut self, place: usize, next: i64) {
+        if let Some(held) = self.held.get_mut(place) {
+            held.position = Some(next);
+        }
+    }
+
+    /// Records were sent from the partition at that place; the turn goes to the one behind it.
+    pub(in crate::broker) fn sent(
+        &mut self,
+        place: usize,
+        records: &Records,
+        next: i64,
+        mono: Duration,
+    ) {
+        self.skip(place, next);
+        if let Some(held) = self.held.get_mut(place) {
+            for record in records.iter() {
+                held.unacked.push(record.offset);
+            }
+        }
+        self.inflight += u64::try_from(records.len()).unwrap_or(u64::MAX);
+        if self.inflight > 0 {
+            self.idle_since.get_or_insert(mono);
+        }
+        self.turn = if place + 1 < self.held.len() {
+            place + 1
+        } else {
+            0
+        };
+    }
+
+    /// Everything of a partition below that offset is done with, of which up to `committed` is committed, or about to be. What becomes of
+    /// it, [`Member::settle`] or [`Member::take_back`] says.
+    pub(in crate::broker) fn acknowledge(
+        &mut self,
+        number: u32,
+        below: i64,
+        committed: Option<i64>,
+        mono: Duration,
+    ) -> Acknowledged {
+        let place = self.place(number);
+        let Some(held) = place.and_then(|place| self.held.get_mut(place)) else {
+            return Acknowledged::NotHeld;
+        };
+        match held.position {
+            Some(position) if below <= position => {}
+            position => return Acknowledged::NotSent(position),
+        }
+        let done = held.unacked.acknowledge(below);
+        if done > 0 {
+            self.inflight = self.inflight.saturating_sub(done);
+            self.is_told_full = false;
+            held.idle_before = held.idle_before.or(self.idle_since);
+            self.idle_since = (self.inflight > 0).then_some(mono);
+        }
+        let is_contested = std::mem::take(&mut held.is_contested) && committed != Some(held.acked);
+        if below <= held.acked && !is_contested {
+            return Acknowledged::Nothing;
+        }
+        held.acked = below;
+        Acknowledged::Commit(below)
+    }
+
+    /// Something else was committed: the next ACK wins over it.
+    pub(in crate::broker::groups) fn contest(&mut self, number: u32) {
+        let place = self.place(number);
+        if let Some(held) = place.and_then(|place| self.held.get_mut(place)) {
+            held.is_contested = true;
+        }
+    }
+
+    /// What it acknowledged is committed.
+    pub(in crate::broker::groups) fn settle(&mut self, number: u32) {
+        let place = self.place(number);
+        if let Some(held) = place.and_then(|place| self.held.get_mut(place)) {
+            held.unacked.settle();
+            held.idle_before = None;
+        }
+    }
+
+    /// What it acknowledged could not be committed: only so much is. It has to say so again, and what it was sent counts until then; not where
+    /// it never says anything, whose next records commit these as well.
+    pub(in crate::broker::groups) fn take_back(&mut self, number: u32, committed: i64) {
+        let place = self.place(number);
+        let Some(held) = place.and_then(|place| self.held.get_mut(place)) else {
+            return;
+        };
+        held.acked = held.acked.min(committed);
+        let idle_before = held.idle_before.take();
+        if self.ack == AckMode::Auto {
+            held.unacked.settle();
+            return;
+        }
+        self.inflight += held.unacked.take_back();
+        self.idle_since = idle_before.into_iter().chain(self.idle_since).min();
+    }
+
+    /// When it loses its place, unless it acknowledges something.
+    pub(in crate::broker) fn deadline(&self) -> Option<Duration> {
+        Some(self.idle_since?.saturating_add(self.ack_wait?))
+    }
+
+    /// `ack_wait`.
+    pub(in crate::broker) fn ack_wait(&self) -> Duration {
+        self.ack_wait.unwrap_or_default()
+    }
+}

@@ -1,0 +1,6 @@
+//! Group members that use CONSUME: their positions and in-flight records.
+
+pub(super) mod member;
+mod shown;
+mod unacked;
+pub(super) mod underway;

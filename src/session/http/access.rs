@@ -1,0 +1,146 @@
+//! Who may ask.
+//!
+//! A web page of somebody else can have its own name lead to this machine, and its scripts would then read what the broker answers. The browser still
+//! names that page as the Host. So a request is served only where its Host is a number or a name that is known to be this broker's.
+
+#![forbid(unsafe_code)]
+
+use std::net::{Ipv4Addr, Ipv6Addr};
+
+use crate::api::quoted;
+use crate::protocol::http::{Refusal, Status};
+
+/// Where the system keeps the name of the machine.
+const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
+
+/// What `serve` says about HTTP.
+#[derive(Debug, Clone)]
+pub struct HttpSettings {
+    /// `--page`: whether the page and its API are served.
+    pub has_page: bool,
+    /// `--http-host`: names of this broker.
+    pub hosts: Vec<String>,
+}
+
+impl Default for HttpSettings {
+    fn default() -> Self {
+        Self {
+            has_page: true,
+            hosts: Vec::new(),
+        }
+    }
+}
+
+/// What is served, and under which names.
+#[derive(Debug)]
+pub(crate) struct Access {
+    pub(super) has_page: bool,
+    names: Vec<String>,
+}
+
+impl Access {
+    /// The page, under the names of this machine.
+    pub(crate) fn new() -> Self {
+        let name = std::fs::read_to_string(HOST_NAME_FILE).unwrap_or_default();
+        let mut access = Self {
+            has_page: true,
+            names: Vec::new(),
+        };
+        access.add_names([name.trim()]);
+        access
+    }
+
+    /// Takes the settings over.
+    pub(crate) fn set(&mut self, settings: &HttpSettings) {
+        self.has_page = settings.has_page;
+        self.add_names(settings.hosts.iter().map(String::as_str));
+    }
+
+    /// These are names of the broker, too.
+    pub(crate) fn add_names<'a>(&mut self, names: impl IntoIterator<Item = &'a str>) {
+        let names = names.into_iter().filter(|name| !name.is_empty());
+        self.names
+            .extend(names.map(|name| plain(name).to_ascii_lowercase()));
+    }
+
+    /// Whether a request to this host is served.
+    pub(super) fn check(&self, host: &str) -> Result<(), Refusal> {
+        let name = plain(without_port(host));
+        let is_number = name.parse::<Ipv4Addr>().is_ok()
+            || name
+                .strip_prefix('[')
+                .and_then(|inside| inside.strip_suffix(']'))
+                .is_some_and(|inside| inside.parse::<Ipv6Addr>().is_ok());
+        let lower = name.to_ascii_lowercase();
+        let is_loopback = lower == "localhost" || lower.ends_with(".localhost");
+        if is_number || is_loopback || self.names.contains(&lower) {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            Status::MISDIRECTED,
+            format!(
+                "'{}' is not known as a name of this broker; start it with --http-host NAME, or ask by its IP address",
+                quoted(name.as_bytes())
+            ),
+        ))
+    }
+}
+
+/// A name without the dot that may end it.
+fn plain(name: &str) -> &str {
+    name.strip_suffix('.').unwrap_or(name)
+}
+
+fn without_port(host: &str) -> &str {
+    match host.rsplit_once(':') {
+        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
+        _ => host,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_loopback_names_and_own_names_are_served() {
+        let mut access = Access {
+            has_page: true,
+            names: Vec::new(),
+        };
+        access.add_names(["Broker.example.com.", "", "web1"]);
+        for good in [
+            "127.0.0.1",
+            "127.0.0.1:9092",
+            "10.1.2.3:80",
+            "[::1]",
+            "[fe80::1]:9092",
+            "localhost",
+            "LOCALHOST:9092",
+            "a.localhost.:1",
+            "broker.example.com:9092",
+            "BROKER.EXAMPLE.COM.",
+            "web1",
+        ] {
+            assert_eq!(access.check(good), Ok(()), "{good}");
+        }
+        for bad in [
+            "",
+            ":9092",
+            "evil.example",
+            "127.0.0.1.evil.example",
+            "localhost.evil.example:9092",
+            "xlocalhost",
+            "web1.evil.example",
+            "[localhost]",
+            "[::1].evil.example",
+            "::1",
+            "127.0.0.1:x",
+            "<script>",
+        ] {
+            let refusal = access.check(bad).expect_err(bad);
+            assert_eq!(refusal.status, Status::MISDIRECTED);
+            assert!(refusal.message.contains("--http-host"), "{refusal}");
+        }
+    }
+}

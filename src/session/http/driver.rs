@@ -1,0 +1,94 @@
+//! A session whose client speaks HTTP.
+//!
+//! One request is served in a turn, however many come at once: a search may take as long as a turn should. A long answer is made a piece at a time,
+//! each once the peer has taken the one before.
+
+#![forbid(unsafe_code)]
+
+use crate::api::{Asked, Now};
+use crate::broker::Broker;
+use crate::fs::Fs;
+use crate::protocol::http::{Parsed, parse};
+use crate::session::http::{Around, Client, Context, Served};
+
+use crate::session::protocol::Protocol;
+use crate::session::{Session, State, Turn};
+
+impl Session {
+    /// Serves the request at the front of `bytes`, or goes on with the answer to the one before; returns how many bytes are done with.
+    pub(in crate::session) fn decode_http<F: Fs>(
+        &mut self,
+        client: &mut Client,
+        bytes: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        if self.state == State::Answering {
+            let served = client.go_on(turn.broker, &mut self.outbox);
+            self.served_http(served, turn.broker);
+            return 0;
+        }
+        self.is_starved = false;
+        if !self.decodes() {
+            return 0;
+        }
+        match parse(bytes, &mut client.scanned) {
+            Parsed::Part => {
+                self.is_starved = true;
+                0
+            }
+            Parsed::Whole(request, used) => {
+                let mut context = Context {
+                    id: self.id,
+                    broker: turn.broker,
+                    now: turn.now,
+                };
+                let around = Around {
+                    access: turn.http,
+                    kafka: turn.kafka,
+                    clock: turn.clock,
+                };
+                let served = client.serve(&request, &mut context, around, &mut self.outbox);
+                self.served_http(served, turn.broker);
+                used
+            }
+            Parsed::Refused(refusal) => {
+                turn.broker.add_errors(1);
+                Client::refuse(refusal, turn.now, &mut self.outbox);
+                self.served_http(Served::Last, turn.broker);
+                bytes.len()
+            }
+        }
+    }
+
+    fn served_http<F: Fs>(&mut self, served: Served, broker: &mut Broker<F>) {
+        let is_over = matches!(served, Served::Answered | Served::Last);
+        broker.count_answers(Asked::Http, u32::from(is_over));
+        self.note_owed();
+        match served {
+            Served::Answered => self.state = State::Open,
+            Served::Unfinished => self.state = State::Answering,
+            Served::Parked => self.state = State::Parked,
+            Served::Last => self.finish(),
+        }
+    }
+
+    /// Answers the parked request, if there are records for it or its time is over; returns whether it did.
+    pub(in crate::session) fn resume_http<F: Fs>(
+        &mut self,
+        broker: &mut Broker<F>,
+        now: Now,
+    ) -> bool {
+        let Protocol::Http(Some(client)) = &mut self.protocol else {
+            return false;
+        };
+        let mut context = Context {
+            id: self.id,
+            broker: &mut *broker,
+            now,
+        };
+        let served = client.resume(&mut context, &mut self.outbox);
+        self.served_http(served, broker);
+        self.settle(broker);
+        served != Served::Parked
+    }
+}

@@ -1,0 +1,147 @@
+//! A session whose client speaks Kafka's protocol.
+//!
+//! Requests are answered in their order, as Kafka does. Those that append or commit wait for the flush together; any other waits until
+//! they are answered.
+
+#![forbid(unsafe_code)]
+
+use crate::api::{Asked, MemberAnswer, Now};
+use crate::broker::Broker;
+use crate::fs::Fs;
+use crate::protocol::kafka::{Request, decode};
+use crate::session::kafka::{self, Client, Frame, Served};
+
+use crate::session::protocol::Protocol;
+use crate::session::{Append, Session, State, Turn, Undecided};
+
+impl Session {
+    /// Decodes and executes the frames at the front of `bytes`; returns how many bytes are done with.
+    pub(in crate::session) fn decode_frames<F: Fs>(
+        &mut self,
+        client: &mut Client,
+        bytes: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        let mut done = 0;
+        self.is_starved = false;
+        while self.decodes() {
+            let frame = match kafka::frame(bytes.get(done..).unwrap_or_default()) {
+                Frame::Whole(frame) => frame,
+                Frame::Part => {
+                    self.is_starved = true;
+                    break;
+                }
+                Frame::Impossible(size) => {
+                    client.refuse_size(size, turn.kafka);
+                    self.finish();
+                    break;
+                }
+            };
+            if !self.serve_frame(client, frame, turn) {
+                // Not done with: it is decoded once more after the flush.
+                self.state = State::BeforeRequest;
+                break;
+            }
+            done += size_of::<i32>() + frame.len();
+            // A few bytes may be many once they are unpacked: others are served before the next frame then.
+            if turn.note_unpacked() {
+                break;
+            }
+        }
+        done
+    }
+
+    /// Executes one request; returns false where it must wait for the flush of those before it.
+    fn serve_frame<F: Fs>(
+        &mut self,
+        client: &mut Client,
+        frame: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> bool {
+        let decoded = decode(frame);
+        let deferred = match &decoded {
+            Ok((header, Request::Produce(request))) => {
+                let produce = kafka::produce(header.call, request, turn.broker, turn.now);
+                Some(Append::Produce(Box::new(produce)))
+            }
+            Ok((header, Request::OffsetCommit(request))) => {
+                let commit = kafka::commit(header.call, request, turn.broker, turn.now);
+                Some(Append::Offsets(Box::new(commit)))
+            }
+            _ => None,
+        };
+        if let Some(append) = deferred {
+            self.undecided += 1;
+            self.undecided_records += 1;
+            turn.undecided.push(Undecided {
+                connection: self.id,
+                append,
+            });
+            return true;
+        }
+        if self.undecided > 0 {
+            return false;
+        }
+        let served = match &decoded {
+            Ok((header, request)) => {
+                let with = (&mut *turn.broker, &mut *turn.kafka, turn.now);
+                client.serve(header, request, with, &mut self.outbox)
+            }
+            Err(refusal) => {
+                turn.broker.add_errors(1);
+                client.refuse(refusal, turn.kafka, &mut self.outbox)
+            }
+        };
+        if served == Served::Answered {
+            let is_fetch = matches!(decoded, Ok((_, Request::Fetch(_))));
+            let asked = if is_fetch {
+                Asked::KafkaRead
+            } else {
+                Asked::KafkaOther
+            };
+            turn.broker.count_answers(asked, 1);
+        }
+        self.served(&served);
+        true
+    }
+
+    fn served(&mut self, served: &Served) {
+        self.note_owed();
+        match served {
+            Served::Answered => self.state = State::Open,
+            Served::Parked => self.state = State::Parked,
+            Served::Close => self.finish(),
+        }
+    }
+
+    /// Answers the parked request if it can be answered now; returns whether it was.
+    pub(in crate::session) fn resume_kafka<F: Fs>(
+        &mut self,
+        broker: &mut Broker<F>,
+        now: Now,
+    ) -> bool {
+        let Protocol::Kafka(Some(client)) = &mut self.protocol else {
+            return false;
+        };
+        let asked = if client.is_fetching() {
+            Asked::KafkaRead
+        } else {
+            Asked::KafkaOther
+        };
+        let served = client.resume(broker, now, &mut self.outbox);
+        broker.count_answers(asked, u32::from(served != Served::Parked));
+        self.served(&served);
+        self.settle(broker);
+        served != Served::Parked
+    }
+
+    /// Answers the parked join or sync.
+    pub(crate) fn member_answer<F: Fs>(&mut self, answer: &MemberAnswer, broker: &mut Broker<F>) {
+        if let Protocol::Kafka(Some(client)) = &mut self.protocol {
+            client.member_answer(answer, &mut self.outbox);
+            broker.count_answers(Asked::KafkaOther, 1);
+            self.served(&Served::Answered);
+            self.settle(broker);
+        }
+    }
+}

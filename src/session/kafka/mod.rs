@@ -1,0 +1,410 @@
+//! A Kafka client's connection: from its requests to the broker, and from the broker's answers to responses.
+//!
+//! The codec ([`crate::protocol::kafka`]) knows no topics, and the broker knows no Kafka: here one is put in the words of the other. A
+//! file for each subject; each function answers one kind of request.
+//!
+//! A client learns the broker's address from Metadata and connects to that: it must be one that the client can reach. So it is the one
+//! that the client has reached already, unless `--advertise` says another.
+
+#![forbid(unsafe_code)]
+
+mod cluster;
+mod configs;
+mod driver;
+mod errors;
+mod fetch;
+mod groups;
+mod making;
+mod offsets;
+mod produce;
+mod topics;
+
+use std::collections::HashSet;
+use std::fmt;
+use std::hash::Hash;
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use crate::api::{
+    ApiError, ConnectionId, MemberAnswer, Now, Request as Ask, Response as Answer, counted,
+};
+use crate::broker::{Broker, Outcome, Resumed};
+use crate::fs::Fs;
+use crate::outbox::Outbox;
+use crate::protocol::kafka::{self, Call, Header, Refusal, Request, Response};
+
+pub(super) use offsets::{Committing, commit};
+pub(super) use produce::{Producing, produce};
+
+/// The number of the only broker, as broker.properties has it.
+const NODE_ID: i32 = 0;
+
+/// Larger frames are refused: Kafka's own limit.
+const FRAME_BYTES_MAX: usize = 100 * 1024 * 1024;
+
+/// Kinds of clients that the log has named, at most; later ones are served without a line.
+const NAMED_MAX: usize = 1000;
+
+/// What all Kafka connections share.
+#[derive(Debug, Default)]
+pub(crate) struct Shared {
+    /// `--advertise`: what clients of a listening socket are told.
+    advertised: Vec<(SocketAddr, Address)>,
+    /// What the log has said once.
+    named: HashSet<String>,
+}
+
+impl Shared {
+    /// Sets what clients of some listening sockets are told.
+    pub(crate) fn advertise(&mut self, addresses: Vec<(SocketAddr, (String, u16))>) {
+        let told = addresses.into_iter().map(|(at, (host, port))| {
+            let host = host.into();
+            (at, Address { host, port })
+        });
+        self.advertised = told.collect();
+    }
+
+    /// Whether this is said for the first time.
+    fn is_news(&mut self, words: &str) -> bool {
+        self.named.len() < NAMED_MAX && self.named.insert(words.to_owned())
+    }
+
+    /// What a client is told that came to this local address.
+    pub(super) fn address_for(&self, local: Option<&SocketAddr>) -> Address {
+        let port = local.map_or(0, SocketAddr::port);
+        let set = self
+            .advertised
+            .iter()
+            .find(|(at, _)| local.is_some_and(|local| is_reached_by(at, local)));
+        set.map_or_else(
+            || Address {
+                host: local.map_or_else(
+                    || "127.0.0.1".into(),
+                    |local| local.ip().to_canonical().to_string().into(),
+                ),
+                port,
+            },
+            |(_, address)| address.clone(),
+        )
+    }
+}
+
+/// Whether clients that reached this local address came by the socket that listens there. Several may have one port, each at an address of its own, or
+/// one for IPv4 and one for IPv6.
+fn is_reached_by(listening: &SocketAddr, local: &SocketAddr) -> bool {
+    listening.port() == local.port()
+        && listening.is_ipv4() == local.is_ipv4()
+        && (listening.ip().is_unspecified() || listening.ip() == local.ip())
+}
+
+/// Where a client finds the broker.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Address {
+    /// A name or IP address.
+    pub(super) host: Rc<str>,
+    /// The port.
+    pub(super) port: u16,
+}
+
+impl fmt::Display for Address {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.host.contains(':') {
+            write!(f, "[{}]:{}", self.host, self.port)
+        } else {
+            write!(f, "{}:{}", self.host, self.port)
+        }
+    }
+}
+
+/// A frame at the front of the input.
+#[derive(Debug)]
+pub(super) enum Frame<'a> {
+    /// More bytes are needed.
+    Part,
+    /// A whole one, without its size; it takes four bytes more.
+    Whole(&'a [u8]),
+    /// No Kafka client sends this size.
+    Impossible(i32),
+}
+
+/// Looks at the front of the input.
+pub(super) fn frame(input: &[u8]) -> Frame<'_> {
+    let Some((size, rest)) = input.split_first_chunk::<4>() else {
+        return Frame::Part;
+    };
+    let size = i32::from_be_bytes(*size);
+    match usize::try_from(size) {
+        Ok(len @ 1..=FRAME_BYTES_MAX) => rest.get(..len).map_or(Frame::Part, Frame::Whole),
+        _ => Frame::Impossible(size),
+    }
+}
+
+/// Whether a connection that begins with this byte speaks Kafka's protocol: the first byte of a frame's size.
+pub(super) fn is_first_byte(byte: u8) -> bool {
+    usize::from(byte) <= FRAME_BYTES_MAX >> 24
+}
+
+/// What became of a request.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Served {
+    /// It is answered.
+    Answered,
+    /// The answer comes later.
+    Parked,
+    /// The connection is to be closed, as Kafka does.
+    Close,
+}
+
+/// What a parked request needs for its response.
+#[derive(Debug)]
+enum Waiting {
+    Fetch(Box<fetch::Asked>),
+    Making(Box<making::Making>),
+    Member(groups::Asked),
+}
+
+/// A Kafka client's connection.
+#[derive(Debug)]
+pub(super) struct Client {
+    id: ConnectionId,
+    /// Where the client is.
+    host: Box<str>,
+    /// Where it is told that the broker is.
+    address: Address,
+    /// What the client is, where it says so.
+    software: String,
+    waiting: Option<Waiting>,
+}
+
+/// What the handling of a request may use.
+struct Context<'a, F: Fs> {
+    broker: &'a mut Broker<F>,
+    shared: &'a mut Shared,
+    now: Now,
+    call: Call,
+    out: &'a mut Outbox,
+}
+
+impl<F: Fs> Context<'_, F> {
+    /// Owes the response.
+    fn answer<R: Response>(&mut self, response: &R) -> Served {
+        kafka::encode(response, self.call, self.out.tail_mut());
+        Served::Answered
+    }
+
+    /// Asks the broker what it answers at once.
+    fn ask(&mut self, id: ConnectionId, request: &Ask<'_>) -> Result<Answer, ApiError> {
+        ask(id, request, self.broker, self.now)
+    }
+}
+
+/// Asks the broker what it answers at once.
+fn ask<F: Fs>(
+    id: ConnectionId,
+    request: &Ask<'_>,
+    broker: &mut Broker<F>,
+    now: Now,
+) -> Result<Answer, ApiError> {
+    answer_of(broker.handle(id, request, now))
+}
+
+/// Each of the things that a request names, once: a name that is repeated is answered where it comes first, so that a small request has no huge answer.
+fn once<'a, T, K: Eq + Hash>(named: &'a [T], name: impl Fn(&'a T) -> K) -> Vec<&'a T> {
+    let mut seen = HashSet::new();
+    let named = named.iter();
+    named.filter(|thing| seen.insert(name(thing))).collect()
+}
+
+/// The answer to a request for which nobody waits.
+fn answer_of(outcome: Outcome) -> Result<Answer, ApiError> {
+    match outcome {
+        Outcome::Reply(Answer::Error(error)) => Err(error),
+        Outcome::Reply(answer) => Ok(answer),
+        Outcome::Parked | Outcome::Streaming(_) | Outcome::Commit(_) => Ok(Answer::Done),
+    }
+}
+
+impl Client {
+    pub(super) fn new(
+        id: ConnectionId,
+        peer: &str,
+        local: Option<&SocketAddr>,
+        shared: &Shared,
+    ) -> Self {
+        let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host);
+        Self {
+            id,
+            host: host.trim_matches(['[', ']']).into(),
+            address: shared.address_for(local),
+            software: String::new(),
+            waiting: None,
+        }
+    }
+
+    /// Answers a request that is no Produce. The caller has no undecided append of this connection.
+    pub(super) fn serve<F: Fs>(
+        &mut self,
+        header: &Header<'_>,
+        request: &Request<'_>,
+        (broker, shared, now): (&mut Broker<F>, &mut Shared, Now),
+        out: &mut Outbox,
+    ) -> Served {
+        let mut context = Context {
+            broker,
+            shared,
+            now,
+            call: header.call,
+            out,
+        };
+        let context = &mut context;
+        match request {
+            // These two wait for the flush: the session calls `produce` and `commit`.
+            Request::Produce(_) | Request::OffsetCommit(_) => Served::Close,
+            Request::ApiVersions(request) => self.api_versions(request, context),
+            Request::Metadata(request) => self.metadata(request, context),
+            Request::FindCoordinator(request) => self.find_coordinator(request, context),
+            Request::DescribeCluster(request) => self.describe_cluster(request, context),
+            Request::DescribeLogDirs(request) => self.describe_log_dirs(request, context),
+            Request::CreateTopics(request) => self.create_topics(request, context),
+            Request::DeleteTopics(request) => self.delete_topics(request, context),
+            Request::CreatePartitions(request) => self.create_partitions(request, context),
+            Request::DeleteRecords(request) => self.delete_records(request, context),
+            Request::DescribeConfigs(request) => self.describe_configs(request, context),
+            Request::AlterConfigs(request) => self.alter_configs(request, context),
+            Request::IncrementalAlterConfigs(request) => self.change_configs(request, context),
+            Request::Fetch(request) => self.fetch(request, context),
+            Request::ListOffsets(request) => self.list_offsets(request, context),
+            Request::OffsetForLeaderEpoch(request) => self.leader_epochs(request, context),
+            Request::InitProducerId(request) => produce::init_producer_id(request, context),
+            Request::OffsetFetch(request) => offsets::offset_fetch(request, context),
+            Request::OffsetDelete(request) => offsets::offset_delete(request, context),
+            Request::JoinGroup(request) => self.join_group(header, request, context),
+            Request::SyncGroup(request) => self.sync_group(request, context),
+            Request::Heartbeat(request) => groups::heartbeat(request, context),
+            Request::LeaveGroup(request) => groups::leave_group(request, context),
+            Request::DescribeGroups(request) => groups::describe_groups(request, context),
+            Request::ListGroups(request) => groups::list_groups(request, context),
+            Request::DeleteGroups(request) => groups::delete_groups(request, context),
+        }
+    }
+
+    /// Answers a frame that is no request that is served, where Kafka does; the log names each kind once.
+    pub(super) fn refuse(
+        &self,
+        refusal: &Refusal<'_>,
+        shared: &mut Shared,
+        out: &mut Outbox,
+    ) -> Served {
+        let client = match refusal {
+            Refusal::Unsupported(header) | Refusal::Malformed { header, .. } => header.client_id,
+            Refusal::Header(_) => None,
+        };
+        let client = crate::api::quoted(client.unwrap_or_default().as_bytes());
+        let words = format!("client={client} software={}: {refusal}", self.software());
+        if refusal.encode(out.tail_mut()) {
+            return Served::Answered;
+        }
+        if shared.is_news(&words) {
+            log::warn!("peer={} {words}; its connection is closed", self.host);
+        }
+        Served::Close
+    }
+
+    /// Says once that a size is none that a frame can have. The connection is to be closed.
+    pub(super) fn refuse_size(&self, size: i32, shared: &mut Shared) {
+        let words = format!(
+            "software={}: a frame of {}",
+            self.software(),
+            counted(size, "byte")
+        );
+        if shared.is_news(&words) {
+            log::warn!("peer={} {words}; its connection is closed", self.host);
+        }
+    }
+
+    /// What the client calls its software; a dash where it does not say.
+    fn software(&self) -> &str {
+        if self.software.is_empty() {
+            "-"
+        } else {
+            &self.software
+        }
+    }
+
+    /// Answers the parked join or sync.
+    pub(super) fn member_answer(&mut self, answer: &MemberAnswer, out: &mut Outbox) {
+        if let Some(Waiting::Member(asked)) = self.waiting.take() {
+            groups::answer(&asked, answer, out);
+        }
+    }
+
+    /// Whether its parked request is a fetch.
+    pub(super) fn is_fetching(&self) -> bool {
+        matches!(self.waiting, Some(Waiting::Fetch(_)))
+    }
+
+    /// Answers the parked fetch, if enough has come or its time is over, or goes on with the topics that are being made.
+    pub(super) fn resume<F: Fs>(
+        &mut self,
+        broker: &mut Broker<F>,
+        now: Now,
+        out: &mut Outbox,
+    ) -> Served {
+        match self.waiting.take() {
+            Some(Waiting::Fetch(asked)) => {
+                let Some(fetched) = broker.resume_fetch(self.id, now) else {
+                    self.waiting = Some(Waiting::Fetch(asked));
+                    return Served::Parked;
+                };
+                fetch::answer(&asked, fetched, out);
+                Served::Answered
+            }
+            Some(Waiting::Making(mut making)) => {
+                let Resumed::Reply(answer) = broker.resume(self.id, now) else {
+                    self.waiting = Some(Waiting::Making(making));
+                    return Served::Parked;
+                };
+                let made = answer_of(Outcome::Reply(answer)).map(drop);
+                making.note(made, broker);
+                self.make(making, (broker, now), out)
+            }
+            waiting @ (Some(Waiting::Member(_)) | None) => {
+                self.waiting = waiting;
+                Served::Parked
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_are_told_the_address_that_belongs_to_their_listening_socket() {
+        let at = |text: &str| text.parse::<SocketAddr>().expect("an address");
+        let mut shared = Shared::default();
+        let advertised = [
+            ("10.0.0.5:9092", "inside"),
+            ("192.0.2.5:9092", "outside"),
+            ("0.0.0.0:9093", "four"),
+            ("[::]:9093", "six"),
+        ];
+        shared.advertise(
+            advertised
+                .map(|(listening, host)| (at(listening), (host.to_owned(), 1)))
+                .to_vec(),
+        );
+        for (local, told) in [
+            ("10.0.0.5:9092", "inside:1"),
+            ("192.0.2.5:9092", "outside:1"),
+            // This one has no --advertise.
+            ("127.0.0.1:9092", "127.0.0.1:9092"),
+            ("10.0.0.5:9093", "four:1"),
+            ("[2001:db8::5]:9093", "six:1"),
+            ("[::ffff:10.0.0.5]:9093", "six:1"),
+        ] {
+            assert_eq!(shared.address_for(Some(&at(local))).to_string(), told);
+        }
+    }
+}

@@ -1,0 +1,436 @@
+//! Offsets: where partitions begin and end, what stands at a time, how far groups have read.
+
+#![forbid(unsafe_code)]
+
+use std::collections::{HashMap, HashSet};
+
+use crate::api::{
+    ApiError, CommittedOffset, GroupDescription, GroupFault, Membership, Request as Ask,
+    Response as Answer, Target, TimeSpec,
+};
+use crate::broker::Ticket;
+use crate::fs::Fs;
+use crate::outbox::Outbox;
+use crate::protocol::kafka::messages::offsets::{
+    OffsetCommitPartitionResult, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetCommitTopicResult, OffsetDeletePartitionResult, OffsetDeleteRequest,
+    OffsetDeleteResponse, OffsetDeleteTopicResult, OffsetFetchGroupResult,
+    OffsetFetchPartitionResult, OffsetFetchRequest, OffsetFetchResponse, OffsetFetchTopic,
+    OffsetFetchTopicResult,
+};
+use crate::protocol::kafka::messages::produce_fetch::{
+    EpochEndOffset, ListOffsetsPartitionResult, ListOffsetsRequest, ListOffsetsResponse,
+    ListOffsetsTopicResult, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
+    OffsetForLeaderTopicResult,
+};
+use crate::protocol::kafka::{self, Call, ErrorCode};
+
+use super::errors::{code_of, code_of_fault};
+use super::{Client, Context, Served, once};
+
+/// The only leader epoch: one broker leads for ever.
+const EPOCH: i32 = 0;
+
+/// The longest text that may stand with a committed offset, bytes.
+const METADATA_BYTES_MAX: usize = 4096;
+
+/// The kind of groups whose members say which topics they read.
+const CONSUMERS: &str = "consumer";
+
+/// What `ListOffsets` asks for instead of a time.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const LARGEST_TIMESTAMP: i64 = -3;
+const LOCAL_EARLIEST: i64 = -4;
+const TIERED: i64 = -5;
+
+/// Commits whose answer waits for the flush.
+#[derive(Debug)]
+pub(crate) struct Committing {
+    call: Call,
+    topics: Vec<(Box<str>, Vec<Commit>)>,
+}
+
+/// A partition of them, and what the flush decides on or why it was refused.
+type Commit = (i32, Result<Ticket, ErrorCode>);
+
+impl Client {
+    pub(super) fn list_offsets<F: Fs>(
+        &mut self,
+        request: &ListOffsetsRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
+        let mut named: HashMap<(&str, i32), u32> = HashMap::new();
+        for topic in &request.topics {
+            for partition in &topic.partitions {
+                let place = (topic.name, partition.partition_index);
+                *named.entry(place).or_default() += 1;
+            }
+        }
+        let mut topics = Vec::new();
+        for topic in &request.topics {
+            let mut partitions = Vec::new();
+            for partition in &topic.partitions {
+                let index = partition.partition_index;
+                let found = match named.remove(&(topic.name, index)) {
+                    Some(1) => check_epoch(partition.current_leader_epoch).and_then(|()| {
+                        self.look_up(target(topic.name, index), partition.timestamp, context)
+                    }),
+                    // Kafka refuses it once, too. Each look-up may read a file.
+                    Some(_) => Err(ErrorCode::INVALID_REQUEST),
+                    None => continue,
+                };
+                let mut result = ListOffsetsPartitionResult {
+                    partition_index: index,
+                    ..ListOffsetsPartitionResult::default()
+                };
+                match found {
+                    Ok(Some((offset, timestamp))) => {
+                        result.offset = offset;
+                        result.timestamp = timestamp;
+                        result.leader_epoch = EPOCH;
+                    }
+                    Ok(None) => {}
+                    Err(code) => result.error_code = code,
+                }
+                partitions.push(result);
+            }
+            topics.push(ListOffsetsTopicResult {
+                name: topic.name,
+                partitions,
+            });
+        }
+        context.answer(&ListOffsetsResponse {
+            topics,
+            ..ListOffsetsResponse::default()
+        })
+    }
+
+    /// The offset and timestamp that `ListOffsets` asks for; `None` where no record is that young.
+    fn look_up<F: Fs>(
+        &self,
+        target: Target<'_>,
+        timestamp: i64,
+        context: &mut Context<'_, F>,
+    ) -> Result<Option<(i64, i64)>, ErrorCode> {
+        let code = |error: ApiError| code_of(&error);
+        let first_version = match timestamp {
+            LARGEST_TIMESTAMP => 7,
+            LOCAL_EARLIEST => 8,
+            TIERED => 9,
+            EARLIEST.. => 0,
+            _ => i16::MAX,
+        };
+        if context.call.version < first_version {
+            return Err(ErrorCode::UNSUPPORTED_VERSION);
+        }
+        let ends = match context.ask(self.id, &Ask::Offsets(target)).map_err(code)? {
+            Answer::Offsets(offsets) => offsets.first().map(|&(_, first, next)| (first, next)),
+            _ => None,
+        };
+        let (earliest, latest) = ends.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+        let at = match timestamp {
+            LATEST => return Ok(Some((latest, -1))),
+            EARLIEST | LOCAL_EARLIEST => return Ok(Some((earliest, -1))),
+            TIERED => return Ok(None),
+            LARGEST_TIMESTAMP => match context.broker.largest_timestamp(target).map_err(code)? {
+                Some(largest) => largest,
+                None => return Ok(None),
+            },
+            timestamp => timestamp,
+        };
+        let at = Ask::At(target, TimeSpec::At(at));
+        match context.ask(self.id, &at).map_err(code)? {
+            Answer::At(found) => Ok(found),
+            _ => Ok(None),
+        }
+    }
+
+    pub(super) fn leader_epochs<F: Fs>(
+        &mut self,
+        request: &OffsetForLeaderEpochRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
+        let mut topics = Vec::new();
+        for topic in &request.topics {
+            let mut partitions = Vec::new();
+            for partition in &topic.partitions {
+                let mut result = EpochEndOffset {
+                    partition: partition.partition,
+                    ..EpochEndOffset::default()
+                };
+                let end = check_epoch(partition.current_leader_epoch).and_then(|()| {
+                    let target = target(topic.topic, partition.partition);
+                    self.look_up(target, LATEST, context)
+                });
+                match end {
+                    Ok(Some((end, _))) if partition.leader_epoch == EPOCH => {
+                        result.leader_epoch = EPOCH;
+                        result.end_offset = end;
+                    }
+                    Ok(_) => {}
+                    Err(code) => result.error_code = code,
+                }
+                partitions.push(result);
+            }
+            topics.push(OffsetForLeaderTopicResult {
+                topic: topic.topic,
+                partitions,
+            });
+        }
+        context.answer(&OffsetForLeaderEpochResponse {
+            topics,
+            ..OffsetForLeaderEpochResponse::default()
+        })
+    }
+}
+
+/// Commits offsets. The answer waits for the flush.
+pub(crate) fn commit<F: Fs>(
+    call: Call,
+    request: &OffsetCommitRequest<'_>,
+    broker: &mut crate::broker::Broker<F>,
+    now: crate::api::Now,
+) -> Committing {
+    let membership = Membership {
+        group: request.group_id,
+        member: request.member_id,
+        instance: request.group_instance_id,
+        generation: request.generation_id_or_member_epoch,
+    };
+    let allowed = broker.check_commit(&membership, now).map_err(code_of_fault);
+    let mut topics = Vec::with_capacity(request.topics.len());
+    for topic in &request.topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let metadata = partition.committed_metadata.unwrap_or_default();
+            let ticket = match allowed {
+                Err(code) => Err(code),
+                Ok(()) if metadata.len() > METADATA_BYTES_MAX => {
+                    Err(ErrorCode::OFFSET_METADATA_TOO_LARGE)
+                }
+                Ok(()) => {
+                    let committed = CommittedOffset {
+                        offset: partition.committed_offset,
+                        epoch: partition.committed_leader_epoch,
+                        metadata: metadata.into(),
+                    };
+                    let target = target(topic.name, index);
+                    let ticket = broker.commit_offset(request.group_id, target, &committed, now);
+                    ticket.map_err(|error| code_of_commit(&error))
+                }
+            };
+            partitions.push((index, ticket));
+        }
+        topics.push((topic.name.into(), partitions));
+    }
+    Committing { call, topics }
+}
+
+pub(super) fn offset_fetch<F: Fs>(
+    request: &OffsetFetchRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let groups = once(&request.groups, |group| group.group_id);
+    let version = context.call.version;
+    if context.broker.check_commits().is_err() {
+        // The client asks again. Without an offset it would begin anew.
+        let code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
+        let refused = groups
+            .into_iter()
+            .map(|group| OffsetFetchGroupResult::refused(group, code, version));
+        return context.answer(&OffsetFetchResponse::of(refused.collect(), version));
+    }
+    let found: Vec<_> = groups
+        .iter()
+        .map(|group| committed(context.broker, group.group_id, group.topics.as_deref()))
+        .collect();
+    let results = groups.into_iter().zip(&found).map(|(group, topics)| {
+        let topics = topics
+            .iter()
+            .map(|(name, partitions)| OffsetFetchTopicResult {
+                name,
+                partitions: partitions.iter().map(fetched).collect(),
+            });
+        OffsetFetchGroupResult {
+            group_id: group.group_id,
+            topics: topics.collect(),
+            error_code: ErrorCode::NONE,
+        }
+    });
+    context.answer(&OffsetFetchResponse::of(results.collect(), version))
+}
+
+pub(super) fn offset_delete<F: Fs>(
+    request: &OffsetDeleteRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let group = request.group_id;
+    let described = context.broker.describe_group(group);
+    let subscribed = match context.broker.check_group(group) {
+        Ok(()) => Ok(HashSet::new()),
+        Err(GroupFault::NotEmpty) => subscribed(&described).ok_or(GroupFault::NotEmpty),
+        Err(fault) => Err(fault),
+    };
+    let subscribed = match subscribed {
+        Ok(subscribed) => subscribed,
+        Err(fault) => {
+            return context.answer(&OffsetDeleteResponse {
+                error_code: code_of_fault(fault),
+                ..OffsetDeleteResponse::default()
+            });
+        }
+    };
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        let is_read = subscribed.contains(topic.name);
+        let count = context.broker.partition_count(topic.name.as_bytes());
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let is_there = u32::try_from(index).is_ok_and(|index| Some(index) < count);
+            let error_code = if is_read && is_there {
+                ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
+            } else {
+                let deleted = context
+                    .broker
+                    .delete_offset(group, target(topic.name, index));
+                let error = deleted.err();
+                error.map_or(ErrorCode::NONE, |error| code_of(&error))
+            };
+            partitions.push(OffsetDeletePartitionResult {
+                partition_index: index,
+                error_code,
+            });
+        }
+        if let Err(error) = context.broker.write_forgotten(topic.name, context.now) {
+            for partition in &mut partitions {
+                partition.error_code = code_of(&error);
+            }
+        }
+        topics.push(OffsetDeleteTopicResult {
+            name: topic.name,
+            partitions,
+        });
+    }
+    context.answer(&OffsetDeleteResponse {
+        topics,
+        ..OffsetDeleteResponse::default()
+    })
+}
+
+/// The topics that the members of a group subscribe to; `None` where they do not say so in the form that consumers have.
+fn subscribed(group: &GroupDescription) -> Option<HashSet<&str>> {
+    if *group.kind != *CONSUMERS {
+        return None;
+    }
+    let mut all = HashSet::new();
+    for member in &group.members {
+        all.extend(kafka::subscribed_topics(&member.metadata).ok()?);
+    }
+    Some(all)
+}
+
+impl Committing {
+    /// Answers the commits, now that the flush is over.
+    pub(crate) fn answer<F: Fs>(&self, broker: &crate::broker::Broker<F>, out: &mut Outbox) {
+        let code = |result: &Result<Ticket, ErrorCode>| match result {
+            Ok(ticket) => broker
+                .commit_error(*ticket)
+                .map_or(ErrorCode::NONE, code_of_commit),
+            Err(code) => *code,
+        };
+        let topics = self.topics.iter().map(|(name, partitions)| {
+            let partitions = partitions.iter();
+            let partitions = partitions.map(|(index, result)| OffsetCommitPartitionResult {
+                partition_index: *index,
+                error_code: code(result),
+            });
+            OffsetCommitTopicResult {
+                name,
+                partitions: partitions.collect(),
+            }
+        });
+        let response = OffsetCommitResponse {
+            topics: topics.collect(),
+            ..OffsetCommitResponse::default()
+        };
+        kafka::encode(&response, self.call, out.tail_mut());
+    }
+}
+
+/// The code for a commit that failed. Clients do not expect a storage error here, but try again where the coordinator is away.
+fn code_of_commit(error: &ApiError) -> ErrorCode {
+    match code_of(error) {
+        ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+        code => code,
+    }
+}
+
+/// A topic's partitions with what is committed of each.
+type CommittedTopic = (String, Vec<(i32, Option<CommittedOffset>)>);
+
+/// What a group has committed: of all topics where none are named, else of each partition that is.
+fn committed<F: Fs>(
+    broker: &crate::broker::Broker<F>,
+    group: &str,
+    topics: Option<&[OffsetFetchTopic<'_>]>,
+) -> Vec<CommittedTopic> {
+    let Some(topics) = topics else {
+        let all = broker.committed_offsets(group);
+        return all
+            .into_iter()
+            .map(|(topic, partitions)| {
+                let partitions = partitions.into_iter();
+                let partitions =
+                    partitions.map(|(number, committed)| (number.cast_signed(), Some(committed)));
+                (topic, partitions.collect())
+            })
+            .collect();
+    };
+    // A topic that comes twice may name other partitions.
+    let mut seen = HashSet::new();
+    let mut found = Vec::new();
+    for topic in topics {
+        let mut partitions = Vec::new();
+        for &index in &topic.partition_indexes {
+            if seen.insert((topic.name, index)) {
+                let number = u32::try_from(index).ok();
+                let committed =
+                    number.and_then(|number| broker.committed_offset(group, topic.name, number));
+                partitions.push((index, committed));
+            }
+        }
+        found.push((topic.name.to_owned(), partitions));
+    }
+    found
+}
+
+fn fetched((index, committed): &(i32, Option<CommittedOffset>)) -> OffsetFetchPartitionResult<'_> {
+    let committed = committed.as_ref();
+    OffsetFetchPartitionResult {
+        partition_index: *index,
+        committed_offset: committed.map_or(-1, |committed| committed.offset),
+        committed_leader_epoch: committed.map_or(-1, |committed| committed.epoch),
+        metadata: Some(committed.map_or("", |committed| &committed.metadata)),
+        error_code: ErrorCode::NONE,
+    }
+}
+
+/// A partition as the broker knows it.
+pub(super) fn target(topic: &str, index: i32) -> Target<'_> {
+    Target {
+        topic: topic.as_bytes(),
+        partition: Some(u32::try_from(index).unwrap_or(u32::MAX)),
+    }
+}
+
+/// Whether a client's idea of who leads is right; -1 for none.
+pub(super) fn check_epoch(epoch: i32) -> Result<(), ErrorCode> {
+    match epoch {
+        -1 | EPOCH => Ok(()),
+        ..EPOCH => Err(ErrorCode::FENCED_LEADER_EPOCH),
+        _ => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
+    }
+}

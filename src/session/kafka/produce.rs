@@ -1,0 +1,204 @@
+//! Batches on their way in.
+
+#![forbid(unsafe_code)]
+
+use crate::api::{AppendedBatch, BatchFault, BatchRefusal, ErrorCode as Word, Now};
+use crate::broker::Broker;
+use crate::fs::Fs;
+use crate::outbox::Outbox;
+use crate::protocol::kafka::messages::produce_fetch::{
+    InitProducerIdRequest, InitProducerIdResponse, ProducePartitionResult, ProduceRequest,
+    ProduceResponse, ProduceTopicResult, RecordError,
+};
+use crate::protocol::kafka::{self, Call, ErrorCode};
+
+use super::errors::code_of;
+use super::offsets::target;
+use super::{Context, Served};
+
+/// From this version on clients know zstd.
+const ZSTD_FROM: i16 = 7;
+
+/// A Produce whose answer waits for the flush.
+#[derive(Debug)]
+pub(crate) struct Producing {
+    call: Call,
+    /// Whether the client wants no answer.
+    is_silent: bool,
+    topics: Vec<(Box<str>, Vec<Produced>)>,
+}
+
+/// A partition of it.
+#[derive(Debug)]
+struct Produced {
+    index: i32,
+    result: Result<AppendedBatch, (ErrorCode, BatchRefusal)>,
+}
+
+/// Appends what a Produce holds. The answer waits for the flush.
+pub(crate) fn produce<F: Fs>(
+    call: Call,
+    request: &ProduceRequest<'_>,
+    broker: &mut Broker<F>,
+    now: Now,
+) -> Producing {
+    let refused = match request.acks {
+        _ if request.transactional_id.is_some() => {
+            Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
+        }
+        -1..=1 => None,
+        _ => Some(ErrorCode::INVALID_REQUIRED_ACKS),
+    };
+    let knows_zstd = call.version >= ZSTD_FROM;
+    let mut topics = Vec::with_capacity(request.topic_data.len());
+    for topic in &request.topic_data {
+        let partitions = topic.partition_data.iter().map(|partition| {
+            let result = if let Some(code) = refused {
+                Err((code, refusal(code)))
+            } else {
+                let batch = partition.records.unwrap_or_default();
+                let target = target(topic.name, partition.index);
+                let appended = broker.append_encoded(target, batch, knows_zstd, now);
+                appended.map_err(|refusal| (code_of_fault(refusal.fault), refusal))
+            };
+            Produced {
+                index: partition.index,
+                result,
+            }
+        });
+        let partitions = partitions.collect();
+        topics.push((topic.name.into(), partitions));
+    }
+    Producing {
+        call,
+        is_silent: request.acks == 0,
+        topics,
+    }
+}
+
+pub(super) fn init_producer_id<F: Fs>(
+    request: &InitProducerIdRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let result = match request.transactional_id {
+        None => context
+            .broker
+            .new_producer_id()
+            .map_err(|error| code_of(&error)),
+        Some("") => Err(ErrorCode::INVALID_REQUEST),
+        // Transactions are not served.
+        Some(_) => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+    };
+    context.answer(&InitProducerIdResponse {
+        error_code: result.err().unwrap_or(ErrorCode::NONE),
+        producer_id: result.unwrap_or(-1),
+        producer_epoch: if result.is_ok() { 0 } else { -1 },
+        ..InitProducerIdResponse::default()
+    })
+}
+
+impl Producing {
+    /// Answers it, now that the flush is over. Returns false where the connection is to be closed: that is how a client that wants no answers
+    /// learns that a batch was refused.
+    #[must_use]
+    pub(crate) fn answer<F: Fs>(&self, broker: &Broker<F>, out: &mut Outbox) -> bool {
+        let mut is_good = true;
+        let topics = self.topics.iter().map(|(name, partitions)| {
+            let partitions = partitions.iter().map(|partition| {
+                let result = partition.decided(broker);
+                is_good &= result.error_code == ErrorCode::NONE;
+                result
+            });
+            ProduceTopicResult {
+                name,
+                partition_responses: partitions.collect(),
+            }
+        });
+        let response = ProduceResponse {
+            responses: topics.collect(),
+            ..ProduceResponse::default()
+        };
+        if self.is_silent {
+            return is_good;
+        }
+        kafka::encode(&response, self.call, out.tail_mut());
+        true
+    }
+}
+
+impl Produced {
+    fn decided<F: Fs>(&self, broker: &Broker<F>) -> ProducePartitionResult<'_> {
+        let refused = |error_code| ProducePartitionResult {
+            index: self.index,
+            error_code,
+            base_offset: -1,
+            ..ProducePartitionResult::default()
+        };
+        match &self.result {
+            Ok(batch) => {
+                let run = &batch.run;
+                let verdict = broker.verdict(run);
+                let end = run.first_offset + i64::from(run.count);
+                if end > verdict.good_below {
+                    // A storage error: the client sends the batch again.
+                    return refused(
+                        verdict
+                            .error
+                            .as_ref()
+                            .map_or(ErrorCode::KAFKA_STORAGE_ERROR, code_of),
+                    );
+                }
+                ProducePartitionResult {
+                    index: self.index,
+                    base_offset: run.first_offset,
+                    log_append_time_ms: batch.append_time.unwrap_or(-1),
+                    log_start_offset: batch.log_start,
+                    ..ProducePartitionResult::default()
+                }
+            }
+            Err((code, refusal)) => {
+                let records = refusal.records.iter();
+                ProducePartitionResult {
+                    error_message: Some(&refusal.message),
+                    record_errors: records
+                        .map(|place| RecordError {
+                            batch_index: place.cast_signed(),
+                            // The partition's message holds for each.
+                            batch_index_error_message: None,
+                        })
+                        .collect(),
+                    ..refused(*code)
+                }
+            }
+        }
+    }
+}
+
+fn refusal(code: ErrorCode) -> BatchRefusal {
+    BatchRefusal {
+        fault: BatchFault::Invalid,
+        message: match code {
+            ErrorCode::INVALID_REQUIRED_ACKS => "acks is -1, 0 or 1".to_owned(),
+            _ => "transactions are not served".to_owned(),
+        },
+        records: Vec::new(),
+    }
+}
+
+fn code_of_fault(fault: BatchFault) -> ErrorCode {
+    match fault {
+        BatchFault::Damaged => ErrorCode::CORRUPT_MESSAGE,
+        BatchFault::Invalid => ErrorCode::INVALID_RECORD,
+        BatchFault::Timestamp => ErrorCode::INVALID_TIMESTAMP,
+        BatchFault::Compression => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
+        BatchFault::TooLarge => ErrorCode::MESSAGE_TOO_LARGE,
+        BatchFault::LargerThanSegment => ErrorCode::RECORD_LIST_TOO_LARGE,
+        BatchFault::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        BatchFault::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
+        // Clients send it again, and do not ask for another leader.
+        BatchFault::Busy => ErrorCode::REQUEST_TIMED_OUT,
+        BatchFault::Layout => ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT,
+        BatchFault::Other(Word::BadArgument) => ErrorCode::INVALID_TOPIC_EXCEPTION,
+        BatchFault::Other(code) => code_of(&crate::api::ApiError::new(code, "")),
+    }
+}

@@ -1,0 +1,123 @@
+//! A session whose client speaks the text protocol.
+
+pub(crate) mod news;
+pub(super) mod stranger;
+
+use std::time::Duration;
+
+use crate::api::{Asked, Payload, Request, Response};
+use crate::broker::Outcome;
+use crate::fs::Fs;
+use crate::protocol::{Codec, Decoded};
+
+use super::{Session, State, Turn};
+
+impl Session {
+    /// Decodes and executes the requests at the front of `bytes`; returns how many bytes it consumed.
+    pub(super) fn decode_lines<F: Fs>(&mut self, bytes: &[u8], turn: &mut Turn<'_, F>) -> usize {
+        let mut done = 0;
+        self.is_starved = false;
+        while self.decodes() {
+            let pending = bytes.get(done..).unwrap_or_default();
+            if pending.is_empty() {
+                self.is_starved = true;
+                break;
+            }
+            match self.codec.decode(pending) {
+                Decoded::Request {
+                    request: Request::Append(target, payload),
+                    used,
+                } => {
+                    self.acquaintance.understood();
+                    let following = pending.get(used..).unwrap_or_default();
+                    let is_encoded = matches!(payload, Payload::Encoded { .. });
+                    done += used + self.append(target, payload, (pending, following), turn);
+                    if is_encoded && turn.note_unpacked() {
+                        break;
+                    }
+                }
+                Decoded::Request { request, used } => {
+                    let goes_on =
+                        matches!(request, Request::Ack { .. }) && self.codec.is_consuming();
+                    if self.undecided > 0 && !goes_on {
+                        // It stays in the input, and is decoded again after the flush.
+                        self.state = State::BeforeRequest;
+                        break;
+                    }
+                    self.acquaintance.understood();
+                    self.ask(&request, turn);
+                    done += used;
+                }
+                Decoded::Skip { used } => done += used,
+                Decoded::Reply { used } => {
+                    done += used;
+                    turn.broker.count_answers(Asked::LineOther, 1);
+                    if self.codec.own_is_error() {
+                        turn.broker.add_errors(1);
+                        let line = pending.get(..used).unwrap_or_default();
+                        self.acquaintance.refused(line);
+                    } else {
+                        self.acquaintance.understood();
+                    }
+                    if self.undecided > 0 {
+                        self.state = State::BeforeReply;
+                    } else {
+                        self.reply_own();
+                    }
+                }
+                Decoded::NeedMore => {
+                    self.is_starved = true;
+                    break;
+                }
+            }
+        }
+        done
+    }
+
+    fn ask<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) {
+        let is_explain = matches!(request, Request::Explain(..));
+        let start = if is_explain {
+            turn.clock.now().mono
+        } else {
+            Duration::ZERO
+        };
+        if matches!(request, Request::Consume(_)) {
+            turn.broker.introduce(self.id, &self.peer);
+        }
+        match turn.broker.handle(self.id, request, turn.now) {
+            Outcome::Commit(commit) => self.committing(commit, turn.undecided),
+            Outcome::Reply(mut response) => {
+                if let Response::Explained { explanation, .. } = &mut response {
+                    explanation.took = turn.clock.now().mono.saturating_sub(start);
+                }
+                turn.broker.count_answers(Asked::by_line(&response), 1);
+                self.answer(&response);
+            }
+            Outcome::Parked => self.state = State::Parked,
+            Outcome::Streaming(response) => {
+                turn.broker.count_answers(Asked::LineOther, 1);
+                self.answer(&response);
+                self.state = State::Tailing;
+            }
+        }
+    }
+
+    pub(super) fn answer(&mut self, response: &Response) {
+        self.codec.encode(response, &mut self.outbox);
+        self.news = None;
+        self.note_owed();
+        self.state = if self.codec.is_closing() {
+            State::Closing
+        } else {
+            State::Open
+        };
+    }
+
+    pub(super) fn reply_own(&mut self) {
+        self.codec.encode_own(&mut self.outbox);
+        self.note_owed();
+        if self.codec.is_closing() {
+            self.state = State::Closing;
+        }
+    }
+}

@@ -1,0 +1,393 @@
+//! The protocol state of a connection, without its socket.
+//!
+//! A session is handed bytes and makes requests of them, in order, until it must wait: for the flush that decides its
+//! appends, for the broker (a long poll), for its peer to read what is owed. Its replies keep the order of its requests
+//! because nothing is decoded while an earlier request has no answer; appends are the exception, which are answered all
+//! together after the flush.
+
+#![forbid(unsafe_code)]
+
+mod appends;
+pub(crate) mod http;
+pub(crate) mod input;
+pub(crate) mod kafka;
+pub(crate) mod line;
+mod protocol;
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+
+use crate::api::{ApiError, Asked, ConnectionId, Now, Response, TailEvent};
+use crate::broker::{Broker, ConsumeId};
+use crate::clock::Clock;
+use crate::fs::Fs;
+use crate::outbox::Outbox;
+use crate::protocol::Codec;
+use crate::protocol::line::LineCodec;
+
+pub(crate) use self::appends::{Append, Undecided};
+use self::http::Access;
+use self::input::{Input, ReadBuffer};
+use self::kafka::Shared;
+use self::line::news::News;
+use self::line::stranger::Acquaintance;
+use self::protocol::Protocol;
+
+/// The most bytes that the answer to one append takes, error text included. They count as owed until the answer is known.
+const REPLY_BYTES_MAX: u64 = 256;
+
+/// What a turn of the loop lends to a session.
+#[derive(Debug)]
+pub(crate) struct Turn<'a, F: Fs> {
+    pub(crate) broker: &'a mut Broker<F>,
+    pub(crate) clock: &'a dyn Clock,
+    pub(crate) now: Now,
+    /// How many bytes each connection may read, about.
+    pub(crate) read_budget: usize,
+    /// Bytes read by now, of all connections.
+    pub(crate) bytes_read: usize,
+    /// Appends and commits of all connections that wait for the flush.
+    pub(crate) undecided: &'a mut Vec<Undecided>,
+    pub(crate) kafka: &'a mut Shared,
+    pub(crate) http: &'a Access,
+}
+
+/// Records of an `ack=auto` consumer. They are committed once the peer's machine has received them.
+#[derive(Debug)]
+struct Receipt {
+    /// Where they end, counted in bytes of everything sent on the connection.
+    at: u64,
+    consume: ConsumeId,
+    partition: u32,
+    next_offset: i64,
+}
+
+/// After about so many bytes of input, of all connections, a turn goes on to its flush, so that no client waits long for it.
+pub(crate) const TURN_BYTES: usize = 8 * 1024 * 1024;
+
+/// What a session waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// For bytes.
+    Open,
+    /// For the flush: the request at the front of the input is not an append.
+    BeforeRequest,
+    /// For the flush: then the codec has a reply of its own.
+    BeforeReply,
+    /// For the broker to answer.
+    Parked,
+    /// For records to push, or for a line of the client.
+    Tailing,
+    /// For the peer to take what is owed; then the answer goes on.
+    Answering,
+    /// For the peer to take what is owed; then the connection is closed.
+    Closing,
+}
+
+/// One connection's protocol state.
+#[derive(Debug)]
+pub(crate) struct Session {
+    id: ConnectionId,
+    /// What the peer is called.
+    peer: Box<str>,
+    /// The line protocol's side, which most connections speak.
+    codec: Box<LineCodec>,
+    /// What the peer speaks.
+    protocol: Protocol,
+    /// Why the connection is refused, until the peer is told.
+    refusal: Option<Box<ApiError>>,
+    input: Input,
+    outbox: Outbox,
+    /// With more bytes owed, nothing is decoded until half of them are sent.
+    backlog_bytes_max: u64,
+    state: State,
+    /// Whether what is pending is only a part of a request.
+    is_starved: bool,
+    /// Whether so much is owed that nothing is decoded.
+    is_full: bool,
+    /// Whether the peer will send no more.
+    is_ended: bool,
+    /// Appends and commits of this turn without an answer.
+    undecided: u32,
+    /// How many answers they get: one for each record or batch.
+    undecided_records: u64,
+    /// In the order in which they are sent.
+    receipts: VecDeque<Receipt>,
+    /// News for a consumer, held back until it has read some of its backlog. In a box, since few connections have any.
+    pub(crate) news: Option<Box<News>>,
+    acquaintance: Acquaintance,
+}
+
+impl Session {
+    pub(crate) fn new(
+        id: ConnectionId,
+        (peer, local): (Box<str>, Option<SocketAddr>),
+        codec: Box<LineCodec>,
+        backlog_bytes_max: u64,
+    ) -> Self {
+        Self {
+            id,
+            peer,
+            codec,
+            protocol: Protocol::Unknown(local.map(Box::new)),
+            refusal: None,
+            input: Input::default(),
+            outbox: Outbox::new(),
+            backlog_bytes_max,
+            state: State::Open,
+            is_starved: true,
+            is_full: false,
+            is_ended: false,
+            undecided: 0,
+            undecided_records: 0,
+            receipts: VecDeque::new(),
+            news: None,
+            acquaintance: Acquaintance::default(),
+        }
+    }
+
+    pub(crate) fn id(&self) -> ConnectionId {
+        self.id
+    }
+
+    pub(crate) fn codec(&self) -> &LineCodec {
+        &self.codec
+    }
+
+    /// The first byte of a connection that was refused because of it; told once.
+    pub(crate) fn take_foreign_byte(&mut self) -> Option<u8> {
+        let byte = self.codec.take_foreign_byte();
+        if byte.is_some() {
+            // Once is enough.
+            self.acquaintance.understood();
+        }
+        byte
+    }
+
+    /// The first line of a peer that sends none which is a request; told once.
+    pub(crate) fn take_stranger(&mut self) -> Option<String> {
+        self.acquaintance.take_stranger(self.is_ended)
+    }
+
+    pub(crate) fn outbox(&mut self) -> &mut Outbox {
+        &mut self.outbox
+    }
+
+    /// Owes the lines of an event that concerns this peer alone.
+    pub(crate) fn encode_tail(&mut self, event: &TailEvent) {
+        self.codec.encode_tail(event, self.outbox.tail_mut());
+    }
+
+    /// Bytes owed to the peer.
+    pub(crate) fn backlog(&self) -> u64 {
+        self.outbox.len()
+    }
+
+    /// Whether appends of this turn have no answer yet.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.undecided > 0
+    }
+
+    pub(crate) fn is_tailing(&self) -> bool {
+        self.state == State::Tailing
+    }
+
+    /// Whether it waits for [`Session::resume`].
+    pub(crate) fn is_waiting(&self) -> bool {
+        matches!(self.state, State::Parked | State::Tailing)
+    }
+
+    /// Whether it waits and nothing is owed. Owed bytes show by themselves whether the peer still takes any.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.is_waiting() && self.outbox.is_empty()
+    }
+
+    /// Whether nothing is decoded any more, and the connection ends with what is owed.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.state == State::Closing
+    }
+
+    /// Whether the peer has ended its side.
+    pub(crate) fn is_ended(&self) -> bool {
+        self.is_ended
+    }
+
+    /// Whether bytes from the socket are of use now.
+    pub(crate) fn wants_input(&self) -> bool {
+        self.is_starved && self.decodes()
+    }
+
+    /// Whether it can go on with what is pending.
+    pub(crate) fn can_go_on(&self) -> bool {
+        !self.is_starved && self.decodes()
+            || self.state == State::Answering && self.outbox.is_empty()
+    }
+
+    fn decodes(&self) -> bool {
+        let may_come = self.outbox.len() + self.undecided_records * REPLY_BYTES_MAX;
+        matches!(self.state, State::Open | State::Tailing)
+            && !self.is_full
+            && (self.undecided_records == 0 || may_come <= self.backlog_bytes_max)
+    }
+
+    /// After more is owed: stops decoding above the limit.
+    fn note_owed(&mut self) {
+        self.is_full |= self.outbox.len() > self.backlog_bytes_max;
+    }
+
+    /// After some was sent: decodes again from half the limit on.
+    pub(crate) fn note_sent(&mut self) {
+        self.is_full &= self.outbox.len() > self.backlog_bytes_max / 2;
+    }
+
+    /// Takes the `len` bytes that were read last.
+    pub(crate) fn receive<F: Fs>(
+        &mut self,
+        buffer: &mut ReadBuffer,
+        len: usize,
+        turn: &mut Turn<'_, F>,
+    ) {
+        let mut input = std::mem::take(&mut self.input);
+        input.take_in(buffer, len, |bytes| self.decode(bytes, turn));
+        self.input = input;
+        self.settle(turn.broker);
+    }
+
+    /// Goes on with what is pending.
+    pub(crate) fn go_on<F: Fs>(&mut self, turn: &mut Turn<'_, F>) {
+        let mut input = std::mem::take(&mut self.input);
+        input.go_on(|bytes| self.decode(bytes, turn));
+        self.input = input;
+        self.settle(turn.broker);
+    }
+
+    /// The peer will send no more: whole requests are answered, a part of one is dropped.
+    pub(crate) fn end_of_input<F: Fs>(&mut self, broker: &mut Broker<F>, now: Now) {
+        self.is_ended = true;
+        self.tell_refusal(now);
+        self.settle(broker);
+    }
+
+    /// Nothing more is decoded; what is owed is still sent.
+    pub(crate) fn finish(&mut self) {
+        self.state = State::Closing;
+        self.input = Input::default();
+    }
+
+    /// Answers an append, now that the flush is over.
+    pub(crate) fn decided<F: Fs>(&mut self, append: &Append, broker: &mut Broker<F>) {
+        let (asked, requests) = append.asked();
+        broker.count_answers(asked, requests);
+        match append {
+            Append::Run(run) => self
+                .codec
+                .encode_run(run, broker.verdict(run), &mut self.outbox),
+            Append::Refused(error) => self.codec.encode_refused(error, &mut self.outbox),
+            Append::Commit(commit) => {
+                let result = match commit {
+                    Ok(ticket) => broker.commit_error(*ticket).map_or(Ok(ticket.answer), Err),
+                    Err(error) => Err(error),
+                };
+                self.codec.encode_commit(result, &mut self.outbox);
+            }
+            Append::Produce(produce) => {
+                if !produce.answer(broker, &mut self.outbox) {
+                    self.finish();
+                }
+            }
+            Append::Offsets(commit) => commit.answer(broker, &mut self.outbox),
+        }
+        self.note_owed();
+        self.undecided -= 1;
+        if self.undecided > 0 {
+            return;
+        }
+        self.undecided_records = 0;
+        match self.state {
+            State::BeforeRequest => self.state = self.between_requests(),
+            State::BeforeReply => {
+                self.state = self.between_requests();
+                self.reply_own();
+            }
+            State::Open | State::Parked | State::Tailing | State::Answering | State::Closing => {}
+        }
+        self.settle(broker);
+    }
+
+    /// Where it stands while no request waits.
+    fn between_requests(&self) -> State {
+        if self.codec.is_consuming() {
+            State::Tailing
+        } else {
+            State::Open
+        }
+    }
+
+    /// Answers the parked request, or ends the tail with this.
+    pub(crate) fn answered<F: Fs>(&mut self, response: &Response, broker: &mut Broker<F>) {
+        broker.count_answers(Asked::by_line(response), 1);
+        self.answer(response);
+        self.settle(broker);
+    }
+
+    /// Notes that the bytes owed so far end with records of that partition, to be committed once the peer's machine has received them.
+    pub(crate) fn owe_receipt(&mut self, consume: ConsumeId, partition: u32, next_offset: i64) {
+        self.receipts.push_back(Receipt {
+            at: self.outbox.sent_total() + self.outbox.len(),
+            consume,
+            partition,
+            next_offset,
+        });
+    }
+
+    /// Whether any such records are still under way.
+    pub(crate) fn has_receipts(&self) -> bool {
+        !self.receipts.is_empty()
+    }
+
+    /// CONSUME and partition of the next such records that lie within the first `taken` bytes of the connection, and the offset behind them.
+    pub(crate) fn next_receipt(&mut self, taken: u64) -> Option<(ConsumeId, u32, i64)> {
+        let receipt = self.receipts.pop_front_if(|receipt| receipt.at <= taken)?;
+        Some((receipt.consume, receipt.partition, receipt.next_offset))
+    }
+
+    /// Decodes and executes requests at the front of `bytes`; returns how many bytes are done with.
+    fn decode<F: Fs>(&mut self, bytes: &[u8], turn: &mut Turn<'_, F>) -> usize {
+        if !matches!(self.protocol, Protocol::Lines)
+            && let Some(done) = self.decode_other(bytes, turn)
+        {
+            return done;
+        }
+        self.decode_lines(bytes, turn)
+    }
+
+    /// After an end of input, a session that has answered everything is closing; a CONSUME ends as by STOP.
+    fn settle<F: Fs>(&mut self, broker: &mut Broker<F>) {
+        if self.is_ended && self.is_starved && self.undecided == 0 {
+            if self.state == State::Tailing && self.codec.is_consuming() {
+                broker.stop(self.id);
+                self.answer(&Response::Done);
+            }
+            if self.state == State::Open {
+                self.state = State::Closing;
+            }
+        }
+        if self.state == State::Closing {
+            // Other consumers get its partitions at once, not after it has read its backlog.
+            if self.codec.is_consuming() {
+                broker.stop(self.id);
+            }
+            if !self.input.is_empty() {
+                self.input = Input::default();
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+mod tests;
