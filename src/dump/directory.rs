@@ -12,9 +12,8 @@ use std::path::Path;
 
 use crate::fs::{DirEntry, Fs};
 use crate::storage::data_dir::{
-    FORMAT_WITH_BATCHES, Found, Offsets, PropertiesFault, TopicFault, TopicFile, is_topic_name,
-    may_have_gaps, parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint,
-    read_text,
+    FORMAT_3, Found, Offsets, PropertiesFault, TopicFault, TopicFile, is_topic_name, may_have_gaps,
+    parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint, read_text,
 };
 use crate::storage::names::{FileKind, file_kind};
 
@@ -194,9 +193,9 @@ impl<'c, F: Fs> Check<'c, F> {
         let what = match read_text(self.fs, &path) {
             Ok(Some(text)) => match parse_properties(&text) {
                 Ok(_) => return Ok(()),
-                Err(PropertiesFault::OtherFormat(format)) if format > FORMAT_WITH_BATCHES => {
+                Err(PropertiesFault::OtherFormat(format)) if format > FORMAT_3 => {
                     return Err(Error::Unfit(format!(
-                        "{} has format {format}, this program knows format {FORMAT_WITH_BATCHES}: use the newer one that made it",
+                        "{} has format {format}, this program knows format {FORMAT_3}: use the newer one that made it",
                         self.root.display()
                     )));
                 }

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
 
-use super::{FORMAT_WITH_BATCHES, PROPERTIES, is_topic_name, read_text};
+use super::{FORMAT_WITH_BATCHES, PROPERTIES, is_topic_name, properties, read_text};
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
 pub(super) const LOG_START: &str = "log-start-offset";
@@ -29,9 +29,9 @@ pub struct Checkpoints<F: Fs> {
     has_spare: Cell<bool>,
     /// Whether the file system can only be read.
     is_read_only: Cell<bool>,
-    /// Whether the directory has the format that entries of layout 3 need.
-    has_batches: Cell<bool>,
-    /// Whether it may have that format in memory only: writing it failed.
+    /// The directory durably has at least this format.
+    durable_format: Cell<u32>,
+    /// Whether the last write of the format failed, so that what the file shows may not be durable.
     is_format_doubtful: Cell<bool>,
 }
 
@@ -56,7 +56,7 @@ impl<F: Fs> Checkpoints<F> {
             start,
             has_spare: Cell::new(false),
             is_read_only: Cell::new(false),
-            has_batches: Cell::new(false),
+            durable_format: Cell::new(0),
             is_format_doubtful: Cell::new(false),
         }
     }
@@ -218,31 +218,42 @@ impl<F: Fs> Checkpoints<F> {
     /// # Errors
     /// What the system says; no such entry may be written then.
     pub fn allow_batches(&self) -> Result<(), Error> {
-        if self.has_batches.get() {
+        self.raise_format(FORMAT_WITH_BATCHES, "record.version=3")
+    }
+
+    /// Durably raises `format=` to at least `format`; never lowers it. Call it before the first write of anything that a release with an older
+    /// format would misread or leave unprotected. `feature` names that in the log. After one success it costs a comparison.
+    ///
+    /// # Errors
+    /// An I/O error; the feature's data must not be written then.
+    pub(crate) fn raise_format(&self, format: u32, feature: &str) -> Result<(), Error> {
+        if self.durable_format.get() >= format {
             return Ok(());
         }
         let path = self.root.join(PROPERTIES);
         let text = read_text(&self.fs, &path).map_err(Error::io("read", &path))?;
         let text = text.unwrap_or_default();
-        let is_format = |line: &str| {
-            line.split_once('=')
-                .is_some_and(|(name, _)| name.trim() == "format")
-        };
-        let mut newer = format!("format={FORMAT_WITH_BATCHES}\n");
-        for line in text.lines().filter(|line| !is_format(line)) {
-            newer.push_str(line);
-            newer.push('\n');
-        }
-        if newer != text || self.is_format_doubtful.get() {
+        let is_format = |(name, _): &(&str, &str)| name.trim() == "format";
+        let current = properties(&text).find(is_format);
+        let current = current.map_or(0, |(_, value)| value.trim().parse().unwrap_or(0));
+        let format = format.max(current);
+        if format > current || self.is_format_doubtful.get() {
+            let mut raised = format!("format={format}\n");
+            for line in text.lines() {
+                if !line.split_once('=').as_ref().is_some_and(is_format) {
+                    raised.push_str(line);
+                    raised.push('\n');
+                }
+            }
             self.is_format_doubtful.set(true);
-            self.replace_text(&path, &newer)?;
+            self.replace_text(&path, &raised)?;
             self.is_format_doubtful.set(false);
             log::info!(
-                "{} has format={FORMAT_WITH_BATCHES} now, for record.version=3: older versions of mini-broker refuse it",
+                "{} has format={format} now, for {feature}: older versions of mini-broker refuse it",
                 self.root.display()
             );
         }
-        self.has_batches.set(true);
+        self.durable_format.set(format);
         Ok(())
     }
 

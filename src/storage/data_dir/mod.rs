@@ -50,9 +50,12 @@ pub use topic_files::{CreateError, Loaded};
 /// The format of a new data directory.
 pub const FORMAT: u32 = 1;
 
-/// The format of a directory that holds entries of layout 3, and the newest that this program knows. Versions that know only format 1 would cut such
+/// The format of a directory that holds entries of layout 3. Versions that know only format 1 would cut such
 /// segments as damaged.
 pub const FORMAT_WITH_BATCHES: u32 = 2;
+
+/// The format of a directory that holds anything that 0.2.0 would misread or leave unprotected, and the newest that this program knows.
+pub(crate) const FORMAT_3: u32 = 3;
 
 /// The largest partition number plus one: with the largest, the directory of a topic with the longest name still has a name of 255 bytes.
 pub const PARTITIONS_MAX: u32 = 100_000;
@@ -378,7 +381,7 @@ impl fmt::Display for PropertiesFault {
         match self {
             Self::OtherFormat(format) => write!(
                 f,
-                "it has format={format}, and this version knows only format={FORMAT} and {FORMAT_WITH_BATCHES}; use the version that wrote it, or another --data-dir"
+                "it has format={format}, and this version knows only format={FORMAT} to {FORMAT_3}; use the version that wrote it, or another --data-dir"
             ),
             Self::NoFormat => write!(
                 f,
@@ -400,7 +403,7 @@ pub fn parse_properties(text: &str) -> Result<Identity, PropertiesFault> {
             .map(|(_, value)| value.trim())
     };
     match value("format").map(str::parse::<u32>) {
-        Some(Ok(FORMAT..=FORMAT_WITH_BATCHES)) => {}
+        Some(Ok(FORMAT..=FORMAT_3)) => {}
         Some(Ok(format)) => return Err(PropertiesFault::OtherFormat(format)),
         Some(Err(_)) | None => return Err(PropertiesFault::NoFormat),
     }

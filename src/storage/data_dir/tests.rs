@@ -151,6 +151,19 @@ fn a_format_that_could_not_be_written_is_written_again() {
 }
 
 #[test]
+fn a_raised_format_is_durable_and_never_lowered() {
+    let fs = MemFs::new();
+    let (dir, _, _) = start(fs.clone());
+    let raised = text(&fs, "broker.properties").replace("format=1", "format=3");
+    dir.checkpoints().raise_format(FORMAT_3, "a test").unwrap();
+    drop(dir);
+    let disk = fs.crash(&mut |_| 0);
+    let (dir, _, _) = start(disk.clone());
+    dir.checkpoints().allow_batches().unwrap();
+    assert_eq!(text(&disk, "broker.properties"), raised);
+}
+
+#[test]
 fn a_second_broker_is_refused_and_changes_nothing() {
     let fs = MemFs::new();
     let (dir, _, _) = start(fs.clone());
@@ -210,7 +223,7 @@ fn the_marker_is_gone_for_good_before_anything_else_changes() {
 #[test]
 fn a_foreign_format_is_refused_by_name() {
     for (content, words) in [
-        ("format=3\nbroker.id=0\n", "format=3"),
+        ("format=4\nbroker.id=0\n", "format=4"),
         ("broker.id=0\n", "no line format=1"),
         ("format=one\n", "no line format=1"),
         ("format=1\nbroker.id=x\n", "broker.id is not a number"),
