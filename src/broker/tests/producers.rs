@@ -145,3 +145,18 @@ fn a_batch_that_a_full_disk_refused_still_comes_before_the_next_once_there_is_ro
         assert_eq!(sent.run.first_offset, i64::from(sequence) + 1);
     }
 }
+
+#[test]
+fn a_produce_to_a_lost_directory_leaves_the_topic_file_alone() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 1, &[]);
+    let file = |rig: &Rig| crate::fs::read_file(&rig.mem, Path::new("/data/topics/a"), 1000);
+    let before = file(&rig).unwrap();
+    for name in ["/data/LOCK", "/data/broker.properties"] {
+        rig.mem.remove_file(Path::new(name)).unwrap();
+    }
+    rig.pass(Duration::from_secs(2));
+    let refusal = send(&mut rig, 0, 0).unwrap_err();
+    assert_eq!(refusal.fault, BatchFault::Other(ErrorCode::ReadOnly));
+    assert_eq!(file(&rig).unwrap(), before);
+}

@@ -39,45 +39,13 @@ impl<F: Fs> Broker<F> {
         more: impl Iterator<Item = PlainRecord<'p>>,
         now: Now,
     ) -> (Option<Run>, Option<ApiError>) {
-        let (run, error) = match self.begin_append(target, first, now) {
+        let prepared = self.prepare_append(now, |broker| broker.route(target, first, now));
+        let (run, error) = match prepared {
             Ok(route) => self.append_run(route, first, more, now),
             Err(error) => (None, Some(error)),
         };
         self.stats.errors += u64::from(error.is_some());
         (run, error)
-    }
-
-    /// Finds the partition, and makes it ready for this turn's appends.
-    #[inline]
-    fn begin_append(
-        &mut self,
-        target: Target<'_>,
-        payload: &Payload<'_>,
-        now: Now,
-    ) -> Result<Route, ApiError> {
-        if self.space.is_watched() && self.durability.dirty.is_empty() {
-            self.check_space(now)?;
-        }
-        let route = self.route(target, payload, now)?;
-        self.make_ready(route.key, now)?;
-        Ok(route)
-    }
-
-    /// Makes a partition ready for a batch that comes encoded.
-    ///
-    /// # Errors
-    /// The partition takes no appends.
-    pub(super) fn begin_encoded(&mut self, key: PartitionKey, now: Now) -> Result<(), ApiError> {
-        if self.space.is_watched() && self.durability.dirty.is_empty() {
-            self.check_space(now)?;
-        }
-        let topic = self.partitions.get(key).map(|partition| partition.topic);
-        if let Some(id) = topic
-            && self.topics.get(id).is_some_and(|topic| topic.is_doubtful)
-        {
-            self.restore_topic(id)?;
-        }
-        self.make_ready(key, now)
     }
 
     /// Appends to the partition `key`, which has this number in its topic.
@@ -88,27 +56,28 @@ impl<F: Fs> Broker<F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, ApiError> {
-        self.make_ready(key, now)?;
-        let route = Route {
-            key,
-            number,
-            is_fixed: true,
-        };
+        let route = self.prepare_append(now, |_| Ok(Route::fixed(key, number)))?;
         let (run, error) = self.append_run(route, payload, std::iter::empty(), now);
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
 
-    /// Makes a partition ready for this turn's appends.
+    /// The first step of every append. Checks that the directory is ours, writable and has room; only then runs `resolve`, which finds the
+    /// partition and may create or alter its topic; then adds the partition to this turn's flush.
     ///
     /// # Errors
-    /// The partition takes no appends.
+    /// The broker or the partition accepts no appends, or `resolve` failed.
     #[inline]
-    fn make_ready(&mut self, key: PartitionKey, now: Now) -> Result<(), ApiError> {
-        if self.durability.dirty.is_empty() {
+    pub(in crate::broker) fn prepare_append(
+        &mut self,
+        now: Now,
+        resolve: impl FnOnce(&mut Self) -> Result<Route, ApiError>,
+    ) -> Result<Route, ApiError> {
+        if self.durability.dirty.is_empty() || self.ownership.is_refused() {
             self.last_heard = now.mono;
-            self.check_owner(now)?;
-            ensure_spare(&self.data_dir)?;
+            self.check_appends(now)?;
         }
+        let route = resolve(self)?;
+        let key = route.key;
         let partition = self
             .partitions
             .get_mut(key)
@@ -119,7 +88,7 @@ impl<F: Fs> Broker<F> {
         }
         match &partition.failure {
             Some(failure) => Err(failure.error.clone()),
-            None => Ok(()),
+            None => Ok(route),
         }
     }
 

@@ -13,6 +13,10 @@ use crate::fs::Fs;
 use crate::record::Record;
 use crate::storage::{Error, LogConfig, TimestampType};
 
+use super::route::Route;
+
+const RECORD_VERSION: &str = "record.version";
+
 impl<F: Fs> Broker<F> {
     /// Bytes to which the batches of the last request were unpacked. Those of the next begin anew.
     pub fn take_unpacked_bytes(&mut self) -> usize {
@@ -67,8 +71,16 @@ impl<F: Fs> Broker<F> {
         head: &BatchHead,
         now: Now,
     ) -> Result<AppendedBatch, BatchRefusal> {
-        self.take_batches(target, key, now)?;
-        self.begin_encoded(key, now)?;
+        let must_upgrade = self.must_upgrade(target, key)?;
+        self.prepare_append(now, |broker| {
+            let (id, topic) = broker.find_topic(target.topic)?;
+            if must_upgrade {
+                broker.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)?;
+            } else if topic.is_doubtful {
+                broker.restore_topic(id)?;
+            }
+            Ok(Route::fixed(key, number))
+        })?;
         let Some(partition) = self.partitions.get_mut(key) else {
             return Err(errors::topic_is_gone().into());
         };
@@ -107,31 +119,23 @@ impl<F: Fs> Broker<F> {
 }
 
 impl<F: Fs> Broker<F> {
-    /// Has the topic store batches from now on. One whose own config names another layout keeps it.
-    fn take_batches(
-        &mut self,
-        target: Target<'_>,
-        key: PartitionKey,
-        now: Now,
-    ) -> Result<(), BatchRefusal> {
-        const LAYOUT: &str = "record.version";
+    /// Whether the topic must change to `record.version=3` to store a batch. One whose own config names another version refuses it.
+    fn must_upgrade(&self, target: Target<'_>, key: PartitionKey) -> Result<bool, BatchRefusal> {
         let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
         if partition.log.config().record_version == Layout::V3 {
-            return Ok(());
+            return Ok(false);
         }
         let layout = partition.log.config().record_version;
         let topic = self.topics.get(partition.topic);
         let mut own = topic.iter().flat_map(|topic| topic.overrides.iter());
-        if own.any(|(name, _)| name == LAYOUT) {
+        if own.any(|(name, _)| name == RECORD_VERSION) {
             let name = quoted(target.topic);
             return Err(BatchRefusal {
                 fault: BatchFault::Layout,
                 ..errors::holds_no(&name, layout, "batches").into()
             });
         }
-        drop(own);
-        self.alter_topic(target.topic, &[(LAYOUT, "3")], now)?;
-        Ok(())
+        Ok(true)
     }
 }
 

@@ -29,6 +29,17 @@ pub(in crate::broker) struct Route {
     pub(in crate::broker) is_fixed: bool,
 }
 
+impl Route {
+    /// The route to a partition that the request names.
+    pub(in crate::broker) fn fixed(key: PartitionKey, number: u32) -> Self {
+        Self {
+            key,
+            number,
+            is_fixed: true,
+        }
+    }
+}
+
 impl<F: Fs> Broker<F> {
     /// The partition that an append goes to.
     #[inline]
