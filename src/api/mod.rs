@@ -13,6 +13,7 @@ mod groups;
 mod listings;
 mod members;
 mod text;
+pub(crate) mod word;
 
 use std::fmt;
 use std::rc::Rc;

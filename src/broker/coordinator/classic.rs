@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use super::kind::GroupKind;
 use crate::api::{
     ConnectionId, GroupDescription, GroupFault, GroupInfo, GroupState, Join, JoinRefusal, Joined,
     MemberAnswer, Membership, Now,
@@ -22,7 +23,7 @@ impl<F: Fs> Broker<F> {
     ) -> Option<Result<Joined, JoinRefusal>> {
         self.last_heard = now.mono;
         self.note_member(join.group, now);
-        if self.groups.has_consumers(join.group.as_bytes()) {
+        if self.live_kind(join.group.as_bytes()) == Some(GroupKind::Line) {
             // The broker shares the partitions of a group that CONSUMEs.
             return Some(Err(JoinRefusal {
                 fault: GroupFault::InconsistentProtocol,
@@ -89,7 +90,7 @@ impl<F: Fs> Broker<F> {
         if let Some(described) = self.classic.describe(group) {
             return described;
         }
-        if self.groups.has_consumers(group.as_bytes()) {
+        if self.live_kind(group.as_bytes()) == Some(GroupKind::Line) {
             return empty(GroupState::Stable);
         }
         if self.groups.is_unknown(group.as_bytes()) {
@@ -163,7 +164,7 @@ impl<F: Fs> Broker<F> {
         membership: &Membership<'_>,
         now: Now,
     ) -> Result<(), GroupFault> {
-        if self.groups.has_consumers(membership.group.as_bytes()) {
+        if self.live_kind(membership.group.as_bytes()) == Some(GroupKind::Line) {
             return Err(GroupFault::UnknownMember);
         }
         self.classic.check_commit(membership, now.mono)

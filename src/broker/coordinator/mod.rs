@@ -5,7 +5,9 @@
 mod classic;
 mod commits;
 mod deliver;
+mod kind;
 mod offsets;
 pub(super) mod offsets_topic;
 mod overview;
 pub(super) mod requests;
+pub(super) mod state_log;

@@ -2,24 +2,24 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Payload, Run, quoted};
+use crate::api::{ApiError, ErrorCode, Now, quoted};
 use crate::clock::Clock;
 use crate::fs::Fs;
-use crate::record::{Records, StoredRecord};
-use crate::storage::Error;
+use crate::record::StoredRecord;
 
+use super::state_log::{Appended, StateLog};
 use crate::broker::Broker;
-use crate::broker::configs::{Config, Overrides};
+use crate::broker::configs::Config;
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::forgotten::ForgottenKey;
 use crate::broker::groups::committed::offset_record::{self, Place, TOPIC};
-use crate::broker::partition::Before;
 
-/// Bytes that a start reads at a time.
-const LOAD_BYTES: u64 = 1024 * 1024;
-
-/// What became of an append so far.
-type Appended = Result<Run, ApiError>;
+/// The state log of all groups.
+pub(in crate::broker) const OFFSETS: StateLog = StateLog {
+    topic: TOPIC,
+    configs: &offset_record::CONFIGS,
+    contents: "committed offsets",
+};
 
 /// What a flush appended, to be decided when it was written.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl<F: Fs> Broker<F> {
             let key = pending.place().map(offset_record::key);
             let appended = key.map(|key| {
                 let value = offset_record::value(&pending.commit);
-                self.append_commit(&key, Some(&value), now)
+                self.append_state(OFFSETS, &key, Some(value.as_bytes()), now)
             });
             written.commits.push((pending, appended));
         }
@@ -68,7 +68,7 @@ impl<F: Fs> Broker<F> {
     }
 
     fn append_forgotten(&mut self, (_, key): &ForgottenKey, now: Now) -> Appended {
-        let appended = self.append_commit(key, None, now);
+        let appended = self.append_state(OFFSETS, key, None, now);
         let forgotten = &mut self.groups.committed.forgotten;
         appended.inspect(|run| forgotten.note_end(run.first_offset + 1))
     }
@@ -101,7 +101,7 @@ impl<F: Fs> Broker<F> {
         let written = forgotten
             .iter()
             .try_for_each(|key| self.append_forgotten(key, now).map(drop))
-            .and_then(|()| self.sync_forgotten(now));
+            .and_then(|()| self.sync_state(OFFSETS, self.groups.committed.forgotten.end(), now));
         if written.is_err() {
             for key in forgotten {
                 self.groups.committed.forgotten.retry(key, now.mono);
@@ -110,59 +110,11 @@ impl<F: Fs> Broker<F> {
         written
     }
 
-    /// Makes the records durable that forget something.
-    fn sync_forgotten(&mut self, now: Now) -> Result<(), ApiError> {
-        if self.topics.find(TOPIC.as_bytes()).is_none() {
-            return Ok(());
-        }
-        let key = self.offsets_partition(now)?;
-        let Some(partition) = self.partitions.get_mut(key) else {
-            return Ok(());
-        };
-        let log = &mut partition.log;
-        if log.durable_offset() >= self.groups.committed.forgotten.end() {
-            return Ok(());
-        }
-        let before = Before::of(log);
-        if let Err(error) = log.write() {
-            return Err(self.fail_turn(key, &error));
-        }
-        let result = log.sync();
-        self.note_work(key, before, now.mono);
-        self.stats.fsyncs += u64::from(result.is_ok());
-        result.map_err(|error| self.explain_error(key, &error))
-    }
-
-    fn append_commit(&mut self, key: &[u8], value: Option<&str>, now: Now) -> Appended {
-        if self.space.is_watched() && self.durability.dirty.is_empty() {
-            self.check_space(now)?;
-        }
-        let to = self.offsets_partition(now)?;
-        let payload = Payload::Record {
-            timestamp: None,
-            key: Some(key),
-            value: value.map(str::as_bytes),
-            headers: &[],
-        };
-        self.append_to(to, 0, &payload, now)
-    }
-
-    /// The partition that holds committed offsets; the topic is made where it is missing.
-    fn offsets_partition(&mut self, now: Now) -> Result<PartitionKey, ApiError> {
-        let id = match self.topics.find(TOPIC.as_bytes()) {
-            Some(id) => id,
-            None => self.create(TOPIC, 1, Overrides::of_topic(offset_record::CONFIGS)?, now)?,
-        };
-        let topic = self.topics.get(id);
-        let first = topic.and_then(|topic| topic.partitions.first().copied());
-        first.ok_or_else(crate::broker::errors::topic_is_gone)
-    }
-
     /// After the flush: what is committed is in force, what is not is as it was before.
     pub(in crate::broker) fn decide_commits(&mut self, written: Written, clock: &dyn Clock) {
         let mono = clock.now().mono;
         for (forgotten, appended) in written.forgotten {
-            if let Some(error) = self.error_of(appended) {
+            if let Some(error) = self.state_error(appended) {
                 // That the partition takes nothing is known, and this is tried again each second.
                 let level = if error.code == ErrorCode::ReadOnly {
                     log::Level::Debug
@@ -178,7 +130,7 @@ impl<F: Fs> Broker<F> {
         }
         for (pending, appended) in written.commits {
             let is_appended = matches!(appended, Some(Ok(_)));
-            let error = appended.and_then(|appended| self.error_of(appended));
+            let error = appended.and_then(|appended| self.state_error(appended));
             let is_refused = error.is_some();
             if let Some(owner) = self.groups.decide(&pending, error) {
                 self.renew_deadline(owner);
@@ -192,26 +144,14 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    fn error_of(&self, appended: Appended) -> Option<ApiError> {
-        match appended {
-            Err(error) => Some(error),
-            Ok(run) => {
-                let verdict = self.verdict(&run);
-                let is_good = run.first_offset < verdict.good_below;
-                (!is_good).then(|| verdict.error.clone()).flatten()
-            }
-        }
-    }
-
     /// Reads what was committed. Offsets of topics that are gone are forgotten; one beyond the end of its log goes back to the end.
     pub(in crate::broker) fn load_commits(&mut self, now: Now) {
-        let id = self.topics.find(TOPIC.as_bytes());
-        let Some(topic) = id.and_then(|id| self.topics.get(id)) else {
+        if self.state_partition(OFFSETS).is_none() {
             return;
-        };
-        for key in topic.partitions.clone() {
-            self.load_partition(key);
         }
+        let end = self.state_end_offset(OFFSETS);
+        self.groups.committed.forgotten.note_end(end);
+        self.replay_state(OFFSETS, Self::load_record);
         self.groups.set_time(now.wall_ms);
         let (topics, partitions, unserved) = (&self.topics, &self.partitions, &self.unserved);
         let count = self.groups.committed.compare(|topic, number| {
@@ -232,48 +172,7 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// `STORAGE`: the start could not read them.
     pub fn check_commits(&self) -> Result<(), ApiError> {
-        self.check_served(TOPIC.as_bytes())
-    }
-
-    fn load_partition(&mut self, key: PartitionKey) {
-        let Some(partition) = self.partitions.get_mut(key) else {
-            return;
-        };
-        let mut offset = partition.log.log_start_offset();
-        // Not only what readers see: a commit that a start could not sync was in force before.
-        let end = partition.log.written_offset();
-        self.groups.committed.forgotten.note_end(end);
-        let mut records = Records::new();
-        while offset < end {
-            records.clear();
-            let Some(partition) = self.partitions.get_mut(key) else {
-                return;
-            };
-            let read = partition.log.read_written(offset, LOAD_BYTES, &mut records);
-            let next = match read {
-                Ok(outcome) => outcome.next_offset,
-                Err(Error::Corrupt(damage)) => {
-                    log::error!(
-                        "{TOPIC} is damaged at offset {offset}: commits before {} are lost",
-                        damage.next
-                    );
-                    self.stats.corrupt_records += 1;
-                    damage.next
-                }
-                Err(error) => {
-                    log::error!("committed offsets could not be read: {error}");
-                    self.unserved.insert(TOPIC.to_owned(), error.to_string());
-                    return;
-                }
-            };
-            for record in records.iter() {
-                self.load_record(&record);
-            }
-            if next <= offset {
-                return;
-            }
-            offset = next;
-        }
+        self.check_state(OFFSETS)
     }
 
     fn load_record(&mut self, stored: &StoredRecord<'_>) {

@@ -37,8 +37,7 @@ impl<F: Fs> Broker<F> {
                 ),
             ));
         }
-        let name = std::str::from_utf8(consume.group);
-        if name.is_ok_and(|name| self.classic.has_members(name)) {
+        if self.has_kafka_members(consume.group) {
             return Err(ApiError::new(
                 ErrorCode::BadArgument,
                 format!(
@@ -225,8 +224,7 @@ impl<F: Fs> Broker<F> {
         };
         let pending = self.groups.committed.commit(place, Commit::at(offset))?;
         self.groups.overrule(place, self.turn);
-        let name = std::str::from_utf8(group).unwrap_or_default();
-        let is_contested = self.groups.contest(place) || self.classic.has_members(name);
+        let is_contested = self.groups.contest(place) || self.has_kafka_members(group);
         let answer = if is_contested {
             CommitAnswer::Held
         } else {
@@ -248,8 +246,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn check_known(&self, group: &[u8]) -> Result<(), ApiError> {
         check_name(group)?;
         self.check_commits()?;
-        let name = std::str::from_utf8(group);
-        if !self.groups.is_unknown(group) || name.is_ok_and(|name| self.classic.has_members(name)) {
+        if !self.groups.is_unknown(group) || self.live_kind(group).is_some() {
             return Ok(());
         }
         Err(ApiError::new(

@@ -10,6 +10,8 @@
 
 use std::borrow::Cow;
 
+use crate::api::word::{escape, unescape};
+
 /// The topic that holds them.
 pub(in crate::broker) const TOPIC: &str = "__consumer_offsets";
 
@@ -54,15 +56,7 @@ impl Commit {
 
 /// The key of a partition's offset.
 pub(in crate::broker) fn key(place: Place<'_>) -> Box<[u8]> {
-    let mut key = Vec::with_capacity(place.group.len() + place.topic.len() + 12);
-    for &byte in place.group {
-        // Names without these bytes are their own escaped form, so keys of any age read back.
-        if byte <= b' ' || byte == 0x7f || byte == b'=' {
-            key.extend_from_slice(format!("={byte:02X}").as_bytes());
-        } else {
-            key.push(byte);
-        }
-    }
+    let mut key = escape(place.group).into_owned();
     key.extend_from_slice(format!(" {}/{}", place.topic, place.partition).as_bytes());
     key.into()
 }
@@ -74,24 +68,6 @@ pub(in crate::broker) fn parse_key(key: &[u8]) -> Option<(Cow<'_, [u8]>, &str, u
     let rest = std::str::from_utf8(rest.get(1..)?).ok()?;
     let (topic, partition) = rest.rsplit_once('/')?;
     Some((unescape(group)?, topic, partition.parse().ok()?))
-}
-
-fn unescape(name: &[u8]) -> Option<Cow<'_, [u8]>> {
-    if !name.contains(&b'=') {
-        return Some(Cow::Borrowed(name));
-    }
-    let mut parts = name.split(|&byte| byte == b'=');
-    let mut whole = parts.next()?.to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        if !digits.iter().all(u8::is_ascii_hexdigit) {
-            return None;
-        }
-        let digits = std::str::from_utf8(digits).ok()?;
-        whole.push(u8::from_str_radix(digits, 16).ok()?);
-        whole.extend_from_slice(rest);
-    }
-    Some(Cow::Owned(whole))
 }
 
 /// The value of an offset.
