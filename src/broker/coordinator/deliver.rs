@@ -78,12 +78,12 @@ impl<F: Fs> Broker<F> {
         let Some(member) = self.groups.member(connection) else {
             return Ok(Step::Wait);
         };
-        let (share, from) = (member.share, member.from);
-        let commit = self.groups.committed(share, next.number).cloned();
+        let (subscription, from) = (member.subscription, member.from);
+        let commit = self.groups.committed(subscription, next.number).cloned();
         let wanted = match &commit {
             Some(commit) => commit.lost.unwrap_or(commit.offset),
             None => self.groups.start_of(
-                share,
+                subscription,
                 next.number,
                 match from {
                     StartAt::Earliest => earliest,
@@ -104,7 +104,7 @@ impl<F: Fs> Broker<F> {
         }
         if wanted > to && commit.is_some() {
             // Otherwise new records would lie below the committed offset, and never be delivered.
-            drop(self.groups.commit(share, next.number, to));
+            drop(self.groups.commit(subscription, next.number, to));
         }
         Ok(Step::Give(self.reset(next, wanted, to)))
     }

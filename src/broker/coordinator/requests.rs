@@ -10,7 +10,9 @@ use crate::fs::Fs;
 use crate::storage::Log;
 
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
-use crate::broker::groups::{Acknowledged, ConsumeId, Leave, Member, ShareId, Ticket, check_name};
+use crate::broker::groups::{
+    Acknowledged, ConsumeId, Leave, Member, SubscriptionId, Ticket, check_name,
+};
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Outcome, errors};
 
@@ -48,11 +50,11 @@ impl<F: Fs> Broker<F> {
         }
         let topic = self.topic_name(consume.topic)?;
         self.groups.set_time(now.wall_ms);
-        let share = self.groups.share(consume.group, &topic)?;
+        let subscription = self.groups.subscription(consume.group, &topic)?;
         self.waiters
             .park(connection, Wait::Consume(Vec::new()), None);
-        self.groups.join(connection, share, consume);
-        self.rebalance(share);
+        self.groups.join(connection, subscription, consume);
+        self.rebalance(subscription);
         self.waiters.wake_one(connection);
         Ok(Outcome::Streaming(Response::Consuming))
     }
@@ -66,21 +68,24 @@ impl<F: Fs> Broker<F> {
         if !self.groups.has_members() {
             return;
         }
-        if let Some(share) = self.groups.leave(connection, how, self.turn) {
-            self.rebalance(share);
+        if let Some(subscription) = self.groups.leave(connection, how, self.turn) {
+            self.rebalance(subscription);
         }
     }
 
     /// Assigns the partitions of a topic anew, after a member joined or left or partitions were added.
-    fn rebalance(&mut self, share: ShareId) {
-        let topic = self.groups.get(share).map(|share| &share.topic);
+    fn rebalance(&mut self, subscription: SubscriptionId) {
+        let topic = self
+            .groups
+            .get(subscription)
+            .map(|subscription| &subscription.topic);
         let id = topic.and_then(|topic| self.topics.find(topic.as_bytes()));
         let topic = id.and_then(|id| self.topics.get(id));
         let keys = topic.map(|topic| topic.partitions.as_slice());
         let keys = keys.unwrap_or_default();
-        let changed = self.groups.rebalance(share, keys, self.turn);
+        let changed = self.groups.rebalance(subscription, keys, self.turn);
         for &connection in &changed {
-            self.set_starts(share, connection);
+            self.set_starts(subscription, connection);
         }
         for connection in changed {
             if let Some(member) = self.groups.member(connection) {
@@ -94,7 +99,7 @@ impl<F: Fs> Broker<F> {
 
     /// Sets where a member that starts at the latest offset begins in its new partitions, and has that committed: a group that is restarted before its
     /// first record came continues there.
-    fn set_starts(&mut self, share: ShareId, connection: ConnectionId) {
+    fn set_starts(&mut self, subscription: SubscriptionId, connection: ConnectionId) {
         let Some(member) = self.groups.member(connection) else {
             return;
         };
@@ -104,25 +109,25 @@ impl<F: Fs> Broker<F> {
         for (number, key) in member.unbegun() {
             let log = self.partitions.get(key).map(|partition| &partition.log);
             if let Some(latest) = log.map(Log::high_watermark) {
-                let first = self.groups.start_of(share, number, latest);
-                if self.groups.latest(share, number).is_none() {
-                    self.groups.commit_start(share, number, first);
+                let first = self.groups.start_of(subscription, number, latest);
+                if self.groups.latest(subscription, number).is_none() {
+                    self.groups.commit_start(subscription, number, first);
                 }
             }
         }
     }
 
     /// Assigns the partitions of a topic that has more of them now.
-    pub(in crate::broker) fn share_anew(&mut self, topic: &str) {
-        for share in self.groups.of_topic(topic) {
-            self.rebalance(share);
+    pub(in crate::broker) fn rebalance_topic(&mut self, topic: &str) {
+        for subscription in self.groups.of_topic(topic) {
+            self.rebalance(subscription);
         }
     }
 
     /// Ends the consumers of a deleted topic, and forgets its committed offsets.
     pub(in crate::broker) fn end_consumers(&mut self, topic: &str) {
-        for share in self.groups.of_topic(topic) {
-            for connection in self.groups.drop_share(share) {
+        for subscription in self.groups.of_topic(topic) {
+            for connection in self.groups.drop_subscription(subscription) {
                 self.waiters
                     .end_one(connection, errors::topic_deleted(topic));
             }
@@ -140,12 +145,12 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Ticket, ApiError> {
         let below = offset.saturating_add(1);
         let member = self.groups.member(connection);
-        let Some(share) = member.map(|member| member.share) else {
+        let Some(subscription) = member.map(|member| member.subscription) else {
             return Err(not_assigned(format!(
                 "partition {partition} is not this connection's: it consumes nothing"
             )));
         };
-        let committed = self.groups.latest(share, partition);
+        let committed = self.groups.latest(subscription, partition);
         let Some(member) = self.groups.member_mut(connection) else {
             return Err(errors::topic_is_gone());
         };
@@ -165,7 +170,9 @@ impl<F: Fs> Broker<F> {
                 )));
             }
             // The offset is committed already, so nothing has to be written.
-            Acknowledged::NotSent(None) if self.has_committed(share, partition, below) => None,
+            Acknowledged::NotSent(None) if self.has_committed(subscription, partition, below) => {
+                None
+            }
             Acknowledged::NotSent(None) => {
                 return Err(not_assigned(format!(
                     "nothing of partition {partition} was sent since this connection has it"
@@ -174,11 +181,11 @@ impl<F: Fs> Broker<F> {
             Acknowledged::NotSent(Some(position)) => {
                 return Err(not_sent(partition, offset, position));
             }
-            Acknowledged::Nothing => self.groups.pending(share, partition),
+            Acknowledged::Nothing => self.groups.pending(subscription, partition),
             Acknowledged::Commit(below) => {
-                let pending = self.groups.commit(share, partition, below);
+                let pending = self.groups.commit(subscription, partition, below);
                 if pending.is_err() {
-                    self.groups.take_back(share, partition);
+                    self.groups.take_back(subscription, partition);
                     self.renew_deadline(connection);
                 }
                 pending?
@@ -198,8 +205,8 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Whether everything below that offset is committed.
-    fn has_committed(&self, share: ShareId, partition: u32, below: i64) -> bool {
-        let commit = self.groups.committed(share, partition);
+    fn has_committed(&self, subscription: SubscriptionId, partition: u32, below: i64) -> bool {
+        let commit = self.groups.committed(subscription, partition);
         commit.is_some_and(|commit| below <= commit.offset)
     }
 

@@ -2,7 +2,7 @@
 //! written here.
 //!
 //! The connections that consume a topic in one group share its partitions; topics of one group have nothing to do with each other, so
-//! the unit is the [`Share`], a group's place in a topic. A partition that moves has a gate: its new owner is given nothing before
+//! the unit is the [`Subscription`], a group's place in a topic. A partition that moves has a gate: its new owner is given nothing before
 //! each one that had it was told so, and then only in a later turn, so that the news is on its way first.
 //!
 //! Kafka's clients share partitions by themselves: their groups are in `classic`, and only the committed offsets are common to both kinds.
@@ -16,6 +16,7 @@
 
 pub(super) mod classic;
 pub(super) mod committed;
+mod expiry;
 mod line;
 mod ownership;
 
@@ -37,7 +38,7 @@ use line::underway::Underway;
 const NAME_BYTES_MAX: usize = 249;
 
 /// Pairs of a group and a topic that its members consume, at most: each costs memory for as long as the group is remembered.
-const SHARES_MAX: usize = 100_000;
+const SUBSCRIPTIONS_MAX: usize = 100_000;
 
 /// Interval between group-expiry passes. The first comes so long after a start, when consumers can be back.
 const EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
@@ -51,21 +52,21 @@ pub struct Ticket {
     pub answer: CommitAnswer,
 }
 
-/// A [`Share`]'s place in the table.
+/// A [`Subscription`]'s place in the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) struct ShareId(usize);
+pub(super) struct SubscriptionId(usize);
 
 /// A group that somebody consumed in.
 #[derive(Debug, Default)]
 struct Group {
-    shares: BTreeMap<Rc<str>, ShareId>,
+    subscriptions: BTreeMap<Rc<str>, SubscriptionId>,
     /// When a member last came or went, by the wall clock.
     used_ms: i64,
 }
 
 /// A group's place in a topic.
 #[derive(Debug)]
-pub(super) struct Share {
+pub(super) struct Subscription {
     pub(super) group: Rc<[u8]>,
     pub(super) topic: Rc<str>,
     /// In the order in which they came.
@@ -73,7 +74,7 @@ pub(super) struct Share {
     parts: Vec<Part>,
 }
 
-impl Share {
+impl Subscription {
     /// One of its partitions, as committed offsets name it.
     fn place(&self, partition: u32) -> Place<'_> {
         Place {
@@ -84,7 +85,7 @@ impl Share {
     }
 }
 
-/// A partition, as the members of a share have it.
+/// A partition, as the members of a subscription have it.
 #[derive(Debug, Default)]
 struct Part {
     owner: Option<ConnectionId>,
@@ -121,7 +122,7 @@ pub(super) enum Leave {
 #[derive(Debug)]
 pub(super) struct Groups {
     by_name: BTreeMap<Rc<[u8]>, Group>,
-    shares: Slab<Share>,
+    subscriptions: Slab<Subscription>,
     members: HashMap<ConnectionId, Member>,
     /// How many members there were so far.
     joined: u64,
@@ -143,7 +144,7 @@ impl Groups {
     pub(super) fn new(started: Duration) -> Self {
         Self {
             by_name: BTreeMap::new(),
-            shares: Slab::new(),
+            subscriptions: Slab::new(),
             members: HashMap::new(),
             joined: 0,
             underway: BTreeMap::new(),
@@ -188,30 +189,34 @@ impl Groups {
         !self.by_name.contains_key(group) && !self.committed.has_group(group)
     }
 
-    pub(super) fn get(&self, share: ShareId) -> Option<&Share> {
-        self.shares.get(share.0)
+    pub(super) fn get(&self, subscription: SubscriptionId) -> Option<&Subscription> {
+        self.subscriptions.get(subscription.0)
     }
 
-    pub(super) fn find(&self, group: &[u8], topic: &str) -> Option<ShareId> {
-        self.by_name.get(group)?.shares.get(topic).copied()
+    pub(super) fn find(&self, group: &[u8], topic: &str) -> Option<SubscriptionId> {
+        self.by_name.get(group)?.subscriptions.get(topic).copied()
     }
 
     /// A group's place in a topic, made where it is missing.
     ///
     /// # Errors
     /// `BAD_ARGUMENT` where there are too many.
-    pub(super) fn share(&mut self, group: &[u8], topic: &str) -> Result<ShareId, ApiError> {
+    pub(super) fn subscription(
+        &mut self,
+        group: &[u8],
+        topic: &str,
+    ) -> Result<SubscriptionId, ApiError> {
         if let Some(id) = self.find(group, topic) {
             return Ok(id);
         }
-        if self.shares.len() >= SHARES_MAX {
+        if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
             self.drop_unused();
         }
-        if self.shares.len() >= SHARES_MAX {
+        if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
             return Err(ApiError::new(
                 ErrorCode::BadArgument,
                 format!(
-                    "group {} in topic {topic} would be one too many: the broker remembers {SHARES_MAX} pairs of a group and a topic",
+                    "group {} in topic {topic} would be one too many: the broker remembers {SUBSCRIPTIONS_MAX} pairs of a group and a topic",
                     quoted(group)
                 ),
             ));
@@ -221,14 +226,14 @@ impl Groups {
             None => group.into(),
         };
         let topic: Rc<str> = topic.into();
-        let id = ShareId(self.shares.insert(Share {
+        let id = SubscriptionId(self.subscriptions.insert(Subscription {
             group: Rc::clone(&name),
             topic: Rc::clone(&topic),
             members: Vec::new(),
             parts: Vec::new(),
         }));
         let group = self.by_name.entry(name).or_default();
-        group.shares.insert(topic, id);
+        group.subscriptions.insert(topic, id);
         group.used_ms = group.used_ms.max(self.wall_ms);
         Ok(id)
     }
@@ -256,8 +261,11 @@ impl Groups {
     /// Whether connections CONSUME in the group.
     pub(super) fn has_consumers(&self, group: &[u8]) -> bool {
         let group = self.by_name.get(group);
-        let mut shares = group.iter().flat_map(|group| group.shares.values());
-        shares.any(|id| self.get(*id).is_some_and(|share| !share.members.is_empty()))
+        let mut subscriptions = group.iter().flat_map(|group| group.subscriptions.values());
+        subscriptions.any(|id| {
+            self.get(*id)
+                .is_some_and(|subscription| !subscription.members.is_empty())
+        })
     }
 
     pub(super) fn member(&self, connection: ConnectionId) -> Option<&Member> {
@@ -276,10 +284,10 @@ impl Groups {
         has_more: impl Fn(&Held) -> bool,
     ) -> Option<Next> {
         let member = self.members.get(&connection)?;
-        let share = self.shares.get(member.share.0)?;
+        let subscription = self.subscriptions.get(member.subscription.0)?;
         let is_open = |number: u32| {
             let place = usize::try_from(number).unwrap_or(usize::MAX);
-            share
+            subscription
                 .parts
                 .get(place)
                 .is_some_and(|part| part.is_open(turn))
@@ -287,147 +295,66 @@ impl Groups {
         member.next(|held| is_open(held.number) && has_more(held))
     }
 
-    /// Where the members of a share began in a partition without a commit; the first of them decides.
-    pub(super) fn start_of(&mut self, id: ShareId, partition: u32, first: i64) -> i64 {
+    /// Where the members of a subscription began in a partition without a commit; the first of them decides.
+    pub(super) fn start_of(&mut self, id: SubscriptionId, partition: u32, first: i64) -> i64 {
         let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        let share = self.shares.get_mut(id.0);
-        let part = share.and_then(|share| share.parts.get_mut(place));
+        let subscription = self.subscriptions.get_mut(id.0);
+        let part = subscription.and_then(|subscription| subscription.parts.get_mut(place));
         part.map_or(first, |part| *part.start.get_or_insert(first))
     }
 
-    /// The shares of all groups in a topic.
-    pub(super) fn of_topic(&self, topic: &str) -> Vec<ShareId> {
+    /// The subscriptions of all groups in a topic.
+    pub(super) fn of_topic(&self, topic: &str) -> Vec<SubscriptionId> {
         let of_topic = self
-            .shares
+            .subscriptions
             .iter()
-            .filter(|(_, share)| *share.topic == *topic);
-        of_topic.map(|(id, _)| ShareId(id)).collect()
+            .filter(|(_, subscription)| *subscription.topic == *topic);
+        of_topic.map(|(id, _)| SubscriptionId(id)).collect()
     }
 
-    /// Forgets a share and returns its members. Its committed offsets stay.
-    pub(super) fn drop_share(&mut self, id: ShareId) -> Vec<ConnectionId> {
-        let Some(share) = self.shares.try_remove(id.0) else {
+    /// Forgets a subscription and returns its members. Its committed offsets stay.
+    pub(super) fn drop_subscription(&mut self, id: SubscriptionId) -> Vec<ConnectionId> {
+        let Some(subscription) = self.subscriptions.try_remove(id.0) else {
             return Vec::new();
         };
-        for connection in &share.members {
+        for connection in &subscription.members {
             self.members.remove(connection);
         }
-        self.underway.retain(|_, underway| underway.share != id);
-        if let Some(group) = self.by_name.get_mut(&share.group) {
-            group.shares.remove(&share.topic);
-            if group.shares.is_empty() {
-                self.by_name.remove(&share.group);
+        self.underway
+            .retain(|_, underway| underway.subscription != id);
+        if let Some(group) = self.by_name.get_mut(&subscription.group) {
+            group.subscriptions.remove(&subscription.topic);
+            if group.subscriptions.is_empty() {
+                self.by_name.remove(&subscription.group);
             }
         }
-        share.members
+        subscription.members
     }
 
     /// How many connections consume in a group.
     pub(super) fn members_of(&self, group: &[u8]) -> usize {
         let group = self.by_name.get(group);
-        let shares = group.into_iter().flat_map(|group| group.shares.values());
-        let shares = shares.filter_map(|id| self.shares.get(id.0));
-        shares.map(|share| share.members.len()).sum()
+        let subscriptions = group
+            .into_iter()
+            .flat_map(|group| group.subscriptions.values());
+        let subscriptions = subscriptions.filter_map(|id| self.subscriptions.get(id.0));
+        subscriptions
+            .map(|subscription| subscription.members.len())
+            .sum()
     }
 
     /// Forgets a group without members and all that it committed. Returns the topics of which there is something to be forgotten on the disk.
     pub(super) fn forget(&mut self, group: &[u8]) -> Vec<String> {
         let topics = self.committed.topics(group).map(str::to_owned).collect();
         self.committed.forget_group(group);
-        let shares = self.by_name.get(group);
-        let shares = shares.map(|group| group.shares.values().copied().collect());
-        let shares: Vec<ShareId> = shares.unwrap_or_default();
-        for share in shares {
-            self.drop_share(share);
+        let subscriptions = self.by_name.get(group);
+        let subscriptions =
+            subscriptions.map(|group| group.subscriptions.values().copied().collect());
+        let subscriptions: Vec<SubscriptionId> = subscriptions.unwrap_or_default();
+        for subscription in subscriptions {
+            self.drop_subscription(subscription);
         }
         topics
-    }
-
-    /// When [`Groups::expire`] wants to be called.
-    pub(super) fn expiry_due(&self) -> Option<Duration> {
-        (!self.is_empty()).then_some(self.next_expiry)
-    }
-
-    /// Takes note of when each group with committed offsets had members last ([`Committed::note_members`]). `has_others` tells of members that are not known
-    /// here.
-    pub(super) fn note_members(&mut self, slack_ms: i64, has_others: impl Fn(&[u8]) -> bool) {
-        let (by_name, shares, wall_ms) = (&self.by_name, &self.shares, self.wall_ms);
-        self.committed.note_members(slack_ms, |name| {
-            let group = by_name.get(name);
-            let mut ids = group.into_iter().flat_map(|group| group.shares.values());
-            let has_members = |id: &ShareId| {
-                let share = shares.get(id.0);
-                share.is_some_and(|share| !share.members.is_empty())
-            };
-            if ids.any(has_members) || has_others(name) {
-                wall_ms
-            } else {
-                group.map_or(i64::MIN, |group| group.used_ms)
-            }
-        });
-    }
-
-    /// Forgets the groups without members in which nobody came, went or committed for `retention_ms`. `age_ms` gives the age of a time. Returns their names.
-    pub(super) fn expire(
-        &mut self,
-        retention_ms: i64,
-        mono: Duration,
-        age_ms: impl Fn(i64) -> i64,
-    ) -> BTreeSet<Rc<[u8]>> {
-        self.next_expiry = mono.saturating_add(EXPIRY_INTERVAL);
-        let mut expired = BTreeSet::new();
-        let mut unused = Vec::new();
-        for (name, group) in &self.by_name {
-            let shares = || group.shares.values().filter_map(|id| self.shares.get(id.0));
-            if shares().all(|share| share.members.is_empty()) {
-                unused.extend(group.shares.values().copied());
-                let committed_ms = self.committed.used_ms(name).unwrap_or(i64::MIN);
-                let used_ms = group.used_ms.max(committed_ms);
-                if age_ms(used_ms) >= retention_ms {
-                    expired.insert(Rc::clone(name));
-                }
-            }
-        }
-        for id in unused {
-            if let Some(share) = self.shares.get_mut(id.0) {
-                let mut parts = share.parts.iter().zip(0_u32..);
-                let is_needed = parts.any(|(part, number)| {
-                    let is_committed = || self.committed.get(share.place(number)).is_some();
-                    part.is_underway || part.is_owed && !is_committed()
-                });
-                if !is_needed {
-                    share.parts = Vec::new();
-                }
-            }
-        }
-        for name in &expired {
-            let group = self.by_name.get(name);
-            let ids = group.map(|group| group.shares.values().copied().collect());
-            let ids: Vec<ShareId> = ids.unwrap_or_default();
-            for id in ids {
-                self.drop_share(id);
-            }
-        }
-        let is_in_use = |group: &[u8]| self.by_name.contains_key(group);
-        let committed = &mut self.committed;
-        expired.extend(committed.expire(retention_ms, age_ms, is_in_use));
-        expired
-    }
-
-    /// Drops the shares without members and offsets.
-    fn drop_unused(&mut self) {
-        let is_unused = |share: &Share| {
-            share.members.is_empty() && !self.committed.has_topic(&share.group, &share.topic)
-        };
-        let unused: Vec<ShareId> = self
-            .shares
-            .iter()
-            .filter(|(_, share)| is_unused(share))
-            .map(|(id, _)| ShareId(id))
-            .collect();
-        for id in unused {
-            self.drop_share(id);
-        }
     }
 
     /// GROUPS.
@@ -436,14 +363,24 @@ impl Groups {
         let names = self.by_name.keys().chain(self.committed.groups());
         let names: BTreeSet<&Rc<[u8]>> = names.collect();
         let info = |name: &Rc<[u8]>| {
-            let shares = self.by_name.get(name).map(|group| group.shares.values());
-            let shares = shares.into_iter().flatten();
-            let shares: Vec<&Share> = shares.filter_map(|id| self.shares.get(id.0)).collect();
-            let consumed = shares.iter().map(|share| &*share.topic);
+            let subscriptions = self
+                .by_name
+                .get(name)
+                .map(|group| group.subscriptions.values());
+            let subscriptions = subscriptions.into_iter().flatten();
+            let subscriptions: Vec<&Subscription> = subscriptions
+                .filter_map(|id| self.subscriptions.get(id.0))
+                .collect();
+            let consumed = subscriptions
+                .iter()
+                .map(|subscription| &*subscription.topic);
             let topics: BTreeSet<&str> = consumed.chain(self.committed.topics(name)).collect();
             GroupInfo {
                 group: name[..].into(),
-                members: shares.iter().map(|share| small(share.members.len())).sum(),
+                members: subscriptions
+                    .iter()
+                    .map(|subscription| small(subscription.members.len()))
+                    .sum(),
                 topics: small(topics.len()),
             }
         };

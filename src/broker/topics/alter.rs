@@ -156,7 +156,7 @@ impl<F: Fs> Broker<F> {
             return;
         };
         let (name, count) = (topic.name.to_string(), topic.partition_count());
-        self.share_anew(&name);
+        self.rebalance_topic(&name);
         self.groups.committed.begin_partitions(&name, from..count);
         log::info!("topic={name} has partitions={count}, before {from}");
     }

@@ -9,7 +9,7 @@ use crate::record::Records;
 
 use super::unacked::Unacked;
 use super::underway::Sent;
-use crate::broker::groups::{ConsumeId, ShareId};
+use crate::broker::groups::{ConsumeId, SubscriptionId};
 
 /// A partition that a member has.
 #[derive(Debug)]
@@ -66,7 +66,7 @@ pub(in crate::broker) struct Next {
 #[derive(Debug)]
 pub(in crate::broker) struct Member {
     pub(in crate::broker) id: ConsumeId,
-    pub(in crate::broker) share: ShareId,
+    pub(in crate::broker) subscription: SubscriptionId,
     pub(in crate::broker) name: Box<str>,
     pub(in crate::broker) ack: AckMode,
     pub(in crate::broker) from: StartAt,
@@ -94,13 +94,13 @@ pub(in crate::broker) struct Member {
 impl Member {
     pub(in crate::broker::groups) fn new(
         id: ConsumeId,
-        share: ShareId,
+        subscription: SubscriptionId,
         name: Box<str>,
         consume: &Consume<'_>,
     ) -> Self {
         Self {
             id,
-            share,
+            subscription,
             name,
             ack: consume.ack,
             from: consume.from,

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use crate::api::GroupMember;
 
-use crate::broker::groups::{Groups, Share};
+use crate::broker::groups::{Groups, Subscription};
 
 impl Groups {
     /// The first group whose name comes after that one, or the first of all.
@@ -22,15 +22,21 @@ impl Groups {
 
     /// The topics in which a group has consumers or committed offsets, in order.
     pub(in crate::broker) fn topics_of(&self, group: &[u8]) -> BTreeSet<&str> {
-        let consumed = self.shares_of(group).map(|share| &*share.topic);
+        let consumed = self
+            .subscriptions_of(group)
+            .map(|subscription| &*subscription.topic);
         consumed.chain(self.committed.topics(group)).collect()
     }
 
     /// The members of a group, each with its partitions.
     pub(in crate::broker) fn members(&self, group: &[u8]) -> Vec<GroupMember> {
         let mut members = Vec::new();
-        for share in self.shares_of(group) {
-            for member in share.members.iter().filter_map(|id| self.members.get(id)) {
+        for subscription in self.subscriptions_of(group) {
+            for member in subscription
+                .members
+                .iter()
+                .filter_map(|id| self.members.get(id))
+            {
                 let host = member
                     .name
                     .rsplit_once(':')
@@ -41,7 +47,7 @@ impl Groups {
                     client: None,
                     host: host.to_owned(),
                     partitions: held
-                        .map(|held| (Rc::clone(&share.topic), held.number))
+                        .map(|held| (Rc::clone(&subscription.topic), held.number))
                         .collect(),
                 });
             }
@@ -49,9 +55,9 @@ impl Groups {
         members
     }
 
-    fn shares_of(&self, group: &[u8]) -> impl Iterator<Item = &Share> {
-        let shares = self.by_name.get(group).into_iter();
-        let shares = shares.flat_map(|group| group.shares.values());
-        shares.filter_map(|id| self.get(*id))
+    fn subscriptions_of(&self, group: &[u8]) -> impl Iterator<Item = &Subscription> {
+        let subscriptions = self.by_name.get(group).into_iter();
+        let subscriptions = subscriptions.flat_map(|group| group.subscriptions.values());
+        subscriptions.filter_map(|id| self.get(*id))
     }
 }

@@ -8,7 +8,7 @@
 use crate::api::ConnectionId;
 
 use crate::broker::groups::committed::offset_record::Place;
-use crate::broker::groups::{Groups, ShareId};
+use crate::broker::groups::{Groups, SubscriptionId};
 
 /// One CONSUME. A connection may begin another one after it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,7 +26,7 @@ pub(in crate::broker::groups) struct Sent {
 /// Records of one partition that are out.
 #[derive(Debug)]
 pub(in crate::broker::groups) struct Underway {
-    pub(in crate::broker::groups) share: ShareId,
+    pub(in crate::broker::groups) subscription: SubscriptionId,
     end: i64,
     next: i64,
 }
@@ -35,21 +35,28 @@ impl Groups {
     /// A member without acknowledgements has a partition no more: the next owner waits for what is out.
     pub(in crate::broker::groups) fn await_taken(
         &mut self,
-        share: ShareId,
+        subscription: SubscriptionId,
         partition: u32,
         (connection, consume): (ConnectionId, ConsumeId),
         Sent { end, next }: Sent,
     ) {
         let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        let parts = self.shares.get_mut(share.0).map(|share| &mut share.parts);
+        let parts = self
+            .subscriptions
+            .get_mut(subscription.0)
+            .map(|subscription| &mut subscription.parts);
         let part = parts.and_then(|parts| parts.get_mut(place));
         if let (Some(end), Some(part)) = (end, part) {
             part.is_underway = true;
-            let underway = Underway { share, end, next };
+            let underway = Underway {
+                subscription,
+                end,
+                next,
+            };
             self.underway
                 .insert((connection, consume, partition), underway);
         } else {
-            self.commit_taken(share, partition, next);
+            self.commit_taken(subscription, partition, next);
         }
     }
 
@@ -62,22 +69,27 @@ impl Groups {
         turn: u64,
     ) -> bool {
         let key = (connection, consume, partition);
-        let Some(&Underway { share, end, next }) = self.underway.get(&key) else {
+        let Some(&Underway {
+            subscription,
+            end,
+            next,
+        }) = self.underway.get(&key)
+        else {
             return false;
         };
         if next_offset < end {
-            self.commit_taken(share, partition, next_offset);
+            self.commit_taken(subscription, partition, next_offset);
         } else {
             self.underway.remove(&key);
-            self.commit_taken(share, partition, next);
-            self.open(share, partition, turn);
+            self.commit_taken(subscription, partition, next);
+            self.open(subscription, partition, turn);
         }
         true
     }
 
-    fn commit_taken(&mut self, share: ShareId, partition: u32, next: i64) {
+    fn commit_taken(&mut self, subscription: SubscriptionId, partition: u32, next: i64) {
         // Where there is no room for one more commit, the records come twice.
-        drop(self.commit(share, partition, next));
+        drop(self.commit(subscription, partition, next));
     }
 
     /// Nobody waits any longer for records that a connection was sent before it lost their partition.
@@ -85,32 +97,35 @@ impl Groups {
         let least = (connection, ConsumeId(0), 0);
         let most = (connection, ConsumeId(u64::MAX), u32::MAX);
         while let Some((&key, underway)) = self.underway.range(least..=most).next() {
-            let share = underway.share;
+            let subscription = underway.subscription;
             self.underway.remove(&key);
-            self.open(share, key.2, turn);
+            self.open(subscription, key.2, turn);
         }
     }
 
     /// Somebody committed an offset: that counts, and not what is taken later.
     pub(in crate::broker) fn overrule(&mut self, place: Place<'_>, turn: u64) {
-        let Some(share) = self.find(place.group, place.topic) else {
+        let Some(subscription) = self.find(place.group, place.topic) else {
             return;
         };
         let is_of_place = |key: &(ConnectionId, ConsumeId, u32), underway: &Underway| {
-            underway.share == share && key.2 == place.partition
+            underway.subscription == subscription && key.2 == place.partition
         };
         let count = self.underway.len();
         self.underway
             .retain(|key, underway| !is_of_place(key, underway));
         if self.underway.len() < count {
-            self.open(share, place.partition, turn);
+            self.open(subscription, place.partition, turn);
         }
     }
 
     /// The partition's owner may go on, from the next turn on.
-    fn open(&mut self, share: ShareId, partition: u32, turn: u64) {
+    fn open(&mut self, subscription: SubscriptionId, partition: u32, turn: u64) {
         let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        let parts = self.shares.get_mut(share.0).map(|share| &mut share.parts);
+        let parts = self
+            .subscriptions
+            .get_mut(subscription.0)
+            .map(|subscription| &mut subscription.parts);
         if let Some(part) = parts.and_then(|parts| parts.get_mut(place)) {
             part.is_underway = false;
             part.after_turn = Some(turn);

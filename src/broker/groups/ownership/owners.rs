@@ -6,50 +6,58 @@ use crate::api::{ApiError, ConnectionId};
 
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
-use crate::broker::groups::{Groups, ShareId};
+use crate::broker::groups::{Groups, SubscriptionId};
 
 impl Groups {
     /// The name of a partition's owner.
-    pub(in crate::broker) fn owner_name(&self, id: ShareId, partition: u32) -> Option<&str> {
+    pub(in crate::broker) fn owner_name(&self, id: SubscriptionId, partition: u32) -> Option<&str> {
         let owner = self.owner(id, partition)?;
         self.members.get(&owner).map(|member| &*member.name)
     }
 
     /// The member that has a partition.
-    pub(in crate::broker) fn owner(&self, id: ShareId, partition: u32) -> Option<ConnectionId> {
+    pub(in crate::broker) fn owner(
+        &self,
+        id: SubscriptionId,
+        partition: u32,
+    ) -> Option<ConnectionId> {
         let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        self.shares.get(id.0)?.parts.get(place)?.owner
+        self.subscriptions.get(id.0)?.parts.get(place)?.owner
     }
 
     /// The offset in force.
-    pub(in crate::broker) fn committed(&self, id: ShareId, partition: u32) -> Option<&Commit> {
+    pub(in crate::broker) fn committed(
+        &self,
+        id: SubscriptionId,
+        partition: u32,
+    ) -> Option<&Commit> {
         self.committed.get(self.get(id)?.place(partition))
     }
 
     /// The next offset that is in force once the next flush succeeds.
-    pub(in crate::broker) fn latest(&self, id: ShareId, partition: u32) -> Option<i64> {
+    pub(in crate::broker) fn latest(&self, id: SubscriptionId, partition: u32) -> Option<i64> {
         self.committed.latest(self.get(id)?.place(partition))
     }
 
     /// The place of a partition's commit among those that the next flush writes.
-    pub(in crate::broker) fn pending(&self, id: ShareId, partition: u32) -> Option<usize> {
+    pub(in crate::broker) fn pending(&self, id: SubscriptionId, partition: u32) -> Option<usize> {
         self.committed.pending(self.get(id)?.place(partition))
     }
 
-    /// Has the next flush commit an offset; returns its place among those, `None` where the share is gone.
+    /// Has the next flush commit an offset; returns its place among those, `None` where the subscription is gone.
     ///
     /// # Errors
     /// `BAD_ARGUMENT` where there are too many.
     pub(in crate::broker) fn commit(
         &mut self,
-        id: ShareId,
+        id: SubscriptionId,
         partition: u32,
         offset: i64,
     ) -> Result<Option<usize>, ApiError> {
-        let Some(share) = self.shares.get(id.0) else {
+        let Some(subscription) = self.subscriptions.get(id.0) else {
             return Ok(None);
         };
-        let place = share.place(partition);
+        let place = subscription.place(partition);
         self.committed.commit(place, Commit::at(offset)).map(Some)
     }
 
@@ -74,7 +82,7 @@ impl Groups {
     /// A commit failed: the partition's owner, who is returned, has acknowledged only what is committed.
     pub(in crate::broker) fn take_back(
         &mut self,
-        id: ShareId,
+        id: SubscriptionId,
         partition: u32,
     ) -> Option<ConnectionId> {
         let commit = self.committed(id, partition);
@@ -87,16 +95,21 @@ impl Groups {
     }
 
     /// Commits where a group begins. Where that fails, the group's next members still begin there until the broker stops.
-    pub(in crate::broker) fn commit_start(&mut self, share: ShareId, partition: u32, first: i64) {
-        if let Err(error) = self.commit(share, partition, first) {
+    pub(in crate::broker) fn commit_start(
+        &mut self,
+        subscription: SubscriptionId,
+        partition: u32,
+        first: i64,
+    ) {
+        if let Err(error) = self.commit(subscription, partition, first) {
             log::warn!("where a group begins is not committed: {error}");
         }
     }
 
     /// A partition's offset was committed by another connection than its owner; returns whether it has an owner.
     pub(in crate::broker) fn contest(&mut self, place: Place<'_>) -> bool {
-        let share = self.find(place.group, place.topic);
-        let owner = share.and_then(|share| self.owner(share, place.partition));
+        let subscription = self.find(place.group, place.topic);
+        let owner = subscription.and_then(|subscription| self.owner(subscription, place.partition));
         match owner.and_then(|owner| self.member_mut(owner)) {
             Some(member) => {
                 member.contest(place.partition);

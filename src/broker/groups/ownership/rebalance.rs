@@ -8,40 +8,40 @@ use crate::api::{AckMode, ConnectionId, Consume, PartitionKey, StartAt};
 
 use super::assignment;
 use crate::broker::groups::line::underway::Sent;
-use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, ShareId};
+use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, SubscriptionId};
 
 impl Groups {
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.
     pub(in crate::broker) fn join(
         &mut self,
         connection: ConnectionId,
-        id: ShareId,
+        id: SubscriptionId,
         consume: &Consume<'_>,
     ) {
-        let Some(share) = self.shares.get_mut(id.0) else {
+        let Some(subscription) = self.subscriptions.get_mut(id.0) else {
             return;
         };
-        if share.members.is_empty() {
-            for part in &mut share.parts {
+        if subscription.members.is_empty() {
+            for part in &mut subscription.parts {
                 part.start = part.start.filter(|_| part.is_owed);
             }
         }
-        share.members.push(connection);
+        subscription.members.push(connection);
         let name = self.names.get(&connection).cloned().unwrap_or_default();
         self.joined += 1;
         let member = Member::new(ConsumeId(self.joined), id, name, consume);
         self.members.insert(connection, member);
     }
 
-    /// Removes a member. Returns its share, which is then to be rebalanced.
+    /// Removes a member. Returns its subscription, which is then to be rebalanced.
     pub(in crate::broker) fn leave(
         &mut self,
         connection: ConnectionId,
         how: Leave,
         turn: u64,
-    ) -> Option<ShareId> {
+    ) -> Option<SubscriptionId> {
         let member = self.members.remove(&connection)?;
-        let id = member.share;
+        let id = member.subscription;
         if member.ack == AckMode::Auto && how == Leave::Stopped {
             for held in &member.held {
                 if let Some(sent) = held.sent() {
@@ -49,19 +49,22 @@ impl Groups {
                 }
             }
         }
-        let share = self.shares.get_mut(id.0)?;
-        share.members.retain(|other| *other != connection);
+        let subscription = self.subscriptions.get_mut(id.0)?;
+        subscription.members.retain(|other| *other != connection);
         // Its start was decided when it came, and may not be committed: the disk was full, say.
         let has_start = member.from == StartAt::Latest;
         for held in &member.held {
             let place = usize::try_from(held.number).unwrap_or(usize::MAX);
-            let is_committed = self.committed.get(share.place(held.number)).is_some();
-            if let Some(part) = share.parts.get_mut(place) {
+            let is_committed = self
+                .committed
+                .get(subscription.place(held.number))
+                .is_some();
+            if let Some(part) = subscription.parts.get_mut(place) {
                 part.is_owed =
                     !is_committed && (part.is_owed || has_start || held.sent().is_some());
             }
         }
-        for part in &mut share.parts {
+        for part in &mut subscription.parts {
             let count = part.untold.len();
             part.untold.retain(|other| *other != connection);
             if part.owner == Some(connection) {
@@ -73,7 +76,7 @@ impl Groups {
             }
         }
         let wall_ms = self.wall_ms;
-        if let Some(group) = self.by_name.get_mut(&share.group) {
+        if let Some(group) = self.by_name.get_mut(&subscription.group) {
             group.used_ms = group.used_ms.max(wall_ms);
         }
         Some(id)
@@ -82,27 +85,32 @@ impl Groups {
     /// Assigns the partitions to the members anew. Returns the members whose partitions change.
     pub(in crate::broker) fn rebalance(
         &mut self,
-        id: ShareId,
+        id: SubscriptionId,
         keys: &[PartitionKey],
         turn: u64,
     ) -> Vec<ConnectionId> {
-        let Some(share) = self.shares.get_mut(id.0) else {
+        let Some(subscription) = self.subscriptions.get_mut(id.0) else {
             return Vec::new();
         };
-        share.parts.resize_with(keys.len(), Part::default);
-        let places: HashMap<ConnectionId, usize> = share.members.iter().copied().zip(0..).collect();
-        let owners: Vec<Option<usize>> = share
+        subscription.parts.resize_with(keys.len(), Part::default);
+        let places: HashMap<ConnectionId, usize> =
+            subscription.members.iter().copied().zip(0..).collect();
+        let owners: Vec<Option<usize>> = subscription
             .parts
             .iter()
             .map(|part| part.owner.and_then(|owner| places.get(&owner).copied()))
             .collect();
-        let assigned = assignment::assign(&owners, share.members.len());
+        let assigned = assignment::assign(&owners, subscription.members.len());
         let mut changed = BTreeSet::new();
         let mut sent: Vec<(u32, (ConnectionId, ConsumeId), Sent)> = Vec::new();
-        for (((part, number), key), owner) in
-            share.parts.iter_mut().zip(0_u32..).zip(keys).zip(assigned)
+        for (((part, number), key), owner) in subscription
+            .parts
+            .iter_mut()
+            .zip(0_u32..)
+            .zip(keys)
+            .zip(assigned)
         {
-            let owner = owner.and_then(|place| share.members.get(place).copied());
+            let owner = owner.and_then(|place| subscription.members.get(place).copied());
             if part.owner == owner {
                 continue;
             }
@@ -149,8 +157,8 @@ impl Groups {
     ) -> Option<Vec<u32>> {
         let member = self.members.get_mut(&connection)?;
         let numbers = member.tell()?;
-        let share = self.shares.get_mut(member.share.0)?;
-        for part in &mut share.parts {
+        let subscription = self.subscriptions.get_mut(member.subscription.0)?;
+        for part in &mut subscription.parts {
             let count = part.untold.len();
             part.untold.retain(|other| *other != connection);
             if part.untold.len() < count {
