@@ -2,17 +2,14 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, Read};
-use std::os::fd::AsFd;
+use std::io;
 use std::time::Duration;
-
-use mio::event::Event;
-use mio::{Registry, Token};
 
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
 
-use super::socket::{Peer, Socket};
+use super::socket::Peer;
+use super::transport::{Readiness, Transport};
 use crate::session::input::ReadBuffer;
 use crate::session::{Session, Turn};
 
@@ -46,7 +43,7 @@ pub(super) enum Stage {
     clippy::struct_excessive_bools,
     reason = "each is a fact of its own, in any combination"
 )]
-pub(super) struct Connection {
+pub(super) struct Connection<T> {
     pub(super) session: Session,
     pub(super) stage: Stage,
     /// Whether it stands in the queue of those to take input from.
@@ -67,7 +64,7 @@ pub(super) struct Connection {
     taken: u64,
     /// When some were taken last, as far as was seen.
     taken_at: Duration,
-    socket: Socket,
+    transport: T,
     /// Who is at the other end.
     pub(super) peer: Peer,
     /// Whether the socket may have bytes, or the end of input: an event said so, and no read has found it empty since.
@@ -88,8 +85,8 @@ pub(super) struct Connection {
     cold_since: Option<Duration>,
 }
 
-impl Connection {
-    pub(super) fn new(socket: Socket, peer: Peer, session: Session) -> Self {
+impl<T: Transport> Connection<T> {
+    pub(super) fn new(transport: T, peer: Peer, session: Session) -> Self {
         Self {
             session,
             stage: Stage::Serving,
@@ -102,7 +99,7 @@ impl Connection {
             untaken: 0,
             taken: 0,
             taken_at: Duration::ZERO,
-            socket,
+            transport,
             peer,
             is_readable: false,
             is_writable: true,
@@ -115,21 +112,14 @@ impl Connection {
         }
     }
 
-    /// Asks for the socket's events, all there will ever be.
-    pub(super) fn register(&mut self, registry: &Registry, token: Token) {
-        if let Err(error) = self.socket.register(registry, token) {
-            self.fail("polling", &error);
-        }
-    }
-
     /// Remembers what happened at the socket.
-    pub(super) fn note(&mut self, event: &Event) {
-        self.is_readable |= event.is_readable() || event.is_read_closed() || event.is_error();
-        self.is_writable |= event.is_writable();
-        self.is_ending |= event.is_read_closed();
-        self.has_urgent |= event.is_priority();
-        self.is_gone |= event.is_error() || event.is_write_closed();
-        if self.stage == Stage::Lingering && event.is_error() {
+    pub(super) fn note(&mut self, event: Readiness) {
+        self.is_readable |= event.readable || event.read_closed || event.error;
+        self.is_writable |= event.writable;
+        self.is_ending |= event.read_closed;
+        self.has_urgent |= event.urgent;
+        self.is_gone |= event.error || event.write_closed;
+        if self.stage == Stage::Lingering && event.error {
             // Behind the end of input, no read tells it.
             self.stage = Stage::Dead;
         }
@@ -148,7 +138,7 @@ impl Connection {
             self.stage = Stage::Dead;
         } else if self.is_ending && !self.is_asked && self.session.is_idle() {
             self.is_asked = true;
-            if let Err(error) = self.socket.ask() {
+            if let Err(error) = self.transport.probe() {
                 self.fail("asking", &error);
             }
         }
@@ -213,7 +203,7 @@ impl Connection {
         match self
             .session
             .outbox()
-            .write_to(self.socket.as_fd(), WRITE_BUDGET, cold)
+            .send(&mut self.transport, WRITE_BUDGET, cold)
         {
             Ok(progress) => {
                 self.session.note_sent();
@@ -249,7 +239,7 @@ impl Connection {
     /// Bytes of all replies that the peer's machine has taken.
     pub(super) fn taken_total(&mut self) -> u64 {
         let sent = self.session.outbox().sent_total();
-        sent.saturating_sub(self.socket.untaken())
+        sent.saturating_sub(self.transport.in_flight_bytes())
     }
 
     /// From here on it is seen whether the peer's machine takes anything.
@@ -269,10 +259,10 @@ impl Connection {
 
     /// Whether bytes are on their way to a peer whose machine answers. Where it answers nothing any more, the connection is over.
     pub(super) fn is_sending(&mut self) -> bool {
-        if self.stage == Stage::Dead || self.socket.untaken() == 0 {
+        if self.stage == Stage::Dead || self.transport.in_flight_bytes() == 0 {
             return false;
         }
-        if self.socket.silence() >= SILENCE_MAX {
+        if self.transport.silence() >= SILENCE_MAX {
             self.fail("sending", &io::ErrorKind::TimedOut.into());
             return false;
         }
@@ -282,7 +272,7 @@ impl Connection {
     /// Whether a lingering connection may be closed: its peer's machine has taken everything, since the last look at the latest. However long a reader
     /// pauses, nobody else keeps what is on its way: the kernel gives up a closed connection after some minutes.
     pub(super) fn has_lingered(&mut self, is_stopping: bool) -> bool {
-        let before = std::mem::replace(&mut self.untaken, self.socket.untaken());
+        let before = std::mem::replace(&mut self.untaken, self.transport.in_flight_bytes());
         self.untaken == 0 && (is_stopping || before == 0)
     }
 
@@ -290,18 +280,18 @@ impl Connection {
     pub(super) fn end(&mut self, now: Duration) {
         self.taken_at = now;
         let is_over =
-            self.session.is_ended() && !self.is_on_its_way() || self.socket.end_output().is_err();
+            self.session.is_ended() && !self.is_on_its_way() || self.transport.shutdown().is_err();
         self.stage = if is_over {
             Stage::Dead
         } else {
             Stage::Lingering
         };
-        self.untaken = self.socket.untaken();
+        self.untaken = self.transport.in_flight_bytes();
     }
 
     /// Whether something that was sent is still to be taken by the peer's machine, or to be committed for that. A close would lose it.
     fn is_on_its_way(&self) -> bool {
-        self.session.has_receipts() || self.socket.untaken() > 0
+        self.session.has_receipts() || self.transport.in_flight_bytes() > 0
     }
 
     /// Ends it without waiting for the peer, once what the peer has sent so far is dropped.
@@ -316,7 +306,7 @@ impl Connection {
     /// Reads into the buffer: `None` where there is nothing, 0 for the end of input.
     fn read(&mut self, buffer: &mut ReadBuffer) -> io::Result<Option<usize>> {
         let room = buffer.room();
-        match self.socket.read(room) {
+        match self.transport.read(room) {
             Ok(len) => {
                 // epoll(7): a short read has emptied a stream socket, and more makes an event. So does the end of input, unless it was there before.
                 // Urgent data is the exception, and so are descriptors passed over a Unix socket: who sends us those waits until it sends more.

@@ -1,72 +1,25 @@
-//! The loop: turns of fixed phases.
-//!
-//! 1. poll: until the nearest deadline, or not at all where a budget left something unfinished;
-//! 2. now: both clocks, once;
-//! 3. input: accept, read, decode, execute;
-//! 4. flush: the durability point of everything that this turn appended;
-//! 5. complete: answers to waiting readers, news for tails, one slice of background work;
-//! 6. output: what is owed, as far as sockets and budgets allow;
-//! 7. close: slots are used again only from here on, so that no event of this turn meets a slot's next tenant.
-//!
-//! No OK overtakes its fsync because 4 comes before 6, and all clients of a turn share one. An error of one connection
-//! never ends the loop: only poll itself does.
+//! Drives the server with mio: polls, accepts, and runs one turn after each poll.
 
-#![forbid(unsafe_code)]
-
-mod stop;
-
-use std::io;
+use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream as StdUnixStream;
-use std::time::Duration;
 
 use mio::net::UnixStream;
 use mio::{Events, Interest, Poll, Token};
 
-use crate::api::{ConnectionId, Now};
+use crate::api::Now;
 use crate::broker::Broker;
-use crate::clock::{Clock, Warnings};
+use crate::clock::Clock;
 use crate::fs::Fs;
-use crate::outbox::{ColdReads, Progress};
-use crate::protocol::line::{self, LineCodec};
+use crate::session::http::HttpSettings;
 
 use super::bind::Bound;
-use super::connection::Stage;
 use super::listener::{Accepted, LISTENERS_MAX, Listener};
-use super::refused::Refused;
-use super::socket::{Peer, Socket};
-use super::table::Table;
-use super::tails::Tails;
-use super::underway::{Underway, commit_taken};
-use crate::session::http::{Access, HttpSettings};
-use crate::session::input::ReadBuffer;
-use crate::session::kafka;
-use crate::session::{Session, TURN_BYTES, Turn, Undecided};
-
-/// What bounds the loop.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Limits {
-    /// `--max-connections`: one more is told so and closed.
-    pub max_connections: usize,
-    /// `--max-backlog-bytes`: with more owed to a peer, nothing is read from it.
-    pub max_backlog_bytes: u64,
-    /// How many bytes each connection reads in one turn at most, about: [`READ_BUDGET`](super::READ_BUDGET) or
-    /// [`READ_BUDGET_SYNCED`](super::READ_BUDGET_SYNCED).
-    pub read_budget: usize,
-    /// What a connection may send.
-    pub line: line::Limits,
-    /// The soft limit of file descriptors: where few are left, accepting pauses.
-    pub max_descriptors: u64,
-}
+use super::server::{Limits, Server};
+use super::socket::Socket;
 
 /// How many events one poll gives at most.
 const EVENTS_PER_POLL: usize = 1024;
-
-/// What is not in memory is looked for again after so long.
-const COLD_RETRY: Duration = Duration::from_millis(1);
-
-/// What is not in memory after so long is read by waiting for it.
-const COLD_WAIT_MAX: Duration = Duration::from_secs(1);
 
 const STOP: Token = Token(usize::MAX - 1);
 /// The first listening socket; the next ones count on from it. Slots of connections stay far below.
@@ -77,35 +30,11 @@ const LISTENER: usize = usize::MAX - 1 - LISTENERS_MAX;
 pub struct EventLoop<F: Fs> {
     poll: Poll,
     events: Events,
-    clock: Box<dyn Clock>,
-    now: Now,
-    /// The monotonic clock at the end of the turn before.
-    turn_end: Duration,
-    broker: Broker<F>,
-    limits: Limits,
     /// `None` once the loop is stopping.
     listener: Option<Listener>,
     /// A byte on it, or its end, stops the loop.
     stop: UnixStream,
-    refused: Refused,
-    /// Of connections that speak something else.
-    foreign: Warnings,
-    /// Of connections whose lines are no requests.
-    strangers: Warnings,
-    /// Once the loop is stopping: since when, and when a peer has last taken something.
-    stopping: Option<(Duration, Duration)>,
-    table: Table,
-    buffer: ReadBuffer,
-    undecided: Vec<Undecided>,
-    kafka: kafka::Shared,
-    http: Access,
-    tails: Tails,
-    /// Those that wait for what they are owed to be read into memory.
-    cold: Vec<ConnectionId>,
-    cold_retry: Duration,
-    underway: Underway,
-    /// Buffers for the outboxes of those that are owed something.
-    spares: Vec<Vec<u8>>,
+    server: Server<F, Socket>,
 }
 
 impl<F: Fs> EventLoop<F> {
@@ -131,47 +60,29 @@ impl<F: Fs> EventLoop<F> {
         }
         poll.registry()
             .register(&mut stop, STOP, Interest::READABLE)?;
-        let now = clock.now();
         Ok(Self {
             poll,
             events: Events::with_capacity(EVENTS_PER_POLL),
-            clock,
-            now,
-            turn_end: now.mono,
-            broker,
-            limits,
             listener: Some(Listener::new(listeners, limits.max_descriptors)),
             stop,
-            refused: Refused::default(),
-            foreign: Warnings::default(),
-            strangers: Warnings::default(),
-            stopping: None,
-            table: Table::new(),
-            buffer: ReadBuffer::new(),
-            undecided: Vec::new(),
-            kafka: kafka::Shared::default(),
-            http: Access::new(),
-            tails: Tails::new(limits.max_backlog_bytes),
-            cold: Vec::new(),
-            cold_retry: Duration::ZERO,
-            underway: Underway::new(),
-            spares: Vec::new(),
+            server: Server::new(broker, clock, limits),
         })
     }
 
     /// Tells Kafka clients of these listening sockets another address than the one that they connected to.
     #[must_use]
     pub fn advertise(mut self, addresses: Vec<(SocketAddr, (String, u16))>) -> Self {
-        self.http
+        self.server
+            .http
             .add_names(addresses.iter().map(|(_, (host, _))| host.as_str()));
-        self.kafka.advertise(addresses);
+        self.server.kafka.advertise(addresses);
         self
     }
 
     /// Sets what is served over HTTP. Without this, the page is.
     #[must_use]
     pub fn http(mut self, settings: &HttpSettings) -> Self {
-        self.http.set(settings);
+        self.server.http.set(settings);
         self
     }
 
@@ -180,60 +91,41 @@ impl<F: Fs> EventLoop<F> {
     /// # Errors
     /// One line for the operator: polling failed, or the broker could not be closed in order.
     pub fn run(mut self) -> Result<(), String> {
-        self.turn_end = self.clock.now().mono;
         let polled = loop {
             if let Err(e) = self.turn() {
                 break Err(format!("polling for events failed: {e}"));
             }
-            if self.is_over() {
+            if self.server.is_over() {
                 break Ok(());
             }
         };
-        let closed = self.broker.close(&*self.clock);
+        let closed = self.server.shut_down();
         polled.and(closed)
     }
 
     fn turn(&mut self) -> io::Result<()> {
-        let timeout = self.timeout();
+        let accept_at = self.listener.as_ref().and_then(Listener::next_deadline);
+        let accept_in = accept_at.map(|at| at.saturating_sub(self.server.now().mono));
+        let timeout = self.server.timeout().into_iter().chain(accept_in).min();
         match self.poll.poll(&mut self.events, timeout) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::Interrupted => self.events.clear(),
             Err(e) => return Err(e),
         }
-        self.now = self.clock.now();
-        self.note_events();
-        self.accept();
-        self.input();
-        self.flush();
-        self.complete();
-        self.output();
-        self.close();
-        self.turn_end = self.clock.now().mono;
-        let took = self.turn_end.saturating_sub(self.now.mono);
-        self.broker.note_turn(took);
+        let now = self.server.now();
+        self.note_events(now);
+        self.accept(now);
+        let connections = self.server.connection_count();
+        self.server.turn(now);
+        if let Some(listener) = &mut self.listener
+            && self.server.connection_count() < connections
+        {
+            listener.note_closed();
+        }
         Ok(())
     }
 
-    /// How long poll may wait.
-    fn timeout(&self) -> Option<Duration> {
-        if self.table.has_work() || self.tails.is_unfinished() {
-            return Some(Duration::ZERO);
-        }
-        let deadlines = [
-            self.broker.next_deadline(),
-            self.listener.as_ref().and_then(Listener::next_deadline),
-            (!self.cold.is_empty()).then_some(self.cold_retry),
-            self.underway.next_deadline(),
-            self.refused.next_deadline(),
-            self.stop_deadline(),
-        ];
-        let nearest = deadlines.into_iter().flatten().min();
-        let wait = nearest.map(|at| at.saturating_sub(self.turn_end));
-        let pause = self.underway.pause(self.stopping.is_some());
-        wait.into_iter().chain(pause).min()
-    }
-
-    fn note_events(&mut self) {
+    fn note_events(&mut self, now: Now) {
         let mut is_stopped = false;
         for event in &self.events {
             match event.token() {
@@ -243,246 +135,34 @@ impl<F: Fs> EventLoop<F> {
                         listener.note(at - LISTENER);
                     }
                 }
-                Token(slot) => {
-                    if let Some(connection) = self.table.get_mut(slot) {
-                        connection.note(event);
-                        self.table.attend(slot);
-                    }
-                }
+                Token(slot) => self.server.notify(slot, event.into()),
             }
         }
         if is_stopped && self.stop_was_asked() {
-            self.begin_stop();
+            self.listener = None;
+            self.server.begin_stop(now);
         }
     }
 
-    fn accept(&mut self) {
-        let now = self.now.mono;
-        if let Some(listener) = &mut self.listener {
-            let is_alone = self.table.is_empty();
-            listener.begin_turn(now, is_alone, || self.broker.let_go_descriptors());
-        }
-        while let Some(listener) = &mut self.listener {
-            match listener.accept(now) {
-                Accepted::Socket(socket, peer) => self.let_in(socket, peer),
-                Accepted::Nobody => break,
-            }
-        }
+    /// Reads what stands on the stop socket, so that it makes events again.
+    fn stop_was_asked(&mut self) -> bool {
+        !matches!(self.stop.read(&mut [0; 16]), Err(e) if e.kind() == io::ErrorKind::WouldBlock)
     }
 
-    fn let_in(&mut self, socket: Socket, peer: Peer) {
-        let Limits {
-            line,
-            max_connections,
-            max_backlog_bytes,
-            ..
-        } = self.limits;
-        let is_full = self.table.served() >= max_connections;
-        let names = (peer.to_string().into(), socket.local_addr());
-        let slot = self.table.insert(socket, peer, |id| {
-            Session::new(id, names, Box::new(LineCodec::new(line)), max_backlog_bytes)
-        });
-        let Some(connection) = self.table.get_mut(slot) else {
+    fn accept(&mut self, now: Now) {
+        let Some(listener) = &mut self.listener else {
             return;
         };
-        if is_full {
-            self.refused
-                .add(&mut connection.session, max_connections, self.now);
-        }
-        let id = connection.session.id();
-        log::debug!(
-            "connection={} peer={} refused={is_full}",
-            id.0,
-            connection.peer
-        );
-        connection.register(self.poll.registry(), Token(slot));
-        self.table.attend(slot);
-    }
-
-    fn input(&mut self) {
-        self.refused.end(&mut self.table, self.now);
-        self.broker.set_connections(self.table.served() as u64);
-        self.underway
-            .commit(&mut self.table, &mut self.broker, self.now);
-        let mut turn = Turn {
-            broker: &mut self.broker,
-            clock: &*self.clock,
-            now: self.now,
-            read_budget: self.limits.read_budget,
-            bytes_read: 0,
-            undecided: &mut self.undecided,
-            kafka: &mut self.kafka,
-            http: &self.http,
-        };
-        // Those that a budget stops queue up again behind these, for the next turn.
-        for _ in 0..self.table.ready_len() {
-            if turn.bytes_read >= TURN_BYTES {
-                break;
-            }
-            let Some((slot, connection)) = self.table.next_ready() else {
-                continue;
-            };
-            connection.session.outbox().adopt(&mut self.spares);
-            connection.input(&mut self.buffer, &mut turn);
-            if let Some(byte) = connection.session.take_foreign_byte()
-                && self.foreign.is_due(self.now.mono)
-            {
-                log::warn!(
-                    "peer={} is refused: its first byte is {byte:#04x}, which is not text",
-                    connection.peer
-                );
-            }
-            if let Some(line) = connection.session.take_stranger()
-                && self.strangers.is_due(self.now.mono)
-            {
-                log::warn!(
-                    "peer={} sends no requests, so nothing of it is stored: its first line is '{line}'; `PUT <topic> <value>` would be one",
-                    connection.peer
-                );
-            }
-            if !connection.session.is_undecided() {
-                connection.session.outbox().release(&mut self.spares);
-            }
-            self.table.attend(slot);
-        }
-    }
-
-    /// The durability point, and the answers to everything that it decided.
-    fn flush(&mut self) {
-        self.broker.flush(&*self.clock);
-        for Undecided {
-            connection: id,
-            append,
-        } in self.undecided.drain(..)
-        {
-            if let Some((slot, connection)) = self.table.find(id) {
-                connection.session.decided(&append, &mut self.broker);
-                self.table.attend(slot);
-            }
-        }
-    }
-
-    fn complete(&mut self) {
-        for (id, answer) in self.broker.take_member_answers() {
-            if let Some((slot, connection)) = self.table.find(id) {
-                connection.session.member_answer(&answer, &mut self.broker);
-                self.table.attend(slot);
-            }
-        }
-        self.tails.hand_out(
-            &mut self.broker,
-            &mut self.table,
-            &mut self.underway,
-            self.now,
-        );
-        if self
-            .broker
-            .next_deadline()
-            .is_some_and(|at| at <= self.now.mono)
-        {
-            self.broker.tick(&*self.clock);
-        }
-        self.broker.end_turn();
-    }
-
-    fn output(&mut self) {
-        self.retry_cold();
-        let owing = self.table.take_owing();
-        for &slot in &owing {
-            self.send(slot);
-        }
-        self.table.recycle_owing(owing);
-    }
-
-    fn send(&mut self, slot: usize) {
-        let Some(connection) = self.table.get_mut(slot) else {
-            return;
-        };
-        if !connection.wants_output() {
-            return;
-        }
-        let id = connection.session.id();
-        let waited = connection.cold_wait(self.now.mono);
-        let cold = if waited >= COLD_WAIT_MAX {
-            ColdReads::Force
-        } else {
-            ColdReads::Wait
-        };
-        let owed = connection.session.backlog();
-        let progress = connection.output(cold);
-        self.underway
-            .note_sent(connection, &mut self.broker, self.now);
-        if let Some((_, last_taken)) = &mut self.stopping
-            && progress != Progress::Cold
-            && connection.session.backlog() < owed
-        {
-            *last_taken = self.now.mono;
-        }
-        match progress {
-            Progress::Drained => {
-                connection.session.outbox().release(&mut self.spares);
-                if connection.session.is_closing() && connection.stage == Stage::Serving {
-                    self.end(slot);
-                    return;
+        let server = &mut self.server;
+        let is_alone = server.connection_count() == 0;
+        listener.begin_turn(now.mono, is_alone, || server.broker.let_go_descriptors());
+        while let Accepted::Socket(mut socket, peer) = listener.accept(now.mono) {
+            match socket.register(self.poll.registry(), Token(server.next_slot())) {
+                Ok(()) => {
+                    server.connect(socket, peer, now);
                 }
-            }
-            Progress::Cold => {
-                // The first one sets the time: one more must not put off the others.
-                if self.cold.is_empty() {
-                    self.cold_retry = self.now.mono + COLD_RETRY;
-                }
-                self.cold.push(id);
-            }
-            Progress::Blocked | Progress::Budget => {}
-        }
-        self.tails.note_sent(connection);
-        self.table.attend(slot);
-    }
-
-    /// Looks again for what was not in memory.
-    fn retry_cold(&mut self) {
-        if self.cold.is_empty() || self.now.mono < self.cold_retry {
-            return;
-        }
-        for id in std::mem::take(&mut self.cold) {
-            if let Some((slot, connection)) = self.table.find(id) {
-                connection.look_again();
-                self.table.attend(slot);
+                Err(error) => log::debug!("peer={peer} polling failed: {error}"),
             }
         }
-    }
-
-    /// Ends a connection that is owed nothing any more.
-    fn end(&mut self, slot: usize) {
-        let Some(connection) = self.table.get_mut(slot) else {
-            return;
-        };
-        connection.end(self.now.mono);
-        if connection.stage == Stage::Lingering {
-            let id = connection.session.id();
-            self.underway.linger(id, self.now.mono);
-        }
-        self.table.attend(slot);
-    }
-
-    fn close(&mut self) {
-        let now = self.now;
-        let is_stopping = self.stopping.is_some();
-        let has_taken = self
-            .underway
-            .end(&mut self.table, &mut self.buffer, now.mono, is_stopping);
-        if has_taken && let Some((_, last_taken)) = &mut self.stopping {
-            *last_taken = now.mono;
-        }
-        let (broker, listener) = (&mut self.broker, &mut self.listener);
-        self.table.bury(|mut connection| {
-            commit_taken(&mut connection, broker, now);
-            let id = connection.session.id();
-            broker.forget(id);
-            log::debug!("connection={} closed", id.0);
-            if let Some(listener) = listener {
-                listener.note_closed();
-            }
-        });
     }
 }

@@ -1,6 +1,6 @@
 //! The edge: sockets, the event loop, and the time as a value.
 //!
-//! [`EventLoop`] owns every socket, the clock and the broker, and runs turns of fixed phases. What a connection says is the
+//! [`EventLoop`] polls and accepts; `server` owns the connections, the clock and the broker, and runs turns of fixed phases. What a connection says is the
 //! business of its session, which sees bytes and the broker but no socket; the socket around it is in
 //! `connection`. Everything below this module is handed `now`.
 
@@ -11,17 +11,20 @@ mod connection;
 mod event_loop;
 mod listener;
 mod refused;
-mod socket;
+pub(crate) mod server;
+pub(crate) mod socket;
 mod table;
 mod tails;
+pub(crate) mod transport;
 mod underway;
 
 use crate::session::input;
 
 pub use crate::session::http::HttpSettings;
 pub use bind::{Bound, bind, bind_all};
-pub use event_loop::{EventLoop, Limits};
+pub use event_loop::EventLoop;
 pub use listener::LISTENERS_MAX;
+pub use server::Limits;
 
 /// How many bytes a connection reads in one turn, about: a millisecond of work, so that other connections wait little, and as many records of 100
 /// bytes as one write takes. Smaller turns cost more for each record; larger ones save nothing.

@@ -11,6 +11,7 @@ use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
 use crate::clock::Warnings;
 
 use super::table::Table;
+use super::transport::Transport;
 use crate::session::Session;
 
 /// How long the first bytes are waited for.
@@ -53,7 +54,7 @@ impl Refused {
     }
 
     /// Refuses those that have sent nothing for too long.
-    pub(super) fn end(&mut self, table: &mut Table, now: Now) {
+    pub(super) fn end(&mut self, table: &mut Table<impl Transport>, now: Now) {
         while let Some((_, id)) = self.waiting.pop_front_if(|(until, _)| *until <= now.mono) {
             if let Some((slot, connection)) = table.find(id) {
                 connection.session.tell_refusal(now);

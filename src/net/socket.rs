@@ -17,7 +17,11 @@ use mio::{Interest, Registry, Token};
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::addr::UNIX_PREFIX;
+use crate::api::FileRange;
+use crate::outbox::Sink;
 use crate::sys;
+
+use super::transport::Transport;
 
 /// An idle TCP peer is asked whether it is there after so long. One that vanished is given up after about twice that; over a Unix socket none can vanish.
 const KEEPALIVE_IDLE: Duration = Duration::from_mins(1);
@@ -50,47 +54,6 @@ impl Socket {
         }
     }
 
-    /// Sends something that a peer which still reads does not see. Where the peer has closed, an error comes back. A closed Unix socket makes an event by itself.
-    pub(super) fn ask(&self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => SockRef::from(stream).send_out_of_band(QUESTION).map(drop),
-            Self::Unix(_) => Ok(()),
-        }
-    }
-
-    /// Bytes that were sent and that the peer's machine has not taken yet.
-    pub(super) fn untaken(&self) -> u64 {
-        match self {
-            Self::Tcp(stream) => sys::untaken_bytes(stream.as_fd()).unwrap_or(0),
-            // What is written to it is at the peer.
-            Self::Unix(_) => 0,
-        }
-    }
-
-    /// How long the peer's machine has left questions without an answer.
-    pub(super) fn silence(&self) -> Duration {
-        match self {
-            Self::Tcp(stream) => sys::silence(stream.as_fd()).unwrap_or_default(),
-            Self::Unix(_) => Duration::ZERO,
-        }
-    }
-
-    /// The address that the peer connected to.
-    pub(super) fn local_addr(&self) -> Option<SocketAddr> {
-        match self {
-            Self::Tcp(stream) => stream.local_addr().ok(),
-            Self::Unix(_) => None,
-        }
-    }
-
-    /// Ends our side: the peer reads what was sent, and then the end.
-    pub(super) fn end_output(&self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.shutdown(Shutdown::Write),
-            Self::Unix(stream) => stream.shutdown(Shutdown::Write),
-        }
-    }
-
     /// Asks for all of its events.
     pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
         let interests = Interest::READABLE | Interest::WRITABLE | Interest::PRIORITY;
@@ -99,6 +62,55 @@ impl Socket {
             Self::Unix(stream) => stream,
         };
         source.register(registry, token, interests)
+    }
+}
+
+impl Transport for Socket {
+    /// Sends a byte that a reading peer does not see. A closed Unix socket raises an event by itself.
+    fn probe(&mut self) -> io::Result<()> {
+        match self {
+            Self::Tcp(stream) => SockRef::from(&*stream).send_out_of_band(QUESTION).map(drop),
+            Self::Unix(_) => Ok(()),
+        }
+    }
+
+    fn in_flight_bytes(&self) -> u64 {
+        match self {
+            Self::Tcp(stream) => sys::untaken_bytes(stream.as_fd()).unwrap_or(0),
+            // What is written to it is at the peer.
+            Self::Unix(_) => 0,
+        }
+    }
+
+    fn silence(&self) -> Duration {
+        match self {
+            Self::Tcp(stream) => sys::silence(stream.as_fd()).unwrap_or_default(),
+            Self::Unix(_) => Duration::ZERO,
+        }
+    }
+
+    fn local_addr(&self) -> Option<SocketAddr> {
+        match self {
+            Self::Tcp(stream) => stream.local_addr().ok(),
+            Self::Unix(_) => None,
+        }
+    }
+
+    fn shutdown(&mut self) -> io::Result<()> {
+        match self {
+            Self::Tcp(stream) => stream.shutdown(Shutdown::Write),
+            Self::Unix(stream) => stream.shutdown(Shutdown::Write),
+        }
+    }
+}
+
+impl Sink for Socket {
+    fn write(&mut self, bytes: &[u8], more: bool) -> io::Result<usize> {
+        Sink::write(&mut Self::as_fd(self), bytes, more)
+    }
+
+    fn send_file(&mut self, range: &FileRange, len: usize) -> io::Result<usize> {
+        Self::as_fd(self).send_file(range, len)
     }
 }
 
@@ -129,7 +141,7 @@ impl AsFd for Socket {
 
 /// Who is at the other end: `ip:port`; of a Unix socket, whose clients have no address, the path by which they came.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Peer {
+pub(crate) enum Peer {
     Tcp(SocketAddr),
     Unix(Rc<Path>),
 }

@@ -12,13 +12,14 @@ use slab::Slab;
 use crate::api::ConnectionId;
 
 use super::connection::{Connection, Stage};
-use super::socket::{Peer, Socket};
+use super::socket::Peer;
+use super::transport::Transport;
 use crate::session::Session;
 
 /// The connections, and which of them have something to do.
 #[derive(Debug)]
-pub(super) struct Table {
-    slots: Slab<Connection>,
+pub(super) struct Table<T> {
+    slots: Slab<Connection<T>>,
     /// Connections that there ever were: what makes an id unique.
     tenants: u64,
     /// Connections that count against the limit.
@@ -34,7 +35,7 @@ pub(super) struct Table {
 /// An id's low bits are the slot, so that it is found at once; its high bits tell the slot's tenants apart.
 const SLOT_BITS: u32 = 32;
 
-impl Table {
+impl<T: Transport> Table<T> {
     pub(super) fn new() -> Self {
         Self {
             slots: Slab::new(),
@@ -59,10 +60,15 @@ impl Table {
         self.served
     }
 
+    /// The slot that the next connection gets.
+    pub(super) fn next_slot(&self) -> usize {
+        self.slots.vacant_key()
+    }
+
     /// Takes a connection in; returns its slot. `session` makes its session for the id that it gets.
     pub(super) fn insert(
         &mut self,
-        socket: Socket,
+        transport: T,
         peer: Peer,
         session: impl FnOnce(ConnectionId) -> Session,
     ) -> usize {
@@ -71,15 +77,15 @@ impl Table {
         self.tenants += 1;
         self.served += 1;
         self.slots
-            .insert(Connection::new(socket, peer, session(id)))
+            .insert(Connection::new(transport, peer, session(id)))
     }
 
-    pub(super) fn get_mut(&mut self, slot: usize) -> Option<&mut Connection> {
+    pub(super) fn get_mut(&mut self, slot: usize) -> Option<&mut Connection<T>> {
         self.slots.get_mut(slot)
     }
 
     /// The connection of that id and its slot, if it is still there.
-    pub(super) fn find(&mut self, id: ConnectionId) -> Option<(usize, &mut Connection)> {
+    pub(super) fn find(&mut self, id: ConnectionId) -> Option<(usize, &mut Connection<T>)> {
         let slot = usize::try_from(id.0 & ((1 << SLOT_BITS) - 1)).ok()?;
         let connection = self.slots.get_mut(slot)?;
         (connection.session.id() == id).then_some((slot, connection))
@@ -124,7 +130,7 @@ impl Table {
     }
 
     /// The next to take input from.
-    pub(super) fn next_ready(&mut self) -> Option<(usize, &mut Connection)> {
+    pub(super) fn next_ready(&mut self) -> Option<(usize, &mut Connection<T>)> {
         let slot = self.ready.pop_front()?;
         let connection = self.slots.get_mut(slot)?;
         connection.is_queued = false;
@@ -150,7 +156,7 @@ impl Table {
     }
 
     /// Removes the dead; from here on their slots are used again.
-    pub(super) fn bury(&mut self, mut each: impl FnMut(Connection)) {
+    pub(super) fn bury(&mut self, mut each: impl FnMut(Connection<T>)) {
         for slot in self.dead.drain(..) {
             if self
                 .slots

@@ -15,6 +15,7 @@ use crate::protocol::Codec;
 
 use super::connection::{Connection, Stage};
 use super::table::Table;
+use super::transport::Transport;
 use super::underway::Underway;
 use crate::session::Session;
 use crate::session::line::news::News;
@@ -111,7 +112,7 @@ impl Tails {
     }
 
     /// Looks at a tail of which some was sent: at half the limit it goes on.
-    pub(super) fn note_sent(&mut self, connection: &mut Connection) {
+    pub(super) fn note_sent(&mut self, connection: &mut Connection<impl Transport>) {
         if connection.is_held && connection.session.backlog() <= self.backlog_bytes_max / 2 {
             connection.is_held = false;
             self.pending.push_back(connection.session.id());
@@ -122,7 +123,7 @@ impl Tails {
     pub(super) fn hand_out<F: Fs>(
         &mut self,
         broker: &mut Broker<F>,
-        table: &mut Table,
+        table: &mut Table<impl Transport>,
         underway: &mut Underway,
         now: Now,
     ) {
@@ -152,7 +153,7 @@ impl Tails {
         &mut self,
         id: ConnectionId,
         broker: &mut Broker<F>,
-        table: &mut Table,
+        table: &mut Table<impl Transport>,
         underway: &mut Underway,
         now: Now,
         budget: &mut Budget,
@@ -183,7 +184,7 @@ impl Tails {
     /// Gives one connection one thing.
     fn give<F: Fs>(
         &mut self,
-        connection: &mut Connection,
+        connection: &mut Connection<impl Transport>,
         broker: &mut Broker<F>,
         now: Now,
         budget: &mut Budget,

@@ -14,6 +14,7 @@ use crate::fs::Fs;
 
 use super::connection::{Connection, Stage};
 use super::table::Table;
+use super::transport::Transport;
 use crate::session::input::ReadBuffer;
 
 /// How often a connection that was sent its last reply is looked at, where its peer does not end its side.
@@ -76,7 +77,7 @@ impl Underway {
     /// Looks at a connection that was just sent something.
     pub(super) fn note_sent<F: Fs>(
         &mut self,
-        connection: &mut Connection,
+        connection: &mut Connection<impl Transport>,
         broker: &mut Broker<F>,
         now: Now,
     ) {
@@ -91,7 +92,7 @@ impl Underway {
     }
 
     /// Looks at a connection that may owe records which commit themselves once they are taken.
-    pub(super) fn note_owed(&mut self, connection: &mut Connection, now: Duration) {
+    pub(super) fn note_owed(&mut self, connection: &mut Connection<impl Transport>, now: Duration) {
         if connection.session.has_receipts() && !connection.has_untaken {
             connection.has_untaken = true;
             connection.expect_taking(now);
@@ -101,7 +102,12 @@ impl Underway {
     }
 
     /// Looks at some connections whose records commit themselves once they are taken.
-    pub(super) fn commit<F: Fs>(&mut self, table: &mut Table, broker: &mut Broker<F>, now: Now) {
+    pub(super) fn commit<F: Fs>(
+        &mut self,
+        table: &mut Table<impl Transport>,
+        broker: &mut Broker<F>,
+        now: Now,
+    ) {
         let count = self.receipts.len().min(RECEIPTS_PER_TURN);
         let mut has_moved = count == 0;
         for _ in 0..count {
@@ -138,7 +144,7 @@ impl Underway {
     /// Ends lingering connections whose peer's machine has everything, and those whose peer answers nothing. Returns whether a lingering peer took something.
     pub(super) fn end(
         &mut self,
-        table: &mut Table,
+        table: &mut Table<impl Transport>,
         buffer: &mut ReadBuffer,
         now: Duration,
         is_stopping: bool,
@@ -184,7 +190,7 @@ impl Underway {
 
 /// Commits the records that the peer's machine has taken, where they commit themselves. Returns whether there were any.
 pub(super) fn commit_taken<F: Fs>(
-    connection: &mut Connection,
+    connection: &mut Connection<impl Transport>,
     broker: &mut Broker<F>,
     now: Now,
 ) -> bool {

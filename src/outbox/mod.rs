@@ -6,22 +6,22 @@
 
 #![forbid(unsafe_code)]
 
+mod sink;
+
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::rc::Rc;
 
 use crate::api::FileRange;
-use crate::sys;
+
+pub(crate) use sink::Sink;
 
 /// A shared piece of at most so many bytes is copied: that costs less than the send of its own that it would need.
 const SHARED_COPY_BYTES_MAX: usize = 8 * 1024;
 
 /// Sent bytes at the front of the buffer are dropped when they are so many, and more than those behind them.
 const COMPACT_BYTES_MIN: usize = 64 * 1024;
-
-/// The most that is read at once from a file that has no descriptor for sendfile.
-const COPY_BYTES: usize = 64 * 1024;
 
 /// A buffer of more than so many bytes is not kept for the next peer.
 const SPARE_BYTES_MAX: usize = 256 * 1024;
@@ -139,12 +139,22 @@ impl Outbox {
     /// any further then.
     pub fn write_to(
         &mut self,
-        socket: BorrowedFd<'_>,
+        mut socket: BorrowedFd<'_>,
+        budget: usize,
+        cold: ColdReads,
+    ) -> io::Result<Progress> {
+        self.send(&mut socket, budget, cold)
+    }
+
+    /// [`Outbox::write_to`] for any sink.
+    pub(crate) fn send(
+        &mut self,
+        sink: &mut impl Sink,
         budget: usize,
         cold: ColdReads,
     ) -> io::Result<Progress> {
         let before = self.len();
-        let progress = self.send_front(socket, budget, cold);
+        let progress = self.send_front(sink, budget, cold);
         self.sent_total += before - self.len();
         self.compact();
         progress
@@ -152,7 +162,7 @@ impl Outbox {
 
     fn send_front(
         &mut self,
-        socket: BorrowedFd<'_>,
+        sink: &mut impl Sink,
         budget: usize,
         cold: ColdReads,
     ) -> io::Result<Progress> {
@@ -169,7 +179,7 @@ impl Outbox {
                 let more = !self.cuts.is_empty() && is_warm;
                 let owed = self.bytes.get(self.sent..bytes_end).unwrap_or_default();
                 let given = owed.get(..left).unwrap_or(owed);
-                let Some(sent) = room(sys::send(socket, given, more))? else {
+                let Some(sent) = room(sink.write(given, more))? else {
                     return Ok(Progress::Blocked);
                 };
                 self.sent += sent;
@@ -183,7 +193,7 @@ impl Outbox {
                 return Ok(Progress::Cold);
             }
             is_warm = cold == ColdReads::Force;
-            match self.send_piece(socket, left)? {
+            match self.send_piece(sink, left)? {
                 Some(sent) => left -= sent,
                 None => return Ok(Progress::Blocked),
             }
@@ -275,7 +285,7 @@ impl Outbox {
     }
 
     /// Sends some of the piece in front; `None` where the socket is full.
-    fn send_piece(&mut self, socket: BorrowedFd<'_>, budget: usize) -> io::Result<Option<usize>> {
+    fn send_piece(&mut self, sink: &mut impl Sink, budget: usize) -> io::Result<Option<usize>> {
         let is_last = self.cuts.len() == 1 && self.bytes.len() == self.sent;
         let Some(Cut { piece, .. }) = self.cuts.front_mut() else {
             return Ok(Some(0));
@@ -288,7 +298,7 @@ impl Outbox {
                 let owed = bytes.get(*before..).unwrap_or_default();
                 let given = owed.get(..budget).unwrap_or(owed);
                 let more = given.len() == owed.len() && !is_last;
-                let Some(sent) = room(sys::send(socket, given, more))? else {
+                let Some(sent) = room(sink.write(given, more))? else {
                     return Ok(None);
                 };
                 *before += sent;
@@ -296,7 +306,7 @@ impl Outbox {
             }
             Piece::File(range) => {
                 let given = usize::try_from(range.len).unwrap_or(usize::MAX).min(budget);
-                let Some(sent) = room(send_range(socket, range, given))? else {
+                let Some(sent) = room(sink.send_file(range, given))? else {
                     return Ok(None);
                 };
                 if sent == 0 {
@@ -328,16 +338,6 @@ impl Outbox {
         }
         self.sent = 0;
     }
-}
-
-/// Sends some bytes of a file: by sendfile where it has a descriptor, else by a copy.
-fn send_range(socket: BorrowedFd<'_>, range: &FileRange, len: usize) -> io::Result<usize> {
-    if let Some(file) = range.file.fd() {
-        return sys::sendfile(socket, file, range.position, len);
-    }
-    let mut copy = vec![0; len.min(COPY_BYTES)];
-    let read = range.file.read_at(&mut copy, range.position)?;
-    sys::send(socket, copy.get(..read).unwrap_or_default(), false)
 }
 
 /// `None` where a socket has no room.

@@ -2,12 +2,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream as StdTcpStream};
 use std::os::unix::net::UnixStream as StdUnixStream;
 use std::path::Path;
 
-use mio::{Events, Poll};
+use mio::{Events, Poll, Token};
 use socket2::{Domain, SockRef, Socket as RawSocket, Type};
 
 use super::*;
@@ -15,10 +15,11 @@ use crate::api::{ConnectionId, Now};
 use crate::broker::{Broker, Settings};
 use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
+use crate::net::socket::Socket;
 use crate::protocol::line::{Limits, LineCodec};
 
 /// A connection whose socket may have bytes, and its peer.
-fn pair() -> (Connection, StdUnixStream) {
+fn pair() -> (Connection<Socket>, StdUnixStream) {
     let (ours, peer) = StdUnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     let mut connection = connection(Socket::Unix(mio::net::UnixStream::from_std(ours)));
@@ -26,7 +27,7 @@ fn pair() -> (Connection, StdUnixStream) {
     (connection, peer)
 }
 
-fn connection(socket: Socket) -> Connection {
+fn connection(socket: Socket) -> Connection<Socket> {
     let codec = Box::new(LineCodec::new(Limits::new(1 << 20)));
     let session = Session::new(ConnectionId(1), ("peer".into(), None), codec, 1 << 20);
     Connection::new(socket, Peer::Unix(Path::new("/s").into()), session)
@@ -62,13 +63,18 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
 
     let mut connection = connection(Socket::Tcp(mio::net::TcpStream::from_std(ours)));
     let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(8));
-    connection.register(poll.registry(), Token(0));
+    connection
+        .transport
+        .register(poll.registry(), Token(0))
+        .unwrap();
     let (mut buffer, mut bytes) = (ReadBuffer::new(), 0);
     while bytes < 10 {
         poll.poll(&mut events, Some(Duration::from_secs(10)))
             .unwrap();
         assert!(!events.is_empty(), "{bytes} bytes, and no event for more");
-        events.iter().for_each(|event| connection.note(event));
+        events
+            .iter()
+            .for_each(|event| connection.note(event.into()));
         while connection.is_readable {
             bytes += connection.read(&mut buffer).unwrap().unwrap_or(0);
         }
@@ -92,7 +98,10 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         ours.set_nonblocking(true).unwrap();
         let mut connection = connection(Socket::Tcp(mio::net::TcpStream::from_std(ours)));
         let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(8));
-        connection.register(poll.registry(), Token(0));
+        connection
+            .transport
+            .register(poll.registry(), Token(0))
+            .unwrap();
         if is_ended {
             peer.shutdown(Shutdown::Write).unwrap();
             connection.session.end_of_input(&mut broker, Now::default());
@@ -103,9 +112,11 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         connection.end(Duration::ZERO);
 
         let mut buffer = ReadBuffer::new();
-        let mut look = |connection: &mut Connection, wait| {
+        let mut look = |connection: &mut Connection<Socket>, wait| {
             poll.poll(&mut events, Some(wait)).unwrap();
-            events.iter().for_each(|event| connection.note(event));
+            events
+                .iter()
+                .for_each(|event| connection.note(event.into()));
             while connection.stage == Stage::Lingering && connection.is_readable {
                 connection.drop_input(&mut buffer);
             }
@@ -128,6 +139,6 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
 
 #[test]
 fn an_idle_connection_takes_less_than_a_kibibyte() {
-    let own = size_of::<Connection>() + size_of::<LineCodec>();
+    let own = size_of::<Connection<Socket>>() + size_of::<LineCodec>();
     assert!(own < 512, "{own} bytes");
 }

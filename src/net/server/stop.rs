@@ -2,12 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, Read};
 use std::time::Duration;
 
-use super::EventLoop;
+use super::Server;
+use crate::api::Now;
 use crate::fs::Fs;
 use crate::net::connection::Stage;
+use crate::net::transport::Transport;
 
 /// A stop waits for peers to take what they are owed, until none has taken anything for so long.
 const STOP_QUIET_MAX: Duration = Duration::from_secs(2);
@@ -15,20 +16,14 @@ const STOP_QUIET_MAX: Duration = Duration::from_secs(2);
 /// It waits no longer than this in all: who stops a container kills it after 10 seconds.
 const STOP_WAIT_MAX: Duration = Duration::from_secs(5);
 
-impl<F: Fs> EventLoop<F> {
-    /// Reads what stands on the stop socket, so that it makes events again.
-    pub(super) fn stop_was_asked(&mut self) -> bool {
-        !matches!(self.stop.read(&mut [0; 16]), Err(e) if e.kind() == io::ErrorKind::WouldBlock)
-    }
-
+impl<F: Fs, T: Transport> Server<F, T> {
     /// No one is let in and nothing more is read; what is answered by now is still sent.
-    pub(super) fn begin_stop(&mut self) {
+    pub(crate) fn begin_stop(&mut self, now: Now) {
         if self.stopping.is_some() {
             return;
         }
         log::info!("stopping: connections={}", self.table.served());
-        self.listener = None;
-        self.stopping = Some((self.now.mono, self.now.mono));
+        self.stopping = Some((now.mono, now.mono));
         for slot in self.table.slots() {
             if let Some(connection) = self.table.get_mut(slot) {
                 if connection.stage == Stage::Serving {
@@ -45,7 +40,7 @@ impl<F: Fs> EventLoop<F> {
         Some((since + STOP_WAIT_MAX).min(last_taken + STOP_QUIET_MAX))
     }
 
-    pub(super) fn is_over(&self) -> bool {
+    pub(crate) fn is_over(&self) -> bool {
         self.stop_deadline()
             .is_some_and(|until| self.table.is_empty() || self.now.mono >= until)
     }

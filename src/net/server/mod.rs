@@ -1,0 +1,388 @@
+//! The loop: turns of fixed phases.
+//!
+//! 1. poll: until the nearest deadline, or not at all where a budget left something unfinished;
+//! 2. now: both clocks, once;
+//! 3. input: accept, read, decode, execute;
+//! 4. flush: the durability point of everything that this turn appended;
+//! 5. complete: answers to waiting readers, news for tails, one slice of background work;
+//! 6. output: what is owed, as far as sockets and budgets allow;
+//! 7. close: slots are used again only from here on, so that no event of this turn meets a slot's next tenant.
+//!
+//! No OK overtakes its fsync because 4 comes before 6, and all clients of a turn share one. An error of one connection
+//! never ends the loop: only poll itself does.
+
+#![forbid(unsafe_code)]
+
+mod stop;
+
+use std::time::Duration;
+
+use crate::api::{ConnectionId, Now};
+use crate::broker::Broker;
+use crate::clock::{Clock, Warnings};
+use crate::fs::Fs;
+use crate::outbox::{ColdReads, Progress};
+use crate::protocol::line::{self, LineCodec};
+
+use super::connection::Stage;
+use super::refused::Refused;
+use super::socket::Peer;
+use super::table::Table;
+use super::tails::Tails;
+use super::transport::{Readiness, Transport};
+use super::underway::{Underway, commit_taken};
+use crate::session::http::Access;
+use crate::session::input::ReadBuffer;
+use crate::session::kafka;
+use crate::session::{Session, TURN_BYTES, Turn, Undecided};
+
+/// What bounds the loop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Limits {
+    /// `--max-connections`: one more is told so and closed.
+    pub max_connections: usize,
+    /// `--max-backlog-bytes`: with more owed to a peer, nothing is read from it.
+    pub max_backlog_bytes: u64,
+    /// How many bytes each connection reads in one turn at most, about: [`READ_BUDGET`](super::READ_BUDGET) or
+    /// [`READ_BUDGET_SYNCED`](super::READ_BUDGET_SYNCED).
+    pub read_budget: usize,
+    /// What a connection may send.
+    pub line: line::Limits,
+    /// The soft limit of file descriptors: where few are left, accepting pauses.
+    pub max_descriptors: u64,
+}
+
+/// What is not in memory is looked for again after so long.
+const COLD_RETRY: Duration = Duration::from_millis(1);
+
+/// What is not in memory after so long is read by waiting for it.
+const COLD_WAIT_MAX: Duration = Duration::from_secs(1);
+
+/// The connections, the clock and the broker. Its driver polls, accepts and calls [`Server::turn`].
+#[derive(Debug)]
+pub(crate) struct Server<F: Fs, T> {
+    clock: Box<dyn Clock>,
+    now: Now,
+    /// The monotonic clock at the end of the turn before.
+    turn_end: Duration,
+    pub(crate) broker: Broker<F>,
+    limits: Limits,
+    refused: Refused,
+    /// Of connections that speak something else.
+    foreign: Warnings,
+    /// Of connections whose lines are no requests.
+    strangers: Warnings,
+    /// Once the loop is stopping: since when, and when a peer has last taken something.
+    stopping: Option<(Duration, Duration)>,
+    table: Table<T>,
+    buffer: ReadBuffer,
+    undecided: Vec<Undecided>,
+    pub(super) kafka: kafka::Shared,
+    pub(super) http: Access,
+    tails: Tails,
+    /// Those that wait for what they are owed to be read into memory.
+    cold: Vec<ConnectionId>,
+    cold_retry: Duration,
+    underway: Underway,
+    /// Buffers for the outboxes of those that are owed something.
+    spares: Vec<Vec<u8>>,
+}
+
+impl<F: Fs, T: Transport> Server<F, T> {
+    pub(crate) fn new(broker: Broker<F>, clock: Box<dyn Clock>, limits: Limits) -> Self {
+        let now = clock.now();
+        Self {
+            clock,
+            now,
+            turn_end: now.mono,
+            broker,
+            limits,
+            refused: Refused::default(),
+            foreign: Warnings::default(),
+            strangers: Warnings::default(),
+            stopping: None,
+            table: Table::new(),
+            buffer: ReadBuffer::new(),
+            undecided: Vec::new(),
+            kafka: kafka::Shared::default(),
+            http: Access::new(),
+            tails: Tails::new(limits.max_backlog_bytes),
+            cold: Vec::new(),
+            cold_retry: Duration::ZERO,
+            underway: Underway::new(),
+            spares: Vec::new(),
+        }
+    }
+
+    /// Reads the clock.
+    pub(crate) fn now(&self) -> Now {
+        self.clock.now()
+    }
+
+    pub(crate) fn connection_count(&self) -> usize {
+        self.table.len()
+    }
+
+    /// The slot that [`Server::connect`] returns next.
+    pub(crate) fn next_slot(&self) -> usize {
+        self.table.next_slot()
+    }
+
+    /// Closes the broker in order.
+    pub(crate) fn shut_down(mut self) -> Result<(), String> {
+        self.broker.close(&*self.clock)
+    }
+
+    /// Runs the phases from input to close.
+    pub(crate) fn turn(&mut self, now: Now) {
+        self.now = now;
+        self.input();
+        self.flush();
+        self.complete();
+        self.output();
+        self.close();
+        self.turn_end = self.clock.now().mono;
+        let took = self.turn_end.saturating_sub(self.now.mono);
+        self.broker.note_turn(took);
+    }
+
+    /// How long poll may wait.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        if self.table.has_work() || self.tails.is_unfinished() {
+            return Some(Duration::ZERO);
+        }
+        let deadlines = [
+            self.broker.next_deadline(),
+            (!self.cold.is_empty()).then_some(self.cold_retry),
+            self.underway.next_deadline(),
+            self.refused.next_deadline(),
+            self.stop_deadline(),
+        ];
+        let nearest = deadlines.into_iter().flatten().min();
+        let wait = nearest.map(|at| at.saturating_sub(self.turn_end));
+        let pause = self.underway.pause(self.stopping.is_some());
+        wait.into_iter().chain(pause).min()
+    }
+
+    /// Records an event of the connection in `slot`, for the next turn.
+    pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
+        if let Some(connection) = self.table.get_mut(slot) {
+            connection.note(readiness);
+            self.table.attend(slot);
+        }
+    }
+
+    /// Adds a connection and returns its slot, which is reused after the transport is dropped.
+    pub(crate) fn connect(&mut self, transport: T, peer: Peer, now: Now) -> usize {
+        let Limits {
+            line,
+            max_connections,
+            max_backlog_bytes,
+            ..
+        } = self.limits;
+        let is_full = self.table.served() >= max_connections;
+        let names = (peer.to_string().into(), transport.local_addr());
+        let slot = self.table.insert(transport, peer, |id| {
+            Session::new(id, names, Box::new(LineCodec::new(line)), max_backlog_bytes)
+        });
+        let Some(connection) = self.table.get_mut(slot) else {
+            return slot;
+        };
+        if is_full {
+            self.refused
+                .add(&mut connection.session, max_connections, now);
+        }
+        let id = connection.session.id();
+        log::debug!(
+            "connection={} peer={} refused={is_full}",
+            id.0,
+            connection.peer
+        );
+        self.table.attend(slot);
+        slot
+    }
+
+    fn input(&mut self) {
+        self.refused.end(&mut self.table, self.now);
+        self.broker.set_connections(self.table.served() as u64);
+        self.underway
+            .commit(&mut self.table, &mut self.broker, self.now);
+        let mut turn = Turn {
+            broker: &mut self.broker,
+            clock: &*self.clock,
+            now: self.now,
+            read_budget: self.limits.read_budget,
+            bytes_read: 0,
+            undecided: &mut self.undecided,
+            kafka: &mut self.kafka,
+            http: &self.http,
+        };
+        // Those that a budget stops queue up again behind these, for the next turn.
+        for _ in 0..self.table.ready_len() {
+            if turn.bytes_read >= TURN_BYTES {
+                break;
+            }
+            let Some((slot, connection)) = self.table.next_ready() else {
+                continue;
+            };
+            connection.session.outbox().adopt(&mut self.spares);
+            connection.input(&mut self.buffer, &mut turn);
+            if let Some(byte) = connection.session.take_foreign_byte()
+                && self.foreign.is_due(self.now.mono)
+            {
+                log::warn!(
+                    "peer={} is refused: its first byte is {byte:#04x}, which is not text",
+                    connection.peer
+                );
+            }
+            if let Some(line) = connection.session.take_stranger()
+                && self.strangers.is_due(self.now.mono)
+            {
+                log::warn!(
+                    "peer={} sends no requests, so nothing of it is stored: its first line is '{line}'; `PUT <topic> <value>` would be one",
+                    connection.peer
+                );
+            }
+            if !connection.session.is_undecided() {
+                connection.session.outbox().release(&mut self.spares);
+            }
+            self.table.attend(slot);
+        }
+    }
+
+    /// The durability point, and the answers to everything that it decided.
+    fn flush(&mut self) {
+        self.broker.flush(&*self.clock);
+        for Undecided {
+            connection: id,
+            append,
+        } in self.undecided.drain(..)
+        {
+            if let Some((slot, connection)) = self.table.find(id) {
+                connection.session.decided(&append, &mut self.broker);
+                self.table.attend(slot);
+            }
+        }
+    }
+
+    fn complete(&mut self) {
+        for (id, answer) in self.broker.take_member_answers() {
+            if let Some((slot, connection)) = self.table.find(id) {
+                connection.session.member_answer(&answer, &mut self.broker);
+                self.table.attend(slot);
+            }
+        }
+        self.tails.hand_out(
+            &mut self.broker,
+            &mut self.table,
+            &mut self.underway,
+            self.now,
+        );
+        if self
+            .broker
+            .next_deadline()
+            .is_some_and(|at| at <= self.now.mono)
+        {
+            self.broker.tick(&*self.clock);
+        }
+        self.broker.end_turn();
+    }
+
+    fn output(&mut self) {
+        self.retry_cold();
+        let owing = self.table.take_owing();
+        for &slot in &owing {
+            self.send(slot);
+        }
+        self.table.recycle_owing(owing);
+    }
+
+    fn send(&mut self, slot: usize) {
+        let Some(connection) = self.table.get_mut(slot) else {
+            return;
+        };
+        if !connection.wants_output() {
+            return;
+        }
+        let id = connection.session.id();
+        let waited = connection.cold_wait(self.now.mono);
+        let cold = if waited >= COLD_WAIT_MAX {
+            ColdReads::Force
+        } else {
+            ColdReads::Wait
+        };
+        let owed = connection.session.backlog();
+        let progress = connection.output(cold);
+        self.underway
+            .note_sent(connection, &mut self.broker, self.now);
+        if let Some((_, last_taken)) = &mut self.stopping
+            && progress != Progress::Cold
+            && connection.session.backlog() < owed
+        {
+            *last_taken = self.now.mono;
+        }
+        match progress {
+            Progress::Drained => {
+                connection.session.outbox().release(&mut self.spares);
+                if connection.session.is_closing() && connection.stage == Stage::Serving {
+                    self.end(slot);
+                    return;
+                }
+            }
+            Progress::Cold => {
+                // The first one sets the time: one more must not put off the others.
+                if self.cold.is_empty() {
+                    self.cold_retry = self.now.mono + COLD_RETRY;
+                }
+                self.cold.push(id);
+            }
+            Progress::Blocked | Progress::Budget => {}
+        }
+        self.tails.note_sent(connection);
+        self.table.attend(slot);
+    }
+
+    /// Looks again for what was not in memory.
+    fn retry_cold(&mut self) {
+        if self.cold.is_empty() || self.now.mono < self.cold_retry {
+            return;
+        }
+        for id in std::mem::take(&mut self.cold) {
+            if let Some((slot, connection)) = self.table.find(id) {
+                connection.look_again();
+                self.table.attend(slot);
+            }
+        }
+    }
+
+    /// Ends a connection that is owed nothing any more.
+    fn end(&mut self, slot: usize) {
+        let Some(connection) = self.table.get_mut(slot) else {
+            return;
+        };
+        connection.end(self.now.mono);
+        if connection.stage == Stage::Lingering {
+            let id = connection.session.id();
+            self.underway.linger(id, self.now.mono);
+        }
+        self.table.attend(slot);
+    }
+
+    fn close(&mut self) {
+        let now = self.now;
+        let is_stopping = self.stopping.is_some();
+        let has_taken = self
+            .underway
+            .end(&mut self.table, &mut self.buffer, now.mono, is_stopping);
+        if has_taken && let Some((_, last_taken)) = &mut self.stopping {
+            *last_taken = now.mono;
+        }
+        let broker = &mut self.broker;
+        self.table.bury(|mut connection| {
+            commit_taken(&mut connection, broker, now);
+            let id = connection.session.id();
+            broker.forget(id);
+            log::debug!("connection={} closed", id.0);
+        });
+    }
+}

@@ -1,0 +1,62 @@
+//! The byte stream below a connection: a socket, or an in-memory pipe in the simulation.
+
+use std::fmt::Debug;
+use std::io::{self, Read};
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::outbox::Sink;
+
+/// A non-blocking byte stream with edge-triggered readiness.
+///
+/// After a read or write that is short or fails with `WouldBlock`, the server does not try again until it is notified.
+/// Dropping a transport closes it.
+pub(crate) trait Transport: Read + Sink + Debug {
+    /// Bytes that were written but have not reached the peer's machine.
+    fn in_flight_bytes(&self) -> u64;
+
+    /// Ends the output: the peer reads what was written, then EOF.
+    fn shutdown(&mut self) -> io::Result<()>;
+
+    /// The address that the peer connected to; `None` for a Unix socket.
+    fn local_addr(&self) -> Option<SocketAddr>;
+
+    /// Provokes an error event if the peer has closed the connection, rather than only ended its output.
+    fn probe(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    /// How long the peer's machine has not responded to retransmissions or probes.
+    fn silence(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+/// What happened on a transport.
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags of epoll")]
+pub(crate) struct Readiness {
+    pub(crate) readable: bool,
+    pub(crate) writable: bool,
+    /// The peer has ended its output.
+    pub(crate) read_closed: bool,
+    /// Both directions are closed.
+    pub(crate) write_closed: bool,
+    /// The connection was reset.
+    pub(crate) error: bool,
+    /// TCP urgent data has arrived.
+    pub(crate) urgent: bool,
+}
+
+impl From<&mio::event::Event> for Readiness {
+    fn from(event: &mio::event::Event) -> Self {
+        Self {
+            readable: event.is_readable(),
+            writable: event.is_writable(),
+            read_closed: event.is_read_closed(),
+            write_closed: event.is_write_closed(),
+            error: event.is_error(),
+            urgent: event.is_priority(),
+        }
+    }
+}

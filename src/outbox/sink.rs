@@ -1,0 +1,40 @@
+//! Where an outbox writes to.
+
+use std::io;
+use std::os::fd::BorrowedFd;
+
+use crate::api::FileRange;
+use crate::sys;
+
+/// The most that is read at once from a file that cannot go through sendfile.
+const COPY_BYTES: usize = 64 * 1024;
+
+/// The output side of a non-blocking stream. Both calls fail with `WouldBlock` when it is full.
+pub(crate) trait Sink {
+    /// Writes a prefix of `bytes`; a short write means that the sink is full. With `more`, another write follows at once.
+    fn write(&mut self, bytes: &[u8], more: bool) -> io::Result<usize>;
+
+    /// Writes up to `len` bytes from the start of `range`. Returns 0 if the file ends there.
+    fn send_file(&mut self, range: &FileRange, len: usize) -> io::Result<usize> {
+        copy_file(self, range, len)
+    }
+}
+
+impl Sink for BorrowedFd<'_> {
+    fn write(&mut self, bytes: &[u8], more: bool) -> io::Result<usize> {
+        sys::send(*self, bytes, more)
+    }
+
+    fn send_file(&mut self, range: &FileRange, len: usize) -> io::Result<usize> {
+        match range.file.fd() {
+            Some(file) => sys::sendfile(*self, file, range.position, len),
+            None => copy_file(self, range, len),
+        }
+    }
+}
+
+fn copy_file(sink: &mut (impl Sink + ?Sized), range: &FileRange, len: usize) -> io::Result<usize> {
+    let mut copy = vec![0; len.min(COPY_BYTES)];
+    let read = range.file.read_at(&mut copy, range.position)?;
+    sink.write(copy.get(..read).unwrap_or_default(), false)
+}
