@@ -14,7 +14,12 @@
 
 #![forbid(unsafe_code)]
 
+#[macro_use]
+pub(crate) mod wire;
+
 pub mod http;
+#[deprecated(note = "frozen at the Kafka versions of release 0.2")]
+#[path = "../compat/kafka/mod.rs"]
 pub mod kafka;
 pub mod line;
 pub mod prometheus;

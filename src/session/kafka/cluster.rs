@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, HashSet};
 
 use crate::api::{Request as Ask, Response as Answer};
 use crate::fs::Fs;
-use crate::protocol::kafka::ErrorCode;
-use crate::protocol::kafka::messages::cluster::{
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::cluster::{
     ApiVersionsRequest, ApiVersionsResponse, Coordinator, DescribeClusterBroker,
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
     DescribeLogDirsResponse, FindCoordinatorRequest, FindCoordinatorResponse, LogDirPartition,
@@ -38,7 +38,7 @@ impl Client {
         if !name.is_empty() {
             self.software = format!("{name}-{version}");
         }
-        context.answer(&ApiVersionsResponse::of_all())
+        context.answer(&ApiVersionsResponse::served())
     }
 
     pub(super) fn find_coordinator<F: Fs>(

@@ -10,13 +10,13 @@ use crate::api::{
 };
 use crate::broker::Broker;
 use crate::fs::Fs;
-use crate::protocol::kafka::ErrorCode;
-use crate::protocol::kafka::messages::configs::{
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::configs::{
     AlterConfigsRequest, AlterConfigsResponse, AlterConfigsResult, ConfigChange, ConfigSynonym,
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, DescribedConfig,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
-use crate::protocol::kafka::messages::topics::CreatableTopicConfigs;
+use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
 
 use super::errors::code_of;
 use super::{Client, Context, NODE_ID, Served, ask, once};

@@ -8,7 +8,7 @@
 use crate::api::{Asked, MemberAnswer, Now};
 use crate::broker::Broker;
 use crate::fs::Fs;
-use crate::protocol::kafka::{Request, decode};
+use crate::protocol::wire::{Request, decode};
 use crate::session::kafka::{self, Client, Frame, Served};
 
 use crate::session::protocol::Protocol;

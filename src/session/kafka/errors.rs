@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{ApiError, ErrorCode as Word, GroupFault};
-use crate::protocol::kafka::ErrorCode;
+use crate::protocol::wire::ErrorCode;
 
 /// The code for an error of the broker. Clients try again after a storage error, and it never stands for a batch that was written.
 pub(super) fn code_of(error: &ApiError) -> ErrorCode {

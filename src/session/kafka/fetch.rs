@@ -7,10 +7,10 @@ use std::rc::Rc;
 use crate::api::{ApiError, FetchPart, FetchSize, FetchedPart, Piece};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::kafka::messages::produce_fetch::{
+use crate::protocol::wire::messages::produce_fetch::{
     FetchPartitionResult, FetchRequest, FetchResponse, FetchTopicResult,
 };
-use crate::protocol::kafka::{self, Call, ErrorCode, Records};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Records};
 
 use super::errors::code_of;
 use super::offsets::check_epoch;
@@ -142,7 +142,7 @@ pub(super) fn answer(asked: &Asked, fetched: Vec<Result<FetchedPart, ApiError>>,
 fn described(
     partition_index: i32,
     result: Result<FetchedPart, ErrorCode>,
-) -> (FetchPartitionResult, Vec<Piece>) {
+) -> (FetchPartitionResult<'static>, Vec<Piece>) {
     match result {
         Ok(part) => {
             let bytes: u64 = part.pieces.iter().map(Piece::len).sum();
@@ -151,7 +151,7 @@ fn described(
                 high_watermark: part.high_watermark,
                 last_stable_offset: part.high_watermark,
                 log_start_offset: part.log_start,
-                records: Records(usize::try_from(bytes).unwrap_or(usize::MAX)),
+                records: Records::Spliced(usize::try_from(bytes).unwrap_or(usize::MAX)),
                 ..FetchPartitionResult::default()
             };
             (described, part.pieces)

@@ -7,14 +7,14 @@ use crate::api::{
 };
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::kafka::messages::groups::{
+use crate::protocol::wire::messages::groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, DescribedGroup, DescribedMember, HeartbeatRequest, HeartbeatResponse,
     JoinGroupMember, JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
     LeftMember, ListGroupsRequest, ListGroupsResponse, ListedGroup, SyncGroupRequest,
     SyncGroupResponse,
 };
-use crate::protocol::kafka::{self, Call, ErrorCode, Header};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header};
 
 use super::errors::{code_of, code_of_fault, code_of_result};
 use super::topics::millis;

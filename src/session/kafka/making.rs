@@ -11,11 +11,11 @@ use crate::api::{ApiError, ConnectionId, ErrorCode as Word, Now, Request as Ask,
 use crate::broker::{Broker, Outcome};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::kafka::messages::topics::{
+use crate::protocol::wire::messages::topics::{
     CreatableTopic, CreatableTopicResult, CreatePartitionsRequest, CreatePartitionsResponse,
     CreatePartitionsTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use crate::protocol::kafka::{self, Call, ErrorCode};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
 use super::errors::code_of;
 use super::topics::uuid_of;

@@ -1,6 +1,6 @@
 //! A Kafka client's connection: from its requests to the broker, and from the broker's answers to responses.
 //!
-//! The codec ([`crate::protocol::kafka`]) knows no topics, and the broker knows no Kafka: here one is put in the words of the other. A
+//! The codec ([`crate::protocol::wire`]) knows no topics, and the broker knows no Kafka: here one is put in the words of the other. A
 //! file for each subject; each function answers one kind of request.
 //!
 //! A client learns the broker's address from Metadata and connects to that: it must be one that the client can reach. So it is the one
@@ -31,7 +31,7 @@ use crate::api::{
 use crate::broker::{Broker, Outcome, Resumed};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::kafka::{self, Call, Header, Refusal, Request, Response};
+use crate::protocol::wire::{self as kafka, Call, Header, Refusal, Request, Response};
 
 pub(super) use offsets::{Committing, commit};
 pub(super) use produce::{Producing, produce};

@@ -11,19 +11,19 @@ use crate::api::{
 use crate::broker::Ticket;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::kafka::messages::offsets::{
+use crate::protocol::wire::messages::offsets::{
     OffsetCommitPartitionResult, OffsetCommitRequest, OffsetCommitResponse,
     OffsetCommitTopicResult, OffsetDeletePartitionResult, OffsetDeleteRequest,
     OffsetDeleteResponse, OffsetDeleteTopicResult, OffsetFetchGroupResult,
     OffsetFetchPartitionResult, OffsetFetchRequest, OffsetFetchResponse, OffsetFetchTopic,
     OffsetFetchTopicResult,
 };
-use crate::protocol::kafka::messages::produce_fetch::{
+use crate::protocol::wire::messages::produce_fetch::{
     EpochEndOffset, ListOffsetsPartitionResult, ListOffsetsRequest, ListOffsetsResponse,
     ListOffsetsTopicResult, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderTopicResult,
 };
-use crate::protocol::kafka::{self, Call, ErrorCode};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
 use super::errors::{code_of, code_of_fault};
 use super::{Client, Context, Served, once};

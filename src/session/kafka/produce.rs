@@ -6,11 +6,11 @@ use crate::api::{AppendedBatch, BatchFault, BatchRefusal, ErrorCode as Word, Now
 use crate::broker::Broker;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::kafka::messages::produce_fetch::{
+use crate::protocol::wire::messages::produce_fetch::{
     InitProducerIdRequest, InitProducerIdResponse, ProducePartitionResult, ProduceRequest,
     ProduceResponse, ProduceTopicResult, RecordError,
 };
-use crate::protocol::kafka::{self, Call, ErrorCode};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
 use super::errors::code_of;
 use super::offsets::target;

@@ -8,15 +8,15 @@ use std::time::Duration;
 use crate::api::{ApiError, Request as Ask, Response as Answer};
 use crate::broker::{Broker, is_internal};
 use crate::fs::Fs;
-use crate::protocol::kafka::messages::produce_fetch::{
+use crate::protocol::wire::messages::produce_fetch::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
 };
-use crate::protocol::kafka::messages::topics::{
+use crate::protocol::wire::messages::topics::{
     DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse, MetadataBroker,
     MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
 };
-use crate::protocol::kafka::{ErrorCode, Uuid};
+use crate::protocol::wire::{ErrorCode, Uuid};
 
 use super::errors::code_of;
 use super::offsets::target;

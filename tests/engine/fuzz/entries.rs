@@ -13,7 +13,6 @@ use mini_broker::fs::fault::FaultFs;
 use mini_broker::fs::mem::MemFs;
 use mini_broker::fs::{Fs, OpenMode, read_file};
 use mini_broker::outbox::Outbox;
-use mini_broker::protocol::kafka;
 use mini_broker::protocol::line::{Limits, LineCodec};
 use mini_broker::protocol::{Codec, Decoded};
 use mini_broker::storage::{FsyncPolicy, OffsetRow, TimeRow};
@@ -370,8 +369,9 @@ pub(crate) fn directory(data: &[u8]) {
 }
 
 /// A frame of Kafka's protocol: a request, or a refusal that says why not.
+#[expect(deprecated, reason = "the public way to the broker's reader")]
 pub(crate) fn kafka(data: &[u8]) {
-    if let Err(refusal) = kafka::decode(data) {
+    if let Err(refusal) = mini_broker::protocol::kafka::decode(data) {
         assert!(!refusal.to_string().is_empty());
         let _ = refusal.encode(&mut Vec::new());
     }

@@ -25,10 +25,10 @@ import org.apache.kafka.common.protocol.types.TaggedFields;
 import org.apache.kafka.common.record.internal.MemoryRecords;
 
 /**
- * Writes what src/protocol/kafka/tests.rs checks our codec against, with the classes of Apache Kafka's own client:
+ * Writes what src/protocol/wire/tests.rs checks our codec against, with the classes of Apache Kafka's own client:
  *
  * <pre>
- * mvn dependency:copy -Dartifact=org.apache.kafka:kafka-clients:4.3.0 -DoutputDirectory=/tmp/jars
+ * mvn dependency:copy -Dartifact=org.apache.kafka:kafka-clients:4.3.1 -DoutputDirectory=/tmp/jars
  * mvn dependency:copy -Dartifact=org.slf4j:slf4j-api:1.7.36 -DoutputDirectory=/tmp/jars
  * java -cp '/tmp/jars/*' tests/data/kafka/wire/Vectors.java tests/data/kafka/wire
  * </pre>
@@ -37,11 +37,10 @@ import org.apache.kafka.common.record.internal.MemoryRecords;
  * allowed ("null"). The values are numbers that count up in the order of the wire, and texts made of them. errors.txt: the error codes. defaults.txt: defaults that are not zero or empty.
  */
 public class Vectors {
-    /** What the broker serves: key, first and last version. */
-    private static final int[][] APIS = {
-        {0, 3, 11}, {1, 4, 12}, {2, 1, 9}, {3, 0, 12}, {8, 2, 9}, {9, 1, 9}, {10, 0, 5}, {11, 0, 9}, {12, 0, 4}, {13, 0, 5},
-        {14, 0, 5}, {15, 0, 6}, {16, 0, 5}, {18, 0, 4}, {19, 2, 7}, {20, 1, 6}, {21, 0, 2}, {22, 0, 5}, {23, 2, 4},
-        {32, 1, 4}, {33, 0, 2}, {35, 1, 4}, {37, 0, 3}, {42, 0, 2}, {44, 0, 1}, {47, 0, 0}, {60, 0, 2},
+    /** Keys of the APIs. Each is written in all of its stable versions. */
+    private static final int[] APIS = {
+        0, 1, 2, 3, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 32, 33, 35, 36, 37,
+        42, 43, 44, 46, 47, 48, 49, 50, 51, 55, 60, 61, 65, 66, 68, 69, 74, 75, 76, 77, 78, 79, 90, 91, 92,
     };
 
     /** Tagged fields that the broker can write, by key of the API. */
@@ -62,8 +61,9 @@ public class Vectors {
         Path directory = Path.of(arguments[0]);
         StringBuilder frames = new StringBuilder();
         StringBuilder defaults = new StringBuilder();
-        for (int[] api : APIS) {
-            ApiMessageType type = ApiMessageType.fromApiKey((short) api[0]);
+        for (int key : APIS) {
+            ApiMessageType type = ApiMessageType.fromApiKey((short) key);
+            int[] api = {key, type.lowestSupportedVersion(), type.highestSupportedVersion(false)};
             defaults(type.name + " request", type.newRequest().getClass(), defaults);
             defaults(type.name + " response", type.newResponse().getClass(), defaults);
             for (boolean isRequest : new boolean[] {true, false}) {
@@ -126,7 +126,7 @@ public class Vectors {
     }
 
     private Object value(org.apache.kafka.common.protocol.types.Type type) {
-        if (type instanceof Schema schema) {
+        if (type instanceof Schema schema && (isFull || !type.isNullable())) {
             Struct struct = new Struct(schema);
             for (BoundField field : schema.fields()) {
                 struct.set(field, value(field.def.type));
@@ -150,7 +150,8 @@ public class Vectors {
             case "BOOLEAN" -> next % 2 == 1;
             case "INT8" -> (byte) next;
             case "INT16" -> (short) next;
-            case "INT32" -> next;
+            case "UINT16", "INT32" -> next;
+            case "FLOAT64" -> (double) next;
             case "INT64" -> (long) next;
             case "UUID" -> new org.apache.kafka.common.Uuid(0, next);
             case "STRING" -> "s" + next;
@@ -192,6 +193,8 @@ public class Vectors {
                 if (((ParameterizedType) type).getActualTypeArguments()[0] instanceof Class<?> element && ApiMessageType.class.getPackage().equals(element.getPackage())) {
                     defaults(name, element, out);
                 }
+            } else if (ApiMessageType.class.getPackage().equals(field.getType().getPackage())) {
+                defaults(name, field.getType(), out);
             } else if (value instanceof Boolean flag ? flag : value instanceof Number number && number.longValue() != 0) {
                 out.append(name).append(' ').append(value).append('\n');
             }

@@ -2,11 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::kafka::reader::{Decode, Fault, Reader};
-use crate::protocol::kafka::writer::{Encode, Tags, Writer};
-use crate::protocol::kafka::{ErrorCode, Records};
+use crate::protocol::wire::{ErrorCode, Records};
 
-requests! {
+messages! {
     /// Appends a batch to each of some partitions.
     ProduceRequest<'a> {
         transactional_id: Option<&'a str>,
@@ -123,7 +121,7 @@ requests! {
     }
 }
 
-responses! {
+messages! {
     /// Answers a [`ProduceRequest`].
     ProduceResponse<'a> {
         responses: Vec<ProduceTopicResult<'a>>,
@@ -161,10 +159,10 @@ responses! {
     /// A topic of a [`FetchResponse`].
     FetchTopicResult<'a> {
         topic: &'a str,
-        partitions: Vec<FetchPartitionResult>,
+        partitions: Vec<FetchPartitionResult<'a>>,
     }
     /// A partition of a [`FetchResponse`].
-    FetchPartitionResult {
+    FetchPartitionResult<'a> {
         partition_index: i32,
         error_code: ErrorCode,
         high_watermark: i64,
@@ -172,7 +170,7 @@ responses! {
         log_start_offset: i64 [5..] = -1,
         aborted_transactions: Option<Vec<AbortedTransaction>>,
         preferred_read_replica: i32 [11..] = -1,
-        records: Records,
+        records: Records<'a>,
     }
     /// A transaction whose records a client passes over.
     AbortedTransaction {

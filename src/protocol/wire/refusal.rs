@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::messages::cluster::{ApiVersion, ApiVersionsResponse};
-use super::{Api, Call, ErrorCode, Fault, Header, Response, encode};
+use super::{APIS, Api, Call, ErrorCode, Fault, Header, Response, encode};
 
 /// Kafka 4 refuses the same versions. Clients built on sarama, for one, send them until they are told of a newer Kafka.
 const ADVICE: &str = "a client that has a setting for Kafka's version needs 2.1.0 or newer there";
@@ -35,7 +35,7 @@ impl Refusal<'_> {
         let Self::Unsupported(header) = self else {
             return false;
         };
-        let api = Api::of(header.key).filter(|api| api.key == ApiVersionsResponse::KEY);
+        let api = Api::find(APIS, header.key).filter(|api| api.key == ApiVersionsResponse::KEY);
         let Some(api) = api else {
             return false;
         };
@@ -55,11 +55,22 @@ impl Refusal<'_> {
 
 impl fmt::Display for Refusal<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.describe(APIS, f)
+    }
+}
+
+impl Refusal<'_> {
+    /// Explains the refusal, given the table that the frame was decoded with.
+    pub(in crate::protocol) fn describe(
+        &self,
+        apis: &[Api],
+        f: &mut fmt::Formatter<'_>,
+    ) -> fmt::Result {
         match self {
             Self::Header(fault) => write!(f, "the request's header {fault}"),
             Self::Unsupported(header) => {
                 let version = header.call.version;
-                match Api::of(header.key) {
+                match Api::find(apis, header.key) {
                     Some(api) => {
                         let (first, last) = (api.served_from, api.advertised.end());
                         write!(
@@ -80,7 +91,7 @@ impl fmt::Display for Refusal<'_> {
                 field,
                 fault,
             } => {
-                let name = Api::of(header.key).map_or("", |api| api.name);
+                let name = Api::find(apis, header.key).map_or("", |api| api.name);
                 write!(f, "{name} {}: {field} {fault}", header.call.version)
             }
         }

@@ -2,12 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::kafka::ErrorCode;
-use crate::protocol::kafka::messages::topics::OPERATIONS_NOT_ASKED;
-use crate::protocol::kafka::reader::{Decode, Fault, Reader};
-use crate::protocol::kafka::writer::{Encode, Tags, Writer};
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::topics::OPERATIONS_NOT_ASKED;
 
-requests! {
+messages! {
     /// Joins a group, or begins its next generation.
     JoinGroupRequest<'a> {
         group_id: &'a str,
@@ -87,7 +85,7 @@ requests! {
     }
 }
 
-responses! {
+messages! {
     /// Answers a [`JoinGroupRequest`].
     JoinGroupResponse<'a> {
         throttle_time_ms: i32 [2..],

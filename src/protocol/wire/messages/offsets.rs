@@ -2,11 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::kafka::ErrorCode;
-use crate::protocol::kafka::reader::{Decode, Fault, Reader};
-use crate::protocol::kafka::writer::{Encode, Tags, Writer};
+use crate::protocol::wire::ErrorCode;
 
-requests! {
+messages! {
     /// Commits offsets.
     OffsetCommitRequest<'a> {
         group_id: &'a str,
@@ -68,7 +66,7 @@ requests! {
     }
 }
 
-responses! {
+messages! {
     /// Answers an [`OffsetCommitRequest`].
     OffsetCommitResponse<'a> {
         throttle_time_ms: i32 [3..],

@@ -2,14 +2,12 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::kafka::reader::{Decode, Fault, Reader};
-use crate::protocol::kafka::writer::{Encode, Tags, Writer};
-use crate::protocol::kafka::{ErrorCode, Uuid};
+use crate::protocol::wire::{ErrorCode, Uuid};
 
 /// A response's set of authorized operations that nobody asked for.
 pub const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
-requests! {
+messages! {
     /// Asks for topics and brokers.
     MetadataRequest<'a> {
         /// Null for all topics.
@@ -83,7 +81,7 @@ requests! {
     }
 }
 
-responses! {
+messages! {
     /// Answers a [`MetadataRequest`].
     MetadataResponse<'a> {
         throttle_time_ms: i32 [3..],

@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+#[expect(deprecated, reason = "it is tested here")]
+use super::super::kafka as released;
 use super::messages::cluster::{Coordinator, FindCoordinatorResponse};
 use super::messages::groups::{LeaveGroupResponse, LeftMember};
 use super::messages::offsets::{
@@ -16,11 +18,11 @@ const ERRORS: &str = include_str!("../../../tests/data/kafka/wire/errors.txt");
 const DEFAULTS: &str = include_str!("../../../tests/data/kafka/wire/defaults.txt");
 
 /// Values that count up, as in Vectors.java.
-pub(super) struct Samples {
-    pub(super) version: i16,
+pub(crate) struct Samples {
+    pub(crate) version: i16,
     /// Whether nothing is null, and arrays have two elements and not one.
-    pub(super) is_full: bool,
-    last: u8,
+    pub(crate) is_full: bool,
+    last: u16,
     /// Records of a response.
     records: Vec<String>,
 }
@@ -35,7 +37,7 @@ impl Samples {
         }
     }
 
-    fn next(&mut self) -> u8 {
+    fn next(&mut self) -> u16 {
         self.last += 1;
         self.last
     }
@@ -46,7 +48,7 @@ impl Samples {
 }
 
 /// What can be made of such values.
-pub(super) trait Sample: Sized {
+pub(crate) trait Sample: Sized {
     fn sample(samples: &mut Samples) -> Self;
 
     /// As `sample`, where the field cannot be null.
@@ -69,20 +71,29 @@ macro_rules! samples {
 }
 
 samples! {
-    i8: samples => samples.next().cast_signed();
-    i16: samples => samples.next().into();
+    i8: samples => samples.next().to_le_bytes()[0].cast_signed();
+    i16: samples => samples.next().cast_signed();
+    u16: samples => samples.next();
+    Float: samples => f64::from(samples.next()).into();
     i32: samples => samples.next().into();
     i64: samples => samples.next().into();
     bool: samples => samples.next() % 2 == 1;
     &str: samples => samples.text();
     &[u8]: samples => samples.text().as_bytes();
     Uuid: samples => u128::from(samples.next()).to_be_bytes();
-    ErrorCode: samples => ErrorCode(samples.next().into());
-    Records: samples => {
+    ErrorCode: samples => ErrorCode(samples.next().cast_signed());
+    Records<'_>: samples => {
         let text = samples.text();
         samples.records.push(if samples.is_full { text.to_owned() } else { String::new() });
-        Records(if samples.is_full { text.len() } else { 0 })
+        Records::Spliced(if samples.is_full { text.len() } else { 0 })
     };
+}
+
+#[expect(deprecated, reason = "the released messages use the same macros")]
+impl Sample for released::Records {
+    fn sample(samples: &mut Samples) -> Self {
+        Self(samples.text().len())
+    }
 }
 
 impl<T: Sample> Sample for Option<T> {
@@ -138,6 +149,8 @@ fn vectors() -> Vec<Vector> {
             });
         }
     }
+    let served = served();
+    vectors.retain(|vector| served.contains(&(vector.key, vector.version)));
     vectors
 }
 
@@ -200,6 +213,61 @@ fn every_response_is_written_as_kafka_writes_it() {
 }
 
 #[test]
+fn a_client_writes_requests_and_reads_responses_as_kafka_does() {
+    for vector in vectors() {
+        let call = Call {
+            version: vector.version,
+            correlation_id: 7,
+        };
+        let mut out = Vec::new();
+        if vector.is_request {
+            let mut samples = Samples::new(vector.version, vector.is_full);
+            Request::sample(vector.key, &mut samples).encode(
+                call,
+                vector.is_full.then_some("client"),
+                &mut out,
+            );
+        } else {
+            Request::recode_response(vector.key, &vector.frame, call, &mut out);
+        }
+        let (frame, _) = client::split_frame(&out).unwrap();
+        if vector.is_request && vector.is_full {
+            // These vectors have an unknown tag, which is not written.
+            assert_eq!(decode(frame), decode(&vector.frame));
+        } else {
+            assert_eq!(frame, vector.frame, "API {} {call:?}", vector.key);
+        }
+    }
+}
+
+#[test]
+#[expect(deprecated, reason = "it is tested here")]
+fn the_released_decoder_accepts_exactly_the_versions_that_it_advertises() {
+    assert_eq!(ApiVersionsResponse::of_all().api_keys.len(), 27);
+    for vector in vectors().iter().filter(|vector| vector.is_request) {
+        let is_released = Api::of(vector.key).is_some_and(|api| api.serves(vector.version));
+        let decoded = released::decode(&vector.frame);
+        assert_eq!(decoded.is_ok(), is_released, "{decoded:?}");
+        if let Ok((_, released::Request::OffsetFetch(request))) = decoded {
+            assert_eq!(request.groups[0].group_id, "s1");
+        }
+    }
+}
+
+#[test]
+fn every_api_is_documented_with_its_versions() {
+    let page =
+        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/kafka.md")).unwrap();
+    for api in APIS {
+        let row = match (api.served_from, *api.advertised.end()) {
+            (first, last) if first == last => format!("| {} | {first} |", api.name),
+            (first, last) => format!("| {} | {first} to {last} |", api.name),
+        };
+        assert!(page.contains(&row), "docs/kafka.md lacks {row}");
+    }
+}
+
+#[test]
 fn what_a_version_does_not_have_gets_kafkas_default() {
     let kafkas: BTreeMap<&str, &str> = DEFAULTS
         .lines()
@@ -208,8 +276,10 @@ fn what_a_version_does_not_have_gets_kafkas_default() {
     let ours = Request::defaults();
     assert!(ours.len() > 200);
     for (field, default) in ours {
-        let is_empty = ["0", "false", "None", "[]", "\"\"", "NONE", "Records(0)"]
+        let is_empty = ["0", "false", "None", "[]", "\"\"", "NONE", "Spliced(0)", "Float(0)"]
             .contains(&default.as_str())
+            // A structure: its fields are listed too.
+            || default.ends_with('}')
             || default == format!("{:?}", Uuid::default());
         let found = (!is_empty).then_some(default.as_str());
         assert_eq!(found, kafkas.get(&field[..]).copied(), "{field}");

@@ -1,15 +1,15 @@
-//! Kafka's types, to the bytes of a response.
+//! Kafka's types, to the bytes of a message.
 
 #![forbid(unsafe_code)]
 
 use super::reader::STRING_MAX;
-use super::{ErrorCode, Records, Uuid};
+use super::{ErrorCode, Float, Records, Structure, Uuid};
 
 /// A response that is being written, and how.
 #[derive(Debug)]
 pub struct Writer<'o> {
     out: &'o mut Vec<u8>,
-    pub(super) version: i16,
+    pub(crate) version: i16,
     /// Whether lengths are short and structures end with tagged fields.
     pub(super) flexible: bool,
     /// Where the caller inserts the records of each partition.
@@ -50,7 +50,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Ends a structure.
-    pub(super) fn tags(&mut self, tags: &Tags) {
+    pub(crate) fn tags(&mut self, tags: &Tags) {
         if self.flexible {
             self.varint(tags.count);
             self.out.extend_from_slice(&tags.bytes);
@@ -60,14 +60,14 @@ impl<'o> Writer<'o> {
 
 /// The tagged fields of a structure that do not have their defaults: the others are not written.
 #[derive(Debug, Default)]
-pub(super) struct Tags {
+pub(crate) struct Tags {
     count: u32,
     bytes: Vec<u8>,
 }
 
 impl Tags {
     /// Adds a field, unless it has its default; tags come in rising order.
-    pub(super) fn add<T: Encode + PartialEq>(
+    pub(crate) fn add<T: Encode + PartialEq>(
         &mut self,
         tag: u32,
         value: &T,
@@ -87,7 +87,7 @@ impl Tags {
     }
 }
 
-/// A value that a response can have.
+/// A value that a message can have.
 pub trait Encode {
     /// Appends the value.
     fn encode(&self, writer: &mut Writer<'_>);
@@ -127,7 +127,22 @@ macro_rules! numbers {
     )* };
 }
 
-numbers! { i8 i16 i32 i64 }
+numbers! { i8 i16 u16 i32 i64 }
+
+impl Encode for Float {
+    fn encode(&self, writer: &mut Writer<'_>) {
+        self.0.cast_signed().encode(writer);
+    }
+}
+
+impl<T: Structure> EncodeNullable for T {
+    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>) {
+        value.map_or(-1_i8, |_| 1).encode(writer);
+        if let Some(value) = value {
+            value.encode(writer);
+        }
+    }
+}
 
 impl Encode for bool {
     fn encode(&self, writer: &mut Writer<'_>) {
@@ -164,6 +179,15 @@ impl Encode for &str {
     }
 }
 
+impl EncodeNullable for &[u8] {
+    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>) {
+        match value {
+            Some(bytes) => bytes.encode(writer),
+            None => writer.length(None, false),
+        }
+    }
+}
+
 impl Encode for &[u8] {
     fn encode(&self, writer: &mut Writer<'_>) {
         writer.length(Some(self.len()), false);
@@ -186,10 +210,15 @@ impl<T: Encode> Encode for Vec<T> {
     }
 }
 
-impl Encode for Records {
+impl Encode for Records<'_> {
     fn encode(&self, writer: &mut Writer<'_>) {
-        writer.length(Some(self.0), false);
-        writer.inserts.push(writer.out.len());
-        writer.inserted += self.0;
+        match *self {
+            Self::Inline(bytes) => bytes.encode(writer),
+            Self::Spliced(length) => {
+                writer.length(Some(length), false);
+                writer.inserts.push(writer.out.len());
+                writer.inserted += length;
+            }
+        }
     }
 }

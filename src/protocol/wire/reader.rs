@@ -1,10 +1,10 @@
-//! Kafka's types, from the bytes of a request.
+//! Kafka's types, from the bytes of a message.
 
 #![forbid(unsafe_code)]
 
 use std::fmt;
 
-use super::Uuid;
+use super::{ErrorCode, Float, Records, Structure, Uuid};
 use crate::api::counted;
 
 /// The longest string that Kafka accepts in any form.
@@ -69,13 +69,13 @@ impl fmt::Display for Fault {
 
 /// The rest of a request, and how it is to be read.
 #[derive(Debug)]
-pub(super) struct Reader<'a> {
+pub(crate) struct Reader<'a> {
     rest: &'a [u8],
-    pub(super) version: i16,
+    pub(crate) version: i16,
     /// Whether lengths are short and structures end with tagged fields.
     pub(super) flexible: bool,
     /// The field that is being read: after a fault, the one at fault.
-    pub(super) field: &'static str,
+    pub(crate) field: &'static str,
     /// Memory that arrays may still take.
     memory: usize,
 }
@@ -89,6 +89,14 @@ impl<'a> Reader<'a> {
             flexible: false,
             field: "header",
             memory: frame.len() * MEMORY_PER_BYTE + MEMORY_SPARE,
+        }
+    }
+
+    /// Reads a response. Those have many empty fields, which take one byte on the wire and up to 24 in memory.
+    pub(super) fn of_response(frame: &'a [u8]) -> Self {
+        Self {
+            memory: frame.len() * size_of::<Vec<u8>>() + MEMORY_SPARE,
+            ..Self::new(frame)
         }
     }
 
@@ -144,21 +152,48 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Passes over tagged fields: no request has one that this broker needs.
-    pub(super) fn skip_tags(&mut self) -> Result<(), Fault> {
-        if self.flexible {
-            for _ in 0..self.varint()? {
-                self.varint()?;
-                let size = self.varint()? as usize;
-                self.take(size)?;
-            }
+    /// Reads the field with this name.
+    pub(crate) fn read<T: Decode<'a>>(
+        &mut self,
+        field: &'static str,
+        is_nullable: bool,
+    ) -> Result<T, Fault> {
+        self.field = field;
+        if is_nullable {
+            T::decode(self)
+        } else {
+            T::decode_present(self)
         }
-        Ok(())
+    }
+
+    /// The number of tagged fields that end a structure.
+    pub(crate) fn tag_count(&mut self) -> Result<u32, Fault> {
+        if self.flexible { self.varint() } else { Ok(0) }
+    }
+
+    /// The next tagged field: its tag and its bytes.
+    pub(crate) fn tag(&mut self) -> Result<(u32, &'a [u8]), Fault> {
+        let tag = self.varint()?;
+        let size = self.varint()? as usize;
+        Ok((tag, self.take(size)?))
+    }
+
+    /// Decodes the bytes of a tagged field.
+    pub(crate) fn tagged<T: Decode<'a>>(&mut self, bytes: &'a [u8]) -> Result<T, Fault> {
+        let rest = std::mem::replace(&mut self.rest, bytes);
+        let value = T::decode(self);
+        self.rest = rest;
+        value
+    }
+
+    /// Skips the tagged fields of a header.
+    pub(super) fn skip_tags(&mut self) -> Result<(), Fault> {
+        (0..self.tag_count()?).try_for_each(|_| self.tag().map(drop))
     }
 }
 
-/// A value that a request can have.
-pub(super) trait Decode<'a>: Sized {
+/// A value that a message can have.
+pub(crate) trait Decode<'a>: Sized {
     fn decode(reader: &mut Reader<'a>) -> Result<Self, Fault>;
 
     /// As [`Decode::decode`], in versions in which the field cannot be null.
@@ -168,7 +203,7 @@ pub(super) trait Decode<'a>: Sized {
 }
 
 /// A value that can be null.
-pub(super) trait DecodeNullable<'a>: Sized {
+pub(crate) trait DecodeNullable<'a>: Sized {
     fn decode_nullable(reader: &mut Reader<'a>) -> Result<Option<Self>, Fault>;
 }
 
@@ -192,7 +227,32 @@ macro_rules! numbers {
     )* };
 }
 
-numbers! { i8 i16 i32 i64 }
+numbers! { i8 i16 u16 i32 i64 }
+
+impl Decode<'_> for Float {
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Fault> {
+        reader.array().map(u64::from_be_bytes).map(Self)
+    }
+}
+
+impl Decode<'_> for ErrorCode {
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Fault> {
+        i16::decode(reader).map(Self)
+    }
+}
+
+impl<'a> Decode<'a> for Records<'a> {
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, Fault> {
+        <&[u8]>::decode_nullable(reader).map(|bytes| Self::Inline(bytes.unwrap_or_default()))
+    }
+}
+
+impl<'a, T: Structure + Decode<'a>> DecodeNullable<'a> for T {
+    fn decode_nullable(reader: &mut Reader<'a>) -> Result<Option<Self>, Fault> {
+        let is_present = i8::decode(reader)? >= 0;
+        is_present.then(|| T::decode(reader)).transpose()
+    }
+}
 
 impl Decode<'_> for bool {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Fault> {

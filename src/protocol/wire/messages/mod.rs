@@ -4,9 +4,9 @@
 
 #![forbid(unsafe_code)]
 
-pub mod cluster;
-pub mod configs;
-pub mod groups;
-pub mod offsets;
-pub mod produce_fetch;
-pub mod topics;
+pub(crate) mod cluster;
+pub(crate) mod configs;
+pub(crate) mod groups;
+pub(crate) mod offsets;
+pub(crate) mod produce_fetch;
+pub(crate) mod topics;

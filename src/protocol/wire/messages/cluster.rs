@@ -2,12 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::kafka::ErrorCode;
-use crate::protocol::kafka::messages::topics::OPERATIONS_NOT_ASKED;
-use crate::protocol::kafka::reader::{Decode, Fault, Reader};
-use crate::protocol::kafka::writer::{Encode, Tags, Writer};
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::topics::OPERATIONS_NOT_ASKED;
 
-requests! {
+messages! {
     /// Asks what the broker serves.
     ApiVersionsRequest<'a> {
         client_software_name: &'a str [3..],
@@ -43,7 +41,7 @@ requests! {
     }
 }
 
-responses! {
+messages! {
     /// Answers an [`ApiVersionsRequest`].
     ApiVersionsResponse<'a> {
         error_code: ErrorCode,

@@ -2,11 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::kafka::ErrorCode;
-use crate::protocol::kafka::reader::{Decode, Fault, Reader};
-use crate::protocol::kafka::writer::{Encode, Tags, Writer};
+use crate::protocol::wire::ErrorCode;
 
-requests! {
+messages! {
     /// Asks for configs.
     DescribeConfigsRequest<'a> {
         resources: Vec<DescribeConfigsResource<'a>>,
@@ -59,7 +57,7 @@ requests! {
     }
 }
 
-responses! {
+messages! {
     /// Answers a [`DescribeConfigsRequest`].
     DescribeConfigsResponse<'a> {
         throttle_time_ms: i32,

@@ -7,24 +7,23 @@
 //! ```
 //!
 //! Fields stand in the order of the wire. `versions` are those that have the field; without them, all do. An `Option` can be null in all
-//! of them, or in those behind `null`. In versions without the field a request has the default: that of the type, if none
-//! is named. A field with a `tag` (in responses only) is written only where it differs from its default.
+//! of them, or in those behind `null`. In versions without the field a message has the default: that of the type, if none
+//! is named. A field with a `tag` is written only where it differs from its default.
 
 #![forbid(unsafe_code)]
 
-/// Structures that are read.
-macro_rules! requests {
+/// Declares structures that can be both encoded and decoded.
+macro_rules! messages {
     ($( $(#[$meta:meta])* $name:ident $(<$life:lifetime>)? { $($fields:tt)* } )*) => { $(
         structure! { $(#[$meta])* $name $(<$life>)? { $($fields)* } }
-        reading! { $name $(<$life>)? { $($fields)* } }
-    )* };
-}
+        const _: () = {
+            use $crate::protocol::wire::reader::{Decode, Fault, Reader};
+            use $crate::protocol::wire::writer::{Encode, Tags, Writer};
 
-/// Structures that are written.
-macro_rules! responses {
-    ($( $(#[$meta:meta])* $name:ident $(<$life:lifetime>)? { $($fields:tt)* } )*) => { $(
-        structure! { $(#[$meta])* $name $(<$life>)? { $($fields)* } }
-        writing! { $name $(<$life>)? { $($fields)* } }
+            impl $(<$life>)? $crate::protocol::wire::Structure for $name $(<$life>)? {}
+            reading! { $name $(<$life>)? { $($fields)* } }
+            writing! { $name $(<$life>)? { $($fields)* } }
+        };
     )* };
 }
 
@@ -47,8 +46,8 @@ macro_rules! structure {
         }
 
         #[cfg(test)]
-        impl $(<$life>)? $crate::protocol::kafka::tests::Sample for $name $(<$life>)? {
-            fn sample(samples: &mut $crate::protocol::kafka::tests::Samples) -> Self {
+        impl $(<$life>)? $crate::protocol::wire::tests::Sample for $name $(<$life>)? {
+            fn sample(samples: &mut $crate::protocol::wire::tests::Samples) -> Self {
                 Self { $(
                     $field: if within!(samples, [$($versions)?]) {
                         sample_field!(samples, [$($($nullable)?)?] [$($($tag)?)?] [$($default)?])
@@ -62,7 +61,7 @@ macro_rules! structure {
                 let default = Self::default();
                 $(
                     let path_of_field = format!("{path}.{}", stringify!($field));
-                    <$type as $crate::protocol::kafka::tests::Sample>::defaults(&path_of_field, found);
+                    <$type as $crate::protocol::wire::tests::Sample>::defaults(&path_of_field, found);
                     found.push((path_of_field, format!("{:?}", default.$field)));
                 )*
             }
@@ -73,27 +72,40 @@ macro_rules! structure {
 macro_rules! reading {
     ($name:ident $(<$life:lifetime>)? { $(
         $(#[$about:meta])* $field:ident: $type:ty
-            $([$versions:expr] $(null [$nullable:expr])?)? $(= $default:expr)?,
+            $([$versions:expr] $(null [$nullable:expr])? $(tag $tag:literal)?)? $(= $default:expr)?,
     )* }) => {
         impl<'a> Decode<'a> for $name $(<$life>)? {
+            #[allow(unused_mut, unused_variables, reason = "most structures have no tagged fields")]
             fn decode(reader: &mut Reader<'a>) -> Result<Self, Fault> {
-                let value = Self { $(
-                    $field: if within!(reader, [$($versions)?]) {
-                        reader.field = concat!(stringify!($name), ".", stringify!($field));
-                        if within!(reader, [$($($nullable)?)?]) {
-                            Decode::decode(reader)?
-                        } else {
-                            Decode::decode_present(reader)?
-                        }
-                    } else {
-                        or_default!([$($default)?])
-                    },
+                let mut value = Self { $(
+                    $field: read_field!(reader, $name.$field, [$($versions)?] [$($($nullable)?)?] [$($($tag)?)?] [$($default)?]),
                 )* };
                 reader.field = concat!(stringify!($name), "'s tagged fields");
-                reader.skip_tags()?;
+                for _ in 0..reader.tag_count()? {
+                    let (tag, bytes) = reader.tag()?;
+                    $($($(
+                        if tag == $tag && within!(reader, [$versions]) {
+                            value.$field = reader.tagged(bytes)?;
+                        }
+                    )?)?)*
+                }
                 Ok(value)
             }
         }
+    };
+}
+
+macro_rules! read_field {
+    ($reader:ident, $name:ident.$field:ident, $versions:tt $nullable:tt [] $default:tt) => {
+        if within!($reader, $versions) {
+            let field = concat!(stringify!($name), ".", stringify!($field));
+            $reader.read(field, within!($reader, $nullable))?
+        } else {
+            or_default!($default)
+        }
+    };
+    ($reader:ident, $name:ident.$field:ident, $versions:tt [] [$tag:literal] $default:tt) => {
+        or_default!($default)
     };
 }
 
@@ -153,14 +165,14 @@ macro_rules! or_default {
 macro_rules! sample_field {
     ($samples:ident, $nullable:tt [] $default:tt) => {
         if within!($samples, $nullable) {
-            $crate::protocol::kafka::tests::Sample::sample($samples)
+            $crate::protocol::wire::tests::Sample::sample($samples)
         } else {
-            $crate::protocol::kafka::tests::Sample::sample_present($samples)
+            $crate::protocol::wire::tests::Sample::sample_present($samples)
         }
     };
     ($samples:ident, [] [$tag:literal] $default:tt) => {
         if $samples.is_full {
-            $crate::protocol::kafka::tests::Sample::sample($samples)
+            $crate::protocol::wire::tests::Sample::sample($samples)
         } else {
             or_default!($default)
         }

@@ -4,77 +4,25 @@
 //! Where versions differ in shape, a request has that of the newest one, and the response's `of` makes it for the version asked for.
 //! A request borrows from its frame. What its decoded form takes in memory is bounded by the frame's length, whatever its counts say.
 //!
-//! ```
-//! use mini_broker::protocol::kafka::messages::cluster::ApiVersionsResponse;
-//! use mini_broker::protocol::kafka::messages::produce_fetch::{
-//!     FetchPartitionResult, FetchRequest, FetchResponse, FetchTopicResult,
-//! };
-//! use mini_broker::protocol::kafka::{self, ErrorCode, Header, Records, Request};
-//!
-//! /// Answers one frame, without the four bytes of its size in front. False: the connection is to be closed.
-//! fn answer(frame: &[u8], out: &mut Vec<u8>) -> bool {
-//!     let (header, request) = match kafka::decode(frame) {
-//!         Ok(decoded) => decoded,
-//!         // The refusal's text says what the client did; only ApiVersions of an unknown version has an answer.
-//!         Err(refusal) => return refusal.encode(out),
-//!     };
-//!     match request {
-//!         Request::ApiVersions(_) => {
-//!             kafka::encode(&ApiVersionsResponse::of_all(), header.call, out);
-//!         }
-//!         Request::Fetch(fetch) => answer_fetch(&header, &fetch, out),
-//!         _ => return false,
-//!     }
-//!     true
-//! }
-//!
-//! fn answer_fetch(header: &Header<'_>, fetch: &FetchRequest<'_>, out: &mut Vec<u8>) {
-//!     let batches = b"bytes of a segment, which really go from the file to the socket";
-//!     let partition = FetchPartitionResult {
-//!         high_watermark: 7,
-//!         records: Records(batches.len()),
-//!         ..FetchPartitionResult::default()
-//!     };
-//!     let response = FetchResponse {
-//!         responses: vec![FetchTopicResult {
-//!             topic: fetch.topics[0].topic,
-//!             partitions: vec![partition],
-//!         }],
-//!         ..FetchResponse::default()
-//!     };
-//!     // One position for each partition, in their order: its records belong there.
-//!     let positions = kafka::encode(&response, header.call, out);
-//!     out.splice(positions[0]..positions[0], *batches);
-//! }
-//!
-//! // ApiVersions 0, correlation id 5, no client id.
-//! let mut out = Vec::new();
-//! assert!(answer(&[0, 18, 0, 0, 0, 0, 0, 5, 0xFF, 0xFF], &mut out));
-//! assert_eq!(out[4..10], [0, 0, 0, 5, 0, 0]);
-//!
-//! // Fetch 4 of partition 0 of "t".
-//! let mut frame = vec![0, 1, 0, 4, 0, 0, 0, 6, 0xFF, 0xFF];
-//! frame.extend([0xFF; 4].into_iter().chain([0; 12]).chain([0]));
-//! frame.extend([0, 0, 0, 1, 0, 1, b't', 0, 0, 0, 1]);
-//! frame.extend([0; 16]);
-//! out.clear();
-//! assert!(answer(&frame, &mut out));
-//! assert_eq!(out.len(), 4 + i32::from_be_bytes(out[..4].try_into().unwrap()) as usize);
-//! assert!(out.ends_with(b"to the socket"));
-//! ```
+//! To add an API, declare its messages in `messages/` and add a row to the table in `apis.rs`. `tests.rs` then checks both
+//! directions against bytes that Kafka's own classes wrote. `client.rs` has the client's side.
 
-#![forbid(unsafe_code)]
+#![allow(
+    unreachable_pub,
+    reason = "src/compat exports some of these items, and the same macros declare all"
+)]
 
 #[macro_use]
 mod fields;
 
 mod apis;
+pub(crate) mod client;
 mod errors;
 pub mod messages;
-mod reader;
+pub(super) mod reader;
 mod refusal;
 mod shapes;
-mod writer;
+pub(super) mod writer;
 
 pub use apis::{APIS, Api, Request, Response};
 pub use errors::ErrorCode;
@@ -85,12 +33,42 @@ use messages::cluster::ApiVersionsResponse;
 use reader::{Decode, Reader};
 use writer::{Encode, Writer};
 
+/// A type declared with `messages!`. Where it is nullable, one byte before it says whether it is present.
+pub trait Structure: Encode + Default {}
+
 /// A topic's id; all zeros for none.
 pub type Uuid = [u8; 16];
 
-/// The length of a partition's records in a Fetch response. The caller puts the bytes themselves behind it.
+/// A partition's record batches in a response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Records<'a> {
+    /// Only their length: the caller inserts the bytes at the position that [`encode`] returns, so that they can be sent from a file.
+    Spliced(usize),
+    /// The bytes, as decoded from a response.
+    Inline(&'a [u8]),
+}
+
+impl Default for Records<'_> {
+    fn default() -> Self {
+        Self::Spliced(0)
+    }
+}
+
+/// Kafka's `float64`. Holds the bits, so that messages can implement `Eq`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Records(pub usize);
+pub struct Float(u64);
+
+impl From<f64> for Float {
+    fn from(value: f64) -> Self {
+        Self(value.to_bits())
+    }
+}
+
+impl From<Float> for f64 {
+    fn from(value: Float) -> Self {
+        Self::from_bits(value.0)
+    }
+}
 
 /// What a response must have in common with its request. Only this is to be kept while a request waits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -117,22 +95,30 @@ pub struct Header<'a> {
 /// # Errors
 /// The frame is no request, or none that the broker serves.
 pub fn decode(frame: &[u8]) -> Result<(Header<'_>, Request<'_>), Refusal<'_>> {
+    decode_with(frame, APIS, Request::read)
+}
+
+/// Decodes a request of one of `apis`; `read` gets its key and its body.
+pub(super) fn decode_with<'a, R>(
+    frame: &'a [u8],
+    apis: &[Api],
+    read: impl FnOnce(i16, &mut Reader<'a>) -> Result<Option<R>, Fault>,
+) -> Result<(Header<'a>, R), Refusal<'a>> {
     let mut reader = Reader::new(frame);
     let header = header(&mut reader).map_err(Refusal::Header)?;
-    let api = Api::of(header.key).filter(|api| api.serves(header.call.version));
+    let api = Api::find(apis, header.key).filter(|api| api.serves(header.call.version));
     let api = api.ok_or(Refusal::Unsupported(header))?;
     reader.version = header.call.version;
     reader.flexible = reader.version >= api.flexible_from;
-    let mut request = reader
+    let request = reader
         .skip_tags()
-        .and_then(|()| (api.decode)(&mut reader))
+        .and_then(|()| read(header.key, &mut reader))
         .map_err(|fault| Refusal::Malformed {
             header,
             field: reader.field,
             fault,
         })?;
-    request.modernize(reader.version);
-    Ok((header, request))
+    Ok((header, request.ok_or(Refusal::Unsupported(header))?))
 }
 
 /// Reads what all versions of the header have in common.
@@ -157,19 +143,26 @@ pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<&str>, Fault> {
     Vec::decode(&mut reader)
 }
 
-/// Appends a response as a whole frame, its size in front. For Fetch, returns where the caller inserts the bytes of [`Records`]:
+/// Appends a response as a whole frame, its size in front. For Fetch, returns where the caller inserts the bytes of the records:
 /// one position in `out` for each partition, in their order; the size counts them already.
 pub fn encode<R: Response>(response: &R, call: Call, out: &mut Vec<u8>) -> Vec<usize> {
+    write_frame(call.version, out, |writer| {
+        call.correlation_id.encode(writer);
+        writer.flexible = call.version >= R::FLEXIBLE_FROM;
+        // A client reads the response to ApiVersions before it knows what the broker speaks: its header never has tagged fields.
+        if R::KEY != ApiVersionsResponse::KEY {
+            writer.tags(&writer::Tags::default());
+        }
+        response.encode(writer);
+    })
+}
+
+/// Appends the size of what `write` writes, then those bytes. Returns the positions of spliced records.
+fn write_frame(version: i16, out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) -> Vec<usize> {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
-    let flexible = call.version >= R::FLEXIBLE_FROM;
-    let mut writer = Writer::new(out, call.version, flexible);
-    call.correlation_id.encode(&mut writer);
-    // A client reads the response to ApiVersions before it knows what the broker speaks: its header never has tagged fields.
-    if R::KEY != ApiVersionsResponse::KEY {
-        writer.tags(&writer::Tags::default());
-    }
-    response.encode(&mut writer);
+    let mut writer = Writer::new(out, version, false);
+    write(&mut writer);
     let Writer {
         inserts, inserted, ..
     } = writer;
@@ -187,4 +180,4 @@ pub fn encode<R: Response>(response: &R, call: Call, out: &mut Vec<u8>) -> Vec<u
     clippy::indexing_slicing,
     reason = "a test may panic"
 )]
-mod tests;
+pub(super) mod tests;

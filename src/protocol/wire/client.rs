@@ -1,0 +1,112 @@
+//! The client's side: encodes requests and decodes responses. It does no I/O.
+//!
+//! Messages have exactly the fields of their version here: nothing is moved to the shape of a newer one.
+
+#![allow(dead_code, reason = "the broker itself sends no requests")]
+
+use std::fmt;
+
+use super::messages::cluster::ApiVersionsResponse;
+use super::reader::{Decode, Reader};
+use super::writer::{Encode, Tags};
+use super::{APIS, Api, Call, Fault, Records, Response, write_frame};
+
+/// A request of one of the APIs.
+pub(crate) trait ApiRequest: Encode {
+    /// Its response, borrowing from a frame.
+    type Response<'r>: Response + Decode<'r>;
+}
+
+/// Why a frame is not the expected response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BadResponse {
+    /// It answers another request.
+    CorrelationId { expected: i32, found: i32 },
+    /// A field cannot be read.
+    Malformed { field: &'static str, fault: Fault },
+}
+
+impl fmt::Display for BadResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::CorrelationId { expected, found } => {
+                write!(
+                    f,
+                    "response has correlation id {found}, expected {expected}"
+                )
+            }
+            Self::Malformed { field, fault } => write!(f, "malformed response: {field} {fault}"),
+        }
+    }
+}
+
+/// Appends a request as a whole frame, size included.
+pub(crate) fn encode_request<R: ApiRequest>(
+    request: &R,
+    call: Call,
+    client_id: Option<&str>,
+    out: &mut Vec<u8>,
+) {
+    write_frame(call.version, out, |writer| {
+        <R::Response<'_>>::KEY.encode(writer);
+        call.version.encode(writer);
+        call.correlation_id.encode(writer);
+        client_id.encode(writer);
+        writer.flexible = call.version >= <R::Response<'_>>::FLEXIBLE_FROM;
+        writer.tags(&Tags::default());
+        request.encode(writer);
+    });
+}
+
+/// Splits the input into its first frame, without the size, and the rest; `None` until the frame is complete.
+pub(crate) fn split_frame(input: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (size, rest) = input.split_first_chunk()?;
+    rest.split_at_checked(u32::from_be_bytes(*size) as usize)
+}
+
+/// Decodes the response to `call` from a frame without its size.
+pub(crate) fn decode_response<'a, R: Response + Decode<'a>>(
+    frame: &'a [u8],
+    call: Call,
+) -> Result<R, BadResponse> {
+    let malformed = |field, fault| BadResponse::Malformed { field, fault };
+    let mut reader = Reader::of_response(frame);
+    let found = i32::decode(&mut reader).map_err(|fault| malformed("header", fault))?;
+    let expected = call.correlation_id;
+    if found != expected {
+        return Err(BadResponse::CorrelationId { expected, found });
+    }
+    let is_api_versions = R::KEY == ApiVersionsResponse::KEY;
+    // A broker that does not know this version of ApiVersions answers in version 0.
+    let unsupported = super::ErrorCode::UNSUPPORTED_VERSION.code().to_be_bytes();
+    if !is_api_versions || frame.get(4..6) != Some(&unsupported[..]) {
+        reader.version = call.version;
+    }
+    reader.flexible = reader.version >= R::FLEXIBLE_FROM;
+    if !is_api_versions {
+        reader
+            .skip_tags()
+            .map_err(|fault| malformed("header", fault))?;
+    }
+    R::decode(&mut reader).map_err(|fault| malformed(reader.field, fault))
+}
+
+/// The newest version of `R` that both this codec and a broker with these APIs support.
+pub(crate) fn common_version<R: ApiRequest>(
+    theirs: &[super::messages::cluster::ApiVersion],
+) -> Option<i16> {
+    let ours = Api::find(APIS, <R::Response<'_>>::KEY)?;
+    let theirs = theirs.iter().find(|api| api.api_key == ours.key)?;
+    let version = theirs.max_version.min(*ours.advertised.end());
+    (version >= theirs.min_version && ours.serves(version)).then_some(version)
+}
+
+impl<'a> Records<'a> {
+    /// The batches of a decoded response.
+    pub(crate) fn bytes(self) -> &'a [u8] {
+        match self {
+            Self::Inline(bytes) => bytes,
+            Self::Spliced(_) => &[],
+        }
+    }
+}
