@@ -34,6 +34,8 @@ pub mod addr;
 #[cfg(target_os = "linux")]
 pub mod api;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+mod auth;
+#[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod broker;
 #[cfg(all(target_os = "linux", feature = "cli"))]
 pub mod cli;

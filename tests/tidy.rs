@@ -31,12 +31,13 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("json", &["format", "record", "text"]),
     ("api", &["fs", "record"]),
     ("clock", &["api"]),
+    ("auth", &["api"]),
     ("outbox", &["api", "sys"]),
     ("storage", &["api", "format", "fs", "record"]),
     (
         "broker",
         &[
-            "api", "clock", "format", "fs", "murmur2", "record", "storage",
+            "api", "auth", "clock", "format", "fs", "murmur2", "record", "storage",
         ],
     ),
     (
@@ -51,13 +52,14 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "session",
         &[
-            "addr", "api", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys",
+            "addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record",
+            "sys",
         ],
     ),
     (
         "net",
         &[
-            "addr", "api", "broker", "clock", "fs", "outbox", "protocol", "session", "sys",
+            "addr", "api", "auth", "broker", "clock", "fs", "outbox", "protocol", "session", "sys",
         ],
     ),
     (
@@ -73,8 +75,8 @@ const LAYERS: &[(&str, &[&str])] = &[
     (
         "cli",
         &[
-            "addr", "api", "broker", "client", "clock", "config", "dump", "format", "fs", "json",
-            "net", "protocol", "record", "storage", "sys", "text",
+            "addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs",
+            "json", "net", "protocol", "record", "storage", "sys", "text",
         ],
     ),
 ];

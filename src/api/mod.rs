@@ -8,6 +8,8 @@
 
 mod batches;
 mod browse;
+#[cfg(feature = "broker")]
+mod error;
 mod figures;
 mod groups;
 mod listings;
@@ -29,6 +31,8 @@ pub use batches::{
 pub use browse::{
     Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
 };
+#[cfg(feature = "broker")]
+pub(crate) use error::{Code, RequestError, ResourceType};
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
 pub use groups::{
     AckMode, CommitAnswer, CommittedInfo, Consume, GroupInfo, GroupMember, GroupOverview,

@@ -15,6 +15,7 @@
 
 #![forbid(unsafe_code)]
 
+mod caller;
 pub mod configs;
 mod coordinator;
 mod errors;
@@ -60,6 +61,7 @@ use write::ownership::Ownership;
 use write::route::LastTarget;
 use write::space::Space;
 
+pub(crate) use caller::{Caller, Gate, Identity};
 pub use groups::{ConsumeId, Ticket};
 pub use read::browse::contents;
 pub use registry::is_internal;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::addr::Address;
 use crate::api::counted;
 use crate::client::wire::Connection;
+use crate::protocol::line::extension::find_verb;
 use crate::protocol::line::payload_bytes;
 use crate::protocol::line::verbs::{self, Kind, Shape};
 
@@ -128,7 +129,7 @@ pub(super) fn rest_of(line: &[u8], first: &[u8]) -> Rest {
     }
     let shape = words(line)
         .next()
-        .and_then(|verb| verbs::find(verb).ok())
+        .and_then(|verb| find_verb(verb).ok())
         .map(|verb| verb.shape);
     let are_values = words(line).any(|word| word == b"as=value");
     match shape {

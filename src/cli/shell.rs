@@ -16,6 +16,7 @@ use crate::addr::Address;
 use crate::api::{counted, escape};
 use crate::client::wire::Connection;
 use crate::protocol::http::{First, first_line};
+use crate::protocol::line::extension::find_verb;
 use crate::protocol::line::verbs::{self, Kind};
 
 use super::client::{Payload, Rest, connect, held_back, is_idle, rest_of, verb};
@@ -93,7 +94,7 @@ fn check_quotes(commands: &[OsString]) -> Result<(), Failure> {
         return Ok(());
     };
     let needs_words = |verb: &verbs::Verb| verb.usage.contains(" <");
-    if verbs::find(first.as_bytes()).is_ok_and(needs_words) && verb(second.as_bytes()).is_none() {
+    if find_verb(first.as_bytes()).is_ok_and(needs_words) && verb(second.as_bytes()).is_none() {
         return Err(Failure::Usage(
             "each argument is a whole command: quote it, as in `mini-broker shell 'READ orders 0'`"
                 .to_owned(),

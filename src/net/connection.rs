@@ -183,7 +183,7 @@ impl<T: Transport> Connection<T> {
         let mut budget = turn.read_budget;
         while budget > 0 && self.is_readable && self.session.wants_input() {
             match self.read(buffer) {
-                Ok(Some(0)) => self.session.end_of_input(turn.broker, turn.now),
+                Ok(Some(0)) => self.session.end_of_input(&mut turn.gate),
                 Ok(Some(len)) => {
                     self.session.receive(buffer, len, turn);
                     budget = budget.saturating_sub(len);

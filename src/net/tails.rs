@@ -199,7 +199,7 @@ impl Tails {
         }
         let before = session.backlog();
         if !session.is_of_lines() {
-            let is_answered = session.resume_other(broker, now);
+            let is_answered = session.resume_other(&mut broker.gate(now));
             budget.spend(session.backlog() - before);
             return if is_answered {
                 Then::HasMore
@@ -228,7 +228,7 @@ impl Tails {
                 return Then::Waits;
             }
             Resumed::Reply(response) | Resumed::Ended(response) => {
-                session.answered(&response, broker);
+                session.answered(&response, &mut broker.gate(now));
             }
             Resumed::Event(TailEvent::Assigned(numbers)) if is_behind => {
                 News::replace(&mut session.news, numbers);

@@ -2,10 +2,11 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, Asked, ConnectionId, Payload, Run, Target};
+use crate::api::{Asked, ConnectionId, Payload, RequestError, Run, Target};
 use crate::broker::Ticket;
 use crate::fs::Fs;
 use crate::protocol::Codec;
+use crate::protocol::line::LineCodec;
 
 use super::{REPLY_BYTES_MAX, Session, TURN_BYTES, Turn};
 use crate::session::kafka::{Committing, Producing};
@@ -23,9 +24,9 @@ pub(crate) enum Append {
     /// The flush decides.
     Run(Run),
     /// It was refused, but others before it are undecided.
-    Refused(ApiError),
+    Refused(RequestError),
     /// An ACK or COMMIT.
-    Commit(Result<Ticket, ApiError>),
+    Commit(Result<Ticket, RequestError>),
     /// Kafka's Produce.
     Produce(Box<Producing>),
     /// Kafka's `OffsetCommit`.
@@ -48,7 +49,7 @@ impl Append {
 impl<F: Fs> Turn<'_, F> {
     /// Counts what was unpacked for the last request as read. Returns whether that is enough for a turn.
     pub(super) fn note_unpacked(&mut self) -> bool {
-        let unpacked = self.broker.take_unpacked_bytes();
+        let unpacked = self.gate.take_unpacked_bytes();
         self.bytes_read += unpacked;
         unpacked > 0 && self.bytes_read >= TURN_BYTES
     }
@@ -76,7 +77,10 @@ impl Session {
             done += used;
             Some(record)
         });
-        let (run, error) = turn.broker.append_many(target, &first, more, turn.now);
+        let (run, error) = turn
+            .gate
+            .caller(&self.identity)
+            .append_many(target, &first, more);
         if let Some(run) = run {
             self.appended(run, turn.undecided);
         }
@@ -110,10 +114,10 @@ impl Session {
         });
     }
 
-    fn refused<F: Fs>(&mut self, error: ApiError, turn: &mut Turn<'_, F>) {
+    fn refused<F: Fs>(&mut self, error: RequestError, turn: &mut Turn<'_, F>) {
         if self.undecided == 0 {
-            turn.broker.count_answers(Asked::LineAppend, 1);
-            self.codec.encode_refused(&error, &mut self.outbox);
+            turn.gate.count_answers(Asked::LineAppend, 1);
+            LineCodec::write_error(&error, &mut self.outbox);
             self.note_owed();
             return;
         }
@@ -127,7 +131,7 @@ impl Session {
 
     pub(super) fn committing(
         &mut self,
-        commit: Result<Ticket, ApiError>,
+        commit: Result<Ticket, RequestError>,
         undecided: &mut Vec<Undecided>,
     ) {
         self.undecided += 1;

@@ -18,7 +18,7 @@ use std::collections::VecDeque;
 use std::net::SocketAddr;
 
 use crate::api::{ApiError, Asked, ConnectionId, Now, Response, TailEvent};
-use crate::broker::{Broker, ConsumeId};
+use crate::broker::{ConsumeId, Gate, Identity};
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -39,7 +39,7 @@ const REPLY_BYTES_MAX: u64 = 256;
 /// What a turn of the loop lends to a session.
 #[derive(Debug)]
 pub(crate) struct Turn<'a, F: Fs> {
-    pub(crate) broker: &'a mut Broker<F>,
+    pub(crate) gate: Gate<'a, F>,
     pub(crate) clock: &'a dyn Clock,
     pub(crate) now: Now,
     /// How many bytes each connection may read, about.
@@ -88,8 +88,7 @@ enum State {
 #[derive(Debug)]
 pub(crate) struct Session {
     id: ConnectionId,
-    /// What the peer is called.
-    peer: Box<str>,
+    identity: Box<Identity>,
     /// The line protocol's side, which most connections speak.
     codec: Box<LineCodec>,
     /// What the peer speaks.
@@ -127,7 +126,7 @@ impl Session {
     ) -> Self {
         Self {
             id,
-            peer,
+            identity: Box::new(Identity::new(id, peer)),
             codec,
             protocol: Protocol::Unknown(local.map(Box::new)),
             refusal: None,
@@ -250,7 +249,7 @@ impl Session {
         let mut input = std::mem::take(&mut self.input);
         input.take_in(buffer, len, |bytes| self.decode(bytes, turn));
         self.input = input;
-        self.settle(turn.broker);
+        self.settle(&mut turn.gate);
     }
 
     /// Goes on with what is pending.
@@ -258,14 +257,14 @@ impl Session {
         let mut input = std::mem::take(&mut self.input);
         input.go_on(|bytes| self.decode(bytes, turn));
         self.input = input;
-        self.settle(turn.broker);
+        self.settle(&mut turn.gate);
     }
 
     /// The peer will send no more: whole requests are answered, a part of one is dropped.
-    pub(crate) fn end_of_input<F: Fs>(&mut self, broker: &mut Broker<F>, now: Now) {
+    pub(crate) fn end_of_input<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
         self.is_ended = true;
-        self.tell_refusal(now);
-        self.settle(broker);
+        self.tell_refusal(gate.now());
+        self.settle(gate);
     }
 
     /// Nothing more is decoded; what is owed is still sent.
@@ -275,27 +274,26 @@ impl Session {
     }
 
     /// Answers an append, now that the flush is over.
-    pub(crate) fn decided<F: Fs>(&mut self, append: &Append, broker: &mut Broker<F>) {
+    pub(crate) fn decided<F: Fs>(&mut self, append: &Append, gate: &mut Gate<'_, F>) {
         let (asked, requests) = append.asked();
-        broker.count_answers(asked, requests);
+        gate.count_answers(asked, requests);
         match append {
             Append::Run(run) => self
                 .codec
-                .encode_run(run, broker.verdict(run), &mut self.outbox),
-            Append::Refused(error) => self.codec.encode_refused(error, &mut self.outbox),
-            Append::Commit(commit) => {
-                let result = match commit {
-                    Ok(ticket) => broker.commit_error(*ticket).map_or(Ok(ticket.answer), Err),
-                    Err(error) => Err(error),
-                };
+                .encode_run(run, gate.verdict(run), &mut self.outbox),
+            Append::Refused(error) | Append::Commit(Err(error)) => {
+                LineCodec::write_error(error, &mut self.outbox)
+            }
+            Append::Commit(Ok(ticket)) => {
+                let result = gate.commit_error(*ticket).map_or(Ok(ticket.answer), Err);
                 self.codec.encode_commit(result, &mut self.outbox);
             }
             Append::Produce(produce) => {
-                if !produce.answer(broker, &mut self.outbox) {
+                if !produce.answer(gate, &mut self.outbox) {
                     self.finish();
                 }
             }
-            Append::Offsets(commit) => commit.answer(broker, &mut self.outbox),
+            Append::Offsets(commit) => commit.answer(gate, &mut self.outbox),
         }
         self.note_owed();
         self.undecided -= 1;
@@ -311,7 +309,7 @@ impl Session {
             }
             State::Open | State::Parked | State::Tailing | State::Answering | State::Closing => {}
         }
-        self.settle(broker);
+        self.settle(gate);
     }
 
     /// Where it stands while no request waits.
@@ -324,10 +322,10 @@ impl Session {
     }
 
     /// Answers the parked request, or ends the tail with this.
-    pub(crate) fn answered<F: Fs>(&mut self, response: &Response, broker: &mut Broker<F>) {
-        broker.count_answers(Asked::by_line(response), 1);
+    pub(crate) fn answered<F: Fs>(&mut self, response: &Response, gate: &mut Gate<'_, F>) {
+        gate.count_answers(Asked::by_line(response), 1);
         self.answer(response);
-        self.settle(broker);
+        self.settle(gate);
     }
 
     /// Notes that the bytes owed so far end with records of that partition, to be committed once the peer's machine has received them.
@@ -362,10 +360,10 @@ impl Session {
     }
 
     /// After an end of input, a session that has answered everything is closing; a CONSUME ends as by STOP.
-    fn settle<F: Fs>(&mut self, broker: &mut Broker<F>) {
+    fn settle<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
         if self.is_ended && self.is_starved && self.undecided == 0 {
             if self.state == State::Tailing && self.codec.is_consuming() {
-                broker.stop(self.id);
+                gate.caller(&self.identity).stop();
                 self.answer(&Response::Done);
             }
             if self.state == State::Open {
@@ -375,7 +373,7 @@ impl Session {
         if self.state == State::Closing {
             // Other consumers get its partitions at once, not after it has read its backlog.
             if self.codec.is_consuming() {
-                broker.stop(self.id);
+                gate.caller(&self.identity).stop();
             }
             if !self.input.is_empty() {
                 self.input = Input::default();

@@ -5,7 +5,7 @@
 use std::net::SocketAddr;
 
 use crate::api::{ApiError, Now};
-use crate::broker::Broker;
+use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::Codec;
 use crate::protocol::http::{First, Refusal, Status, first_line};
@@ -71,7 +71,7 @@ impl Session {
         match bytes.first() {
             None => Protocol::Unknown(local),
             Some(&first) if kafka::is_first_byte(first) => {
-                let client = kafka::Client::new(self.id, &self.peer, local.as_deref(), turn.kafka);
+                let client = kafka::Client::new(self.identity.peer(), local.as_deref(), turn.kafka);
                 Protocol::Kafka(Some(Box::new(client)))
             }
             Some(_) => match first_line(bytes) {
@@ -114,11 +114,11 @@ impl Session {
     }
 
     /// Answers a parked request of another protocol than lines, if it can be answered now; returns whether it was.
-    pub(crate) fn resume_other<F: Fs>(&mut self, broker: &mut Broker<F>, now: Now) -> bool {
+    pub(crate) fn resume_other<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
         if matches!(self.protocol, Protocol::Http(_)) {
-            self.resume_http(broker, now)
+            self.resume_http(gate)
         } else {
-            self.resume_kafka(broker, now)
+            self.resume_kafka(gate)
         }
     }
 

@@ -183,3 +183,21 @@ fn no_files_import_each_other_in_a_circle() {
         .collect();
     assert_none("files import each other in a circle", &found);
 }
+
+#[test]
+fn sessions_reach_the_broker_only_through_a_caller() {
+    let mut found = Vec::new();
+    for source in sources("src/session", ".rs") {
+        for (number, line) in source.code().filter(|_| !source.is_test()) {
+            let line = line.replace("ConfigSource::Broker", "");
+            let mut words = line.split(|c: char| !c.is_alphanumeric());
+            if words.any(|word| word == "Broker") {
+                found.push(format!("{}:{number}", source.path));
+            }
+        }
+    }
+    assert_none(
+        "sessions that name Broker; add an operation to broker/caller",
+        &found,
+    );
+}

@@ -104,7 +104,9 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
             .unwrap();
         if is_ended {
             peer.shutdown(Shutdown::Write).unwrap();
-            connection.session.end_of_input(&mut broker, Now::default());
+            connection
+                .session
+                .end_of_input(&mut broker.gate(Now::default()));
         }
         let reply = vec![b'x'; 100_000];
         connection.session.outbox().tail_mut().extend(&reply);

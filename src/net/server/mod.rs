@@ -208,7 +208,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.underway
             .commit(&mut self.table, &mut self.broker, self.now);
         let mut turn = Turn {
-            broker: &mut self.broker,
+            gate: self.broker.gate(self.now),
             clock: &*self.clock,
             now: self.now,
             read_budget: self.limits.read_budget,
@@ -259,7 +259,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         } in self.undecided.drain(..)
         {
             if let Some((slot, connection)) = self.table.find(id) {
-                connection.session.decided(&append, &mut self.broker);
+                connection
+                    .session
+                    .decided(&append, &mut self.broker.gate(self.now));
                 self.table.attend(slot);
             }
         }
@@ -268,7 +270,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn complete(&mut self) {
         for (id, answer) in self.broker.take_member_answers() {
             if let Some((slot, connection)) = self.table.find(id) {
-                connection.session.member_answer(&answer, &mut self.broker);
+                connection
+                    .session
+                    .member_answer(&answer, &mut self.broker.gate(self.now));
                 self.table.attend(slot);
             }
         }

@@ -106,7 +106,7 @@ fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
             Session::new(id, ("peer".into(), None), codec, 1 << 20)
         });
         let mut turn = Turn {
-            broker: &mut broker,
+            gate: broker.gate(clock.now()),
             clock: &clock,
             now: clock.now(),
             read_budget: 0,

@@ -25,6 +25,8 @@ impl Status {
     pub const OK: Self = Self(200, "OK");
     /// The request makes no sense.
     pub const BAD_REQUEST: Self = Self(400, "Bad Request");
+    /// The user lacks a permission.
+    pub(crate) const FORBIDDEN: Self = Self(403, "Forbidden");
     /// Nothing has that name.
     pub const NOT_FOUND: Self = Self(404, "Not Found");
     /// Something else than GET and HEAD.

@@ -161,6 +161,11 @@ impl<'a> Args<'a> {
         }
     }
 
+    /// The rest of the line, unchanged.
+    pub(super) fn rest(self) -> &'a [u8] {
+        self.rest
+    }
+
     /// The next field, which must be there.
     ///
     /// # Errors

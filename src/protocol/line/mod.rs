@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 mod command;
+pub(crate) mod extension;
 mod fast;
 mod forms;
 mod group_verbs;

@@ -308,7 +308,7 @@ fn trim(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 fn help(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let lines = match args.optional()? {
         None => verbs::help_all(),
-        Some(word) => verbs::help(verbs::find(word)?),
+        Some(word) => verbs::help(super::extension::find_verb(word)?),
     };
     args.end()?;
     Ok(own(Own::Text(listing(&lines))))

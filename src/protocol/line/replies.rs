@@ -50,10 +50,14 @@ pub(super) fn listing(lines: &[String]) -> Vec<u8> {
 
 /// `ERR <CODE> <words>`; the words stay on one line whatever they hold.
 pub(super) fn write_error(error: &ApiError, out: &mut Vec<u8>) {
+    write_error_line(error.code.word(), &error.message, out);
+}
+
+pub(super) fn write_error_line(code: &str, message: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b"ERR ");
-    out.extend_from_slice(error.code.word().as_bytes());
+    out.extend_from_slice(code.as_bytes());
     out.push(b' ');
-    out.extend(error.message.bytes().map(|byte| {
+    out.extend(message.bytes().map(|byte| {
         if matches!(byte, b'\n' | b'\r') {
             b' '
         } else {

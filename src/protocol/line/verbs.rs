@@ -440,7 +440,9 @@ pub fn of(kind: Kind) -> &'static Verb {
 /// The lines of HELP.
 #[must_use]
 pub fn help_all() -> Vec<String> {
-    VERBS.iter().map(|verb| verb.usage.to_owned()).collect()
+    super::extension::all_verbs()
+        .map(|verb| verb.usage.to_owned())
+        .collect()
 }
 
 /// The lines of HELP for one verb.

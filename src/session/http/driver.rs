@@ -5,8 +5,8 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{Asked, Now};
-use crate::broker::Broker;
+use crate::api::Asked;
+use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::http::{Parsed, parse};
 use crate::session::http::{Around, Client, Context, Served};
@@ -23,8 +23,8 @@ impl Session {
         turn: &mut Turn<'_, F>,
     ) -> usize {
         if self.state == State::Answering {
-            let served = client.go_on(turn.broker, &mut self.outbox);
-            self.served_http(served, turn.broker);
+            let served = client.go_on(&mut turn.gate.caller(&self.identity), &mut self.outbox);
+            self.served_http(served, &mut turn.gate);
             return 0;
         }
         self.is_starved = false;
@@ -38,8 +38,7 @@ impl Session {
             }
             Parsed::Whole(request, used) => {
                 let mut context = Context {
-                    id: self.id,
-                    broker: turn.broker,
+                    caller: turn.gate.caller(&self.identity),
                     now: turn.now,
                 };
                 let around = Around {
@@ -48,21 +47,21 @@ impl Session {
                     clock: turn.clock,
                 };
                 let served = client.serve(&request, &mut context, around, &mut self.outbox);
-                self.served_http(served, turn.broker);
+                self.served_http(served, &mut turn.gate);
                 used
             }
             Parsed::Refused(refusal) => {
-                turn.broker.add_errors(1);
+                turn.gate.add_errors(1);
                 Client::refuse(refusal, turn.now, &mut self.outbox);
-                self.served_http(Served::Last, turn.broker);
+                self.served_http(Served::Last, &mut turn.gate);
                 bytes.len()
             }
         }
     }
 
-    fn served_http<F: Fs>(&mut self, served: Served, broker: &mut Broker<F>) {
+    fn served_http<F: Fs>(&mut self, served: Served, gate: &mut Gate<'_, F>) {
         let is_over = matches!(served, Served::Answered | Served::Last);
-        broker.count_answers(Asked::Http, u32::from(is_over));
+        gate.count_answers(Asked::Http, u32::from(is_over));
         self.note_owed();
         match served {
             Served::Answered => self.state = State::Open,
@@ -73,22 +72,17 @@ impl Session {
     }
 
     /// Answers the parked request, if there are records for it or its time is over; returns whether it did.
-    pub(in crate::session) fn resume_http<F: Fs>(
-        &mut self,
-        broker: &mut Broker<F>,
-        now: Now,
-    ) -> bool {
+    pub(in crate::session) fn resume_http<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
         let Protocol::Http(Some(client)) = &mut self.protocol else {
             return false;
         };
         let mut context = Context {
-            id: self.id,
-            broker: &mut *broker,
-            now,
+            now: gate.now(),
+            caller: gate.caller(&self.identity),
         };
         let served = client.resume(&mut context, &mut self.outbox);
-        self.served_http(served, broker);
-        self.settle(broker);
+        self.served_http(served, gate);
+        self.settle(gate);
         served != Served::Parked
     }
 }

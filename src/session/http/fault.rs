@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ErrorCode};
+use crate::api::{ApiError, Code, ErrorCode, RequestError};
 use crate::json;
 use crate::protocol::http::{Refusal, Status};
 
@@ -43,8 +43,18 @@ impl Fault {
 
 impl From<ApiError> for Fault {
     fn from(error: ApiError) -> Self {
+        RequestError::from(error).into()
+    }
+}
+
+impl From<RequestError> for Fault {
+    fn from(error: RequestError) -> Self {
         Self {
-            status: status_of(error.code),
+            status: match error.code {
+                Code::Api(code) => status_of(code),
+                Code::NotAuthorized(_) => Status::FORBIDDEN,
+                _ => Status::BAD_REQUEST,
+            },
             code: error.code.word(),
             message: error.message,
         }

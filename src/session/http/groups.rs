@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use crate::api::{GroupMember, Now, Target};
-use crate::broker::Broker;
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
@@ -44,19 +44,19 @@ pub(super) fn list(query: Query<'_>) -> Result<GroupList, Fault> {
 }
 
 impl GroupList {
-    pub(super) fn write<F: Fs>(&mut self, broker: &Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         let mut budget = Budget::begin(out);
         if self.after.is_none() {
             out.extend_from_slice(b"{\"groups\":[");
         }
-        while let Some(group) = broker.group_after(self.after.as_deref()) {
+        while let Some(group) = caller.group_after(self.after.as_deref()) {
             if budget.is_spent(out) {
                 return false;
             }
             if self.after.is_some() {
                 out.push(b',');
             }
-            write_group(&group, broker, &mut budget, out);
+            write_group(&group, caller, &mut budget, out);
             self.after = Some(group);
         }
         out.extend_from_slice(b"]}\n");
@@ -64,8 +64,13 @@ impl GroupList {
     }
 }
 
-fn write_group<F: Fs>(group: &[u8], broker: &Broker<F>, budget: &mut Budget, out: &mut Vec<u8>) {
-    let overview = broker.group_overview(group).ok();
+fn write_group<F: Fs>(
+    group: &[u8],
+    caller: &Caller<'_, F>,
+    budget: &mut Budget,
+    out: &mut Vec<u8>,
+) {
+    let overview = caller.group_overview(group).ok();
     json::object(out, |object| {
         object.bytes("group", Some(group));
         let Some(overview) = &overview else {
@@ -74,7 +79,7 @@ fn write_group<F: Fs>(group: &[u8], broker: &Broker<F>, budget: &mut Budget, out
         let lags = overview
             .topics
             .iter()
-            .map(|topic| lag_in(group, topic, broker, budget));
+            .map(|topic| lag_in(group, topic, caller, budget));
         let lag: u64 = lags.sum();
         object
             .some_text("protocol", overview.protocol.as_deref())
@@ -91,12 +96,12 @@ fn write_group<F: Fs>(group: &[u8], broker: &Broker<F>, budget: &mut Budget, out
 pub(super) fn lag_in<F: Fs>(
     group: &[u8],
     topic: &str,
-    broker: &Broker<F>,
+    caller: &Caller<'_, F>,
     budget: &mut Budget,
 ) -> u64 {
-    let count = broker.partition_count(topic.as_bytes()).unwrap_or(0);
+    let count = caller.partition_count(topic.as_bytes()).unwrap_or(0);
     budget.spend(count);
-    let progress = (0..count).filter_map(|number| broker.group_progress(group, topic, number).ok());
+    let progress = (0..count).filter_map(|number| caller.group_progress(group, topic, number).ok());
     progress.map(|progress| progress.lag()).sum()
 }
 
@@ -104,12 +109,12 @@ impl GroupPage {
     pub(super) fn new<F: Fs>(
         group: &[u8],
         query: Query<'_>,
-        broker: &Broker<F>,
+        caller: &Caller<'_, F>,
         now: Now,
     ) -> Result<Self, Fault> {
         let [] = parameters::named(query, [])?;
-        let overview = broker.group_overview(group)?;
-        let members = broker.group_members(group);
+        let overview = caller.group_overview(group)?;
+        let members = caller.group_members(group)?;
         let mut owners = HashMap::new();
         for (at, member) in members.iter().enumerate() {
             for (topic, number) in &member.partitions {
@@ -137,21 +142,21 @@ impl GroupPage {
         })
     }
 
-    pub(super) fn write<F: Fs>(&mut self, broker: &mut Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         let mut budget = Budget::begin(out);
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
             out.extend_from_slice(b",\"partitions\":[");
         }
         while let Some(topic) = self.topics.get(self.next.0).cloned() {
-            if self.next.1 >= broker.partition_count(topic.as_bytes()).unwrap_or(0) {
+            if self.next.1 >= caller.partition_count(topic.as_bytes()).unwrap_or(0) {
                 self.next = (self.next.0 + 1, 0);
                 continue;
             }
             if budget.is_spent(out) {
                 return false;
             }
-            self.write_partition(&topic, self.next.1, broker, &mut budget, out);
+            self.write_partition(&topic, self.next.1, caller, &mut budget, out);
             self.next.1 += 1;
         }
         out.extend_from_slice(b"]}\n");
@@ -162,12 +167,12 @@ impl GroupPage {
         &mut self,
         topic: &Rc<str>,
         number: u32,
-        broker: &mut Broker<F>,
+        caller: &mut Caller<'_, F>,
         budget: &mut Budget,
         out: &mut Vec<u8>,
     ) {
         budget.spend(1);
-        let Ok(progress) = broker.group_progress(&self.group, topic, number) else {
+        let Ok(progress) = caller.group_progress(&self.group, topic, number) else {
             return;
         };
         // The first record that is not committed says for how long it has waited.
@@ -177,7 +182,7 @@ impl GroupPage {
                 topic: topic.as_bytes(),
                 partition: Some(number),
             };
-            broker.timestamp_at(target, progress.next)
+            caller.timestamp_at(target, progress.next)
         } else {
             None
         };

@@ -27,8 +27,8 @@ mod topics;
 
 use std::net::SocketAddr;
 
-use crate::api::{ApiError, ConnectionId, Now, Request as Ask, Response};
-use crate::broker::{Broker, Outcome};
+use crate::api::{Now, Request as Ask, RequestError, Response};
+use crate::broker::Caller;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -74,8 +74,7 @@ pub(super) struct Client {
 
 /// What every request may use.
 pub(super) struct Context<'a, F: Fs> {
-    pub(super) id: ConnectionId,
-    pub(super) broker: &'a mut Broker<F>,
+    pub(super) caller: Caller<'a, F>,
     pub(super) now: Now,
 }
 
@@ -89,12 +88,8 @@ pub(super) struct Around<'a> {
 
 impl<F: Fs> Context<'_, F> {
     /// Asks the broker what it answers at once.
-    fn ask(&mut self, request: &Ask<'_>) -> Result<Response, ApiError> {
-        match self.broker.handle(self.id, request, self.now) {
-            Outcome::Reply(Response::Error(error)) => Err(error),
-            Outcome::Reply(response) | Outcome::Streaming(response) => Ok(response),
-            Outcome::Parked | Outcome::Commit(_) => Ok(Response::Done),
-        }
+    fn ask(&mut self, request: &Ask<'_>) -> Result<Response, RequestError> {
+        self.caller.execute(request)
     }
 }
 
@@ -134,13 +129,13 @@ impl Client {
     }
 
     /// Goes on with an answer in pieces.
-    pub(super) fn go_on<F: Fs>(&mut self, broker: &mut Broker<F>, out: &mut Outbox) -> Served {
+    pub(super) fn go_on<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Outbox) -> Served {
         let Some((call, pieces)) = &mut self.unfinished else {
             return Served::Answered;
         };
         let call = *call;
         let out = out.tail_mut();
-        if !call.piece(out, |out| pieces.write(broker, out)) {
+        if !call.piece(out, |out| pieces.write(caller, out)) {
             return Served::Unfinished;
         }
         call.end_pieces(out);
@@ -165,7 +160,7 @@ impl Client {
             Ok(Some(body)) => write(call, JSON, &body, context.now, out),
             Err(fault) => write_fault(call, &fault, context.now, out),
         }
-        context.broker.stop(context.id);
+        context.caller.stop();
         served(call)
     }
 
@@ -197,7 +192,7 @@ impl Client {
                 call.write_head(&head, now.wall_ms, out.tail_mut());
                 if !call.is_head {
                     self.unfinished = Some((call, Box::new(pieces)));
-                    return self.go_on(context.broker, out);
+                    return self.go_on(&mut context.caller, out);
                 }
             }
             Err(fault) => write_fault(call, &fault, now, out),
@@ -278,7 +273,7 @@ impl Client {
             [b"topics", topic, b"partitions", number, ref rest @ ..] => {
                 let target = partition::target(topic, number)?;
                 match *rest {
-                    [] => Pieces::Partition(PartitionPage::new(target, query, context.broker)?),
+                    [] => Pieces::Partition(PartitionPage::new(target, query, &context.caller)?),
                     [b"index"] => {
                         return partition::index(target, query, context).map(Answer::Json);
                     }
@@ -295,7 +290,7 @@ impl Client {
             }
             [b"groups"] => Pieces::Groups(groups::list(query)?),
             [b"groups", group] => {
-                Pieces::Group(GroupPage::new(group, query, context.broker, context.now)?)
+                Pieces::Group(GroupPage::new(group, query, &context.caller, context.now)?)
             }
             _ => return Err(no_path()),
         };

@@ -13,7 +13,7 @@ use super::{Context, parameters};
 
 /// `/health`: whether appends are taken.
 pub(super) fn health<F: Fs>(context: &mut Context<'_, F>) -> Answer {
-    match context.broker.check_appends(context.now) {
+    match context.caller.check_appends() {
         Ok(()) => Answer::Json(object(|answer| {
             answer.flag("live", true).flag("ready", true);
         })),
@@ -36,15 +36,15 @@ pub(super) fn broker<F: Fs>(
     };
     let uptime = stats.iter().find(|(name, _)| *name == "uptime_ms");
     let uptime = uptime.map_or(0, |(_, value)| *value);
-    let (broker, now) = (&*context.broker, context.now);
-    let settings = broker.settings();
+    let (caller, now) = (&context.caller, context.now);
+    let settings = caller.settings();
     Ok(Answer::Json(object(|answer| {
         answer
             .text("version", env!("CARGO_PKG_VERSION"))
-            .text("cluster_id", &broker.cluster_id())
+            .text("cluster_id", &caller.cluster_id())
             .text("data_dir", &settings.data_dir.display().to_string())
             .text("fsync", &settings.fsync.to_string())
-            .number("started", broker.started().wall_ms)
+            .number("started", caller.started().wall_ms)
             .number("now", now.wall_ms)
             .number("uptime_ms", uptime)
             .text("advertised", advertised)
@@ -55,7 +55,7 @@ pub(super) fn broker<F: Fs>(
                     }
                 });
             })
-            .value("times", |out| write_times(broker.times(), out));
+            .value("times", |out| write_times(caller.times(), out));
     })))
 }
 

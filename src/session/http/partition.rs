@@ -8,7 +8,7 @@ use crate::api::{
     ApiError, ErrorCode, Explanation, IndexRow, OffsetSpec, RecordState, Request as Ask, Response,
     SegmentOverview, Stretch, Target, TimeSpec,
 };
-use crate::broker::Broker;
+use crate::broker::Caller;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::json;
@@ -52,10 +52,10 @@ impl PartitionPage {
     pub(super) fn new<F: Fs>(
         target: Target<'_>,
         query: Query<'_>,
-        broker: &Broker<F>,
+        caller: &Caller<'_, F>,
     ) -> Result<Self, Fault> {
         let [] = parameters::named(query, [])?;
-        let overview = broker.partition_overview(target)?;
+        let overview = caller.partition_overview(target)?;
         let mut head = Vec::new();
         json::object(&mut head, |object| {
             write_overview(&overview, object);
@@ -69,7 +69,7 @@ impl PartitionPage {
         })
     }
 
-    pub(super) fn write<F: Fs>(&mut self, broker: &mut Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         let mut budget = Budget::begin(out);
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
@@ -85,7 +85,7 @@ impl PartitionPage {
             }
             // The first look at a segment opens its files.
             budget.spend(FILE_LOOKS);
-            match broker.segment_after(target, self.after) {
+            match caller.segment_after(target, self.after) {
                 Ok(Some(segment)) => {
                     if self.after.is_some() {
                         out.push(b',');
@@ -143,10 +143,10 @@ pub(super) fn index<F: Fs>(
         let most = i64::MAX.unsigned_abs();
         parameters::number("segment", &segment, (0, most), 0)?.cast_signed()
     } else {
-        let first = context.broker.segment_after(target, None)?;
+        let first = context.caller.segment_after(target, None)?;
         first.map_or(0, |first| first.info.base_offset)
     };
-    let index = context.broker.index_rows(target, segment, max)?;
+    let index = context.caller.index_rows(target, segment, max)?;
     Ok(object(|answer| {
         answer
             .number("segment", segment)
@@ -181,7 +181,7 @@ pub(super) fn lookup<F: Fs>(
         OffsetSpec::Time(TimeSpec::Ago(ms)) => Some(context.now.wall_ms.saturating_sub(ms)),
         _ => None,
     };
-    let asked = context.broker.resolve(target, spec, context.now)?;
+    let asked = context.caller.resolve(target, spec)?;
     let start = clock.now().mono;
     let explained = context.ask(&Ask::Explain(target, OffsetSpec::Offset(asked)))?;
     let took = clock.now().mono.saturating_sub(start);
@@ -189,10 +189,10 @@ pub(super) fn lookup<F: Fs>(
         return Err(Fault::no_path("nothing tells the way of this lookup"));
     };
     let probes = context
-        .broker
+        .caller
         .index_probes(target, explanation.segment, asked)?;
     let time_row = match time {
-        Some(time) => context.broker.time_row(target, explanation.segment, time)?,
+        Some(time) => context.caller.time_row(target, explanation.segment, time)?,
         None => None,
     };
     Ok(object(|answer| {
@@ -290,9 +290,7 @@ pub(super) fn download<F: Fs>(
             "a download names its record by the offset, a number",
         ));
     };
-    context
-        .broker
-        .resolve(target, OffsetSpec::Offset(offset), context.now)?;
+    context.caller.resolve(target, OffsetSpec::Offset(offset))?;
     let stretch = Stretch {
         from: offset,
         to: offset.saturating_add(1),
@@ -300,7 +298,7 @@ pub(super) fn download<F: Fs>(
         max_seen: 1,
         max_bytes: 1,
     };
-    let browsed = context.broker.browse(target, stretch, |_| true)?;
+    let browsed = context.caller.browse(target, stretch, |_| true)?;
     let gone = |words: String| Fault::from(ApiError::new(ErrorCode::OffsetOutOfRange, words));
     let Some(stored) = browsed.records.iter().next() else {
         return Err(gone(format!(

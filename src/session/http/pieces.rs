@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::broker::Broker;
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::prometheus::CONTENT_TYPE;
 
@@ -43,14 +43,14 @@ impl Pieces {
     }
 
     /// Appends the next piece: as much as a [`Budget`](super::budget::Budget) allows. Returns whether that was the last.
-    pub(super) fn write<F: Fs>(&mut self, broker: &mut Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         match self {
-            Self::Topics(topics) => topics.write(broker, out),
-            Self::Topic(topic) => topic.write(broker, out),
-            Self::Partition(partition) => partition.write(broker, out),
-            Self::Groups(groups) => groups.write(broker, out),
-            Self::Group(group) => group.write(broker, out),
-            Self::Metrics(scrape) => scrape.write(broker, out),
+            Self::Topics(topics) => topics.write(caller, out),
+            Self::Topic(topic) => topic.write(caller, out),
+            Self::Partition(partition) => partition.write(caller, out),
+            Self::Groups(groups) => groups.write(caller, out),
+            Self::Group(group) => group.write(caller, out),
+            Self::Metrics(scrape) => scrape.write(caller, out),
         }
     }
 }

@@ -137,9 +137,7 @@ impl Asked {
             for place in &mut asked.places {
                 place.to = match to {
                     OffsetSpec::Offset(offset) => offset,
-                    _ => context
-                        .broker
-                        .resolve(target(topic, place.partition), to, context.now)?,
+                    _ => context.caller.resolve(target(topic, place.partition), to)?,
                 };
             }
         }
@@ -164,10 +162,9 @@ impl Asked {
         self.places.extend(numbers.map(place));
         self.check_numbered(from, "from")?;
         for place in &mut self.places {
-            place.next =
-                context
-                    .broker
-                    .resolve(target(&self.topic, place.partition), from, context.now)?;
+            place.next = context
+                .caller
+                .resolve(target(&self.topic, place.partition), from)?;
         }
         Ok(())
     }
@@ -198,11 +195,9 @@ impl Asked {
         }
         for place in &self.places {
             // One that is gone is an error, and one behind the end belongs to another topic of that name.
-            let latest = context.broker.resolve(
-                target(&self.topic, place.partition),
-                OffsetSpec::Latest,
-                context.now,
-            )?;
+            let latest = context
+                .caller
+                .resolve(target(&self.topic, place.partition), OffsetSpec::Latest)?;
             if place.next > latest {
                 return Err(ApiError::new(
                     ErrorCode::OffsetOutOfRange,
@@ -310,7 +305,7 @@ impl Asked {
             let search = &self.search;
             let browsed =
                 context
-                    .broker
+                    .caller
                     .browse(target(&self.topic, place.partition), stretch, |stored| {
                         search.as_ref().is_none_or(|search| holds(stored, search))
                     })?;
@@ -339,10 +334,10 @@ impl Asked {
     /// Has the broker name the connection when there is more, or the time is over.
     pub(super) fn wait<F: Fs>(&self, context: &mut Context<'_, F>) -> Result<(), Fault> {
         let partitions = self.places.iter().map(|place| place.partition);
-        let (id, until) = (context.id, self.until);
+
         Ok(context
-            .broker
-            .await_records(id, &self.topic, partitions, until)?)
+            .caller
+            .await_records(&self.topic, partitions, self.until)?)
     }
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use crate::api::{
     ConfigSource, PartitionOverview, Request as Ask, Response, RetentionOutlook, Target,
 };
-use crate::broker::Broker;
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
@@ -63,14 +63,14 @@ impl TopicPage {
         })
     }
 
-    pub(super) fn write<F: Fs>(&mut self, broker: &mut Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         let mut budget = Budget::begin(out);
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
             out.extend_from_slice(b",\"partitions\":[");
         }
-        if !self.write_partitions(broker, &mut budget, out)
-            || !self.write_groups(broker, &mut budget, out)
+        if !self.write_partitions(caller, &mut budget, out)
+            || !self.write_groups(caller, &mut budget, out)
         {
             return false;
         }
@@ -93,7 +93,7 @@ impl TopicPage {
     /// Returns whether all are written.
     fn write_partitions<F: Fs>(
         &mut self,
-        broker: &mut Broker<F>,
+        caller: &mut Caller<'_, F>,
         budget: &mut Budget,
         out: &mut Vec<u8>,
     ) -> bool {
@@ -106,7 +106,7 @@ impl TopicPage {
                 topic: self.topic.as_bytes(),
                 partition: Some(partition),
             };
-            let Ok(overview) = broker.partition_overview(target) else {
+            let Ok(overview) = caller.partition_overview(target) else {
                 break;
             };
             if budget.is_spent(out) {
@@ -114,7 +114,7 @@ impl TopicPage {
             }
             // The first look at a segment opens its time index.
             budget.spend(FILE_LOOKS);
-            let outlook = broker.retention_outlook(target).ok().flatten();
+            let outlook = caller.retention_outlook(target).ok().flatten();
             self.outlook = sooner(self.outlook, outlook.map(|outlook| (partition, outlook)));
             if partition > 0 {
                 out.push(b',');
@@ -133,21 +133,21 @@ impl TopicPage {
     /// Returns whether all are written.
     fn write_groups<F: Fs>(
         &mut self,
-        broker: &Broker<F>,
+        caller: &Caller<'_, F>,
         budget: &mut Budget,
         out: &mut Vec<u8>,
     ) -> bool {
         let Groups::After(after, is_begun) = &mut self.groups else {
             return true;
         };
-        while let Some(group) = broker.group_after(after.as_deref()) {
+        while let Some(group) = caller.group_after(after.as_deref()) {
             if budget.is_spent(out) {
                 return false;
             }
             budget.spend(1);
-            if broker.has_group_in(&group, &self.topic) {
-                let lag = lag_in(&group, &self.topic, broker, budget);
-                let members = broker
+            if caller.has_group_in(&group, &self.topic) {
+                let lag = lag_in(&group, &self.topic, caller, budget);
+                let members = caller
                     .group_overview(&group)
                     .map_or(0, |group| group.members);
                 if std::mem::replace(is_begun, true) {

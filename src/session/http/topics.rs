@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use crate::api::TopicSummary;
-use crate::broker::Broker;
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
@@ -42,16 +42,16 @@ struct GroupCount {
 
 impl GroupCount {
     /// Goes on counting; returns whether all are counted.
-    fn go_on<F: Fs>(&mut self, broker: &Broker<F>, budget: &mut Budget) -> bool {
+    fn go_on<F: Fs>(&mut self, caller: &Caller<'_, F>, budget: &mut Budget) -> bool {
         while !self.is_done {
             if budget.is_spent(&[]) {
                 return false;
             }
-            let Some(group) = broker.group_after(self.after.as_deref()) else {
+            let Some(group) = caller.group_after(self.after.as_deref()) else {
                 self.is_done = true;
                 break;
             };
-            for topic in broker.topics_of_group(&group) {
+            for topic in caller.topics_of_group(&group) {
                 budget.spend(1);
                 *self.by_topic.entry(topic.to_owned()).or_default() += 1;
             }
@@ -76,9 +76,9 @@ pub(super) fn list(query: Query<'_>) -> Result<TopicList, Fault> {
 }
 
 impl TopicList {
-    pub(super) fn write<F: Fs>(&mut self, broker: &Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         let mut budget = Budget::begin(out);
-        if !self.groups.go_on(broker, &mut budget) {
+        if !self.groups.go_on(caller, &mut budget) {
             return false;
         }
         if !std::mem::replace(&mut self.is_open, true) {
@@ -88,7 +88,7 @@ impl TopicList {
             if budget.is_spent(out) {
                 return false;
             }
-            let Some(topic) = broker.topic_after(self.after.as_deref()) else {
+            let Some(topic) = caller.topic_after(self.after.as_deref()) else {
                 break;
             };
             if std::mem::replace(&mut self.is_begun, true) {
@@ -101,7 +101,7 @@ impl TopicList {
             self.left -= 1;
         }
         let after = self.after.as_deref();
-        let has_more = broker.topic_after(after).is_some();
+        let has_more = caller.topic_after(after).is_some();
         let next = after.filter(|_| has_more).map(String::from_utf8_lossy);
         out.extend_from_slice(b"],\"next\":");
         match next {

@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, HashSet};
 
 use crate::api::{Request as Ask, Response as Answer};
+use crate::auth::{Operation, Resource};
 use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::{
@@ -14,6 +15,7 @@ use crate::protocol::wire::messages::cluster::{
     LogDirResult, LogDirTopicResult,
 };
 
+use super::errors::code_of;
 use super::{Client, Context, NODE_ID, Served};
 
 /// Transactions are not served. This is the refusal that clients do not try again after.
@@ -47,22 +49,33 @@ impl Client {
         context: &mut Context<'_, F>,
     ) -> Served {
         let (host, port) = (&*self.address.host, i32::from(self.address.port));
-        let error_code = match request.key_type {
-            0 => ErrorCode::NONE,
-            TRANSACTION => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-            _ => ErrorCode::INVALID_REQUEST,
-        };
-        let is_good = error_code == ErrorCode::NONE;
-        let node_id = if is_good { NODE_ID } else { -1 };
-        let (host, port) = if is_good { (host, port) } else { ("", -1) };
         let keys = request.coordinator_keys.iter();
-        let coordinators = keys.map(|&key| Coordinator {
-            key,
-            node_id,
-            host,
-            port,
-            error_code,
-            error_message: None,
+        let coordinators = keys.map(|&key| {
+            let check = |resource| {
+                context
+                    .caller
+                    .check(Operation::Describe, resource)
+                    .map_err(|error| code_of(&error))
+            };
+            let found = match request.key_type {
+                0 => check(Resource::Group(key.as_bytes())),
+                TRANSACTION => check(Resource::TransactionalId(key.as_bytes()))
+                    .and(Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
+                _ => Err(ErrorCode::INVALID_REQUEST),
+            };
+            let (node_id, host, port) = if found.is_ok() {
+                (NODE_ID, host, port)
+            } else {
+                (-1, "", -1)
+            };
+            Coordinator {
+                key,
+                node_id,
+                host,
+                port,
+                error_code: found.err().unwrap_or(ErrorCode::NONE),
+                error_message: None,
+            }
         });
         let version = context.call.version;
         context.answer(&FindCoordinatorResponse::of(
@@ -76,7 +89,7 @@ impl Client {
         request: &DescribeClusterRequest,
         context: &mut Context<'_, F>,
     ) -> Served {
-        let cluster_id = context.broker.cluster_id();
+        let cluster_id = context.caller.cluster_id();
         if request.endpoint_type != 1 {
             return context.answer(&DescribeClusterResponse {
                 error_code: ErrorCode::MISMATCHED_ENDPOINT_TYPE,
@@ -98,57 +111,61 @@ impl Client {
             ..DescribeClusterResponse::default()
         })
     }
+}
 
-    pub(super) fn describe_log_dirs<F: Fs>(
-        &mut self,
-        request: &DescribeLogDirsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut asked: BTreeMap<&str, HashSet<i32>> = BTreeMap::new();
-        for topic in request.topics.iter().flatten() {
-            let partitions = asked.entry(topic.topic).or_default();
-            partitions.extend(&topic.partitions);
-        }
-        let names: Vec<String> = match &request.topics {
-            Some(_) => asked.keys().map(|name| (*name).to_owned()).collect(),
-            None => match context.ask(self.id, &Ask::Topics) {
-                Ok(Answer::Topics(topics)) => topics.into_iter().map(|topic| topic.name).collect(),
-                _ => Vec::new(),
-            },
-        };
-        let mut topics = Vec::new();
-        for name in &names {
-            let Ok(Answer::Described { partitions, .. }) =
-                context.ask(self.id, &Ask::Describe(name.as_bytes()))
-            else {
-                continue;
-            };
-            let asked = asked.get(name.as_str());
-            let partitions = partitions.iter().map(|info| LogDirPartition {
-                partition_index: info.partition.cast_signed(),
-                partition_size: info.bytes.cast_signed(),
-                offset_lag: 0,
-                is_future_key: false,
-            });
-            let is_asked = |partition: &LogDirPartition| {
-                asked.is_none_or(|asked| asked.contains(&partition.partition_index))
-            };
-            topics.push(LogDirTopicResult {
-                name,
-                partitions: partitions.filter(is_asked).collect(),
-            });
-        }
-        let dir = context.broker.settings().data_dir.display().to_string();
-        context.answer(&DescribeLogDirsResponse {
-            results: vec![LogDirResult {
-                error_code: ErrorCode::NONE,
-                log_dir: &dir,
-                topics,
-                ..LogDirResult::default()
-            }],
+pub(super) fn describe_log_dirs<F: Fs>(
+    request: &DescribeLogDirsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    if let Err(error) = context.caller.check(Operation::Describe, Resource::Cluster) {
+        return context.answer(&DescribeLogDirsResponse {
+            error_code: code_of(&error),
             ..DescribeLogDirsResponse::default()
-        })
+        });
     }
+    let mut asked: BTreeMap<&str, HashSet<i32>> = BTreeMap::new();
+    for topic in request.topics.iter().flatten() {
+        let partitions = asked.entry(topic.topic).or_default();
+        partitions.extend(&topic.partitions);
+    }
+    let names: Vec<String> = match &request.topics {
+        Some(_) => asked.keys().map(|name| (*name).to_owned()).collect(),
+        None => match context.ask(&Ask::Topics) {
+            Ok(Answer::Topics(topics)) => topics.into_iter().map(|topic| topic.name).collect(),
+            _ => Vec::new(),
+        },
+    };
+    let mut topics = Vec::new();
+    for name in &names {
+        let Ok(Answer::Described { partitions, .. }) = context.ask(&Ask::Describe(name.as_bytes()))
+        else {
+            continue;
+        };
+        let asked = asked.get(name.as_str());
+        let partitions = partitions.iter().map(|info| LogDirPartition {
+            partition_index: info.partition.cast_signed(),
+            partition_size: info.bytes.cast_signed(),
+            offset_lag: 0,
+            is_future_key: false,
+        });
+        let is_asked = |partition: &LogDirPartition| {
+            asked.is_none_or(|asked| asked.contains(&partition.partition_index))
+        };
+        topics.push(LogDirTopicResult {
+            name,
+            partitions: partitions.filter(is_asked).collect(),
+        });
+    }
+    let dir = context.caller.settings().data_dir.display().to_string();
+    context.answer(&DescribeLogDirsResponse {
+        results: vec![LogDirResult {
+            error_code: ErrorCode::NONE,
+            log_dir: &dir,
+            topics,
+            ..LogDirResult::default()
+        }],
+        ..DescribeLogDirsResponse::default()
+    })
 }
 
 /// Whether Kafka accepts this as the name or version of a client's software: letters and digits, with dots and dashes between them.

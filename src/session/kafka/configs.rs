@@ -4,11 +4,9 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{
-    ApiError, ConfigSource, ConnectionId, ErrorCode as Word, Now, Request as Ask,
-    Response as Answer,
-};
-use crate::broker::Broker;
+use crate::api::{ConfigSource, ErrorCode as Word, Request as Ask, RequestError};
+use crate::auth::{Operation, Resource};
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::configs::{
@@ -19,7 +17,7 @@ use crate::protocol::wire::messages::configs::{
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
 
 use super::errors::code_of;
-use super::{Client, Context, NODE_ID, Served, ask, once};
+use super::{Context, NODE_ID, Served, once};
 
 /// What makes a topic store batches as Kafka's clients send them.
 pub(super) const BATCHES: (&str, &str) = ("record.version", "3");
@@ -185,16 +183,11 @@ fn number_of(source: ConfigSource) -> i8 {
 
 /// Every config of a topic.
 pub(super) fn of_topic<F: Fs>(
-    id: ConnectionId,
     name: &str,
-    broker: &mut Broker<F>,
-    now: Now,
-) -> Result<Vec<Described>, ApiError> {
-    let describe = Ask::Describe(name.as_bytes());
-    let Answer::Described { configs, .. } = ask(id, &describe, broker, now)? else {
-        return Ok(Vec::new());
-    };
-    let defaults = broker.configs();
+    caller: &Caller<'_, F>,
+) -> Result<Vec<Described>, RequestError> {
+    let configs = caller.topic_configs(name.as_bytes())?;
+    let defaults = caller.configs();
     let configs = configs.into_iter().map(|config| {
         let mut described = Described::new(config);
         if described.source == OF_TOPIC {
@@ -208,168 +201,165 @@ pub(super) fn of_topic<F: Fs>(
 }
 
 /// Every config of the broker.
-fn of_broker<F: Fs>(name: &str, context: &Context<'_, F>) -> Result<Vec<Described>, ApiError> {
+fn of_broker<F: Fs>(name: &str, context: &Context<'_, F>) -> Result<Vec<Described>, RequestError> {
+    context
+        .caller
+        .check(Operation::DescribeConfigs, Resource::Cluster)?;
     if !name.is_empty() && name != NODE_ID.to_string() {
         let words = format!(
             "there is one broker, {NODE_ID}, and no {}",
             crate::api::quoted(name.as_bytes())
         );
-        return Err(ApiError::new(Word::BadArgument, words));
+        return Err(RequestError::new(Word::BadArgument, words));
     }
     let fixed = [
         ("default.replication.factor", "1".to_owned()),
         (
             "log.dirs",
-            context.broker.settings().data_dir.display().to_string(),
+            context.caller.settings().data_dir.display().to_string(),
         ),
         ("node.id", NODE_ID.to_string()),
     ];
     let fixed = fixed.map(|(name, value)| (name, value, ConfigSource::Default));
-    let configs = context.broker.configs().into_iter().chain(fixed);
+    let configs = context.caller.configs().into_iter().chain(fixed);
     Ok(configs
         .map(|config| Described::new(config).of_broker())
         .collect())
 }
 
-impl Client {
-    pub(super) fn describe_configs<F: Fs>(
-        &mut self,
-        request: &DescribeConfigsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let resources = once(&request.resources, |resource| {
-            (resource.resource_type, resource.resource_name)
+pub(super) fn describe_configs<F: Fs>(
+    request: &DescribeConfigsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let resources = once(&request.resources, |resource| {
+        (resource.resource_type, resource.resource_name)
+    });
+    let mut found = Vec::new();
+    for resource in &resources {
+        let name = resource.resource_name;
+        found.push(match resource.resource_type {
+            TOPIC => of_topic(name, &context.caller),
+            BROKER => of_broker(name, context),
+            kind => Err(unknown_kind(kind)),
         });
-        let mut found = Vec::new();
-        for resource in &resources {
-            let name = resource.resource_name;
-            found.push(match resource.resource_type {
-                TOPIC => of_topic(self.id, name, context.broker, context.now),
-                BROKER => of_broker(name, context),
-                kind => Err(unknown_kind(kind)),
-            });
-        }
-        let results = resources.into_iter().zip(&found).map(|(resource, found)| {
-            // To name none is to ask for all, as null is.
-            let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-            let is_asked = |config: &&Described| keys.is_empty() || keys.contains(&config.name);
-            let configs = found.iter().flatten().filter(is_asked);
-            let error = found.as_ref().err();
-            DescribeConfigsResult {
-                error_code: error.map_or(ErrorCode::NONE, code_of),
-                error_message: error.map(|error| error.message.as_str()),
-                resource_type: resource.resource_type,
-                resource_name: resource.resource_name,
-                configs: configs
-                    .map(|config| config.described(request.include_synonyms))
-                    .collect(),
-            }
-        });
-        context.answer(&DescribeConfigsResponse {
-            results: results.collect(),
-            ..DescribeConfigsResponse::default()
-        })
     }
-
-    pub(super) fn alter_configs<F: Fs>(
-        &mut self,
-        request: &AlterConfigsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut results = Vec::new();
-        for resource in &request.resources {
-            let configs = resource.configs.iter();
-            let wanted: Vec<(&str, String)> = configs
-                .filter_map(|config| Some((config.name, config.value?.to_owned())))
-                .collect();
-            let place = (resource.resource_type, resource.resource_name);
-            results.push(
-                self.change(place, request.validate_only, context, |current| {
-                    // What is not named goes back to its default.
-                    let others = current.iter().filter(|config| config.source == OF_TOPIC);
-                    let others = others
-                        .filter(|config| !wanted.iter().any(|(name, _)| *name == config.name));
-                    let others = others.filter(|config| config.name != BATCHES.0);
-                    let others = others.map(|config| (config.name.to_owned(), None));
-                    let set = wanted
-                        .iter()
-                        .map(|(name, value)| ((*name).to_owned(), Some(value.clone())));
-                    Ok(set.chain(others).collect())
-                }),
-            );
+    let results = resources.into_iter().zip(&found).map(|(resource, found)| {
+        // To name none is to ask for all, as null is.
+        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
+        let is_asked = |config: &&Described| keys.is_empty() || keys.contains(&config.name);
+        let configs = found.iter().flatten().filter(is_asked);
+        let error = found.as_ref().err();
+        DescribeConfigsResult {
+            error_code: error.map_or(ErrorCode::NONE, code_of),
+            error_message: error.map(|error| error.message.as_str()),
+            resource_type: resource.resource_type,
+            resource_name: resource.resource_name,
+            configs: configs
+                .map(|config| config.described(request.include_synonyms))
+                .collect(),
         }
-        let resources = request.resources.iter();
-        let places = resources.map(|resource| (resource.resource_type, resource.resource_name));
-        context.answer(&AlterConfigsResponse {
-            responses: places.zip(&results).map(altered).collect(),
-            ..AlterConfigsResponse::default()
-        })
+    });
+    context.answer(&DescribeConfigsResponse {
+        results: results.collect(),
+        ..DescribeConfigsResponse::default()
+    })
+}
+
+pub(super) fn alter_configs<F: Fs>(
+    request: &AlterConfigsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut results = Vec::new();
+    for resource in &request.resources {
+        let configs = resource.configs.iter();
+        let wanted: Vec<(&str, String)> = configs
+            .filter_map(|config| Some((config.name, config.value?.to_owned())))
+            .collect();
+        let place = (resource.resource_type, resource.resource_name);
+        results.push(change(place, request.validate_only, context, |current| {
+            // What is not named goes back to its default.
+            let others = current.iter().filter(|config| config.source == OF_TOPIC);
+            let others =
+                others.filter(|config| !wanted.iter().any(|(name, _)| *name == config.name));
+            let others = others.filter(|config| config.name != BATCHES.0);
+            let others = others.map(|config| (config.name.to_owned(), None));
+            let set = wanted
+                .iter()
+                .map(|(name, value)| ((*name).to_owned(), Some(value.clone())));
+            Ok(set.chain(others).collect())
+        }));
     }
+    let resources = request.resources.iter();
+    let places = resources.map(|resource| (resource.resource_type, resource.resource_name));
+    context.answer(&AlterConfigsResponse {
+        responses: places.zip(&results).map(altered).collect(),
+        ..AlterConfigsResponse::default()
+    })
+}
 
-    pub(super) fn change_configs<F: Fs>(
-        &mut self,
-        request: &IncrementalAlterConfigsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut results = Vec::new();
-        for resource in &request.resources {
-            let place = (resource.resource_type, resource.resource_name);
-            results.push(
-                self.change(place, request.validate_only, context, |current| {
-                    let changes = resource.configs.iter();
-                    changes.map(|change| changed(change, current)).collect()
-                }),
-            );
-        }
-        let resources = request.resources.iter();
-        let places = resources.map(|resource| (resource.resource_type, resource.resource_name));
-        context.answer(&IncrementalAlterConfigsResponse {
-            responses: places.zip(&results).map(altered).collect(),
-            ..IncrementalAlterConfigsResponse::default()
-        })
+pub(super) fn change_configs<F: Fs>(
+    request: &IncrementalAlterConfigsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut results = Vec::new();
+    for resource in &request.resources {
+        let place = (resource.resource_type, resource.resource_name);
+        results.push(change(place, request.validate_only, context, |current| {
+            let changes = resource.configs.iter();
+            changes.map(|change| changed(change, current)).collect()
+        }));
     }
+    let resources = request.resources.iter();
+    let places = resources.map(|resource| (resource.resource_type, resource.resource_name));
+    context.answer(&IncrementalAlterConfigsResponse {
+        responses: places.zip(&results).map(altered).collect(),
+        ..IncrementalAlterConfigsResponse::default()
+    })
+}
 
-    /// Changes a topic's configs to what `wanted` makes of the current ones; `None` takes a topic's own value away.
-    fn change<F: Fs>(
-        &self,
-        (kind, name): (i8, &str),
-        is_trial: bool,
-        context: &mut Context<'_, F>,
-        wanted: impl FnOnce(&[Described]) -> Result<Vec<(String, Option<String>)>, ApiError>,
-    ) -> Result<(), ApiError> {
-        if kind == BROKER {
-            let words = "the broker's configs are set when it starts, with --config name=value";
-            return Err(ApiError::new(Word::InvalidConfig, words));
-        }
-        if kind != TOPIC {
-            return Err(unknown_kind(kind));
-        }
-        let current = of_topic(self.id, name, context.broker, context.now)?;
-        let wanted = wanted(&current)?;
-        let configs = wanted.iter().map(|(name, value)| {
-            let value = value.as_deref().unwrap_or("default");
-            (name.as_str(), value)
-        });
-        let configs: Vec<(&str, &str)> = configs.collect();
-        if configs.is_empty() {
-            return Ok(());
-        }
-        if is_trial {
-            return context.broker.check_alter(name.as_bytes(), &configs);
-        }
-        let topic = name.as_bytes();
+/// Changes a topic's configs to what `wanted` makes of the current ones; `None` takes a topic's own value away.
+fn change<F: Fs>(
+    (kind, name): (i8, &str),
+    is_trial: bool,
+    context: &mut Context<'_, F>,
+    wanted: impl FnOnce(&[Described]) -> Result<Vec<(String, Option<String>)>, RequestError>,
+) -> Result<(), RequestError> {
+    if kind == BROKER {
         context
-            .ask(self.id, &Ask::Alter { topic, configs })
-            .map(drop)
+            .caller
+            .check(Operation::AlterConfigs, Resource::Cluster)?;
+        let words = "the broker's configs are set when it starts, with --config name=value";
+        return Err(RequestError::new(Word::InvalidConfig, words));
     }
+    if kind != TOPIC {
+        return Err(unknown_kind(kind));
+    }
+    context
+        .caller
+        .check(Operation::AlterConfigs, Resource::Topic(name.as_bytes()))?;
+    let current = of_topic(name, &context.caller)?;
+    let wanted = wanted(&current)?;
+    let configs = wanted.iter().map(|(name, value)| {
+        let value = value.as_deref().unwrap_or("default");
+        (name.as_str(), value)
+    });
+    let configs: Vec<(&str, &str)> = configs.collect();
+    if configs.is_empty() {
+        return Ok(());
+    }
+    if is_trial {
+        return context.caller.check_alter(name.as_bytes(), &configs);
+    }
+    let topic = name.as_bytes();
+    context.ask(&Ask::Alter { topic, configs }).map(drop)
 }
 
 /// What an incremental change makes of a config.
 fn changed(
     change: &ConfigChange<'_>,
     current: &[Described],
-) -> Result<(String, Option<String>), ApiError> {
-    let refuse = |words: String| Err(ApiError::new(Word::InvalidConfig, words));
+) -> Result<(String, Option<String>), RequestError> {
+    let refuse = |words: String| Err(RequestError::new(Word::InvalidConfig, words));
     let name = change.name.to_owned();
     let Some(value) = change.value else {
         return match change.config_operation {
@@ -400,7 +390,7 @@ fn changed(
 }
 
 fn altered<'a>(
-    ((resource_type, resource_name), result): ((i8, &'a str), &'a Result<(), ApiError>),
+    ((resource_type, resource_name), result): ((i8, &'a str), &'a Result<(), RequestError>),
 ) -> AlterConfigsResult<'a> {
     let error = result.as_ref().err();
     AlterConfigsResult {
@@ -411,8 +401,8 @@ fn altered<'a>(
     }
 }
 
-fn unknown_kind(kind: i8) -> ApiError {
+fn unknown_kind(kind: i8) -> RequestError {
     let words =
         format!("resources of type {kind} have no configs here; topics (2) and the broker (4) do");
-    ApiError::new(Word::BadArgument, words)
+    RequestError::new(Word::BadArgument, words)
 }

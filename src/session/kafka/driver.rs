@@ -5,8 +5,8 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{Asked, MemberAnswer, Now};
-use crate::broker::Broker;
+use crate::api::{Asked, MemberAnswer};
+use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::wire::{Request, decode};
 use crate::session::kafka::{self, Client, Frame, Served};
@@ -61,11 +61,13 @@ impl Session {
         let decoded = decode(frame);
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
-                let produce = kafka::produce(header.call, request, turn.broker, turn.now);
+                let produce =
+                    kafka::produce(header.call, request, &mut turn.gate.caller(&self.identity));
                 Some(Append::Produce(Box::new(produce)))
             }
             Ok((header, Request::OffsetCommit(request))) => {
-                let commit = kafka::commit(header.call, request, turn.broker, turn.now);
+                let commit =
+                    kafka::commit(header.call, request, &mut turn.gate.caller(&self.identity));
                 Some(Append::Offsets(Box::new(commit)))
             }
             _ => None,
@@ -84,11 +86,11 @@ impl Session {
         }
         let served = match &decoded {
             Ok((header, request)) => {
-                let with = (&mut *turn.broker, &mut *turn.kafka, turn.now);
+                let with = (turn.gate.caller(&self.identity), &mut *turn.kafka);
                 client.serve(header, request, with, &mut self.outbox)
             }
             Err(refusal) => {
-                turn.broker.add_errors(1);
+                turn.gate.add_errors(1);
                 client.refuse(refusal, turn.kafka, &mut self.outbox)
             }
         };
@@ -99,7 +101,7 @@ impl Session {
             } else {
                 Asked::KafkaOther
             };
-            turn.broker.count_answers(asked, 1);
+            turn.gate.count_answers(asked, 1);
         }
         self.served(&served);
         true
@@ -115,11 +117,7 @@ impl Session {
     }
 
     /// Answers the parked request if it can be answered now; returns whether it was.
-    pub(in crate::session) fn resume_kafka<F: Fs>(
-        &mut self,
-        broker: &mut Broker<F>,
-        now: Now,
-    ) -> bool {
+    pub(in crate::session) fn resume_kafka<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
         let Protocol::Kafka(Some(client)) = &mut self.protocol else {
             return false;
         };
@@ -128,20 +126,20 @@ impl Session {
         } else {
             Asked::KafkaOther
         };
-        let served = client.resume(broker, now, &mut self.outbox);
-        broker.count_answers(asked, u32::from(served != Served::Parked));
+        let served = client.resume(&mut gate.caller(&self.identity), &mut self.outbox);
+        gate.count_answers(asked, u32::from(served != Served::Parked));
         self.served(&served);
-        self.settle(broker);
+        self.settle(gate);
         served != Served::Parked
     }
 
     /// Answers the parked join or sync.
-    pub(crate) fn member_answer<F: Fs>(&mut self, answer: &MemberAnswer, broker: &mut Broker<F>) {
+    pub(crate) fn member_answer<F: Fs>(&mut self, answer: &MemberAnswer, gate: &mut Gate<'_, F>) {
         if let Protocol::Kafka(Some(client)) = &mut self.protocol {
             client.member_answer(answer, &mut self.outbox);
-            broker.count_answers(Asked::KafkaOther, 1);
+            gate.count_answers(Asked::KafkaOther, 1);
             self.served(&Served::Answered);
-            self.settle(broker);
+            self.settle(gate);
         }
     }
 }

@@ -2,12 +2,27 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ErrorCode as Word, GroupFault};
+use crate::api::{BatchFault, Code, ErrorCode as Word, GroupFault, RequestError, ResourceType};
 use crate::protocol::wire::ErrorCode;
 
 /// The code for an error of the broker. Clients try again after a storage error, and it never stands for a batch that was written.
-pub(super) fn code_of(error: &ApiError) -> ErrorCode {
+pub(super) fn code_of(error: &RequestError) -> ErrorCode {
     match error.code {
+        Code::Api(code) => code_of_word(code),
+        Code::Batch(fault) => code_of_batch(fault),
+        Code::Group(fault) => code_of_fault(fault),
+        Code::AuthFailed => ErrorCode::SASL_AUTHENTICATION_FAILED,
+        Code::NotAuthorized(ResourceType::Topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+        Code::NotAuthorized(ResourceType::Group) => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+        Code::NotAuthorized(ResourceType::Cluster) => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+        Code::NotAuthorized(ResourceType::TransactionalId) => {
+            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
+        }
+    }
+}
+
+pub(super) fn code_of_word(word: Word) -> ErrorCode {
+    match word {
         Word::UnknownTopic | Word::UnknownPartition | Word::AmbiguousPartition => {
             ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
         }
@@ -53,4 +68,22 @@ pub(super) fn code_of_result<T>(result: &Result<T, GroupFault>) -> ErrorCode {
         .as_ref()
         .err()
         .map_or(ErrorCode::NONE, |fault| code_of_fault(*fault))
+}
+
+fn code_of_batch(fault: BatchFault) -> ErrorCode {
+    match fault {
+        BatchFault::Damaged => ErrorCode::CORRUPT_MESSAGE,
+        BatchFault::Invalid => ErrorCode::INVALID_RECORD,
+        BatchFault::Timestamp => ErrorCode::INVALID_TIMESTAMP,
+        BatchFault::Compression => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
+        BatchFault::TooLarge => ErrorCode::MESSAGE_TOO_LARGE,
+        BatchFault::LargerThanSegment => ErrorCode::RECORD_LIST_TOO_LARGE,
+        BatchFault::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
+        BatchFault::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
+        // Clients send it again, and do not ask for another leader.
+        BatchFault::Busy => ErrorCode::REQUEST_TIMED_OUT,
+        BatchFault::Layout => ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT,
+        BatchFault::Other(Word::BadArgument) => ErrorCode::INVALID_TOPIC_EXCEPTION,
+        BatchFault::Other(code) => code_of_word(code),
+    }
 }

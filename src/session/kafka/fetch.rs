@@ -4,7 +4,7 @@
 
 use std::rc::Rc;
 
-use crate::api::{ApiError, FetchPart, FetchSize, FetchedPart, Piece};
+use crate::api::{FetchPart, FetchSize, FetchedPart, Piece, RequestError};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::produce_fetch::{
@@ -78,9 +78,7 @@ impl Client {
             // An error is told at once.
             wait: millis(if is_refused { 0 } else { request.max_wait_ms }),
         };
-        let fetched = context
-            .broker
-            .fetch_batches(self.id, parts, size, context.now);
+        let fetched = context.caller.fetch_batches(parts, size);
         if let Some(fetched) = fetched {
             answer(&asked, fetched, context.out);
             Served::Answered
@@ -92,7 +90,11 @@ impl Client {
 }
 
 /// Answers a Fetch; `fetched` has a result for each partition that the broker was asked for, in order.
-pub(super) fn answer(asked: &Asked, fetched: Vec<Result<FetchedPart, ApiError>>, out: &mut Outbox) {
+pub(super) fn answer(
+    asked: &Asked,
+    fetched: Vec<Result<FetchedPart, RequestError>>,
+    out: &mut Outbox,
+) {
     let mut fetched = fetched.into_iter();
     let mut pieces: Vec<Vec<Piece>> = Vec::new();
     let topics = asked.topics.iter().map(|(topic, parts)| {

@@ -63,12 +63,13 @@ impl Client {
             kind: None,
             protocol: None,
         };
-        match context.broker.join_group(self.id, &join, context.now) {
-            Some(result) => {
-                answer(&asked, &MemberAnswer::Joined(result), context.out);
-                Served::Answered
-            }
-            None => self.park(asked),
+        match context.caller.join_group(&join) {
+            Ok(result) => self.answer_or_park(asked, result, context.out),
+            Err(error) => context.answer(&JoinGroupResponse {
+                error_code: code_of(&error),
+                protocol_name: Some(""),
+                ..JoinGroupResponse::default()
+            }),
         }
     }
 
@@ -93,20 +94,26 @@ impl Client {
             kind: request.protocol_type.map(Into::into),
             protocol: request.protocol_name.map(Into::into),
         };
-        let result =
-            context
-                .broker
-                .sync_group(self.id, &membership, said, &assignments, context.now);
+        let result = context.caller.sync_group(&membership, said, &assignments);
         match result {
-            Some(result) => {
-                answer(&asked, &MemberAnswer::Synced(result), context.out);
-                Served::Answered
-            }
-            None => self.park(asked),
+            Ok(result) => self.answer_or_park(asked, result, context.out),
+            Err(error) => context.answer(&SyncGroupResponse {
+                error_code: code_of(&error),
+                ..SyncGroupResponse::default()
+            }),
         }
     }
 
-    fn park(&mut self, asked: Asked) -> Served {
+    fn answer_or_park(
+        &mut self,
+        asked: Asked,
+        result: Option<MemberAnswer>,
+        out: &mut Outbox,
+    ) -> Served {
+        if let Some(result) = result {
+            answer(&asked, &result, out);
+            return Served::Answered;
+        }
         self.waiting = Some(Waiting::Member(asked));
         Served::Parked
     }
@@ -122,10 +129,10 @@ pub(super) fn heartbeat<F: Fs>(
         instance: request.group_instance_id,
         generation: request.generation_id,
     };
-    let result = context.broker.heartbeat(&membership, context.now);
+    let result = context.caller.heartbeat(&membership);
     context.answer(&HeartbeatResponse {
         throttle_time_ms: 0,
-        error_code: code_of_result(&result),
+        error_code: result.as_ref().err().map_or(ErrorCode::NONE, code_of),
     })
 }
 
@@ -137,9 +144,15 @@ pub(super) fn leave_group<F: Fs>(
     let members: Vec<(&str, Option<&str>)> = members
         .map(|member| (member.member_id, member.group_instance_id))
         .collect();
-    let results = context
-        .broker
-        .leave_group(request.group_id, &members, context.now);
+    let results = match context.caller.leave_group(request.group_id, &members) {
+        Ok(results) => results,
+        Err(error) => {
+            return context.answer(&LeaveGroupResponse {
+                error_code: code_of(&error),
+                ..LeaveGroupResponse::default()
+            });
+        }
+    };
     let left = members.iter().zip(&results);
     let left = left.map(|((member_id, group_instance_id), result)| LeftMember {
         member_id,
@@ -155,13 +168,20 @@ pub(super) fn describe_groups<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let groups = once(&request.groups, |group| *group);
-    let found: Vec<GroupDescription> = groups
+    let found: Vec<_> = groups
         .iter()
-        .map(|group| context.broker.describe_group(group))
+        .map(|group| context.caller.describe_group(group))
         .collect();
     let version = context.call.version;
     let groups = groups.into_iter().zip(&found);
-    let groups = groups.map(|(group_id, group)| described(group_id, group, version));
+    let groups = groups.map(|(group_id, group)| match group {
+        Ok(group) => described(group_id, group, version),
+        Err(error) => DescribedGroup {
+            group_id,
+            error_code: code_of(error),
+            ..DescribedGroup::default()
+        },
+    });
     context.answer(&DescribeGroupsResponse {
         groups: groups.collect(),
         ..DescribeGroupsResponse::default()
@@ -172,7 +192,7 @@ pub(super) fn list_groups<F: Fs>(
     request: &ListGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let groups = context.broker.list_groups();
+    let groups = context.caller.list_groups();
     let is_asked = |wanted: &[&str], word: &str| {
         wanted.is_empty()
             || wanted
@@ -201,14 +221,8 @@ pub(super) fn delete_groups<F: Fs>(
 ) -> Served {
     let groups = request.groups_names.iter();
     let results = groups.map(|group_id| {
-        let error_code = match context.broker.check_group(group_id) {
-            Ok(()) => {
-                let name = group_id.as_bytes();
-                let deleted = context.broker.delete_group(name, context.now);
-                deleted.map_or_else(|error| code_of(&error), |()| ErrorCode::NONE)
-            }
-            Err(fault) => code_of_fault(fault),
-        };
+        let deleted = context.caller.delete_group(group_id);
+        let error_code = deleted.as_ref().err().map_or(ErrorCode::NONE, code_of);
         DeletableGroupResult {
             group_id,
             error_code,

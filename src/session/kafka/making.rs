@@ -7,8 +7,9 @@
 
 use std::collections::HashMap;
 
-use crate::api::{ApiError, ConnectionId, ErrorCode as Word, Now, Request as Ask, counted};
-use crate::broker::{Broker, Outcome};
+use crate::api::{Code, ErrorCode as Word, Request as Ask, RequestError, counted};
+use crate::auth::{Operation, Resource};
+use crate::broker::{Caller, Outcome};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::topics::{
@@ -19,7 +20,7 @@ use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
 use super::errors::code_of;
 use super::topics::uuid_of;
-use super::{Client, Context, NODE_ID, Served, Shared, answer_of, configs};
+use super::{Client, Context, NODE_ID, Served, Shared, configs};
 
 /// Why a topic is not made, with words for people.
 type Refused = (ErrorCode, String);
@@ -93,7 +94,7 @@ impl Client {
             wanted: wanted.collect(),
             results: Vec::new(),
         };
-        self.make(Box::new(making), (context.broker, context.now), context.out)
+        self.make(Box::new(making), &mut context.caller, context.out)
     }
 
     pub(super) fn create_partitions<F: Fs>(
@@ -119,18 +120,18 @@ impl Client {
             wanted: wanted.collect(),
             results: Vec::new(),
         };
-        self.make(Box::new(making), (context.broker, context.now), context.out)
+        self.make(Box::new(making), &mut context.caller, context.out)
     }
 
     /// Goes on with the topics of a request, and answers it behind the last.
     pub(super) fn make<F: Fs>(
         &mut self,
         mut making: Box<Making>,
-        (broker, now): (&mut Broker<F>, Now),
+        caller: &mut Caller<'_, F>,
         out: &mut Outbox,
     ) -> Served {
         while let Some(wanted) = making.wanted.get(making.results.len()) {
-            let begun = wanted.begin(making.is_trial, self.id, (broker, now));
+            let begun = wanted.begin(making.is_trial, caller);
             let Some(result) = begun else {
                 self.waiting = Some(super::Waiting::Making(making));
                 return Served::Parked;
@@ -138,7 +139,7 @@ impl Client {
             making.results.push(result);
         }
         match making.kind {
-            Kind::CreateTopics => making.answer_topics(self.id, (broker, now), out),
+            Kind::CreateTopics => making.answer_topics(caller, out),
             Kind::CreatePartitions => making.answer_partitions(out),
         }
         Served::Answered
@@ -147,20 +148,15 @@ impl Client {
 
 impl Making {
     /// The topic that took longer is there, or could not be made.
-    pub(super) fn note<F: Fs>(&mut self, made: Result<(), ApiError>, broker: &Broker<F>) {
+    pub(super) fn note<F: Fs>(&mut self, made: Result<(), RequestError>, caller: &Caller<'_, F>) {
         if let Some(wanted) = self.wanted.get(self.results.len()) {
-            self.results.push(wanted.result(made, broker));
+            self.results.push(wanted.result(made, caller));
         }
     }
 
-    fn answer_topics<F: Fs>(
-        &self,
-        id: ConnectionId,
-        (broker, now): (&mut Broker<F>, Now),
-        out: &mut Outbox,
-    ) {
+    fn answer_topics<F: Fs>(&self, caller: &Caller<'_, F>, out: &mut Outbox) {
         let of_topic = |(wanted, result): (&Wanted, &Result<u32, Refused>)| match result {
-            Ok(_) if !self.is_trial => configs::of_topic(id, &wanted.name, broker, now).ok(),
+            Ok(_) if !self.is_trial => configs::of_topic(&wanted.name, caller).ok(),
             _ => None,
         };
         let described: Vec<_> = self
@@ -179,7 +175,7 @@ impl Making {
                 Ok(partitions) => {
                     let configs = configs.iter().flatten();
                     CreatableTopicResult {
-                        topic_id: uuid_of(broker, &wanted.name),
+                        topic_id: uuid_of(caller, &wanted.name),
                         num_partitions: partitions.cast_signed(),
                         replication_factor: 1,
                         configs: Some(configs.map(configs::Described::created).collect()),
@@ -223,13 +219,12 @@ impl Wanted {
     fn begin<F: Fs>(
         &self,
         is_trial: bool,
-        id: ConnectionId,
-        (broker, now): (&mut Broker<F>, Now),
+        caller: &mut Caller<'_, F>,
     ) -> Option<Result<u32, Refused>> {
         let topic = self.name.as_bytes();
         let ask = match &self.growth {
             Err(refused) => return Some(Err(refused.clone())),
-            Ok(Growth::Topic { .. }) if broker.is_being_made(topic) => {
+            Ok(Growth::Topic { .. }) if caller.is_being_made(topic) => {
                 let words = format!("topic {} is being made already", self.name);
                 return Some(Err((ErrorCode::TOPIC_ALREADY_EXISTS, words)));
             }
@@ -242,8 +237,8 @@ impl Wanted {
                     .map(|(name, value)| (name.as_str(), value.as_str()))
                     .collect();
                 if is_trial {
-                    let checked = broker.check_create(topic, *partitions, &configs);
-                    return Some(self.result(checked, broker));
+                    let checked = caller.check_create(topic, *partitions, &configs);
+                    return Some(self.result(checked, caller));
                 }
                 Ask::Create {
                     topic,
@@ -252,30 +247,30 @@ impl Wanted {
                 }
             }
             Ok(Growth::Partitions { count, assignments }) => {
-                match check_growth(broker, topic, *count, assignments.as_deref()) {
+                match check_growth(caller, topic, *count, assignments.as_deref()) {
                     Ok(count) if is_trial => {
-                        let checked = broker.check_partitions(topic, count);
-                        return Some(self.result(checked, broker));
+                        let checked = caller.check_partitions(topic, count);
+                        return Some(self.result(checked, caller));
                     }
                     Ok(count) => Ask::Partitions(topic, count),
                     refused => return Some(refused),
                 }
             }
         };
-        match broker.handle(id, &ask, now) {
-            Outcome::Parked => None,
-            outcome => Some(self.result(answer_of(outcome).map(drop), broker)),
+        match caller.handle(&ask) {
+            Ok(Outcome::Parked) => None,
+            outcome => Some(self.result(outcome.map(drop), caller)),
         }
     }
 
     fn result<F: Fs>(
         &self,
-        made: Result<(), ApiError>,
-        broker: &Broker<F>,
+        made: Result<(), RequestError>,
+        caller: &Caller<'_, F>,
     ) -> Result<u32, Refused> {
         made.map_err(|error| {
             let code = match error.code {
-                Word::BadArgument => ErrorCode::INVALID_PARTITIONS,
+                Code::Api(Word::BadArgument) => ErrorCode::INVALID_PARTITIONS,
                 _ => code_of(&error),
             };
             (code, error.message)
@@ -284,10 +279,10 @@ impl Wanted {
             Ok(Growth::Topic { partitions, .. }) => *partitions,
             _ => None,
         };
-        Ok(broker
+        Ok(caller
             .partition_count(self.name.as_bytes())
             .or(wanted)
-            .unwrap_or_else(|| broker.partitions_of_new_topic()))
+            .unwrap_or_else(|| caller.partitions_of_new_topic()))
     }
 }
 
@@ -337,12 +332,15 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
 
 /// Whether a topic can have so many partitions, which are more than it has, with the new ones on these brokers.
 fn check_growth<F: Fs>(
-    broker: &Broker<F>,
+    caller: &Caller<'_, F>,
     topic: &[u8],
     count: i32,
     assignments: Option<&[Vec<i32>]>,
 ) -> Result<u32, Refused> {
-    let before = broker.partition_count(topic).ok_or_else(|| {
+    caller
+        .check(Operation::Alter, Resource::Topic(topic))
+        .map_err(|error| (code_of(&error), error.message))?;
+    let before = caller.partition_count(topic).ok_or_else(|| {
         let words = "there is no such topic".to_owned();
         (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, words)
     })?;

@@ -25,10 +25,8 @@ use std::hash::Hash;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use crate::api::{
-    ApiError, ConnectionId, MemberAnswer, Now, Request as Ask, Response as Answer, counted,
-};
-use crate::broker::{Broker, Outcome, Resumed};
+use crate::api::{MemberAnswer, Request as Ask, RequestError, Response as Answer, counted};
+use crate::broker::{Caller, Resumed};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::{self as kafka, Call, Header, Refusal, Request, Response};
@@ -166,7 +164,6 @@ enum Waiting {
 /// A Kafka client's connection.
 #[derive(Debug)]
 pub(super) struct Client {
-    id: ConnectionId,
     /// Where the client is.
     host: Box<str>,
     /// Where it is told that the broker is.
@@ -178,9 +175,8 @@ pub(super) struct Client {
 
 /// What the handling of a request may use.
 struct Context<'a, F: Fs> {
-    broker: &'a mut Broker<F>,
+    caller: Caller<'a, F>,
     shared: &'a mut Shared,
-    now: Now,
     call: Call,
     out: &'a mut Outbox,
 }
@@ -193,19 +189,9 @@ impl<F: Fs> Context<'_, F> {
     }
 
     /// Asks the broker what it answers at once.
-    fn ask(&mut self, id: ConnectionId, request: &Ask<'_>) -> Result<Answer, ApiError> {
-        ask(id, request, self.broker, self.now)
+    fn ask(&mut self, request: &Ask<'_>) -> Result<Answer, RequestError> {
+        self.caller.execute(request)
     }
-}
-
-/// Asks the broker what it answers at once.
-fn ask<F: Fs>(
-    id: ConnectionId,
-    request: &Ask<'_>,
-    broker: &mut Broker<F>,
-    now: Now,
-) -> Result<Answer, ApiError> {
-    answer_of(broker.handle(id, request, now))
 }
 
 /// Each of the things that a request names, once: a name that is repeated is answered where it comes first, so that a small request has no huge answer.
@@ -215,25 +201,10 @@ fn once<'a, T, K: Eq + Hash>(named: &'a [T], name: impl Fn(&'a T) -> K) -> Vec<&
     named.filter(|thing| seen.insert(name(thing))).collect()
 }
 
-/// The answer to a request for which nobody waits.
-fn answer_of(outcome: Outcome) -> Result<Answer, ApiError> {
-    match outcome {
-        Outcome::Reply(Answer::Error(error)) => Err(error),
-        Outcome::Reply(answer) => Ok(answer),
-        Outcome::Parked | Outcome::Streaming(_) | Outcome::Commit(_) => Ok(Answer::Done),
-    }
-}
-
 impl Client {
-    pub(super) fn new(
-        id: ConnectionId,
-        peer: &str,
-        local: Option<&SocketAddr>,
-        shared: &Shared,
-    ) -> Self {
+    pub(super) fn new(peer: &str, local: Option<&SocketAddr>, shared: &Shared) -> Self {
         let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host);
         Self {
-            id,
             host: host.trim_matches(['[', ']']).into(),
             address: shared.address_for(local),
             software: String::new(),
@@ -242,17 +213,16 @@ impl Client {
     }
 
     /// Answers a request that is no Produce. The caller has no undecided append of this connection.
-    pub(super) fn serve<F: Fs>(
+    pub(super) fn serve<'a, F: Fs>(
         &mut self,
         header: &Header<'_>,
         request: &Request<'_>,
-        (broker, shared, now): (&mut Broker<F>, &mut Shared, Now),
-        out: &mut Outbox,
+        (caller, shared): (Caller<'a, F>, &'a mut Shared),
+        out: &'a mut Outbox,
     ) -> Served {
         let mut context = Context {
-            broker,
+            caller,
             shared,
-            now,
             call: header.call,
             out,
         };
@@ -264,17 +234,17 @@ impl Client {
             Request::Metadata(request) => self.metadata(request, context),
             Request::FindCoordinator(request) => self.find_coordinator(request, context),
             Request::DescribeCluster(request) => self.describe_cluster(request, context),
-            Request::DescribeLogDirs(request) => self.describe_log_dirs(request, context),
+            Request::DescribeLogDirs(request) => cluster::describe_log_dirs(request, context),
             Request::CreateTopics(request) => self.create_topics(request, context),
-            Request::DeleteTopics(request) => self.delete_topics(request, context),
+            Request::DeleteTopics(request) => topics::delete_topics(request, context),
             Request::CreatePartitions(request) => self.create_partitions(request, context),
-            Request::DeleteRecords(request) => self.delete_records(request, context),
-            Request::DescribeConfigs(request) => self.describe_configs(request, context),
-            Request::AlterConfigs(request) => self.alter_configs(request, context),
-            Request::IncrementalAlterConfigs(request) => self.change_configs(request, context),
+            Request::DeleteRecords(request) => topics::delete_records(request, context),
+            Request::DescribeConfigs(request) => configs::describe_configs(request, context),
+            Request::AlterConfigs(request) => configs::alter_configs(request, context),
+            Request::IncrementalAlterConfigs(request) => configs::change_configs(request, context),
             Request::Fetch(request) => self.fetch(request, context),
-            Request::ListOffsets(request) => self.list_offsets(request, context),
-            Request::OffsetForLeaderEpoch(request) => self.leader_epochs(request, context),
+            Request::ListOffsets(request) => offsets::list_offsets(request, context),
+            Request::OffsetForLeaderEpoch(request) => offsets::leader_epochs(request, context),
             Request::InitProducerId(request) => produce::init_producer_id(request, context),
             Request::OffsetFetch(request) => offsets::offset_fetch(request, context),
             Request::OffsetDelete(request) => offsets::offset_delete(request, context),
@@ -344,15 +314,10 @@ impl Client {
     }
 
     /// Answers the parked fetch, if enough has come or its time is over, or goes on with the topics that are being made.
-    pub(super) fn resume<F: Fs>(
-        &mut self,
-        broker: &mut Broker<F>,
-        now: Now,
-        out: &mut Outbox,
-    ) -> Served {
+    pub(super) fn resume<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Outbox) -> Served {
         match self.waiting.take() {
             Some(Waiting::Fetch(asked)) => {
-                let Some(fetched) = broker.resume_fetch(self.id, now) else {
+                let Some(fetched) = caller.resume_fetch() else {
                     self.waiting = Some(Waiting::Fetch(asked));
                     return Served::Parked;
                 };
@@ -360,13 +325,16 @@ impl Client {
                 Served::Answered
             }
             Some(Waiting::Making(mut making)) => {
-                let Resumed::Reply(answer) = broker.resume(self.id, now) else {
+                let Resumed::Reply(answer) = caller.resume() else {
                     self.waiting = Some(Waiting::Making(making));
                     return Served::Parked;
                 };
-                let made = answer_of(Outcome::Reply(answer)).map(drop);
-                making.note(made, broker);
-                self.make(making, (broker, now), out)
+                let made = match answer {
+                    Answer::Error(error) => Err(error.into()),
+                    _ => Ok(()),
+                };
+                making.note(made, caller);
+                self.make(making, caller, out)
             }
             waiting @ (Some(Waiting::Member(_)) | None) => {
                 self.waiting = waiting;

@@ -5,10 +5,10 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::api::{
-    ApiError, CommittedOffset, GroupDescription, GroupFault, Membership, Request as Ask,
+    Code, CommittedOffset, GroupDescription, GroupFault, Membership, Request as Ask, RequestError,
     Response as Answer, Target, TimeSpec,
 };
-use crate::broker::Ticket;
+use crate::broker::{Caller, Gate, Ticket};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::offsets::{
@@ -25,8 +25,8 @@ use crate::protocol::wire::messages::produce_fetch::{
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
-use super::errors::{code_of, code_of_fault};
-use super::{Client, Context, Served, once};
+use super::errors::{code_of, code_of_word};
+use super::{Context, Served, once};
 
 /// The only leader epoch: one broker leads for ever.
 const EPOCH: i32 = 0;
@@ -54,143 +54,137 @@ pub(crate) struct Committing {
 /// A partition of them, and what the flush decides on or why it was refused.
 type Commit = (i32, Result<Ticket, ErrorCode>);
 
-impl Client {
-    pub(super) fn list_offsets<F: Fs>(
-        &mut self,
-        request: &ListOffsetsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut named: HashMap<(&str, i32), u32> = HashMap::new();
-        for topic in &request.topics {
-            for partition in &topic.partitions {
-                let place = (topic.name, partition.partition_index);
-                *named.entry(place).or_default() += 1;
-            }
+pub(super) fn list_offsets<F: Fs>(
+    request: &ListOffsetsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut named: HashMap<(&str, i32), u32> = HashMap::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let place = (topic.name, partition.partition_index);
+            *named.entry(place).or_default() += 1;
         }
-        let mut topics = Vec::new();
-        for topic in &request.topics {
-            let mut partitions = Vec::new();
-            for partition in &topic.partitions {
-                let index = partition.partition_index;
-                let found = match named.remove(&(topic.name, index)) {
-                    Some(1) => check_epoch(partition.current_leader_epoch).and_then(|()| {
-                        self.look_up(target(topic.name, index), partition.timestamp, context)
-                    }),
-                    // Kafka refuses it once, too. Each look-up may read a file.
-                    Some(_) => Err(ErrorCode::INVALID_REQUEST),
-                    None => continue,
-                };
-                let mut result = ListOffsetsPartitionResult {
-                    partition_index: index,
-                    ..ListOffsetsPartitionResult::default()
-                };
-                match found {
-                    Ok(Some((offset, timestamp))) => {
-                        result.offset = offset;
-                        result.timestamp = timestamp;
-                        result.leader_epoch = EPOCH;
-                    }
-                    Ok(None) => {}
-                    Err(code) => result.error_code = code,
+    }
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let found = match named.remove(&(topic.name, index)) {
+                Some(1) => check_epoch(partition.current_leader_epoch).and_then(|()| {
+                    look_up(target(topic.name, index), partition.timestamp, context)
+                }),
+                // Kafka refuses it once, too. Each look-up may read a file.
+                Some(_) => Err(ErrorCode::INVALID_REQUEST),
+                None => continue,
+            };
+            let mut result = ListOffsetsPartitionResult {
+                partition_index: index,
+                ..ListOffsetsPartitionResult::default()
+            };
+            match found {
+                Ok(Some((offset, timestamp))) => {
+                    result.offset = offset;
+                    result.timestamp = timestamp;
+                    result.leader_epoch = EPOCH;
                 }
-                partitions.push(result);
+                Ok(None) => {}
+                Err(code) => result.error_code = code,
             }
-            topics.push(ListOffsetsTopicResult {
-                name: topic.name,
-                partitions,
+            partitions.push(result);
+        }
+        topics.push(ListOffsetsTopicResult {
+            name: topic.name,
+            partitions,
+        });
+    }
+    context.answer(&ListOffsetsResponse {
+        topics,
+        ..ListOffsetsResponse::default()
+    })
+}
+
+/// The offset and timestamp that `ListOffsets` asks for; `None` where no record is that young.
+fn look_up<F: Fs>(
+    target: Target<'_>,
+    timestamp: i64,
+    context: &mut Context<'_, F>,
+) -> Result<Option<(i64, i64)>, ErrorCode> {
+    let code = |error: RequestError| code_of(&error);
+    let first_version = match timestamp {
+        LARGEST_TIMESTAMP => 7,
+        LOCAL_EARLIEST => 8,
+        TIERED => 9,
+        EARLIEST.. => 0,
+        _ => i16::MAX,
+    };
+    if context.call.version < first_version {
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
+    }
+    let ends = match context.ask(&Ask::Offsets(target)).map_err(code)? {
+        Answer::Offsets(offsets) => offsets.first().map(|&(_, first, next)| (first, next)),
+        _ => None,
+    };
+    let (earliest, latest) = ends.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let at = match timestamp {
+        LATEST => return Ok(Some((latest, -1))),
+        EARLIEST | LOCAL_EARLIEST => return Ok(Some((earliest, -1))),
+        TIERED => return Ok(None),
+        LARGEST_TIMESTAMP => match context.caller.largest_timestamp(target).map_err(code)? {
+            Some(largest) => largest,
+            None => return Ok(None),
+        },
+        timestamp => timestamp,
+    };
+    let at = Ask::At(target, TimeSpec::At(at));
+    match context.ask(&at).map_err(code)? {
+        Answer::At(found) => Ok(found),
+        _ => Ok(None),
+    }
+}
+
+pub(super) fn leader_epochs<F: Fs>(
+    request: &OffsetForLeaderEpochRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        for partition in &topic.partitions {
+            let mut result = EpochEndOffset {
+                partition: partition.partition,
+                ..EpochEndOffset::default()
+            };
+            let end = check_epoch(partition.current_leader_epoch).and_then(|()| {
+                let target = target(topic.topic, partition.partition);
+                look_up(target, LATEST, context)
             });
-        }
-        context.answer(&ListOffsetsResponse {
-            topics,
-            ..ListOffsetsResponse::default()
-        })
-    }
-
-    /// The offset and timestamp that `ListOffsets` asks for; `None` where no record is that young.
-    fn look_up<F: Fs>(
-        &self,
-        target: Target<'_>,
-        timestamp: i64,
-        context: &mut Context<'_, F>,
-    ) -> Result<Option<(i64, i64)>, ErrorCode> {
-        let code = |error: ApiError| code_of(&error);
-        let first_version = match timestamp {
-            LARGEST_TIMESTAMP => 7,
-            LOCAL_EARLIEST => 8,
-            TIERED => 9,
-            EARLIEST.. => 0,
-            _ => i16::MAX,
-        };
-        if context.call.version < first_version {
-            return Err(ErrorCode::UNSUPPORTED_VERSION);
-        }
-        let ends = match context.ask(self.id, &Ask::Offsets(target)).map_err(code)? {
-            Answer::Offsets(offsets) => offsets.first().map(|&(_, first, next)| (first, next)),
-            _ => None,
-        };
-        let (earliest, latest) = ends.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
-        let at = match timestamp {
-            LATEST => return Ok(Some((latest, -1))),
-            EARLIEST | LOCAL_EARLIEST => return Ok(Some((earliest, -1))),
-            TIERED => return Ok(None),
-            LARGEST_TIMESTAMP => match context.broker.largest_timestamp(target).map_err(code)? {
-                Some(largest) => largest,
-                None => return Ok(None),
-            },
-            timestamp => timestamp,
-        };
-        let at = Ask::At(target, TimeSpec::At(at));
-        match context.ask(self.id, &at).map_err(code)? {
-            Answer::At(found) => Ok(found),
-            _ => Ok(None),
-        }
-    }
-
-    pub(super) fn leader_epochs<F: Fs>(
-        &mut self,
-        request: &OffsetForLeaderEpochRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut topics = Vec::new();
-        for topic in &request.topics {
-            let mut partitions = Vec::new();
-            for partition in &topic.partitions {
-                let mut result = EpochEndOffset {
-                    partition: partition.partition,
-                    ..EpochEndOffset::default()
-                };
-                let end = check_epoch(partition.current_leader_epoch).and_then(|()| {
-                    let target = target(topic.topic, partition.partition);
-                    self.look_up(target, LATEST, context)
-                });
-                match end {
-                    Ok(Some((end, _))) if partition.leader_epoch == EPOCH => {
-                        result.leader_epoch = EPOCH;
-                        result.end_offset = end;
-                    }
-                    Ok(_) => {}
-                    Err(code) => result.error_code = code,
+            match end {
+                Ok(Some((end, _))) if partition.leader_epoch == EPOCH => {
+                    result.leader_epoch = EPOCH;
+                    result.end_offset = end;
                 }
-                partitions.push(result);
+                Ok(_) => {}
+                Err(code) => result.error_code = code,
             }
-            topics.push(OffsetForLeaderTopicResult {
-                topic: topic.topic,
-                partitions,
-            });
+            partitions.push(result);
         }
-        context.answer(&OffsetForLeaderEpochResponse {
-            topics,
-            ..OffsetForLeaderEpochResponse::default()
-        })
+        topics.push(OffsetForLeaderTopicResult {
+            topic: topic.topic,
+            partitions,
+        });
     }
+    context.answer(&OffsetForLeaderEpochResponse {
+        topics,
+        ..OffsetForLeaderEpochResponse::default()
+    })
 }
 
 /// Commits offsets. The answer waits for the flush.
 pub(crate) fn commit<F: Fs>(
     call: Call,
     request: &OffsetCommitRequest<'_>,
-    broker: &mut crate::broker::Broker<F>,
-    now: crate::api::Now,
+    caller: &mut Caller<'_, F>,
 ) -> Committing {
     let membership = Membership {
         group: request.group_id,
@@ -198,7 +192,9 @@ pub(crate) fn commit<F: Fs>(
         instance: request.group_instance_id,
         generation: request.generation_id_or_member_epoch,
     };
-    let allowed = broker.check_commit(&membership, now).map_err(code_of_fault);
+    let allowed = caller
+        .check_commit(&membership)
+        .map_err(|error| code_of(&error));
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
@@ -217,8 +213,8 @@ pub(crate) fn commit<F: Fs>(
                         metadata: metadata.into(),
                     };
                     let target = target(topic.name, index);
-                    let ticket = broker.commit_offset(request.group_id, target, &committed, now);
-                    ticket.map_err(|error| code_of_commit(&error))
+                    let ticket = caller.commit_offset(request.group_id, target, &committed);
+                    ticket.map_err(|error| code_of_commit(code_of(&error)))
                 }
             };
             partitions.push((index, ticket));
@@ -234,19 +230,29 @@ pub(super) fn offset_fetch<F: Fs>(
 ) -> Served {
     let groups = once(&request.groups, |group| group.group_id);
     let version = context.call.version;
-    if context.broker.check_commits().is_err() {
-        // The client asks again. Without an offset it would begin anew.
-        let code = ErrorCode::COORDINATOR_NOT_AVAILABLE;
-        let refused = groups
-            .into_iter()
-            .map(|group| OffsetFetchGroupResult::refused(group, code, version));
-        return context.answer(&OffsetFetchResponse::of(refused.collect(), version));
-    }
     let found: Vec<_> = groups
         .iter()
-        .map(|group| committed(context.broker, group.group_id, group.topics.as_deref()))
+        .map(|group| {
+            context.caller.check_commits(group.group_id)?;
+            Ok::<_, RequestError>(committed(
+                &context.caller,
+                group.group_id,
+                group.topics.as_deref(),
+            ))
+        })
         .collect();
     let results = groups.into_iter().zip(&found).map(|(group, topics)| {
+        let topics = match topics {
+            Ok(topics) => topics,
+            Err(error) => {
+                let code = match error.code {
+                    // The client asks again. Without an offset it would begin anew.
+                    Code::Api(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+                    _ => code_of(error),
+                };
+                return OffsetFetchGroupResult::refused(group, code, version);
+            }
+        };
         let topics = topics
             .iter()
             .map(|(name, partitions)| OffsetFetchTopicResult {
@@ -267,17 +273,19 @@ pub(super) fn offset_delete<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let group = request.group_id;
-    let described = context.broker.describe_group(group);
-    let subscribed = match context.broker.check_group(group) {
+    let described = context.caller.describe_group(group);
+    let subscribed = match context.caller.check_group(group) {
         Ok(()) => Ok(HashSet::new()),
-        Err(GroupFault::NotEmpty) => subscribed(&described).ok_or(GroupFault::NotEmpty),
-        Err(fault) => Err(fault),
+        Err(error) if error.code == Code::Group(GroupFault::NotEmpty) => {
+            described.as_ref().ok().and_then(subscribed).ok_or(error)
+        }
+        Err(error) => Err(error),
     };
     let subscribed = match subscribed {
         Ok(subscribed) => subscribed,
-        Err(fault) => {
+        Err(error) => {
             return context.answer(&OffsetDeleteResponse {
-                error_code: code_of_fault(fault),
+                error_code: code_of(&error),
                 ..OffsetDeleteResponse::default()
             });
         }
@@ -286,7 +294,7 @@ pub(super) fn offset_delete<F: Fs>(
     for topic in &request.topics {
         let mut partitions = Vec::new();
         let is_read = subscribed.contains(topic.name);
-        let count = context.broker.partition_count(topic.name.as_bytes());
+        let count = context.caller.partition_count(topic.name.as_bytes());
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let is_there = u32::try_from(index).is_ok_and(|index| Some(index) < count);
@@ -294,7 +302,7 @@ pub(super) fn offset_delete<F: Fs>(
                 ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
             } else {
                 let deleted = context
-                    .broker
+                    .caller
                     .delete_offset(group, target(topic.name, index));
                 let error = deleted.err();
                 error.map_or(ErrorCode::NONE, |error| code_of(&error))
@@ -304,7 +312,7 @@ pub(super) fn offset_delete<F: Fs>(
                 error_code,
             });
         }
-        if let Err(error) = context.broker.write_forgotten(topic.name, context.now) {
+        if let Err(error) = context.caller.write_forgotten(topic.name) {
             for partition in &mut partitions {
                 partition.error_code = code_of(&error);
             }
@@ -334,11 +342,11 @@ fn subscribed(group: &GroupDescription) -> Option<HashSet<&str>> {
 
 impl Committing {
     /// Answers the commits, now that the flush is over.
-    pub(crate) fn answer<F: Fs>(&self, broker: &crate::broker::Broker<F>, out: &mut Outbox) {
+    pub(crate) fn answer<F: Fs>(&self, gate: &Gate<'_, F>, out: &mut Outbox) {
         let code = |result: &Result<Ticket, ErrorCode>| match result {
-            Ok(ticket) => broker
-                .commit_error(*ticket)
-                .map_or(ErrorCode::NONE, code_of_commit),
+            Ok(ticket) => gate.commit_error(*ticket).map_or(ErrorCode::NONE, |error| {
+                code_of_commit(code_of_word(error.code))
+            }),
             Err(code) => *code,
         };
         let topics = self.topics.iter().map(|(name, partitions)| {
@@ -361,30 +369,31 @@ impl Committing {
 }
 
 /// The code for a commit that failed. Clients do not expect a storage error here, but try again where the coordinator is away.
-fn code_of_commit(error: &ApiError) -> ErrorCode {
-    match code_of(error) {
+fn code_of_commit(code: ErrorCode) -> ErrorCode {
+    match code {
         ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         code => code,
     }
 }
 
 /// A topic's partitions with what is committed of each.
-type CommittedTopic = (String, Vec<(i32, Option<CommittedOffset>)>);
+type CommittedTopic = (String, Vec<CommittedPartition>);
+type CommittedPartition = (i32, Result<Option<CommittedOffset>, ErrorCode>);
 
 /// What a group has committed: of all topics where none are named, else of each partition that is.
 fn committed<F: Fs>(
-    broker: &crate::broker::Broker<F>,
+    caller: &Caller<'_, F>,
     group: &str,
     topics: Option<&[OffsetFetchTopic<'_>]>,
 ) -> Vec<CommittedTopic> {
     let Some(topics) = topics else {
-        let all = broker.committed_offsets(group);
+        let all = caller.committed_offsets(group);
         return all
             .into_iter()
             .map(|(topic, partitions)| {
                 let partitions = partitions.into_iter();
-                let partitions =
-                    partitions.map(|(number, committed)| (number.cast_signed(), Some(committed)));
+                let partitions = partitions
+                    .map(|(number, committed)| (number.cast_signed(), Ok(Some(committed))));
                 (topic, partitions.collect())
             })
             .collect();
@@ -396,10 +405,9 @@ fn committed<F: Fs>(
         let mut partitions = Vec::new();
         for &index in &topic.partition_indexes {
             if seen.insert((topic.name, index)) {
-                let number = u32::try_from(index).ok();
-                let committed =
-                    number.and_then(|number| broker.committed_offset(group, topic.name, number));
-                partitions.push((index, committed));
+                let number = u32::try_from(index).unwrap_or(u32::MAX);
+                let committed = caller.committed_offset(group, topic.name, number);
+                partitions.push((index, committed.map_err(|error| code_of(&error))));
             }
         }
         found.push((topic.name.to_owned(), partitions));
@@ -407,14 +415,14 @@ fn committed<F: Fs>(
     found
 }
 
-fn fetched((index, committed): &(i32, Option<CommittedOffset>)) -> OffsetFetchPartitionResult<'_> {
-    let committed = committed.as_ref();
+fn fetched((index, found): &CommittedPartition) -> OffsetFetchPartitionResult<'_> {
+    let committed = found.as_ref().ok().and_then(Option::as_ref);
     OffsetFetchPartitionResult {
         partition_index: *index,
         committed_offset: committed.map_or(-1, |committed| committed.offset),
         committed_leader_epoch: committed.map_or(-1, |committed| committed.epoch),
         metadata: Some(committed.map_or("", |committed| &committed.metadata)),
-        error_code: ErrorCode::NONE,
+        error_code: found.as_ref().err().copied().unwrap_or(ErrorCode::NONE),
     }
 }
 

@@ -2,8 +2,8 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{AppendedBatch, BatchFault, BatchRefusal, ErrorCode as Word, Now};
-use crate::broker::Broker;
+use crate::api::{AppendedBatch, ErrorCode as Word, RequestError};
+use crate::broker::{Caller, Gate};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::produce_fetch::{
@@ -12,7 +12,7 @@ use crate::protocol::wire::messages::produce_fetch::{
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
-use super::errors::code_of;
+use super::errors::{code_of, code_of_word};
 use super::offsets::target;
 use super::{Context, Served};
 
@@ -32,15 +32,14 @@ pub(crate) struct Producing {
 #[derive(Debug)]
 struct Produced {
     index: i32,
-    result: Result<AppendedBatch, (ErrorCode, BatchRefusal)>,
+    result: Result<AppendedBatch, (ErrorCode, RequestError)>,
 }
 
 /// Appends what a Produce holds. The answer waits for the flush.
 pub(crate) fn produce<F: Fs>(
     call: Call,
     request: &ProduceRequest<'_>,
-    broker: &mut Broker<F>,
-    now: Now,
+    caller: &mut Caller<'_, F>,
 ) -> Producing {
     let refused = match request.acks {
         _ if request.transactional_id.is_some() => {
@@ -58,8 +57,8 @@ pub(crate) fn produce<F: Fs>(
             } else {
                 let batch = partition.records.unwrap_or_default();
                 let target = target(topic.name, partition.index);
-                let appended = broker.append_encoded(target, batch, knows_zstd, now);
-                appended.map_err(|refusal| (code_of_fault(refusal.fault), refusal))
+                let appended = caller.append_encoded(target, batch, knows_zstd);
+                appended.map_err(|refusal| (code_of(&refusal), refusal))
             };
             Produced {
                 index: partition.index,
@@ -82,7 +81,7 @@ pub(super) fn init_producer_id<F: Fs>(
 ) -> Served {
     let result = match request.transactional_id {
         None => context
-            .broker
+            .caller
             .new_producer_id()
             .map_err(|error| code_of(&error)),
         Some("") => Err(ErrorCode::INVALID_REQUEST),
@@ -101,11 +100,11 @@ impl Producing {
     /// Answers it, now that the flush is over. Returns false where the connection is to be closed: that is how a client that wants no answers
     /// learns that a batch was refused.
     #[must_use]
-    pub(crate) fn answer<F: Fs>(&self, broker: &Broker<F>, out: &mut Outbox) -> bool {
+    pub(crate) fn answer<F: Fs>(&self, gate: &Gate<'_, F>, out: &mut Outbox) -> bool {
         let mut is_good = true;
         let topics = self.topics.iter().map(|(name, partitions)| {
             let partitions = partitions.iter().map(|partition| {
-                let result = partition.decided(broker);
+                let result = partition.decided(gate);
                 is_good &= result.error_code == ErrorCode::NONE;
                 result
             });
@@ -127,7 +126,7 @@ impl Producing {
 }
 
 impl Produced {
-    fn decided<F: Fs>(&self, broker: &Broker<F>) -> ProducePartitionResult<'_> {
+    fn decided<F: Fs>(&self, gate: &Gate<'_, F>) -> ProducePartitionResult<'_> {
         let refused = |error_code| ProducePartitionResult {
             index: self.index,
             error_code,
@@ -137,7 +136,7 @@ impl Produced {
         match &self.result {
             Ok(batch) => {
                 let run = &batch.run;
-                let verdict = broker.verdict(run);
+                let verdict = gate.verdict(run);
                 let end = run.first_offset + i64::from(run.count);
                 if end > verdict.good_below {
                     // A storage error: the client sends the batch again.
@@ -145,7 +144,9 @@ impl Produced {
                         verdict
                             .error
                             .as_ref()
-                            .map_or(ErrorCode::KAFKA_STORAGE_ERROR, code_of),
+                            .map_or(ErrorCode::KAFKA_STORAGE_ERROR, |error| {
+                                code_of_word(error.code)
+                            }),
                     );
                 }
                 ProducePartitionResult {
@@ -174,31 +175,12 @@ impl Produced {
     }
 }
 
-fn refusal(code: ErrorCode) -> BatchRefusal {
-    BatchRefusal {
-        fault: BatchFault::Invalid,
-        message: match code {
+fn refusal(code: ErrorCode) -> RequestError {
+    RequestError::new(
+        Word::InvalidRecord,
+        match code {
             ErrorCode::INVALID_REQUIRED_ACKS => "acks is -1, 0 or 1".to_owned(),
             _ => "transactions are not served".to_owned(),
         },
-        records: Vec::new(),
-    }
-}
-
-fn code_of_fault(fault: BatchFault) -> ErrorCode {
-    match fault {
-        BatchFault::Damaged => ErrorCode::CORRUPT_MESSAGE,
-        BatchFault::Invalid => ErrorCode::INVALID_RECORD,
-        BatchFault::Timestamp => ErrorCode::INVALID_TIMESTAMP,
-        BatchFault::Compression => ErrorCode::UNSUPPORTED_COMPRESSION_TYPE,
-        BatchFault::TooLarge => ErrorCode::MESSAGE_TOO_LARGE,
-        BatchFault::LargerThanSegment => ErrorCode::RECORD_LIST_TOO_LARGE,
-        BatchFault::OutOfOrder => ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER,
-        BatchFault::Fenced => ErrorCode::INVALID_PRODUCER_EPOCH,
-        // Clients send it again, and do not ask for another leader.
-        BatchFault::Busy => ErrorCode::REQUEST_TIMED_OUT,
-        BatchFault::Layout => ErrorCode::UNSUPPORTED_FOR_MESSAGE_FORMAT,
-        BatchFault::Other(Word::BadArgument) => ErrorCode::INVALID_TOPIC_EXCEPTION,
-        BatchFault::Other(code) => code_of(&crate::api::ApiError::new(code, "")),
-    }
+    )
 }

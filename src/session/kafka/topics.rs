@@ -5,8 +5,9 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
-use crate::api::{ApiError, Request as Ask, Response as Answer};
-use crate::broker::{Broker, is_internal};
+use crate::api::{Request as Ask, RequestError, Response as Answer};
+use crate::auth::{Operation, Resource};
+use crate::broker::{Caller, is_internal};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
@@ -38,7 +39,7 @@ impl Client {
         let mut found: Vec<Found> = Vec::new();
         if request.topics.is_none() {
             found = context
-                .broker
+                .caller
                 .topic_sizes()
                 .map(|(name, n)| (name.to_owned(), Ok(n)))
                 .collect();
@@ -59,7 +60,7 @@ impl Client {
             topics.push(MetadataTopicResult {
                 error_code: partitions.err().unwrap_or(ErrorCode::NONE),
                 name: Some(name),
-                topic_id: uuid_of(context.broker, name),
+                topic_id: uuid_of(&context.caller, name),
                 is_internal: is_internal(name),
                 partitions: (0..count).map(led_here).collect(),
                 ..MetadataTopicResult::default()
@@ -70,7 +71,7 @@ impl Client {
             topic_id,
             ..MetadataTopicResult::default()
         }));
-        let cluster_id = context.broker.cluster_id();
+        let cluster_id = context.caller.cluster_id();
         context.answer(&MetadataResponse {
             brokers: vec![MetadataBroker {
                 node_id: NODE_ID,
@@ -96,101 +97,98 @@ impl Client {
             log::info!("{words}; --advertise sets another");
         }
     }
+}
 
-    pub(super) fn delete_topics<F: Fs>(
-        &mut self,
-        request: &DeleteTopicsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let topics = request.topics.iter();
-        let names = Names::of(topics.clone().any(|topic| topic.name.is_none()), context);
-        let mut results = Vec::new();
-        for topic in &request.topics {
-            let name = topic.name.or_else(|| names.get(topic.topic_id));
-            let result = match name {
-                None => Err((
-                    ErrorCode::UNKNOWN_TOPIC_ID,
-                    "no topic has this id".to_owned(),
-                )),
-                Some(name) => {
-                    let uuid = uuid_of(context.broker, name);
-                    let deleted = context.ask(self.id, &Ask::Delete(name.as_bytes()));
-                    let deleted = deleted.map(|_| uuid);
-                    deleted.map_err(|error| (code_of(&error), error.message))
-                }
-            };
-            results.push((name, result));
-        }
-        let responses = topics.zip(&results).map(|(topic, (name, result))| {
-            let error = result.as_ref().err();
-            DeletableTopicResult {
-                name: *name,
-                topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
-                error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
-                error_message: error.map(|(_, message)| message.as_str()),
+pub(super) fn delete_topics<F: Fs>(
+    request: &DeleteTopicsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let topics = request.topics.iter();
+    let names = Names::of(topics.clone().any(|topic| topic.name.is_none()), context);
+    let mut results = Vec::new();
+    for topic in &request.topics {
+        let name = topic.name.or_else(|| names.get(topic.topic_id));
+        let result = match name {
+            None => Err((
+                ErrorCode::UNKNOWN_TOPIC_ID,
+                "no topic has this id".to_owned(),
+            )),
+            Some(name) => {
+                let uuid = uuid_of(&context.caller, name);
+                let deleted = context.ask(&Ask::Delete(name.as_bytes()));
+                let deleted = deleted.map(|_| uuid);
+                deleted.map_err(|error| (code_of(&error), error.message))
             }
-        });
-        context.answer(&DeleteTopicsResponse {
-            responses: responses.collect(),
-            ..DeleteTopicsResponse::default()
-        })
+        };
+        results.push((name, result));
     }
+    let responses = topics.zip(&results).map(|(topic, (name, result))| {
+        let error = result.as_ref().err();
+        DeletableTopicResult {
+            name: *name,
+            topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
+            error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
+            error_message: error.map(|(_, message)| message.as_str()),
+        }
+    });
+    context.answer(&DeleteTopicsResponse {
+        responses: responses.collect(),
+        ..DeleteTopicsResponse::default()
+    })
+}
 
-    pub(super) fn delete_records<F: Fs>(
-        &mut self,
-        request: &DeleteRecordsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut topics = Vec::new();
-        for topic in &request.topics {
-            let mut partitions = Vec::new();
-            for partition in &topic.partitions {
-                let index = partition.partition_index;
-                let low = self.trim(topic.name, index, partition.offset, context);
-                partitions.push(DeleteRecordsPartitionResult {
-                    partition_index: index,
-                    low_watermark: low.unwrap_or(-1),
-                    error_code: low.err().unwrap_or(ErrorCode::NONE),
-                });
-            }
-            topics.push(DeleteRecordsTopicResult {
-                name: topic.name,
-                partitions,
+pub(super) fn delete_records<F: Fs>(
+    request: &DeleteRecordsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        for partition in &topic.partitions {
+            let index = partition.partition_index;
+            let low = trim(topic.name, index, partition.offset, context);
+            partitions.push(DeleteRecordsPartitionResult {
+                partition_index: index,
+                low_watermark: low.unwrap_or(-1),
+                error_code: low.err().unwrap_or(ErrorCode::NONE),
             });
         }
-        context.answer(&DeleteRecordsResponse {
-            topics,
-            ..DeleteRecordsResponse::default()
-        })
+        topics.push(DeleteRecordsTopicResult {
+            name: topic.name,
+            partitions,
+        });
     }
+    context.answer(&DeleteRecordsResponse {
+        topics,
+        ..DeleteRecordsResponse::default()
+    })
+}
 
-    /// Deletes the records below an offset, -1 for all; gives the first offset that is left. Unlike TRIM, it spares topics that are only compacted: clients
-    /// expect that of Kafka.
-    fn trim<F: Fs>(
-        &self,
-        topic: &str,
-        index: i32,
-        offset: i64,
-        context: &mut Context<'_, F>,
-    ) -> Result<i64, ErrorCode> {
-        let code = |error: ApiError| code_of(&error);
-        let target = target(topic, index);
-        // TRIM refuses the broker's own topics.
-        if !is_internal(topic) && !context.broker.deletes_old(target).map_err(code)? {
-            return Err(ErrorCode::POLICY_VIOLATION);
-        }
-        let offset = match offset {
-            -1 => match context.ask(self.id, &Ask::Offsets(target)).map_err(code)? {
-                Answer::Offsets(offsets) => offsets.first().map_or(0, |(_, _, latest)| *latest),
-                _ => 0,
-            },
-            offset => offset,
-        };
-        let trimmed = context.ask(self.id, &Ask::Trim(target, offset));
-        match trimmed.map_err(code)? {
-            Answer::Trimmed { earliest, .. } => Ok(earliest),
-            _ => Ok(offset),
-        }
+/// Deletes the records below an offset, -1 for all; gives the first offset that is left. Unlike TRIM, it spares topics that are only compacted: clients
+/// expect that of Kafka.
+fn trim<F: Fs>(
+    topic: &str,
+    index: i32,
+    offset: i64,
+    context: &mut Context<'_, F>,
+) -> Result<i64, ErrorCode> {
+    let code = |error: RequestError| code_of(&error);
+    let target = target(topic, index);
+    // TRIM refuses the broker's own topics.
+    if !is_internal(topic) && !context.caller.deletes_old(target).map_err(code)? {
+        return Err(ErrorCode::POLICY_VIOLATION);
+    }
+    let offset = match offset {
+        -1 => match context.ask(&Ask::Offsets(target)).map_err(code)? {
+            Answer::Offsets(offsets) => offsets.first().map_or(0, |(_, _, latest)| *latest),
+            _ => 0,
+        },
+        offset => offset,
+    };
+    let trimmed = context.ask(&Ask::Trim(target, offset));
+    match trimmed.map_err(code)? {
+        Answer::Trimmed { earliest, .. } => Ok(earliest),
+        _ => Ok(offset),
     }
 }
 
@@ -202,7 +200,7 @@ impl Names {
         if !is_needed {
             return Self(HashMap::new());
         }
-        let topics = context.broker.topics_by_uuid().into_iter();
+        let topics = context.caller.topics_by_uuid();
         Self(topics.map(|(uuid, name)| (uuid, name.to_owned())).collect())
     }
 
@@ -212,8 +210,8 @@ impl Names {
 }
 
 /// The topic's id; zeros where there is no such topic.
-pub(super) fn uuid_of<F: Fs>(broker: &Broker<F>, topic: &str) -> Uuid {
-    broker.topic_uuid(topic.as_bytes()).unwrap_or_default()
+pub(super) fn uuid_of<F: Fs>(caller: &Caller<'_, F>, topic: &str) -> Uuid {
+    caller.topic_uuid(topic.as_bytes()).unwrap_or_default()
 }
 
 /// How many partitions the topic has. It is created where that is allowed; while it is being made, clients are to ask again.
@@ -222,25 +220,28 @@ fn find_or_create<F: Fs>(
     may_create: bool,
     context: &mut Context<'_, F>,
 ) -> Result<u32, ErrorCode> {
-    let (broker, topic) = (&mut *context.broker, name.as_bytes());
-    if let Some(count) = broker.partition_count(topic) {
+    let (caller, topic) = (&mut context.caller, name.as_bytes());
+    caller
+        .check(Operation::Describe, Resource::Topic(topic))
+        .map_err(|error| code_of(&error))?;
+    if let Some(count) = caller.partition_count(topic) {
         return Ok(count);
     }
-    if !broker.is_being_made(topic) {
+    if !caller.is_being_made(topic) {
         if is_internal(name) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
-        if !may_create || !broker.creates_topics() {
+        if !may_create || !caller.creates_topics() {
             // Clients wait for a topic that is missing, and give up one that cannot be.
-            let checked = broker.check_create(topic, None, &[]);
+            let checked = caller.check_create(topic, None, &[]);
             let code = checked.err().map(|error| code_of(&error));
             let code = code.filter(|code| *code == ErrorCode::INVALID_TOPIC_EXCEPTION);
             return Err(code.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
         }
-        let created = broker.create_aside(topic, &[configs::BATCHES], context.now);
+        let created = caller.create_aside(topic, &[configs::BATCHES]);
         created.map_err(|error| code_of(&error))?;
     }
-    broker
+    caller
         .partition_count(topic)
         .ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
 }

@@ -1,13 +1,16 @@
 //! A session whose client speaks the text protocol.
 
+mod auth;
 pub(crate) mod news;
 pub(super) mod stranger;
 
 use std::time::Duration;
 
-use crate::api::{Asked, Payload, Request, Response};
+use crate::api::{Asked, Payload, Request, RequestError, Response};
 use crate::broker::Outcome;
 use crate::fs::Fs;
+use crate::protocol::line::LineCodec;
+use crate::protocol::line::extension::SessionRequest;
 use crate::protocol::{Codec, Decoded};
 
 use super::{Session, State, Turn};
@@ -50,20 +53,16 @@ impl Session {
                 }
                 Decoded::Skip { used } => done += used,
                 Decoded::Reply { used } => {
+                    let line = pending.get(..used).unwrap_or_default();
+                    match self.codec.session_request(line) {
+                        None => self.codec_reply(line, turn),
+                        Some(_) if self.undecided > 0 => {
+                            self.state = State::BeforeRequest;
+                            break;
+                        }
+                        Some(request) => self.execute(&request, turn),
+                    }
                     done += used;
-                    turn.broker.count_answers(Asked::LineOther, 1);
-                    if self.codec.own_is_error() {
-                        turn.broker.add_errors(1);
-                        let line = pending.get(..used).unwrap_or_default();
-                        self.acquaintance.refused(line);
-                    } else {
-                        self.acquaintance.understood();
-                    }
-                    if self.undecided > 0 {
-                        self.state = State::BeforeReply;
-                    } else {
-                        self.reply_own();
-                    }
                 }
                 Decoded::NeedMore => {
                     self.is_starved = true;
@@ -74,6 +73,35 @@ impl Session {
         done
     }
 
+    /// Sends the reply that the codec has for a line, after the responses to earlier appends.
+    fn codec_reply<F: Fs>(&mut self, line: &[u8], turn: &mut Turn<'_, F>) {
+        turn.gate.count_answers(Asked::LineOther, 1);
+        if self.codec.own_is_error() {
+            turn.gate.add_errors(1);
+            self.acquaintance.refused(line);
+        } else {
+            self.acquaintance.understood();
+        }
+        if self.undecided > 0 {
+            self.state = State::BeforeReply;
+        } else {
+            self.reply_own();
+        }
+    }
+
+    /// Executes a session verb. Its handler writes the `OK` response to the outbox, or parks the session.
+    fn execute<F: Fs>(&mut self, request: &SessionRequest<'_>, turn: &mut Turn<'_, F>) {
+        self.acquaintance.understood();
+        turn.gate.count_answers(Asked::LineOther, 1);
+        let result = match *request {
+            SessionRequest::Auth { user, password } => self.auth(user, password, turn),
+        };
+        if let Err(error) = result {
+            LineCodec::write_error(&error, &mut self.outbox);
+        }
+        self.note_owed();
+    }
+
     fn ask<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) {
         let is_explain = matches!(request, Request::Explain(..));
         let start = if is_explain {
@@ -81,21 +109,28 @@ impl Session {
         } else {
             Duration::ZERO
         };
-        if matches!(request, Request::Consume(_)) {
-            turn.broker.introduce(self.id, &self.peer);
-        }
-        match turn.broker.handle(self.id, request, turn.now) {
-            Outcome::Commit(commit) => self.committing(commit, turn.undecided),
+        let outcome = match turn.gate.caller(&self.identity).handle(request) {
+            Ok(outcome) => outcome,
+            Err(error) if matches!(request, Request::Ack { .. } | Request::Commit { .. }) => {
+                return self.committing(Err(error), turn.undecided);
+            }
+            Err(error) => {
+                turn.gate.count_answers(Asked::LineOther, 1);
+                return self.fail(&error);
+            }
+        };
+        match outcome {
+            Outcome::Commit(commit) => self.committing(commit.map_err(Into::into), turn.undecided),
             Outcome::Reply(mut response) => {
                 if let Response::Explained { explanation, .. } = &mut response {
                     explanation.took = turn.clock.now().mono.saturating_sub(start);
                 }
-                turn.broker.count_answers(Asked::by_line(&response), 1);
+                turn.gate.count_answers(Asked::by_line(&response), 1);
                 self.answer(&response);
             }
             Outcome::Parked => self.state = State::Parked,
             Outcome::Streaming(response) => {
-                turn.broker.count_answers(Asked::LineOther, 1);
+                turn.gate.count_answers(Asked::LineOther, 1);
                 self.answer(&response);
                 self.state = State::Tailing;
             }
@@ -104,6 +139,16 @@ impl Session {
 
     pub(super) fn answer(&mut self, response: &Response) {
         self.codec.encode(response, &mut self.outbox);
+        self.after_response();
+    }
+
+    /// Responds with an error, which also ends a TAIL or CONSUME.
+    pub(super) fn fail(&mut self, error: &RequestError) {
+        self.codec.encode_error(error, &mut self.outbox);
+        self.after_response();
+    }
+
+    fn after_response(&mut self) {
         self.news = None;
         self.note_owed();
         self.state = if self.codec.is_closing() {

@@ -40,7 +40,7 @@ impl Bench {
             let now = self.clock.now();
             while let Some(ready) = self.broker.next_ready(now) {
                 assert_eq!(ready, self.session.id());
-                self.session.resume_other(&mut self.broker, now);
+                self.session.resume_other(&mut self.broker.gate(now));
             }
             self.flush();
             if !self.session.is_waiting() {

@@ -7,7 +7,7 @@ mod making;
 use std::time::Duration;
 
 use super::*;
-use crate::broker::{Resumed, Settings};
+use crate::broker::{Broker, Resumed, Settings};
 use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
 use crate::protocol::line::Limits;
@@ -47,7 +47,7 @@ impl Bench {
 
     fn turn(&mut self, work: impl FnOnce(&mut Session, &mut ReadBuffer, &mut Turn<'_, MemFs>)) {
         let mut turn = Turn {
-            broker: &mut self.broker,
+            gate: self.broker.gate(self.clock.now()),
             clock: &self.clock,
             now: self.clock.now(),
             read_budget: 0,
@@ -73,7 +73,8 @@ impl Bench {
     fn flush(&mut self) {
         self.broker.flush(&self.clock);
         for Undecided { append, .. } in self.undecided.drain(..) {
-            self.session.decided(&append, &mut self.broker);
+            self.session
+                .decided(&append, &mut self.broker.gate(self.clock.now()));
         }
         self.broker.end_turn();
     }
@@ -194,7 +195,9 @@ fn a_parked_session_decodes_nothing_until_it_is_answered() {
     let Resumed::Reply(response) = bench.broker.resume(ConnectionId(1), now) else {
         panic!("its time is over");
     };
-    bench.session.answered(&response, &mut bench.broker);
+    bench
+        .session
+        .answered(&response, &mut bench.broker.gate(now));
     assert!(bench.session.can_go_on());
     bench.go_on();
     assert_eq!(bench.sent(), "OK 0 0 0 0\nOK PONG\n");
@@ -205,7 +208,7 @@ fn the_end_of_input_closes_when_every_whole_line_is_answered() {
     let mut bench = Bench::new(1000);
     bench.receive("PUT t x\n");
     let now = bench.clock.now();
-    bench.session.end_of_input(&mut bench.broker, now);
+    bench.session.end_of_input(&mut bench.broker.gate(now));
     assert!(!bench.session.is_closing(), "an answer is due");
     bench.flush();
     assert!(bench.session.is_closing());
@@ -213,7 +216,7 @@ fn the_end_of_input_closes_when_every_whole_line_is_answered() {
     let mut bench = Bench::new(1000);
     bench.receive("PUT t x\nPING\nPUT t y");
     let now = bench.clock.now();
-    bench.session.end_of_input(&mut bench.broker, now);
+    bench.session.end_of_input(&mut bench.broker.gate(now));
     assert!(!bench.session.is_closing(), "answers are due");
     bench.flush();
     bench.go_on();

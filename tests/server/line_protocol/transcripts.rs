@@ -171,9 +171,9 @@ fn help_lists_every_verb() {
     let mut lines = reply.lines();
     assert_eq!(
         lines.next(),
-        Some(format!("OK {}", verbs::VERBS.len()).as_str())
+        Some(format!("OK {}", verbs::help_all().len()).as_str())
     );
-    assert_eq!(lines.count(), verbs::VERBS.len());
+    assert_eq!(lines.count(), verbs::help_all().len());
     for verb in verbs::VERBS {
         assert!(reply.contains(verb.usage));
         let reply = session(format!("help {}\n", verb.name.to_lowercase()));

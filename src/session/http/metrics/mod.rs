@@ -13,7 +13,7 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::api::{Asked, Request as Ask, Response, Times};
-use crate::broker::Broker;
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::prometheus::{Kind, histogram, metric, number, seconds};
 
@@ -91,21 +91,21 @@ impl Scrape {
             Ok(Response::Stats(stats)) => stats.into_iter().collect(),
             Ok(_) | Err(_) => HashMap::new(),
         };
-        let is_ready = context.broker.check_appends(context.now).is_ok();
-        let mut scrape = Self::with(limits, &stats, context.broker);
+        let is_ready = context.caller.check_appends().is_ok();
+        let mut scrape = Self::with(limits, &stats, &context.caller);
         metric(READY.name, READY.kind, READY.help, &mut scrape.begun);
         number(READY.name, &[], u8::from(is_ready), &mut scrape.begun);
         scrape
     }
 
-    fn with<F: Fs>(limits: Limits, stats: &HashMap<&str, u64>, broker: &Broker<F>) -> Self {
+    fn with<F: Fs>(limits: Limits, stats: &HashMap<&str, u64>, caller: &Caller<'_, F>) -> Self {
         let mut begun = Vec::new();
         write_build(&mut begun);
         write_stats(stats, &mut begun);
-        write_times(broker.times(), &mut begun);
+        write_times(caller.times(), &mut begun);
         let partitions = stats.get("partitions").copied().unwrap_or_default();
-        write_omitted(limits, partitions, broker.commit_counts(), &mut begun);
-        process::write(broker.started().wall_ms, &mut begun);
+        write_omitted(limits, partitions, caller.commit_counts(), &mut begun);
+        process::write(caller.started().wall_ms, &mut begun);
         Self {
             begun,
             limits,
@@ -115,7 +115,7 @@ impl Scrape {
     }
 
     /// Appends the next piece. Returns whether that was the last.
-    pub(super) fn write<F: Fs>(&mut self, broker: &Broker<F>, out: &mut Vec<u8>) -> bool {
+    pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         out.append(&mut self.begun);
         let mut room = SERIES_PER_PIECE;
         while let Some(listed) = self.listed {
@@ -127,7 +127,7 @@ impl Scrape {
                 Listed::Commits(_) | Listed::Members => self.limits.commits,
             };
             let wanted = room.min(max - self.place.count);
-            let written = self.place.write(listed, wanted, broker, out);
+            let written = self.place.write(listed, wanted, caller, out);
             self.place.count += written;
             room -= written;
             if written < wanted || self.place.count == max {
@@ -145,19 +145,19 @@ impl Place {
         &mut self,
         listed: Listed,
         wanted: usize,
-        broker: &Broker<F>,
+        caller: &Caller<'_, F>,
         out: &mut Vec<u8>,
     ) -> usize {
         match listed {
             Listed::Partitions(at) => {
                 let metric = PARTITIONS.get(at);
-                metric.map_or(0, |metric| self.partitions(metric, wanted, broker, out))
+                metric.map_or(0, |metric| self.partitions(metric, wanted, caller, out))
             }
             Listed::Commits(at) => {
                 let metric = COMMITS.get(at);
-                metric.map_or(0, |metric| self.commits(metric, wanted, broker, out))
+                metric.map_or(0, |metric| self.commits(metric, wanted, caller, out))
             }
-            Listed::Members => self.members(wanted, broker, out),
+            Listed::Members => self.members(wanted, caller, out),
         }
     }
 
@@ -165,13 +165,13 @@ impl Place {
         &mut self,
         metric: &Metric<names::OfPartition>,
         wanted: usize,
-        broker: &Broker<F>,
+        caller: &Caller<'_, F>,
         out: &mut Vec<u8>,
     ) -> usize {
         self.begin(metric, out);
         let from = std::mem::take(&mut self.topic);
         let mut written = 0;
-        let partitions = broker.partitions_from(&from, self.partition);
+        let partitions = caller.partitions_from(&from, self.partition);
         for (topic, partition) in partitions.take(wanted) {
             let mut digits = itoa::Buffer::new();
             let labels = [
@@ -195,7 +195,7 @@ impl Place {
         &mut self,
         metric: &Metric<names::OfCommit>,
         wanted: usize,
-        broker: &Broker<F>,
+        caller: &Caller<'_, F>,
         out: &mut Vec<u8>,
     ) -> usize {
         self.begin(metric, out);
@@ -204,7 +204,7 @@ impl Place {
             std::mem::take(&mut self.topic),
         );
         let mut written = 0;
-        let commits = broker.commits_from(&group, &topic, self.partition);
+        let commits = caller.commits_from(&group, &topic, self.partition);
         for commit in commits.take(wanted) {
             let mut digits = itoa::Buffer::new();
             let labels = [
@@ -223,11 +223,16 @@ impl Place {
         written
     }
 
-    fn members<F: Fs>(&mut self, wanted: usize, broker: &Broker<F>, out: &mut Vec<u8>) -> usize {
+    fn members<F: Fs>(
+        &mut self,
+        wanted: usize,
+        caller: &Caller<'_, F>,
+        out: &mut Vec<u8>,
+    ) -> usize {
         self.begin(&MEMBERS, out);
         let from = std::mem::take(&mut self.group);
         let mut written = 0;
-        for (group, members) in broker.members_from(&from).take(wanted) {
+        for (group, members) in caller.members_from(&from).take(wanted) {
             number(MEMBERS.name, &[("group", group)], members, out);
             written += 1;
             if written == wanted {

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 
 use super::*;
 use crate::api::{ConnectionId, Now, Payload, Target};
-use crate::broker::{Outcome, Settings};
+use crate::broker::{Broker, Identity, Outcome, Settings};
 use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
 
@@ -40,6 +40,10 @@ fn broker_with(topics: &[&str]) -> Broker<MemFs> {
     broker
 }
 
+fn peer() -> Identity {
+    Identity::new(ConnectionId(1), "peer".into())
+}
+
 fn stats(broker: &mut Broker<MemFs>) -> HashMap<&'static str, u64> {
     match broker.handle(ConnectionId(1), &Ask::Stats, NOW) {
         Outcome::Reply(Response::Stats(stats)) => stats.into_iter().collect(),
@@ -53,17 +57,17 @@ fn scrape(broker: &mut Broker<MemFs>, partitions: usize) -> Scrape {
         commits: 10,
     };
     let stats = stats(broker);
-    Scrape::with(limits, &stats, broker)
+    Scrape::with(limits, &stats, &broker.gate(NOW).caller(&peer()))
 }
 
 /// The next piece, and whether it was the last.
-fn piece(scrape: &mut Scrape, broker: &Broker<MemFs>) -> (String, bool) {
+fn piece(scrape: &mut Scrape, broker: &mut Broker<MemFs>) -> (String, bool) {
     let mut out = Vec::new();
-    let is_last = scrape.write(broker, &mut out);
+    let is_last = scrape.write(&broker.gate(NOW).caller(&peer()), &mut out);
     (String::from_utf8(out).unwrap(), is_last)
 }
 
-fn rest(scrape: &mut Scrape, broker: &Broker<MemFs>) -> String {
+fn rest(scrape: &mut Scrape, broker: &mut Broker<MemFs>) -> String {
     let mut text = String::new();
     loop {
         let (piece, is_last) = piece(scrape, broker);
@@ -97,9 +101,9 @@ fn every_figure_of_stats_is_a_metric() {
 fn many_partitions_are_listed_in_pieces() {
     let mut broker = broker_with(&["a", "b", "c", "d", "e", "f", "g"]);
     let mut scrape = scrape(&mut broker, 10_000);
-    let (mut text, _) = piece(&mut scrape, &broker);
+    let (mut text, _) = piece(&mut scrape, &mut broker);
     loop {
-        let (piece, is_last) = piece(&mut scrape, &broker);
+        let (piece, is_last) = piece(&mut scrape, &mut broker);
         let series = piece.lines().filter(|line| !line.starts_with('#'));
         assert!(series.count() <= SERIES_PER_PIECE);
         text.push_str(&piece);
@@ -120,13 +124,13 @@ fn many_partitions_are_listed_in_pieces() {
 fn a_topic_that_goes_meanwhile_ends_no_list() {
     let mut broker = broker_with(&["a", "b", "c", "d", "e", "f", "g"]);
     let mut scrape = scrape(&mut broker, 10_000);
-    let (mut text, _) = piece(&mut scrape, &broker);
+    let (mut text, _) = piece(&mut scrape, &mut broker);
     assert!(series(&text, PARTITIONS[0].name).len() < 7 * EACH);
     for topic in [b"e", b"f"] {
         // The list ended somewhere in these.
         broker.handle(ConnectionId(1), &Ask::Delete(topic), NOW);
     }
-    text.push_str(&rest(&mut scrape, &broker));
+    text.push_str(&rest(&mut scrape, &mut broker));
     let last = PARTITIONS[PARTITIONS.len() - 1].name;
     assert_eq!(series(&text, last).len(), 5 * EACH);
     assert!(series(&text, PARTITIONS[0].name).contains("{topic=\"g\",partition=\"99\"}"));
@@ -137,7 +141,7 @@ fn beyond_the_limit_only_the_totals_count_a_partition() {
     let mut broker = broker_with(&["a", "b"]);
     for (limit, omitted) in [(2 * EACH, 0), (2 * EACH - 1, 1), (0, 2 * EACH)] {
         let mut scrape = scrape(&mut broker, limit);
-        let text = rest(&mut scrape, &broker);
+        let text = rest(&mut scrape, &mut broker);
         for metric in PARTITIONS {
             assert_eq!(series(&text, metric.name).len(), limit, "{}", metric.name);
         }

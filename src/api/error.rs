@@ -1,0 +1,94 @@
+//! The one error type of requests inside the crate.
+//!
+//! [`ErrorCode`], [`BatchFault`] and [`GroupFault`] are public and exhaustive, so they cannot grow: new errors are variants of [`Code`].
+
+use std::fmt;
+
+use super::{ApiError, BatchFault, BatchRefusal, ErrorCode, GroupFault};
+
+/// Why a request failed. Each protocol translates it in one place.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Code {
+    Api(ErrorCode),
+    Batch(BatchFault),
+    Group(GroupFault),
+    /// The caller lacks a permission on a resource of this type.
+    NotAuthorized(ResourceType),
+    AuthFailed,
+}
+
+/// What permissions are granted on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum ResourceType {
+    Topic,
+    Group,
+    Cluster,
+    TransactionalId,
+}
+
+impl Code {
+    /// The code in the text protocol and in HTTP responses.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Api(code) | Self::Batch(BatchFault::Other(code)) => code.word(),
+            Self::Batch(_) => "INVALID_RECORD",
+            Self::Group(_) => "BAD_ARGUMENT",
+            Self::NotAuthorized(_) => "NOT_AUTHORIZED",
+            Self::AuthFailed => "AUTH_FAILED",
+        }
+    }
+}
+
+impl From<ErrorCode> for Code {
+    fn from(code: ErrorCode) -> Self {
+        Self::Api(code)
+    }
+}
+
+/// A failed request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct RequestError {
+    pub(crate) code: Code,
+    /// One line; values from outside went through [`quoted`](super::quoted).
+    pub(crate) message: String,
+    /// For a refused batch, the indexes of the records at fault.
+    pub(crate) records: Box<[u32]>,
+}
+
+impl RequestError {
+    pub(crate) fn new(code: impl Into<Code>, message: impl Into<String>) -> Self {
+        Self {
+            code: code.into(),
+            message: message.into(),
+            records: Box::default(),
+        }
+    }
+}
+
+impl From<ApiError> for RequestError {
+    fn from(error: ApiError) -> Self {
+        Self::new(error.code, error.message)
+    }
+}
+
+impl From<GroupFault> for RequestError {
+    fn from(fault: GroupFault) -> Self {
+        Self::new(Code::Group(fault), "")
+    }
+}
+
+impl From<BatchRefusal> for RequestError {
+    fn from(refusal: BatchRefusal) -> Self {
+        Self {
+            code: Code::Batch(refusal.fault),
+            message: refusal.message,
+            records: refusal.records.into(),
+        }
+    }
+}
+
+impl fmt::Display for RequestError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.code.word(), self.message)
+    }
+}

@@ -1,0 +1,117 @@
+//! Records, segments and indexes as the page shows them.
+
+use std::time::Duration;
+
+use crate::api::{
+    Browsed, IndexRow, IndexRows, OffsetSpec, PartitionOverview, RequestError, RetentionOutlook,
+    SegmentOverview, Stretch, Target,
+};
+use crate::auth::Operation::{Describe, Read};
+use crate::auth::Resource::Topic;
+use crate::fs::Fs;
+use crate::record::StoredRecord;
+
+use super::Caller;
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn resolve(
+        &mut self,
+        target: Target<'_>,
+        spec: OffsetSpec,
+    ) -> Result<i64, RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .resolve(target, spec, now)?)
+    }
+
+    pub(crate) fn browse(
+        &mut self,
+        target: Target<'_>,
+        stretch: Stretch,
+        is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
+    ) -> Result<Browsed, RequestError> {
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .browse(target, stretch, is_wanted)?)
+    }
+
+    pub(crate) fn await_records(
+        &mut self,
+        topic: &[u8],
+        partitions: impl Iterator<Item = u32>,
+        until: Duration,
+    ) -> Result<(), RequestError> {
+        let connection = self.connection();
+        Ok(self
+            .authorize(Read, Topic(topic))?
+            .await_records(connection, topic, partitions, until)?)
+    }
+
+    pub(crate) fn index_rows(
+        &mut self,
+        target: Target<'_>,
+        segment: i64,
+        max: u64,
+    ) -> Result<IndexRows, RequestError> {
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .index_rows(target, segment, max)?)
+    }
+
+    pub(crate) fn index_probes(
+        &mut self,
+        target: Target<'_>,
+        segment: i64,
+        offset: i64,
+    ) -> Result<Vec<IndexRow>, RequestError> {
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .index_probes(target, segment, offset)?)
+    }
+
+    pub(crate) fn time_row(
+        &mut self,
+        target: Target<'_>,
+        segment: i64,
+        timestamp: i64,
+    ) -> Result<Option<(u64, u64)>, RequestError> {
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .time_row(target, segment, timestamp)?)
+    }
+
+    pub(crate) fn segment_after(
+        &mut self,
+        target: Target<'_>,
+        base: Option<i64>,
+    ) -> Result<Option<SegmentOverview>, RequestError> {
+        Ok(self
+            .authorize(Describe, Topic(target.topic))?
+            .segment_after(target, base)?)
+    }
+
+    pub(crate) fn retention_outlook(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Option<RetentionOutlook>, RequestError> {
+        Ok(self
+            .authorize(Describe, Topic(target.topic))?
+            .retention_outlook(target)?)
+    }
+
+    pub(crate) fn partition_overview(
+        &self,
+        target: Target<'_>,
+    ) -> Result<PartitionOverview, RequestError> {
+        Ok(self
+            .view(Describe, Topic(target.topic))?
+            .partition_overview(target)?)
+    }
+
+    pub(crate) fn timestamp_at(&mut self, target: Target<'_>, offset: i64) -> Option<i64> {
+        self.authorize(Describe, Topic(target.topic))
+            .ok()?
+            .timestamp_at(target, offset)
+    }
+}

@@ -1,0 +1,188 @@
+//! The checks that precede every operation: permissions, and for changes that the data directory is ours and writable.
+
+use crate::api::{ApiError, Asked, Code, ConnectionId, Now, RequestError, Run, Verdict};
+use crate::auth::{Operation, Resource};
+use crate::broker::{Broker, Ticket};
+use crate::fs::Fs;
+
+/// Who is at the other end of a connection.
+#[derive(Debug, Clone)]
+pub(crate) struct Identity {
+    connection: ConnectionId,
+    peer: Box<str>,
+}
+
+impl Identity {
+    /// `peer` is `address:port`, or the name of a Unix socket.
+    pub(crate) fn new(connection: ConnectionId, peer: Box<str>) -> Self {
+        Self { connection, peer }
+    }
+
+    pub(crate) fn peer(&self) -> &str {
+        &self.peer
+    }
+}
+
+/// The broker as the event loop lends it to sessions. Its own methods name no resource.
+#[derive(Debug)]
+pub(crate) struct Gate<'a, F: Fs> {
+    broker: &'a mut Broker<F>,
+    now: Now,
+}
+
+impl<F: Fs> Broker<F> {
+    pub(crate) fn gate(&mut self, now: Now) -> Gate<'_, F> {
+        Gate { broker: self, now }
+    }
+}
+
+impl<F: Fs> Gate<'_, F> {
+    pub(crate) fn caller<'c>(&'c mut self, identity: &'c Identity) -> Caller<'c, F> {
+        Caller {
+            broker: self.broker,
+            identity,
+            now: self.now,
+        }
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.now
+    }
+
+    pub(crate) fn count_answers(&mut self, asked: Asked, requests: u32) {
+        self.broker.count_answers(asked, requests);
+    }
+
+    pub(crate) fn add_errors(&mut self, errors: u64) {
+        self.broker.add_errors(errors);
+    }
+
+    pub(crate) fn take_unpacked_bytes(&mut self) -> usize {
+        self.broker.take_unpacked_bytes()
+    }
+
+    pub(crate) fn verdict(&self, run: &Run) -> &Verdict {
+        self.broker.verdict(run)
+    }
+
+    pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
+        self.broker.commit_error(ticket)
+    }
+}
+
+/// The broker as one client may use it.
+#[derive(Debug)]
+pub(crate) struct Caller<'a, F: Fs> {
+    broker: &'a mut Broker<F>,
+    identity: &'a Identity,
+    now: Now,
+}
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn now(&self) -> Now {
+        self.now
+    }
+
+    pub(crate) fn connection(&self) -> ConnectionId {
+        self.identity.connection
+    }
+
+    pub(crate) fn identity(&self) -> &Identity {
+        self.identity
+    }
+
+    /// Whether the caller has a permission. For omitting parts of a response; use [`Self::check`] to refuse.
+    #[expect(
+        clippy::unused_self,
+        reason = "a broker without users allows everything"
+    )]
+    pub(crate) fn may(&self, _: Operation, _: Resource<'_>) -> bool {
+        true
+    }
+
+    /// Refuses a caller that lacks a permission. Operations do this themselves; a handler calls it to get Kafka's order of errors.
+    #[inline]
+    pub(crate) fn check(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<(), RequestError> {
+        if self.may(operation, resource) {
+            return Ok(());
+        }
+        Err(RequestError::new(
+            Code::NotAuthorized(resource.kind()),
+            "permission denied",
+        ))
+    }
+
+    /// The broker, for an operation that writes nothing to the data directory.
+    #[inline]
+    pub(super) fn authorize(
+        &mut self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<&mut Broker<F>, RequestError> {
+        self.check(operation, resource)
+            .inspect_err(|_| self.broker.add_errors(1))?;
+        Ok(self.broker)
+    }
+
+    /// The broker, for an operation that writes to the data directory.
+    #[inline]
+    pub(super) fn authorize_change(
+        &mut self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<&mut Broker<F>, RequestError> {
+        let now = self.now;
+        let broker = self.authorize(operation, resource)?;
+        broker
+            .check_owner(now)
+            .inspect_err(|_| broker.add_errors(1))?;
+        Ok(broker)
+    }
+
+    /// As [`Self::authorize`], by shared reference.
+    pub(super) fn view(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<&Broker<F>, RequestError> {
+        self.check(operation, resource)?;
+        Ok(self.broker)
+    }
+
+    /// The broker, if the caller may know that the resource exists.
+    pub(super) fn if_visible(&self, resource: Resource<'_>) -> Option<&Broker<F>> {
+        self.sees(resource).then_some(&*self.broker)
+    }
+
+    /// The entries of a listing that the caller may know of.
+    pub(super) fn visible<'s, I: IntoIterator>(
+        &'s self,
+        list: impl FnOnce(&'s Broker<F>) -> I,
+        resource: impl Fn(&I::Item) -> Resource<'_>,
+    ) -> impl Iterator<Item = I::Item> {
+        list(self.broker)
+            .into_iter()
+            .filter(move |entry| self.sees(resource(entry)))
+    }
+
+    /// Whether listings show the resource.
+    pub(super) fn sees(&self, resource: Resource<'_>) -> bool {
+        self.may(Operation::Describe, resource)
+            || matches!(resource, Resource::Group(_))
+                && self.may(Operation::Describe, Resource::Cluster)
+    }
+
+    /// The broker, for facts that name no topic, group or transaction.
+    pub(super) fn general(&self) -> &Broker<F> {
+        self.broker
+    }
+
+    /// The broker, for the state of this connection: what it waits for was authorized when the wait began.
+    pub(super) fn own_state(&mut self) -> &mut Broker<F> {
+        self.broker
+    }
+}

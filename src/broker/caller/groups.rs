@@ -1,0 +1,247 @@
+//! Consumer groups and their offsets.
+
+use std::collections::BTreeMap;
+use std::iter::successors;
+use std::rc::Rc;
+
+use crate::api::{
+    CommitFigures, CommittedOffset, GroupDescription, GroupFault, GroupMember, GroupOverview,
+    GroupProgress, GroupState, Join, MemberAnswer, Membership, RequestError, Target,
+};
+use crate::auth::Operation::{Delete, Describe, Read};
+use crate::auth::Resource::{Group, Topic};
+use crate::broker::{Broker, Ticket};
+use crate::fs::Fs;
+
+use super::Caller;
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn join_group(
+        &mut self,
+        join: &Join<'_>,
+    ) -> Result<Option<MemberAnswer>, RequestError> {
+        let now = self.now();
+        let connection = self.connection();
+        Ok(self
+            .authorize(Read, Group(join.group.as_bytes()))?
+            .join_group(connection, join, now)
+            .map(MemberAnswer::Joined))
+    }
+
+    pub(crate) fn sync_group(
+        &mut self,
+        membership: &Membership<'_>,
+        protocol: (Option<&str>, Option<&str>),
+        assignments: &[(&str, &[u8])],
+    ) -> Result<Option<MemberAnswer>, RequestError> {
+        let now = self.now();
+        let connection = self.connection();
+        Ok(self
+            .authorize(Read, Group(membership.group.as_bytes()))?
+            .sync_group(connection, membership, protocol, assignments, now)
+            .map(MemberAnswer::Synced))
+    }
+
+    pub(crate) fn heartbeat(&mut self, membership: &Membership<'_>) -> Result<(), RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize(Read, Group(membership.group.as_bytes()))?
+            .heartbeat(membership, now)?)
+    }
+
+    pub(crate) fn check_commit(&mut self, membership: &Membership<'_>) -> Result<(), RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize(Read, Group(membership.group.as_bytes()))?
+            .check_commit(membership, now)?)
+    }
+
+    pub(crate) fn leave_group(
+        &mut self,
+        group: &str,
+        members: &[(&str, Option<&str>)],
+    ) -> Result<Vec<Result<(), GroupFault>>, RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize(Read, Group(group.as_bytes()))?
+            .leave_group(group, members, now))
+    }
+
+    pub(crate) fn describe_group(&self, group: &str) -> Result<GroupDescription, RequestError> {
+        Ok(self
+            .view(Describe, Group(group.as_bytes()))?
+            .describe_group(group))
+    }
+
+    pub(crate) fn check_group(&self, group: &str) -> Result<(), RequestError> {
+        Ok(self
+            .view(Delete, Group(group.as_bytes()))?
+            .check_group(group)?)
+    }
+
+    pub(crate) fn commit_offset(
+        &mut self,
+        group: &str,
+        target: Target<'_>,
+        committed: &CommittedOffset,
+    ) -> Result<Ticket, RequestError> {
+        let now = self.now();
+        self.check(Read, Group(group.as_bytes()))?;
+        Ok(self
+            .authorize_change(Read, Topic(target.topic))?
+            .commit_offset(group, target, committed, now)?)
+    }
+
+    pub(crate) fn check_commits(&self, group: &str) -> Result<(), RequestError> {
+        Ok(self
+            .view(Describe, Group(group.as_bytes()))?
+            .check_commits()?)
+    }
+
+    pub(crate) fn committed_offset(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: u32,
+    ) -> Result<Option<CommittedOffset>, RequestError> {
+        self.check(Describe, Group(group.as_bytes()))?;
+        Ok(self
+            .view(Describe, Topic(topic.as_bytes()))?
+            .committed_offset(group, topic, partition))
+    }
+
+    pub(crate) fn delete_offset(
+        &mut self,
+        group: &str,
+        target: Target<'_>,
+    ) -> Result<(), RequestError> {
+        self.check(Delete, Group(group.as_bytes()))?;
+        Ok(self
+            .authorize_change(Read, Topic(target.topic))?
+            .delete_offset(group, target)?)
+    }
+
+    pub(crate) fn write_forgotten(&mut self, topic: &str) -> Result<(), RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize_change(Read, Topic(topic.as_bytes()))?
+            .write_forgotten(topic, now)?)
+    }
+
+    pub(crate) fn commit_counts(&self) -> (usize, usize) {
+        self.general().commit_counts()
+    }
+
+    /// Deletes a group without members.
+    pub(crate) fn delete_group(&mut self, group: &str) -> Result<(), RequestError> {
+        let now = self.now();
+        let broker = self.authorize_change(Delete, Group(group.as_bytes()))?;
+        broker.check_group(group)?;
+        Ok(broker.delete_group(group.as_bytes(), now)?)
+    }
+
+    pub(crate) fn committed_offsets(
+        &self,
+        group: &str,
+    ) -> BTreeMap<String, BTreeMap<u32, CommittedOffset>> {
+        let broker = self.view(Describe, Group(group.as_bytes()));
+        let mut topics = broker
+            .map(|broker| broker.committed_offsets(group))
+            .unwrap_or_default();
+        topics.retain(|topic, _| self.sees(Topic(topic.as_bytes())));
+        topics
+    }
+
+    pub(crate) fn list_groups(&self) -> Vec<(String, String, GroupState)> {
+        self.visible(Broker::list_groups, |(name, ..)| Group(name.as_bytes()))
+            .collect()
+    }
+
+    pub(crate) fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
+        self.visible(
+            |broker| {
+                successors(broker.group_after(name), move |last| {
+                    broker.group_after(Some(last))
+                })
+            },
+            |group| Group(group),
+        )
+        .next()
+    }
+
+    pub(crate) fn has_group_in(&self, group: &[u8], topic: &str) -> bool {
+        self.sees(Topic(topic.as_bytes()))
+            && self
+                .if_visible(Group(group))
+                .is_some_and(|broker| broker.has_group_in(group, topic))
+    }
+
+    pub(crate) fn topics_of_group(&self, group: &[u8]) -> impl Iterator<Item = &str> {
+        let topics = self
+            .if_visible(Group(group))
+            .map(|broker| broker.topics_of_group(group));
+        topics
+            .into_iter()
+            .flatten()
+            .filter(|topic| self.sees(Topic(topic.as_bytes())))
+    }
+
+    /// The broker, for what listings show of a group.
+    fn view_listed(&self, group: &[u8]) -> Result<&Broker<F>, RequestError> {
+        self.if_visible(Group(group))
+            .map_or_else(|| self.view(Describe, Group(group)), Ok)
+    }
+
+    pub(crate) fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, RequestError> {
+        let mut overview = self.view_listed(group)?.group_overview(group)?;
+        overview
+            .topics
+            .retain(|topic| self.sees(Topic(topic.as_bytes())));
+        Ok(overview)
+    }
+
+    pub(crate) fn group_members(&self, group: &[u8]) -> Result<Vec<GroupMember>, RequestError> {
+        let mut members = self.view(Describe, Group(group))?.group_members(group);
+        for member in &mut members {
+            member
+                .partitions
+                .retain(|(topic, _)| self.sees(Topic(topic.as_bytes())));
+        }
+        Ok(members)
+    }
+
+    pub(crate) fn group_progress(
+        &self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+    ) -> Result<GroupProgress, RequestError> {
+        self.check(Describe, Topic(topic.as_bytes()))?;
+        Ok(self
+            .view_listed(group)?
+            .group_progress(group, topic, partition)?)
+    }
+
+    pub(crate) fn commits_from<'s>(
+        &'s self,
+        group: &'s [u8],
+        topic: &'s str,
+        partition: u32,
+    ) -> impl Iterator<Item = CommitFigures<'s>> {
+        self.visible(
+            move |broker| broker.commits_from(group, topic, partition),
+            |commit| Group(commit.group),
+        )
+        .filter(|commit| self.sees(Topic(commit.topic.as_bytes())))
+    }
+
+    pub(crate) fn members_from<'s>(
+        &'s self,
+        group: &'s [u8],
+    ) -> impl Iterator<Item = (&'s [u8], usize)> {
+        self.visible(
+            move |broker| broker.members_from(group),
+            |(group, _)| Group(group),
+        )
+    }
+}

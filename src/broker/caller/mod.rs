@@ -1,0 +1,13 @@
+//! The only way from a session to the broker.
+//!
+//! The event loop lends a session a [`Gate`], and the session turns it into a [`Caller`] by presenting its [`Identity`]. The fields of both are
+//! private to `gate.rs`, so an operation in any other file here gets the broker only by naming the permission that it needs.
+
+mod browse;
+mod gate;
+mod groups;
+mod records;
+mod requests;
+mod topics;
+
+pub(crate) use gate::{Caller, Gate, Identity};

@@ -1,0 +1,110 @@
+//! The permissions of each [`Request`].
+
+use crate::api::{Request, RequestError, Response, TailFrom, Target};
+use crate::auth::Operation::{
+    Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
+};
+use crate::auth::Resource::{Cluster, Group, Topic};
+use crate::broker::{Broker, Outcome, Resumed};
+use crate::fs::Fs;
+
+use super::Caller;
+
+impl<F: Fs> Caller<'_, F> {
+    /// Executes any request but an append.
+    pub(crate) fn handle(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        match self
+            .authorize_request(request)?
+            .handle(connection, request, now)
+        {
+            Outcome::Reply(Response::Error(error)) | Outcome::Commit(Err(error)) => {
+                Err(error.into())
+            }
+            Outcome::Reply(mut response) => {
+                self.omit_hidden(request, &mut response);
+                Ok(Outcome::Reply(response))
+            }
+            outcome => Ok(outcome),
+        }
+    }
+
+    /// Executes a request whose response is immediate.
+    pub(crate) fn execute(&mut self, request: &Request<'_>) -> Result<Response, RequestError> {
+        match self.handle(request)? {
+            Outcome::Reply(response) | Outcome::Streaming(response) => Ok(response),
+            Outcome::Parked | Outcome::Commit(_) => Ok(Response::Done),
+        }
+    }
+
+    pub(crate) fn resume(&mut self) -> Resumed {
+        let now = self.now();
+        let connection = self.connection();
+        self.own_state().resume(connection, now)
+    }
+
+    /// Ends whatever the connection waits for.
+    pub(crate) fn stop(&mut self) {
+        let connection = self.connection();
+        self.own_state().stop(connection);
+    }
+
+    fn authorize_request(&mut self, request: &Request<'_>) -> Result<&mut Broker<F>, RequestError> {
+        match *request {
+            Request::Append(target, _) => self.authorize_change(Write, Topic(target.topic)),
+            Request::Read { target, .. }
+            | Request::Fetch { target, .. }
+            | Request::Tail(TailFrom::One(target, _))
+            | Request::Explain(target, _) => self.authorize(Read, Topic(target.topic)),
+            Request::Tail(TailFrom::All(topic, _)) => self.authorize(Read, Topic(topic)),
+            Request::Consume(consume) => {
+                let (connection, peer) = (self.connection(), self.identity().peer().to_owned());
+                self.authorize(Read, Group(consume.group))?;
+                let broker = self.authorize(Read, Topic(consume.topic))?;
+                broker.introduce(connection, &peer);
+                Ok(broker)
+            }
+            Request::Commit { group, target, .. } => {
+                self.authorize(Read, Group(group))?;
+                self.authorize_change(Read, Topic(target.topic))
+            }
+            Request::Committed { group, target } => {
+                self.authorize(Describe, Group(group))?;
+                self.authorize(Describe, Topic(target.topic))
+            }
+            Request::Forget(group) => self.authorize_change(Delete, Group(group)),
+            Request::Offsets(target) | Request::At(target, _) | Request::Segments(target) => {
+                self.authorize(Describe, Topic(target.topic))
+            }
+            Request::Describe(topic) => self.authorize(Describe, Topic(topic)),
+            Request::Create { topic, .. } => self.authorize_change(Create, Topic(topic)),
+            Request::Delete(topic) | Request::Trim(Target { topic, .. }, _) => {
+                self.authorize_change(Delete, Topic(topic))
+            }
+            Request::Alter { topic, .. } => self.authorize_change(AlterConfigs, Topic(topic)),
+            Request::Partitions(topic, _) => self.authorize_change(Alter, Topic(topic)),
+            Request::Stats => self.authorize(Describe, Cluster),
+            // An ACK needs a running CONSUME, and listings are filtered afterwards.
+            Request::Ack { .. }
+            | Request::Stop
+            | Request::Sync
+            | Request::Topics
+            | Request::Groups => Ok(self.own_state()),
+        }
+    }
+
+    fn omit_hidden(&self, request: &Request<'_>, response: &mut Response) {
+        match (request, response) {
+            (_, Response::Topics(topics)) => {
+                topics.retain(|topic| self.sees(Topic(topic.name.as_bytes())))
+            }
+            (_, Response::Groups(groups)) => groups.retain(|info| self.sees(Group(&info.group))),
+            (Request::Describe(topic), Response::Described { configs, .. })
+                if !self.may(DescribeConfigs, Topic(topic)) =>
+            {
+                configs.clear()
+            }
+            _ => {}
+        }
+    }
+}

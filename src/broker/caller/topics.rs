@@ -1,0 +1,154 @@
+//! Topics, and facts about the broker.
+
+use std::iter::from_fn;
+
+use crate::api::{
+    ApiError, ConfigSource, Now, PartitionFigures, RequestError, Response, Target, Times,
+    TopicSummary,
+};
+use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, DescribeConfigs};
+use crate::auth::Resource::Topic;
+use crate::broker::{Broker, Settings};
+use crate::fs::Fs;
+use crate::storage::data_dir::TopicUuid;
+
+use super::Caller;
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn cluster_id(&self) -> String {
+        self.general().cluster_id()
+    }
+
+    pub(crate) fn settings(&self) -> &Settings {
+        self.general().settings()
+    }
+
+    pub(crate) fn started(&self) -> Now {
+        self.general().started()
+    }
+
+    pub(crate) fn times(&self) -> Times<'_> {
+        self.general().times()
+    }
+
+    pub(crate) fn creates_topics(&self) -> bool {
+        self.general().creates_topics()
+    }
+
+    pub(crate) fn partitions_of_new_topic(&self) -> u32 {
+        self.general().partitions_of_new_topic()
+    }
+
+    pub(crate) fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
+        self.general().configs()
+    }
+
+    pub(crate) fn check_appends(&mut self) -> Result<(), ApiError> {
+        let now = self.now();
+        self.own_state().check_appends(now)
+    }
+
+    pub(crate) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
+        self.if_visible(Topic(topic))?.topic_uuid(topic)
+    }
+
+    pub(crate) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
+        self.if_visible(Topic(topic))?.partition_count(topic)
+    }
+
+    pub(crate) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
+        Ok(self
+            .view(Delete, Topic(target.topic))?
+            .deletes_old(target)?)
+    }
+
+    pub(crate) fn check_create(
+        &self,
+        topic: &[u8],
+        partitions: Option<u32>,
+        configs: &[(&str, &str)],
+    ) -> Result<(), RequestError> {
+        Ok(self
+            .view(Create, Topic(topic))?
+            .check_create(topic, partitions, configs)?)
+    }
+
+    pub(crate) fn check_partitions(&self, topic: &[u8], count: u32) -> Result<(), RequestError> {
+        Ok(self
+            .view(Alter, Topic(topic))?
+            .check_partitions(topic, count)?)
+    }
+
+    pub(crate) fn check_alter(
+        &self,
+        topic: &[u8],
+        configs: &[(&str, &str)],
+    ) -> Result<(), RequestError> {
+        Ok(self
+            .view(AlterConfigs, Topic(topic))?
+            .check_alter(topic, configs)?)
+    }
+
+    pub(crate) fn create_aside(
+        &mut self,
+        topic: &[u8],
+        configs: &[(&str, &str)],
+    ) -> Result<(), RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize_change(Create, Topic(topic))?
+            .create_aside(topic, configs, now)?)
+    }
+
+    pub(crate) fn is_being_made(&self, topic: &[u8]) -> bool {
+        self.if_visible(Topic(topic))
+            .is_some_and(|broker| broker.is_being_made(topic))
+    }
+
+    pub(crate) fn topic_configs(
+        &self,
+        topic: &[u8],
+    ) -> Result<Vec<(&'static str, String, ConfigSource)>, RequestError> {
+        match self
+            .view(DescribeConfigs, Topic(topic))?
+            .describe_topic(topic)?
+        {
+            Response::Described { configs, .. } => Ok(configs),
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    pub(crate) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.visible(Broker::topic_sizes, |(name, _)| Topic(name.as_bytes()))
+    }
+
+    pub(crate) fn topics_by_uuid(&self) -> impl Iterator<Item = (TopicUuid, &str)> {
+        self.visible(Broker::topics_by_uuid, |(_, name)| Topic(name.as_bytes()))
+    }
+
+    pub(crate) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
+        self.visible(
+            |broker| {
+                let mut after = name.map(<[u8]>::to_vec);
+                from_fn(move || {
+                    let topic = broker.topic_after(after.as_deref())?;
+                    after = Some(topic.info.name.clone().into_bytes());
+                    Some(topic)
+                })
+            },
+            |topic| Topic(topic.info.name.as_bytes()),
+        )
+        .next()
+    }
+
+    pub(crate) fn partitions_from<'s>(
+        &'s self,
+        topic: &'s str,
+        partition: u32,
+    ) -> impl Iterator<Item = (&'s str, PartitionFigures)> {
+        self.visible(
+            move |broker| broker.partitions_from(topic, partition),
+            |(name, _)| Topic(name.as_bytes()),
+        )
+    }
+}
