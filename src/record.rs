@@ -232,6 +232,31 @@ fn take(bytes: &[u8], len: Option<usize>) -> (Option<&[u8]>, &[u8]) {
     }
 }
 
+/// A producer id with its epoch. A higher epoch fences all lower ones.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct ProducerEpoch {
+    pub(crate) id: i64,
+    pub(crate) epoch: i16,
+}
+
+/// How a transaction ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum TxnOutcome {
+    Abort,
+    Commit,
+}
+
+/// Which records of transactions a reader sees.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[non_exhaustive]
+pub enum Isolation {
+    /// No aborted records, and nothing from the first open transaction on.
+    #[default]
+    Committed,
+    /// All records up to the high watermark.
+    Uncommitted,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -21,6 +21,7 @@
 mod admission;
 mod build;
 mod head;
+mod marker;
 mod records;
 mod varint;
 
@@ -33,6 +34,7 @@ pub use build::{
     without_records,
 };
 pub use head::{Attributes, BatchHead, check, entry_head, frame};
+pub(crate) use marker::{marker, marker_outcome, set_transactional};
 pub use records::{BatchRecords, Place, Unpacked, records, records_at, unpack_behind};
 
 /// Bytes in front of the records.

@@ -35,6 +35,8 @@ pub use cleanup::dirtiness::Dirtiness;
 pub use config::{CleanupPolicy, FsyncPolicy, LogConfig, TimestampType};
 pub use context::LogContext;
 pub use error::{Damage, Error};
+
+pub(crate) use log::producers::txn_index::Aborted;
 pub use log::snapshots::producers_fault;
 pub use log::{Log, Placed, sync_opened};
 pub use read::batches::{BatchLimits, Batches};

@@ -32,7 +32,7 @@ pub enum FileKind {
     Replace(i64),
     /// A leftover of a clean-up that can only be removed: `.deleted`, `.cleaned`.
     Leftover,
-    /// A file of Apache Kafka's own, in a partition that was copied from there. It is not read.
+    /// A file of Apache Kafka's own, in a partition that was copied from there, or a `.txnindex`. Only the latter is read.
     Kafka,
     /// Anything else: left alone.
     Unknown,
@@ -131,6 +131,15 @@ pub fn segment_file(dir: &Path, base: i64, suffix: &str) -> PathBuf {
     dir.join(format!("{base:020}.{suffix}"))
 }
 
+/// The suffix of a segment's index of aborted transactions.
+pub(crate) const TXN_INDEX: &str = "txnindex";
+
+/// The base offset of a `.txnindex` file; `None` for any other entry.
+pub(crate) fn txn_index_base(entry: &DirEntry) -> Option<i64> {
+    let (base, suffix) = entry.name.to_str()?.split_once('.')?;
+    let is_index = suffix == TXN_INDEX && entry_kind(entry) == FileKind::Kafka;
+    base.parse().ok().filter(|_| is_index)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

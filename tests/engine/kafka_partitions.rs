@@ -145,8 +145,10 @@ fn partitions_of_kafka_open_and_read_whole() {
             let (found, damage) = read_all(&mut log);
             assert!(damage.is_empty(), "{damage:?}");
             let found: Vec<Plain> = found.iter().map(plain).collect();
-            assert_eq!(found, expected, "{topic}-{partition}");
-            check_lookups(&mut log, &expected, end);
+            let mut committed = expected.clone();
+            committed.retain(|record| topic != "tx" || !(8..=12).contains(&record.0));
+            assert_eq!(found, committed, "{topic}-{partition}");
+            check_lookups(&mut log, &expected, &committed, end);
             log.close().unwrap();
             dir.checkpoints().write_recovery_point().unwrap();
             dir.write_clean_marker().unwrap();
@@ -155,13 +157,14 @@ fn partitions_of_kafka_open_and_read_whole() {
 }
 
 /// Every offset and every time leads to the first record at or above it, wherever in a batch that is.
-fn check_lookups(log: &mut Log<Faulty>, expected: &[Plain], end: i64) {
+fn check_lookups(log: &mut Log<Faulty>, expected: &[Plain], committed: &[Plain], end: i64) {
     for offset in 0..end {
         let next = expected.iter().find(|record| record.0 >= offset);
         let mut out = Records::new();
         log.read(offset, 1, 1, CrcMode::Check, &mut out).unwrap();
         let found = out.iter().next().map(|stored| stored.offset);
-        assert_eq!(found, next.map(|record| record.0), "read at {offset}");
+        let visible = committed.iter().find(|record| record.0 >= offset);
+        assert_eq!(found, visible.map(|record| record.0), "read at {offset}");
         match (log.explain(offset), next) {
             (Ok(way), Some(next)) => {
                 assert_eq!((way.offset, way.timestamp), (next.0, next.1));

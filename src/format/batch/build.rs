@@ -245,7 +245,7 @@ fn compress_tail(codec: Codec, from: usize, scratch: &mut Vec<u8>, out: &mut Vec
 }
 
 /// Writes the head in front of the records; its length and checksum are those of the bytes.
-fn seal(mut head: BatchHead, batch: &mut [u8]) -> BatchHead {
+pub(super) fn seal(mut head: BatchHead, batch: &mut [u8]) -> BatchHead {
     head.length = u32::try_from(batch.len()).unwrap_or(u32::MAX);
     let counted = head.length - LENGTH_FROM;
     let mut fixed = [0; HEAD_BYTES];

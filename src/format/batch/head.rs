@@ -16,8 +16,8 @@ impl Attributes {
     /// The bit for [`Attributes::is_append_time`].
     pub(super) const APPEND_TIME: i16 = 1 << 3;
     const CODEC: i16 = 7;
-    const TRANSACTIONAL: i16 = 1 << 4;
-    const CONTROL: i16 = 1 << 5;
+    pub(super) const TRANSACTIONAL: i16 = 1 << 4;
+    pub(super) const CONTROL: i16 = 1 << 5;
     const DELETE_HORIZON: i16 = 1 << 6;
 
     /// How the records are compressed; the number itself where no codec has it.

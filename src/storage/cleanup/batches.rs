@@ -9,8 +9,9 @@ use crate::format::EntryHead;
 use crate::format::batch::{self, BatchHead, UNPACKED_BYTES_MAX};
 use crate::fs::Fs;
 
-use super::chunk::{Ask, Chunk, Place, Seen, SeenBatch};
+use super::chunk::{Ask, Chunk, Key, Place, Seen, SeenBatch};
 use super::progress::CleanStats;
+use crate::storage::log::producers::transactions::Transactions;
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::output::Output;
 
@@ -40,7 +41,9 @@ pub(in crate::storage) struct Judge<R, B> {
 impl<R: Fn(&Seen) -> bool, B: Fn(&BatchHead) -> bool> Judge<R, B> {
     fn fate(&self, batch: &SeenBatch, records: &[Seen]) -> Fate {
         let kept = records.iter().filter(|seen| (self.stays)(seen)).count();
-        if batch.head.attributes.is_control() || kept > 0 && kept == records.len() {
+        if batch.is_obsolete {
+            Fate::Goes
+        } else if batch.head.attributes.is_control() || kept > 0 && kept == records.len() {
             Fate::Stays
         } else if kept > 0 {
             Fate::Shrinks
@@ -74,6 +77,41 @@ impl Chunk {
         })
     }
 
+    /// Marks the records of aborted transactions.
+    pub(super) fn drop_aborted(&mut self, transactions: &Transactions) {
+        let mut rest = self.seen.as_mut_slice();
+        for batch in &self.batches {
+            let records = rest.split_off_mut(..batch.records).unwrap_or_default();
+            if transactions.is_aborted(&batch.head) {
+                for seen in records {
+                    seen.key = Key::Aborted;
+                }
+            }
+        }
+    }
+
+    /// Marks the markers below `end` whose transactions have no batch left. Chunks must come in the order of the log.
+    pub(super) fn drop_markers(
+        &mut self,
+        judge: &Judge<impl Fn(&Seen) -> bool, impl Fn(&BatchHead) -> bool>,
+        end: i64,
+    ) {
+        let mut rest = self.seen.as_slice();
+        for batch in &mut self.batches {
+            let (head, records) = (
+                batch.head,
+                rest.split_off(..batch.records).unwrap_or_default(),
+            );
+            if head.attributes.is_control() {
+                batch.is_obsolete =
+                    !self.live_transactions.remove(&head.producer_id) && head.base_offset < end;
+            } else if head.attributes.is_transactional() && judge.fate(batch, records) != Fate::Goes
+            {
+                self.live_transactions.insert(head.producer_id);
+            }
+        }
+    }
+
     /// Takes the batches at the start of `bytes` that are whole and good, until they had much to decompress.
     pub(super) fn take_batches<F: Fs>(
         &mut self,
@@ -81,34 +119,24 @@ impl Chunk {
         at: Place,
         mut bytes: &[u8],
         ask: &Ask<'_>,
-    ) -> io::Result<()> {
+    ) {
         let most = (bytes.len() as u64).saturating_mul(UNPACKED_PER_BYTE);
         let (mut expected, mut unpacked) = (at.expected, 0);
         while unpacked <= most
             && let Some((head, entry)) = view.bounds.good_batch_in(bytes, expected)
-            && self.take_batch(&head, entry, ask)?
+            && self.take_batch(&head, entry, ask)
         {
             unpacked += self.unpacked.len() as u64;
             expected = head.last_offset() + 1;
             bytes = bytes.get(entry.len()..).unwrap_or_default();
         }
-        Ok(())
     }
 
     /// Takes a whole batch; false where its records cannot be read.
-    pub(super) fn take_batch(
-        &mut self,
-        head: &BatchHead,
-        entry: &[u8],
-        ask: &Ask<'_>,
-    ) -> io::Result<bool> {
+    pub(super) fn take_batch(&mut self, head: &BatchHead, entry: &[u8], ask: &Ask<'_>) -> bool {
         let (head, attributes) = (*head, head.attributes);
         let before = self.seen.len();
-        if attributes.is_transactional() && !attributes.is_control() {
-            // The last record of a key may belong to a transaction that was aborted.
-            let words = "transactions are not compacted";
-            return Err(io::Error::new(io::ErrorKind::Unsupported, words));
-        }
+
         if !attributes.is_control() {
             let mut unpacked = std::mem::take(&mut self.unpacked);
             let records = batch::records(entry, &mut unpacked, UNPACKED_BYTES_MAX);
@@ -124,7 +152,7 @@ impl Chunk {
             }
             self.unpacked = unpacked;
             if !is_readable {
-                return Ok(false);
+                return false;
             }
         }
         if attributes.has_delete_horizon() && head.base_timestamp > ask.now_ms {
@@ -133,8 +161,12 @@ impl Chunk {
             records.for_each(|seen| seen.is_tombstone = false);
         }
         let records = self.seen.len() - before;
-        self.batches.push(SeenBatch { head, records });
-        Ok(true)
+        self.batches.push(SeenBatch {
+            head,
+            records,
+            is_obsolete: false,
+        });
+        true
     }
 
     /// Appends what stays of the batches.
@@ -225,6 +257,7 @@ mod tests {
             let batch = SeenBatch {
                 head: head(attributes),
                 records: records.len(),
+                is_obsolete: false,
             };
             assert_eq!(judge.fate(&batch, records), expected);
         }

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::rc::Rc;
@@ -55,6 +56,8 @@ impl Place {
 pub(in crate::storage) enum Key {
     /// It has none.
     None,
+    /// The record was aborted: it replaces nothing, and goes.
+    Aborted,
     /// It has one; [`Ask::offsets`] does not include it.
     Passed,
     /// The hash by which the map knows the key.
@@ -65,7 +68,7 @@ impl Key {
     fn hash(self) -> Option<KeyHash> {
         match self {
             Self::Hashed(hash) => Some(hash),
-            Self::None | Self::Passed => None,
+            Self::None | Self::Passed | Self::Aborted => None,
         }
     }
 }
@@ -95,6 +98,8 @@ pub(in crate::storage) struct SeenBatch {
     pub(in crate::storage) head: BatchHead,
     /// So many of [`Chunk::seen`] are its records.
     pub(in crate::storage) records: usize,
+    /// Whether it is a marker that nothing needs any more.
+    pub(in crate::storage) is_obsolete: bool,
 }
 
 /// Whole and undamaged entries that follow one another, and their bytes.
@@ -109,6 +114,8 @@ pub(in crate::storage) struct Chunk {
     pub(super) unpacked: Vec<u8>,
     /// Whether the segment ends behind the last of them.
     pub(in crate::storage) is_end: bool,
+    /// Producers whose current transaction has a batch that stays, as far as the second pass has come.
+    pub(super) live_transactions: BTreeSet<i64>,
 }
 
 impl Chunk {
@@ -164,9 +171,9 @@ impl Chunk {
         let bytes = std::mem::take(&mut self.bytes);
         let (mut rest, mut expected) = (bytes.get(..filled).unwrap_or_default(), at.expected);
         if view.bounds.layout == Layout::V3 {
-            let taken = self.take_batches(view, at, rest, ask);
+            self.take_batches(view, at, rest, ask);
             self.bytes = bytes;
-            return taken;
+            return Ok(());
         }
         while let Some((head, stored)) = view.bounds.good_in(rest, expected, &ask.checked) {
             self.push(head, &stored.record, ask);
@@ -194,7 +201,7 @@ impl Chunk {
                 self.bytes.extend_from_slice(entry);
                 if view.bounds.layout == Layout::V3 {
                     let batch = BatchHead::parse(entry).map_err(|_| io::ErrorKind::InvalidData)?;
-                    let is_readable = self.take_batch(&batch, entry, ask)?;
+                    let is_readable = self.take_batch(&batch, entry, ask);
                     let damage = (position, head.first_offset, head.last_offset + 1);
                     return Ok((!is_readable).then_some(damage));
                 }
@@ -233,6 +240,7 @@ impl<F: Fs> Log<F> {
             chunk.is_end = at.position + chunk.taken() >= view.limit;
             Ok(damage)
         })?;
+        chunk.drop_aborted(&self.producers.transactions);
         let keys = chunk.seen.iter().filter_map(|seen| seen.key.hash());
         ask.map.warm(keys);
         match damage {

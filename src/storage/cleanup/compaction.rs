@@ -276,6 +276,7 @@ impl<F: Fs> Log<F> {
             }
         }
         self.cleaned.was_written();
+        self.drop_obsolete_aborts();
         let stats = cleaning.stats;
         log::info!(
             "{} cleaned: to={} records={}->{} bytes={}->{} keys={} without_key={}",

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -51,7 +52,7 @@ impl RoundKeys {
             return true;
         }
         let is_last = match seen.key {
-            Key::None => false,
+            Key::None | Key::Aborted => false,
             // The map was made from this record, among others.
             Key::Passed => !self.map.is_superseded(offset),
             Key::Hashed(key) => self.map.get(key).is_none(),
@@ -74,6 +75,8 @@ pub(in crate::storage) struct Merge<F: Fs> {
     work: Option<Task<Result<(), Error>>>,
     /// Files of the sources that readers may still send from.
     in_use: Vec<Weak<F::File>>,
+    /// [`Chunk::live_transactions`] before the first source, for reading it a second time.
+    live_at_start: BTreeSet<i64>,
 }
 
 /// The next step of a merge.
@@ -115,6 +118,7 @@ impl<F: Fs> Merge<F> {
             stage,
             work: None,
             in_use: Vec::new(),
+            live_at_start: BTreeSet::new(),
         }
     }
 
@@ -367,10 +371,19 @@ impl<F: Fs> Log<F> {
             is_last: |head: &BatchHead| producers.is_last(head),
         };
         let is_look = merge.stage == Stage::Look;
+        if is_look && merge.at.position == 0 {
+            merge.live_at_start.clone_from(&chunk.live_transactions);
+        }
+        // A client that is sent an abort without its marker drops the producer's later records.
+        chunk.drop_markers(
+            &judge,
+            keys.tombstones_end.min(producers.transactions.floor()),
+        );
         if is_look {
             if !judge.keeps_all(chunk) {
                 // The records before stay too, and are read again to be copied.
                 merge.begin_copy();
+                chunk.live_transactions = std::mem::take(&mut merge.live_at_start);
                 return Ok(());
             }
             merge.counted.records_after += chunk.seen.len() as u64;

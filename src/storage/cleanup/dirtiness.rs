@@ -35,13 +35,7 @@ impl<F: Fs> Log<F> {
             .collect();
         for base in bases {
             let end = self.next_base(base).unwrap_or(self.active.base);
-            if end
-                > self
-                    .marks
-                    .published()
-                    .offset
-                    .min(self.marks.durable().offset)
-            {
+            if end > self.last_stable_offset().min(self.marks.durable().offset) {
                 return Ok(base);
             }
             if self.config.min_compaction_lag_ms > 0 {

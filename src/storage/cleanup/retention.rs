@@ -182,7 +182,7 @@ impl<F: Fs> Log<F> {
             return Ok(None);
         };
         let next_base = self.next_base(base).unwrap_or(self.active.base);
-        if next_base > self.marks.published().offset {
+        if next_base > self.last_stable_offset() {
             return Ok(None);
         }
         self.facts_of(base).map(Some)
@@ -254,7 +254,7 @@ impl<F: Fs> Log<F> {
         let idle_ms = now_ms.saturating_sub(active.last_append_ms);
         let facts = self.active_facts();
         let is_due = self.segments.is_empty()
-            && self.marks.published().offset == self.marks.next()
+            && self.last_stable_offset() == self.marks.next()
             && self.why_due(&facts, now_ms).is_some();
         idle_ms >= self.config.segment_ms_in_force() || is_due
     }
@@ -300,6 +300,7 @@ impl<F: Fs> Log<F> {
         let next_base = self.next_base(base).unwrap_or(self.active.base);
         self.earliest = self.earliest.max(next_base);
         let Forgotten { bytes, in_use, .. } = self.forget_segment(base);
+        self.producers.transactions.raise_floor(next_base);
         log::info!(
             "{} retired: segment={base} bytes={bytes} earliest={} reason=\"{reason}\"",
             self.label(),

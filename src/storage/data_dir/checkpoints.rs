@@ -409,7 +409,7 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
     fs: &F,
     tmp: &Path,
     path: &Path,
-    text: &str,
+    text: impl AsRef<[u8]>,
 ) -> Result<(), Error> {
     // Never write into a file that may also have its final name, as after a crash between the two directories' syncs.
     remove_if_there(fs, tmp)?;
@@ -429,11 +429,11 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
     Ok(())
 }
 
-fn write_new<F: Fs>(fs: &F, path: &Path, text: &str) -> Result<(), Error> {
+fn write_new<F: Fs>(fs: &F, path: &Path, text: impl AsRef<[u8]>) -> Result<(), Error> {
     let file = fs
         .open(path, OpenMode::CreateNew)
         .map_err(Error::io("creation", path))?;
-    file.write_all_at(text.as_bytes(), 0)
+    file.write_all_at(text.as_ref(), 0)
         .map_err(Error::io("write", path))?;
     file.sync_data().map_err(Error::io("fdatasync", path))
 }

@@ -10,7 +10,7 @@ use crate::fs::{DirEntry, Fs, move_directory_aside};
 
 use super::replace;
 use crate::storage::Error;
-use crate::storage::names::{FileKind, entry_kind, is_in_the_way};
+use crate::storage::names::{FileKind, entry_kind, is_in_the_way, txn_index_base};
 
 /// What a partition's directory holds.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ pub(in crate::storage) struct Listing {
     pub(in crate::storage) has_strange_manifest: bool,
     /// Whether there is the file that knows the idempotent producers.
     pub(in crate::storage) has_producers: bool,
+    /// Whether there is a `.txnindex`: the partition has had transactions.
+    pub(in crate::storage) has_txn_index: bool,
 }
 
 impl Listing {
@@ -112,6 +114,7 @@ impl Listing {
                 self.torn.insert(base);
             }
             FileKind::Producers => self.has_producers = true,
+            FileKind::Kafka => self.has_txn_index |= txn_index_base(entry).is_some(),
             _ => {}
         }
     }

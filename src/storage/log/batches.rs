@@ -11,6 +11,7 @@ use crate::format::compression::Codec;
 use crate::fs::Fs;
 use crate::record::Record;
 
+use super::producers::transactions::TxnEvent;
 use super::producers::{Admission, Sequence};
 use super::{Log, WRITE_BUFFER_BYTES};
 use crate::storage::{Error, TimestampType};
@@ -97,19 +98,33 @@ impl<F: Fs> Log<F> {
         head: &BatchHead,
         now_ms: i64,
     ) -> Result<Placed, Error> {
-        if self.health.is_read_only {
-            return Err(self.refusal());
-        }
-        if self.pending_cut.is_some() {
-            self.cut_pending(now_ms)?;
-        }
+        self.check_writable(now_ms)?;
         let timestamp = self.check_batch(batch, head, now_ms)?;
-        let sequence = Sequence::of(head);
+        let sequence = Sequence::of(head).filter(|_| head.base_sequence >= 0);
         if let Some(sequence) = &sequence
             && let Some(before) = self.find_duplicate(sequence, head, now_ms)?
         {
             return Ok(before);
         }
+        self.place_batch(batch, head, timestamp, now_ms)
+    }
+
+    /// Fails if the log takes no appends.
+    pub(super) fn check_writable(&mut self, now_ms: i64) -> Result<(), Error> {
+        if self.health.is_read_only {
+            return Err(self.refusal());
+        }
+        self.cut_pending(now_ms)
+    }
+
+    /// Appends a batch that has passed all checks. `timestamp` is its largest.
+    pub(super) fn place_batch(
+        &mut self,
+        batch: &[u8],
+        head: &BatchHead,
+        timestamp: i64,
+        now_ms: i64,
+    ) -> Result<Placed, Error> {
         let first = self.marks.next();
         let last = first
             .checked_add(i64::from(head.last_offset_delta))
@@ -131,7 +146,11 @@ impl<F: Fs> Log<F> {
         self.active.note(last, timestamp, head.length, interval);
         self.active.last_append_ms = now_ms;
         self.marks.advance(last - first + 1);
-        if let Some(sequence) = &sequence {
+        let event = TxnEvent::of(head, batch, self.active.base, first);
+        self.producers.transactions.pending.extend(event);
+        if let Some(sequence) = &Sequence::of(head)
+            && self.producers.tracks(sequence)
+        {
             self.producers.note(sequence, first, timestamp, now_ms);
         }
         if self.buffer.len() >= WRITE_BUFFER_BYTES {

@@ -17,6 +17,7 @@ pub(super) mod segments;
 pub(super) mod snapshots;
 pub(super) mod sync;
 pub(super) mod torn_end;
+mod transactions;
 pub(super) mod unsynced;
 pub(super) mod views;
 
@@ -303,6 +304,9 @@ impl<F: Fs> Log<F> {
     /// Lets readers see what is written (and, under `always`, durable). The loop calls it after the flush of a turn.
     pub fn publish(&mut self) {
         self.marks.publish(self.context.fsync);
+        self.producers
+            .transactions
+            .publish(self.marks.published().offset);
     }
 
     /// Writes, syncs, trims the indexes. Afterwards the recovery point in the checkpoints equals the log end.

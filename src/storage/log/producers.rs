@@ -11,10 +11,14 @@ mod snapshot;
 
 #[cfg(test)]
 mod tests;
+pub(in crate::storage) mod transactions;
+pub(in crate::storage) mod txn_index;
 
 use std::collections::BTreeMap;
 
 use crate::format::batch::BatchHead;
+use crate::record::ProducerEpoch;
+use transactions::Transactions;
 
 /// Batches of a producer that are remembered: so many may be on their way at once, by the rules of Kafka's clients.
 const WINDOW: usize = 5;
@@ -25,8 +29,8 @@ pub(in crate::storage) const IDLE_MS: i64 = 24 * 60 * 60 * 1000;
 /// Producers that a partition remembers. One more, and the eighth that has been idle for the longest is forgotten.
 const PRODUCERS_MAX: usize = 16 * 1024;
 
-/// What is stored of them is no longer: a line takes 60 bytes for each batch, and 62.
-pub(in crate::storage) const SNAPSHOT_BYTES_MAX: usize = (PRODUCERS_MAX + 2) * 384;
+/// What is stored of them is no longer: a line takes 60 bytes for each batch, and 62. The rest is for the lines of transactions.
+pub(in crate::storage) const SNAPSHOT_BYTES_MAX: usize = (PRODUCERS_MAX + 2) * 384 + (16 << 20);
 
 /// Which records of its producer a batch holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,6 +161,8 @@ pub(in crate::storage) struct Producers {
     by_id: BTreeMap<i64, Producer>,
     /// What producers were before the batches in the write buffer. One that was not known has no batches, and is expected to begin with the first of them.
     before: BTreeMap<i64, Producer>,
+    /// Kept apart from `by_id`, so that evicting a producer never loses its transaction.
+    pub(in crate::storage) transactions: Transactions,
 }
 
 impl Producers {
@@ -233,7 +239,29 @@ impl Producers {
 
     /// Whether none is known.
     pub(in crate::storage) fn is_empty(&self) -> bool {
-        self.by_id.is_empty()
+        self.by_id.is_empty() && !self.transactions.is_used
+    }
+
+    /// Whether a batch changes its producer's state. Transactions of the text protocol have no sequence numbers, and must not evict producers that do.
+    pub(in crate::storage) fn tracks(&self, sequence: &Sequence) -> bool {
+        sequence.first >= 0 || self.by_id.contains_key(&sequence.producer)
+    }
+
+    /// Each producer with its last sequence number (-1 for none) and the timestamp of its last batch.
+    pub(in crate::storage) fn iter(&self) -> impl Iterator<Item = (ProducerEpoch, i32, i64)> {
+        self.by_id.iter().map(|(&id, known)| {
+            let last = known.batches.last().copied().flatten();
+            let (sequence, timestamp) =
+                last.map_or((-1, known.seen_ms), |last| (last.last, last.timestamp));
+            (
+                ProducerEpoch {
+                    id,
+                    epoch: known.epoch,
+                },
+                sequence,
+                timestamp,
+            )
+        })
     }
 
     /// Whether a batch in the log is the last of its producer, which is remembered.
@@ -247,10 +275,12 @@ impl Producers {
     #[inline]
     pub(in crate::storage) fn confirm(&mut self) {
         self.before.clear();
+        self.transactions.confirm();
     }
 
     /// What was noted since the last [`Producers::confirm`] is not in the log.
     pub(in crate::storage) fn revert(&mut self) {
+        self.transactions.pending.clear();
         let before = std::mem::take(&mut self.before).into_iter();
         let (awaited, known): (Vec<_>, Vec<_>) = before.partition(|(_, old)| old.is_empty());
         for (id, _) in &awaited {

@@ -63,6 +63,7 @@ impl<F: Fs> Log<F> {
         if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
             self.sync_active()?;
         }
+        self.create_txn_index()?;
         // Nothing is changed yet if a file at rest cannot be opened.
         let opened = self.active.hold_open().map_err(Error::io("open", &path))?;
         let created = self

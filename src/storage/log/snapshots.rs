@@ -15,13 +15,21 @@ use crate::fs::task::Task;
 use crate::fs::{Fs, read_file};
 
 use super::Log;
+use super::producers::transactions::IndexFiles;
 use super::producers::{Producers, SNAPSHOT_BYTES_MAX};
 use crate::storage::Error;
-use crate::storage::data_dir::replace_whole;
-use crate::storage::names::{PRODUCERS, segment_file};
+use crate::storage::data_dir::{remove_if_there, replace_whole};
+use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
 
 /// The text is taken anew after so many bytes of batches.
 const INTERVAL_BYTES: u64 = 64 << 20;
+
+/// The text of the file, and the transaction indexes whose checksums it holds.
+#[derive(Debug)]
+struct Snapshot {
+    text: String,
+    indexes: Option<IndexFiles>,
+}
 
 /// What of the producers is on its way to the disk.
 #[derive(Debug, Default)]
@@ -30,11 +38,13 @@ pub(in crate::storage) struct Snapshots {
     pub(in crate::storage) bytes: u64,
     /// Texts that wait until the log is durable up to their offsets: the first one and the newest. The first is kept, or none would be written while rolls
     /// are faster than the disk.
-    taken: VecDeque<(i64, String)>,
+    taken: VecDeque<(i64, Snapshot)>,
     /// The offset of the text that is being written.
     writing: Option<(i64, Task<Result<(), Error>>)>,
     /// The offset of the last text that was written, or that the disk had no room for: retention has to go on then, for it makes room.
     settled: i64,
+    /// The `.txnindex` files are complete below this offset.
+    pub(in crate::storage) indexed: i64,
 }
 
 impl Snapshots {
@@ -53,7 +63,7 @@ impl Snapshots {
         }
     }
 
-    fn take(&mut self, end: i64, text: String) {
+    fn take(&mut self, end: i64, text: Snapshot) {
         self.taken.truncate(1);
         self.taken.push_back((end, text));
         self.bytes = 0;
@@ -73,7 +83,11 @@ impl Snapshots {
     pub(super) fn wait(&mut self) {
         if let Some((end, work)) = self.writing.take() {
             self.settled = end;
-            self.note_written(&work.wait());
+            let written = work.wait();
+            if written.is_ok() {
+                self.indexed = end;
+            }
+            self.note_written(&written);
         }
     }
 
@@ -100,10 +114,20 @@ impl<F: Fs> Log<F> {
         self.take_producers_below(self.marks.next());
     }
 
+    fn snapshot(&self, end: i64) -> Snapshot {
+        Snapshot {
+            text: self.producers.text(end),
+            indexes: self
+                .producers
+                .transactions
+                .index_files(self.snapshots.indexed),
+        }
+    }
+
     fn take_producers_below(&mut self, end: i64) {
         if self.snapshots.bytes > 0 || !self.producers.is_empty() {
             self.producers.forget_idle(self.active.last_append_ms);
-            self.snapshots.take(end, self.producers.text(end));
+            self.snapshots.take(end, self.snapshot(end));
         }
     }
 
@@ -139,7 +163,7 @@ impl<F: Fs> Log<F> {
         let is_behind = !self.snapshots.taken.is_empty();
         self.snapshots.taken.clear();
         if is_behind || self.snapshots.bytes > 0 {
-            let text = self.producers.text(self.marks.next());
+            let text = self.snapshot(self.marks.next());
             let written = write(&self.context.fs, &self.dir, &text);
             self.snapshots.bytes = 0;
             self.snapshots.note_written(&written);
@@ -169,8 +193,22 @@ pub fn producers_fault<F: Fs>(fs: &F, dir: &Path) -> io::Result<Option<&'static 
     }
 }
 
-fn write<F: Fs>(fs: &F, dir: &Path, text: &str) -> Result<(), Error> {
+fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     // The loop may be using `tmp`.
     let tmp = segment_file(dir, 0, "producers.cleaned");
-    replace_whole(fs, &tmp, &dir.join(PRODUCERS), text)
+    for (base, changed) in snapshot.indexes.iter().flatten() {
+        if let Some(bytes) = changed {
+            replace_whole(fs, &tmp, &segment_file(dir, *base, TXN_INDEX), bytes)?;
+        }
+    }
+    replace_whole(fs, &tmp, &dir.join(PRODUCERS), &snapshot.text)?;
+    if let Some(indexes) = &snapshot.indexes {
+        let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
+        for base in entries.iter().filter_map(txn_index_base) {
+            if !indexes.contains_key(&base) {
+                remove_if_there(fs, &segment_file(dir, base, TXN_INDEX))?;
+            }
+        }
+    }
+    Ok(())
 }

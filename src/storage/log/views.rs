@@ -54,8 +54,17 @@ impl<F: Fs> Log<F> {
         base: i64,
         look: impl FnOnce(&View<'_, F>, &mut Window<'_>) -> io::Result<T>,
     ) -> Result<T, Error> {
+        self.with_log_view(base, |_, view, window| look(view, window))
+    }
+
+    /// As [`Log::with_view`], for a lookup that also needs the state of the log.
+    pub(in crate::storage) fn with_log_view<T>(
+        &mut self,
+        base: i64,
+        look: impl FnOnce(&Self, &View<'_, F>, &mut Window<'_>) -> io::Result<T>,
+    ) -> Result<T, Error> {
         let buffer = std::mem::take(&mut self.scratch);
-        let (result, buffer) = self.look(base, buffer, look);
+        let (result, buffer) = self.look(base, buffer, |view, window| look(self, view, window));
         // A large entry does not keep its memory.
         if buffer.capacity() <= 16 * LOOKUP_CHUNK_BYTES {
             self.scratch = buffer;

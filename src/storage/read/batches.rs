@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::ops::Range;
 use std::rc::Rc;
 
 use crate::api::{CrcMode, FileRange, Piece};
@@ -9,11 +10,11 @@ use crate::format::Layout;
 use crate::format::batch::{BatchBuilder, without_records};
 use crate::format::compression::Codec;
 use crate::fs::Fs;
-use crate::record::Records;
+use crate::record::{Isolation, Records};
 
 use super::fetch::fetch_end;
-use crate::storage::Error;
 use crate::storage::log::Log;
+use crate::storage::{Aborted, Error};
 
 /// At most so many bytes of records are made into one batch: a slice of work, and a size that every client takes.
 const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
@@ -56,25 +57,63 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// As [`Log::read`].
     pub fn read_batches(&mut self, offset: i64, limits: BatchLimits) -> Result<Batches, Error> {
+        Ok(self
+            .read_batches_isolated(Isolation::Uncommitted, offset, limits)?
+            .0)
+    }
+
+    /// [`Log::read_batches`] at an isolation level. A committed read also lists the aborted transactions among the batches, for the client to drop.
+    pub(crate) fn read_batches_isolated(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        limits: BatchLimits,
+    ) -> Result<(Batches, Vec<Aborted>), Error> {
+        let end = self.read_end(isolation);
+        let Some((batches, next_offset)) =
+            self.stored_batches(offset..end, limits.max_bytes, limits.has_to)?
+        else {
+            return Ok((
+                self.converted_batches(isolation, offset, limits)?,
+                Vec::new(),
+            ));
+        };
+        let is_listed = isolation == Isolation::Committed && next_offset > offset;
+        let aborted = is_listed.then(|| self.aborted_in(offset, next_offset).collect());
+        Ok((batches, aborted.unwrap_or_default()))
+    }
+
+    /// Records of other layouts as one batch.
+    fn converted_batches(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        limits: BatchLimits,
+    ) -> Result<Batches, Error> {
+        let end = self.read_end(isolation);
         let BatchLimits {
             max_bytes,
             made_bytes,
             has_to,
         } = limits;
-        if let Some(stored) = self.stored_batches(offset, max_bytes, has_to)? {
-            return Ok(stored);
-        }
+
         if made_bytes == 0 && !has_to {
             return Ok(Batches::default());
         }
         let mut records = Records::new();
         let max_bytes = max_bytes.min(made_bytes);
         let most = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
-        self.read(offset, u64::MAX, most, CrcMode::Check, &mut records)?;
+        self.read_isolated(
+            isolation,
+            offset,
+            (u64::MAX, most),
+            CrcMode::Check,
+            &mut records,
+        )?;
         let mut bytes = Vec::new();
         let mut stored = records.iter();
         let Some(first) = stored.next() else {
-            return Ok(self.nothing_from(offset));
+            return Ok(Self::nothing_from(offset, end));
         };
         let first_offset = first.offset;
         let mut next_offset = first_offset;
@@ -94,13 +133,12 @@ impl<F: Fs> Log<F> {
         Ok(Batches {
             pieces: vec![Piece::Bytes(bytes)],
             records: next_offset.abs_diff(first_offset),
-            has_more: next_offset < self.marks.published().offset,
+            has_more: next_offset < end,
         })
     }
 
     /// What a reader gets where no record lies from that offset on.
-    fn nothing_from(&self, offset: i64) -> Batches {
-        let end = self.marks.published().offset;
+    fn nothing_from(offset: i64, end: i64) -> Batches {
         Batches {
             pieces: vec![Piece::Bytes(without_records(offset, end))],
             records: 0,
@@ -108,19 +146,24 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// `None` where the segment has another layout.
+    /// The batches and the offset after them; `None` where the segment has another layout.
     fn stored_batches(
         &mut self,
-        offset: i64,
+        Range {
+            start: offset,
+            end: stop,
+        }: Range<i64>,
         max_bytes: u64,
         has_to: bool,
-    ) -> Result<Option<Batches>, Error> {
+    ) -> Result<Option<(Batches, i64)>, Error> {
         self.check_range(offset)?;
-        if offset == self.marks.published().offset {
-            return Ok(Some(Batches::default()));
+        if offset >= stop {
+            return Ok(Some((Batches::default(), offset)));
         }
-        let Some((base, found)) = self.locate(offset, self.as_stored())? else {
-            return Ok(Some(self.nothing_from(offset)));
+        let located = self.locate(offset, self.as_stored())?;
+        let Some((base, found)) = located.filter(|(_, found)| found.head.first_offset < stop)
+        else {
+            return Ok(Some((Self::nothing_from(offset, stop), offset)));
         };
         let is_exact = base == self.marks.published().base;
         let file = self.with_view(base, |view, window| {
@@ -135,18 +178,20 @@ impl<F: Fs> Log<F> {
             return Ok(None);
         };
         if !has_to && u64::from(found.head.length) > max_bytes {
-            return Ok(Some(Batches::default()));
+            return Ok(Some((Batches::default(), offset)));
         }
+        let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
         self.segments.lend(base, &file);
         let range = FileRange {
             file,
             position: found.position,
             len: end - found.position,
         };
-        Ok(Some(Batches {
+        let batches = Batches {
             pieces: vec![Piece::File(range)],
             records: next_offset.abs_diff(found.head.first_offset),
-            has_more: next_offset < self.marks.published().offset,
-        }))
+            has_more: next_offset < stop,
+        };
+        Ok(Some((batches, next_offset)))
     }
 }

@@ -10,7 +10,7 @@ use std::rc::Rc;
 use crate::api::{CrcMode, FileRange};
 use crate::format::Layout;
 use crate::fs::{Fs, ReadAt};
-use crate::record::Records;
+use crate::record::{Isolation, Records};
 
 use crate::storage::Error;
 use crate::storage::log::Log;
@@ -49,15 +49,26 @@ impl<F: Fs> Log<F> {
         max_bytes: u64,
         takes_batches: bool,
     ) -> Result<Fetched, Error> {
+        self.fetch_isolated(Isolation::Committed, offset, max_bytes, takes_batches)
+    }
+
+    /// [`Log::fetch`] at an isolation level. Its clients cannot filter, so a committed fetch holds no aborted batch.
+    pub(crate) fn fetch_isolated(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        max_bytes: u64,
+        takes_batches: bool,
+    ) -> Result<Fetched, Error> {
         self.check_range(offset)?;
-        let latest = self.marks.published().offset;
+        let latest = self.read_end(isolation);
         let nothing = |next_offset| Fetched {
             range: None,
             first_offset: offset,
             next_offset,
         };
-        if offset == latest {
-            return Ok(nothing(latest));
+        if offset >= latest {
+            return Ok(nothing(offset));
         }
         let Some((base, found)) = self.locate(offset, self.as_stored())? else {
             return Ok(nothing(latest));
@@ -80,8 +91,17 @@ impl<F: Fs> Log<F> {
             Ok(Some((Rc::clone(view.log), end, next)))
         })?;
         let Some((file, end, next_offset)) = stored else {
-            return self.fetch_converted(offset, max_bytes);
+            return self.fetch_converted(isolation, offset, max_bytes);
         };
+        let mut stop = latest;
+        if isolation == Isolation::Committed {
+            let aborted = self.aborted_in(offset, next_offset);
+            stop = aborted.fold(stop, |stop, aborted| stop.min(aborted.first_offset));
+        }
+        if stop <= found.head.first_offset {
+            return self.fetch_converted(isolation, offset, max_bytes);
+        }
+        let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
         self.segments.lend(base, &file);
         let file: Rc<dyn ReadAt> = file;
         let range = FileRange {
@@ -97,10 +117,21 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    fn fetch_converted(&mut self, offset: i64, max_bytes: u64) -> Result<Fetched, Error> {
+    fn fetch_converted(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        max_bytes: u64,
+    ) -> Result<Fetched, Error> {
         let mut records = Records::new();
         let most = max_bytes.min(CONVERTED_BYTES_MAX);
-        let read = self.read(offset, u64::MAX, most, CrcMode::Check, &mut records)?;
+        let read = self.read_isolated(
+            isolation,
+            offset,
+            (u64::MAX, most),
+            CrcMode::Check,
+            &mut records,
+        )?;
         let mut next_offset = read.next_offset;
         let mut bytes = Vec::new();
         for stored in records.iter() {

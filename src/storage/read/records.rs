@@ -7,9 +7,10 @@ use std::io;
 use crate::api::{CrcMode, Explanation, RecordState, SegmentInfo};
 use crate::format::{Content, Layout, StoredRecords, v2};
 use crate::fs::Fs;
-use crate::record::{Records, StoredRecord};
+use crate::record::{Isolation, Records, StoredRecord};
 
 use crate::storage::log::Log;
+use crate::storage::log::producers::transactions::Transactions;
 use crate::storage::segment::lookup::{Found, Located, Look, Trail, View};
 use crate::storage::segment::records::Place;
 use crate::storage::segment::window::Window;
@@ -33,6 +34,8 @@ struct Give<'o> {
     bytes_left: u64,
     crc: CrcMode,
     next_offset: i64,
+    /// The offset at which the read stops.
+    end: i64,
 }
 
 impl Give<'_> {
@@ -89,7 +92,7 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Appends records from `offset` on to `out`: at most `max_records`, and none more once `max_bytes` as they are stored were read; at least one where
+    /// Appends committed records from `offset` on to `out`: at most `max_records`, and none more once `max_bytes` as they are stored were read; at least one where
     /// one is there. `offset == high_watermark` gives none.
     ///
     /// # Errors
@@ -102,7 +105,26 @@ impl<F: Fs> Log<F> {
         crc: CrcMode,
         out: &mut Records,
     ) -> Result<ReadOutcome, Error> {
+        self.read_isolated(
+            Isolation::Committed,
+            offset,
+            (max_records, max_bytes),
+            crc,
+            out,
+        )
+    }
+
+    /// [`Log::read`] at an isolation level.
+    pub(crate) fn read_isolated(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        (max_records, max_bytes): (u64, u64),
+        crc: CrcMode,
+        out: &mut Records,
+    ) -> Result<ReadOutcome, Error> {
         self.check_range(offset)?;
+        let latest = self.read_end(isolation);
         let records_before = out.len();
         let records_max = (records_before as u64).saturating_add(max_records.max(1));
         let mut give = Give {
@@ -112,8 +134,8 @@ impl<F: Fs> Log<F> {
             bytes_left: max_bytes.max(1),
             crc,
             next_offset: offset,
+            end: latest,
         };
-        let latest = self.marks.published().offset;
         while give.next_offset < latest {
             let from = give.next_offset;
             let (base, found) = match self.locate(from, Look::Inside(crc)) {
@@ -132,8 +154,10 @@ impl<F: Fs> Log<F> {
             if give.has_some() && u64::from(found.head.length) > give.bytes_left {
                 break;
             }
-            let ended = self.with_view(base, |view, window| {
-                read_from(view, window, &found, &mut give)
+            let ended = self.with_log_view(base, |log, view, window| {
+                let filter =
+                    (isolation == Isolation::Committed).then_some(&log.producers.transactions);
+                read_from(view, window, &found, filter, &mut give)
             });
             match ended {
                 Err(_) | Ok(Ended::Unreadable { .. }) if give.has_some() => break,
@@ -351,6 +375,7 @@ fn read_from<F: Fs>(
     view: &View<'_, F>,
     window: &mut Window<'_>,
     found: &Found,
+    filter: Option<&Transactions>,
     give: &mut Give<'_>,
 ) -> io::Result<Ended> {
     let bytes = window.slice(found.position, u64::from(found.head.length))?;
@@ -359,7 +384,16 @@ fn read_from<F: Fs>(
     };
     let mut position = found.position;
     loop {
+        if head.first_offset >= give.end {
+            give.next_offset = give.end;
+            return Ok(Ended::Here);
+        }
         match content {
+            Content::Batch { head, .. }
+                if filter.is_some_and(|filter| filter.is_aborted(&head)) =>
+            {
+                give.next_offset = head.last_offset() + 1;
+            }
             Content::Record(record) => {
                 give.push(&record, u64::from(head.length), head.last_offset + 1);
             }

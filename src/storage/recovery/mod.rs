@@ -475,12 +475,13 @@ impl<F: Fs> Opening<'_, F> {
             health,
         };
         log.active.must_roll |= next_offset > last.end;
-        if log.health.is_unwritable {
-            // Nothing of it is to be cut or synced, and no producer can write.
-            return Ok((log, self.report));
+        log.recover_producers(listing.has_producers, listing.has_txn_index, self.now_ms)?;
+        if !log.health.is_unwritable {
+            log.cut_or_roll(self.now_ms, self.is_synced)?;
         }
-        log.recover_producers(listing.has_producers, self.now_ms)?;
-        log.cut_or_roll(self.now_ms, self.is_synced)?;
+        log.producers
+            .transactions
+            .publish(log.marks.published().offset);
         Ok((log, self.report))
     }
 }

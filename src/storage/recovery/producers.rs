@@ -9,14 +9,15 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use crate::format::Layout;
-use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::batch::{BATCH_BYTES_MAX, BatchHead};
 use crate::fs::{Fs, is_out_of_descriptors, read_file};
 
 use crate::storage::Error;
 use crate::storage::data_dir::remove_if_there;
 use crate::storage::log::Log;
+use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
 use crate::storage::log::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX, Sequence};
-use crate::storage::names::PRODUCERS;
+use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file};
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::walk::{Step, Walk};
 use crate::storage::segment::window::Window;
@@ -25,9 +26,14 @@ impl<F: Fs> Log<F> {
     /// Knows the producers as before the stop. After an orderly one, nothing but the file is read.
     ///
     /// # Errors
-    /// There is no descriptor to read the file with.
-    pub(super) fn recover_producers(&mut self, has_file: bool, now_ms: i64) -> Result<(), Error> {
-        if !has_file && self.active.layout != Layout::V3 {
+    /// There is no descriptor to read the file with, or the log cannot be read: aborted records could be shown then.
+    pub(super) fn recover_producers(
+        &mut self,
+        has_file: bool,
+        has_txn_index: bool,
+        now_ms: i64,
+    ) -> Result<(), Error> {
+        if !has_file && !has_txn_index && self.active.layout != Layout::V3 {
             return Ok(());
         }
         let end = self.marks.next();
@@ -36,24 +42,45 @@ impl<F: Fs> Log<F> {
         } else {
             None
         };
-        let from = from.unwrap_or_else(|| {
+        let txn_from = from.filter(|_| self.load_txn_indexes(has_txn_index));
+        self.snapshots.indexed = txn_from.unwrap_or(0);
+        // A transaction may be of any age, so without a snapshot the whole log is read.
+        let txn_from = txn_from.unwrap_or_else(|| {
+            self.producers.transactions = Transactions::default();
+            self.producers.transactions.is_used = has_txn_index;
             // A log without a file needs one at its next stop.
             self.snapshots.bytes = 1;
-            self.first_recent(now_ms)
+            self.first_base()
         });
-        if from < end
-            && let Err(error) = self.note_batches(from, now_ms)
-        {
-            log::error!(
-                "{}: {error}; batches that producers send again may be stored twice",
-                self.label()
-            );
+        if txn_from < end {
+            self.note_batches(
+                txn_from,
+                from.unwrap_or_else(|| self.first_recent(now_ms)),
+                now_ms,
+            )?;
         }
+        self.drop_obsolete_aborts();
         // Retention may take these segments next.
-        if from < self.active.base && self.marks.is_durable() {
+        if txn_from < self.active.base && self.marks.is_durable() && !self.health.is_unwritable {
             self.take_recovered_producers();
         }
         Ok(())
+    }
+
+    /// Loads the aborted transactions that the snapshot lists. Returns false if they must be rebuilt from the log.
+    fn load_txn_indexes(&mut self, has_txn_index: bool) -> bool {
+        let transactions = &mut self.producers.transactions;
+        let path = |base| segment_file(&self.dir, base, TXN_INDEX);
+        let loaded = transactions
+            .load_indexes(|base| read_file(&self.context.fs, &path(base), BATCH_BYTES_MAX).ok());
+        if let Err(base) = loaded {
+            log::warn!(
+                "{} is missing or damaged, and is rebuilt from the log",
+                path(base).display()
+            );
+        }
+        // The snapshot of an older release says nothing about the transactions of a partition copied from Kafka.
+        loaded.is_ok() && (transactions.is_used || !has_txn_index)
     }
 
     /// Takes the producers from the file. Returns the offset up to which it knows them; `None` where it is not to be gone by.
@@ -81,6 +108,9 @@ impl<F: Fs> Log<F> {
             Err(fault) => fault,
         };
         log::warn!("{} is rebuilt from the log: {fault}", path.display());
+        if self.health.is_unwritable {
+            return Ok(None);
+        }
         // Once the log has grown, the next start would believe it.
         let removed = remove_if_there(fs, &path).and_then(|_| {
             fs.sync_dir(&self.dir)
@@ -103,13 +133,14 @@ impl<F: Fs> Log<F> {
         bases.find(is_recent).unwrap_or(self.active.base)
     }
 
-    /// Takes note of all batches from an offset on.
-    fn note_batches(&mut self, from: i64, now_ms: i64) -> Result<(), Error> {
+    /// Replays the transactions from the offset `from` on, and the sequence numbers from `sequences_from` on.
+    fn note_batches(&mut self, from: i64, sequences_from: i64, now_ms: i64) -> Result<(), Error> {
         let first = self.floor_base(from);
         let sealed = self.segments.range(first..).map(|(base, _)| *base);
         let bases: Vec<i64> = sealed.chain([self.active.base]).collect();
         let mut producers = std::mem::take(&mut self.producers);
         let mut result = Ok(());
+        let durable = self.marks.durable().offset;
         for base in bases {
             let appended_ms = if base == self.active.base {
                 Some(self.active.last_append_ms)
@@ -118,8 +149,15 @@ impl<F: Fs> Log<F> {
             };
             let seen_ms = appended_ms.unwrap_or(now_ms).min(now_ms);
             let read = self.with_view(base, |view, window| {
-                each_batch(view, window, from, |head| {
-                    if let Some(sequence) = Sequence::of(head) {
+                each_batch(view, window, from, |head, batch| {
+                    if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
+                        producers.transactions.apply(event);
+                        producers.transactions.publish(durable);
+                    }
+                    if let Some(sequence) = Sequence::of(head)
+                        && head.base_offset >= sequences_from
+                        && producers.tracks(&sequence)
+                    {
                         producers.note(&sequence, head.base_offset, head.max_timestamp, seen_ms);
                     }
                 })
@@ -141,7 +179,7 @@ fn each_batch<F: Fs>(
     view: &View<'_, F>,
     window: &mut Window<'_>,
     from: i64,
-    mut show: impl FnMut(&BatchHead),
+    mut show: impl FnMut(&BatchHead, &[u8]),
 ) -> io::Result<u64> {
     let bounds = &view.bounds;
     if bounds.layout != Layout::V3 {
@@ -161,11 +199,11 @@ fn each_batch<F: Fs>(
         // A batch that a power cut damaged is not stored: its producer may send it again.
         let good = bounds.good_entry(window, position, expected)?;
         if let Ok(entry) = good.map(|(entry, _)| entry) {
-            let fixed = window.slice(position, HEAD_BYTES as u64)?;
-            if let Ok(head) = BatchHead::parse(fixed)
+            let batch = window.slice(position, u64::from(entry.length))?;
+            if let Ok(head) = BatchHead::parse(batch)
                 && head.base_offset >= from
             {
-                show(&head);
+                show(&head, batch);
                 bytes += u64::from(entry.length);
             }
             position += u64::from(entry.length);

@@ -216,18 +216,24 @@ fn what_kafka_compacted_is_compacted_further_and_its_tombstones_have_their_time(
 }
 
 #[test]
-fn a_log_with_transactions_is_not_compacted() {
+fn compaction_keeps_the_last_committed_records_and_no_aborted_one() {
     let fs = copy_of_kafka("tx-0");
     let mut log = open(&fs, config()).unwrap().log;
-    log.set_config(config());
-    let before = keys(&mut log);
     // Seals the segment that has them.
     for _ in 0..10 {
         send(&mut log, &[(0, Some(vec![0; 99]))], Codec::None, (-1, -1)).unwrap();
     }
-    let error = clean(&mut log, 1 << 20, 0).unwrap_err();
-    assert!(error.to_string().contains("transactions"), "{error}");
-    assert!(keys(&mut log).starts_with(&before));
+    clean(&mut log, 1 << 20, 0).unwrap();
+    let offsets: Vec<i64> = keys(&mut log).iter().map(|record| record.0).collect();
+    assert!(
+        offsets.starts_with(&[3, 4, 5, 6, 14, 15, 16]),
+        "{offsets:?}"
+    );
+    assert_eq!(
+        log.explain(8).unwrap().offset,
+        14,
+        "they are not just hidden"
+    );
 }
 
 #[test]

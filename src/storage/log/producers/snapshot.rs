@@ -10,7 +10,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::str::FromStr;
 
@@ -36,6 +35,7 @@ impl Producers {
             }
             text.push('\n');
         }
+        self.transactions.write_lines(&mut text);
         let crc = crc32fast::hash(text.as_bytes());
         let _ = writeln!(text, "crc32 {crc:08x}");
         text
@@ -61,11 +61,13 @@ impl Producers {
 fn parse_body(body: &str) -> Option<(i64, Producers)> {
     let mut lines = body.lines();
     let end = lines.next()?.strip_prefix("offset ")?.parse().ok()?;
-    let by_id = lines.map(parse_line).collect::<Option<BTreeMap<_, _>>>()?;
-    let producers = Producers {
-        by_id,
-        before: BTreeMap::new(),
-    };
+    let mut producers = Producers::default();
+    for line in lines {
+        match line.strip_prefix("txn ") {
+            Some(rest) => producers.transactions.parse_line(rest)?,
+            None => producers.by_id.extend([parse_line(line)?]),
+        }
+    }
     (end >= 0 && producers.by_id.len() <= PRODUCERS_MAX).then_some((end, producers))
 }
 

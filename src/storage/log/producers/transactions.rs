@@ -1,0 +1,287 @@
+//! The open and aborted transactions of one partition. State only: it follows from the batches of the log.
+//!
+//! The producer snapshot stores it in these lines, and the aborted transactions in `.txnindex` files:
+//!
+//! ```text
+//! txn floor 0                   aborts below this offset have no records left
+//! txn open 4000 3 1230          producer id, epoch, first offset
+//! txn index 0 1240 2 77113      segment, its last transactional offset, entries, their CRC-32C
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt::Write as _;
+
+use super::txn_index::{Aborted, TxnIndex};
+use crate::format::batch::{BatchHead, marker_outcome};
+use crate::record::{ProducerEpoch, TxnOutcome};
+
+/// A transaction that has records and no marker in a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct OpenTxn {
+    pub(crate) producer: ProducerEpoch,
+    pub(crate) first_offset: i64,
+}
+
+/// A transactional batch or a marker.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::storage) struct TxnEvent {
+    segment: i64,
+    offset: i64,
+    producer: ProducerEpoch,
+    outcome: Option<TxnOutcome>,
+}
+
+impl TxnEvent {
+    /// The event of a batch at `offset`; `None` if it is no part of a transaction.
+    pub(in crate::storage) fn of(
+        head: &BatchHead,
+        batch: &[u8],
+        segment: i64,
+        offset: i64,
+    ) -> Option<Self> {
+        if !head.attributes.is_transactional() {
+            return None;
+        }
+        let outcome = marker_outcome(head, batch);
+        let event = Self {
+            segment,
+            offset,
+            producer: head.producer(),
+            outcome,
+        };
+        (outcome.is_some() || !head.attributes.is_control()).then_some(event)
+    }
+}
+
+/// The index files of a snapshot by segment, with the contents of those that must be written.
+pub(in crate::storage) type IndexFiles = BTreeMap<i64, Option<Vec<u8>>>;
+
+/// The transactions of a partition.
+#[derive(Debug, Default)]
+pub(in crate::storage) struct Transactions {
+    /// Whether the partition ever had one.
+    pub(in crate::storage) is_used: bool,
+    /// Events in the write buffer. They take effect when it is written.
+    pub(in crate::storage) pending: Vec<TxnEvent>,
+    open: BTreeMap<i64, OpenTxn>,
+    /// First offsets of `open` and `unpublished`.
+    unstable: BTreeSet<i64>,
+    /// Marker offset and first offset of transactions whose marker readers cannot see yet.
+    unpublished: VecDeque<(i64, i64)>,
+    indexes: BTreeMap<i64, TxnIndex>,
+    /// The first offset of each aborted transaction, by producer id and marker offset.
+    aborted: BTreeMap<(i64, i64), i64>,
+    /// Aborts with a marker below this offset are obsolete: retention or compaction removed their records.
+    floor: i64,
+    /// Segment, entry count and checksum of the index files that a parsed snapshot lists.
+    unloaded: Vec<(i64, usize, u32)>,
+}
+
+impl Transactions {
+    /// The write buffer is in the files.
+    pub(super) fn confirm(&mut self) {
+        for event in std::mem::take(&mut self.pending) {
+            self.apply(event);
+        }
+    }
+
+    /// Applies the next event of the log.
+    pub(in crate::storage) fn apply(&mut self, event: TxnEvent) {
+        let TxnEvent {
+            segment,
+            offset,
+            producer,
+            outcome,
+        } = event;
+        self.is_used = true;
+        self.indexes.entry(segment).or_default().last_offset = offset;
+        let Some(outcome) = outcome else {
+            return self.begin(producer, offset);
+        };
+        let Some(OpenTxn { first_offset, .. }) = self.open.remove(&producer.id) else {
+            return;
+        };
+        self.unpublished.push_back((offset, first_offset));
+        if outcome == TxnOutcome::Abort {
+            let others = self.unstable.iter().find(|first| **first != first_offset);
+            let stable_offset = others.copied().unwrap_or(offset + 1);
+            self.add_aborted(
+                segment,
+                Aborted {
+                    producer_id: producer.id,
+                    first_offset,
+                    marker_offset: offset,
+                    stable_offset,
+                },
+            );
+        }
+    }
+
+    fn begin(&mut self, producer: ProducerEpoch, first_offset: i64) {
+        let open = self.open.entry(producer.id).or_insert(OpenTxn {
+            producer,
+            first_offset,
+        });
+        self.unstable.insert(open.first_offset);
+    }
+
+    fn add_aborted(&mut self, segment: i64, entry: Aborted) {
+        self.aborted
+            .insert((entry.producer_id, entry.marker_offset), entry.first_offset);
+        self.indexes.entry(segment).or_default().push(entry);
+    }
+
+    /// Readers can see the markers below `end`.
+    pub(in crate::storage) fn publish(&mut self, end: i64) {
+        while let Some((_, first)) = self.unpublished.pop_front_if(|(marker, _)| *marker < end) {
+            self.unstable.remove(&first);
+        }
+    }
+
+    /// The first offset of the oldest transaction whose outcome readers cannot see.
+    pub(in crate::storage) fn first_unstable(&self) -> Option<i64> {
+        self.unstable.first().copied()
+    }
+
+    /// The open transactions by producer id.
+    pub(in crate::storage) fn open(&self) -> &BTreeMap<i64, OpenTxn> {
+        &self.open
+    }
+
+    /// Whether a transactional batch or marker was written at or after `offset`.
+    pub(in crate::storage) fn has_event_from(&self, offset: i64) -> bool {
+        self.indexes
+            .last_key_value()
+            .is_some_and(|(_, index)| index.last_offset >= offset)
+    }
+
+    /// Whether a stored batch holds records of an aborted transaction.
+    pub(in crate::storage) fn is_aborted(&self, head: &BatchHead) -> bool {
+        let (id, offset) = (head.producer_id, head.base_offset);
+        head.attributes.is_transactional() && !head.attributes.is_control() && {
+            let mut later = self.aborted.range((id, offset)..=(id, i64::MAX));
+            later.next().is_some_and(|(_, first)| *first <= offset)
+        }
+    }
+
+    /// The aborted transactions that overlap the offsets `from..to`, in the order of their markers.
+    pub(in crate::storage) fn aborted_in(
+        &self,
+        from: i64,
+        to: i64,
+    ) -> impl Iterator<Item = &Aborted> {
+        let from = from.max(self.floor);
+        let first = self.indexes.range(..=from).next_back();
+        let indexes = self.indexes.range(first.map_or(from, |(base, _)| *base)..);
+        let entries = indexes.flat_map(move |(_, TxnIndex { entries, .. })| {
+            entries
+                .iter()
+                .skip(entries.partition_point(|entry| entry.marker_offset < from))
+        });
+        let mut stable = i64::MIN;
+        entries
+            .take_while(move |entry| std::mem::replace(&mut stable, entry.stable_offset) < to)
+            .filter(move |entry| entry.first_offset < to)
+    }
+
+    /// The offset below which no abort marker is listed to readers any more.
+    pub(in crate::storage) fn floor(&self) -> i64 {
+        self.floor
+    }
+
+    /// No aborted record is left below `floor`.
+    pub(in crate::storage) fn raise_floor(&mut self, floor: i64) {
+        self.floor = self.floor.max(floor);
+        while let Some(oldest) = self.indexes.first_entry()
+            && oldest.get().last_offset < floor
+        {
+            for entry in oldest.remove().entries {
+                self.aborted
+                    .remove(&(entry.producer_id, entry.marker_offset));
+            }
+        }
+    }
+
+    /// The index files of a snapshot, if those on disk are complete below the offset `stored`.
+    pub(in crate::storage) fn index_files(&self, stored: i64) -> Option<IndexFiles> {
+        let files = self
+            .indexes
+            .iter()
+            .map(|(base, index)| (*base, (index.last_offset >= stored).then(|| index.encode())));
+        self.is_used.then(|| files.collect())
+    }
+
+    /// Appends the lines of the snapshot.
+    pub(super) fn write_lines(&self, text: &mut String) {
+        if !self.is_used {
+            return;
+        }
+        // Writing to a String cannot fail.
+        let _ = writeln!(text, "txn floor {}", self.floor);
+        for (id, open) in &self.open {
+            let _ = writeln!(
+                text,
+                "txn open {id} {} {}",
+                open.producer.epoch, open.first_offset
+            );
+        }
+        for (
+            base,
+            TxnIndex {
+                entries,
+                crc,
+                last_offset,
+            },
+        ) in &self.indexes
+        {
+            let _ = writeln!(
+                text,
+                "txn index {base} {last_offset} {} {crc}",
+                entries.len()
+            );
+        }
+    }
+
+    /// Parses one of these lines, without its first word.
+    pub(super) fn parse_line(&mut self, line: &str) -> Option<()> {
+        let (kind, rest) = line.split_once(' ')?;
+        let numbers: Option<Vec<i64>> = rest.split(' ').map(|word| word.parse().ok()).collect();
+        match (kind, numbers?.as_slice()) {
+            ("floor", &[floor]) => (self.is_used, self.floor) = (true, floor),
+            ("open", &[id, epoch, first]) => {
+                let epoch = epoch.try_into().ok()?;
+                self.begin(ProducerEpoch { id, epoch }, first);
+            }
+            ("index", &[base, last_offset, count, crc]) => {
+                self.indexes.entry(base).or_default().last_offset = last_offset;
+                self.unloaded
+                    .push((base, count.try_into().ok()?, crc.try_into().ok()?));
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Loads the index files of a parsed snapshot. They are written before it, so they may have more entries than it lists.
+    ///
+    /// # Errors
+    /// The segment whose index is missing or does not match its checksum.
+    pub(in crate::storage) fn load_indexes(
+        &mut self,
+        read: impl Fn(i64) -> Option<Vec<u8>>,
+    ) -> Result<(), i64> {
+        for (base, count, crc) in std::mem::take(&mut self.unloaded) {
+            if count == 0 {
+                continue;
+            }
+            for entry in Aborted::decode_all(&read(base).ok_or(base)?).take(count) {
+                self.add_aborted(base, entry);
+            }
+            let index = self.indexes.get(&base);
+            index
+                .filter(|index| (index.entries.len(), index.crc) == (count, crc))
+                .ok_or(base)?;
+        }
+        Ok(())
+    }
+}
