@@ -9,7 +9,7 @@ import programs
 class Kafka(programs.Program):
     """Serves as long as the `with` lasts, at `address`."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, settings=None):
         controller, port = programs.free_port(), programs.free_port()
         self.address = f"127.0.0.1:{port}"
         self.settings = programs.properties(
@@ -27,6 +27,7 @@ class Kafka(programs.Program):
                 "transaction.state.log.replication.factor": 1,
                 "transaction.state.log.min.isr": 1,
                 "group.initial.rebalance.delay.ms": 0,
+                **(settings or {}),
             },
         )
         super().__init__("kafka", programs.java("", "kafka.Kafka", directory, self.settings).command, directory)
@@ -34,6 +35,11 @@ class Kafka(programs.Program):
     def __enter__(self):
         format_ = ["kafka.tools.StorageTool", "format", "--standalone", "-t", "MkU3OEVBNTcwNTJENDM2Qg", "-c", self.settings]
         installs.call([*programs.JVM, "-cp", installs.platform_jars(), *format_])
+        return self.start()
+
+    def start(self):
+        """Starts it, also after `stop`."""
+        starts = self.said().count("Kafka Server started") if self.process else 0
         super().__enter__()
-        self.wait_for("the cluster serves", lambda: "Kafka Server started" in self.said())
+        self.wait_for("the cluster serves", lambda: self.said().count("Kafka Server started") > starts)
         return self
