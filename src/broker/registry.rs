@@ -67,6 +67,7 @@ impl FlushRule {
 #[derive(Debug, Default)]
 pub(super) struct Topics {
     by_name: BTreeMap<Box<[u8]>, TopicId>,
+    by_uuid: BTreeMap<TopicUuid, TopicId>,
     slots: slab::Slab<Topic>,
     /// The topic last appended to: a producer mostly stays with one.
     last: Option<TopicId>,
@@ -87,6 +88,10 @@ impl Topics {
 
     pub(super) fn find(&self, name: &[u8]) -> Option<TopicId> {
         self.by_name.get(name).copied()
+    }
+
+    pub(super) fn find_uuid(&self, uuid: TopicUuid) -> Option<&Topic> {
+        self.get(*self.by_uuid.get(&uuid)?)
     }
 
     /// The topic last appended to, where that is its name.
@@ -138,15 +143,17 @@ impl Topics {
     }
 
     pub(super) fn insert(&mut self, topic: Topic) -> TopicId {
-        let name = topic.name.as_bytes().into();
+        let (name, uuid) = (topic.name.as_bytes().into(), topic.uuid);
         let id = TopicId(self.slots.insert(topic));
         self.by_name.insert(name, id);
+        self.by_uuid.insert(uuid, id);
         id
     }
 
     pub(super) fn remove(&mut self, id: TopicId) -> Option<Topic> {
         let topic = self.slots.try_remove(id.0)?;
         self.by_name.remove(topic.name.as_bytes());
+        self.by_uuid.remove(&topic.uuid);
         if self.last == Some(id) {
             self.last = None;
         }

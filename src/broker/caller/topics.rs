@@ -122,8 +122,13 @@ impl<F: Fs> Caller<'_, F> {
         self.visible(Broker::topic_sizes, |(name, _)| Topic(name.as_bytes()))
     }
 
-    pub(crate) fn topics_by_uuid(&self) -> impl Iterator<Item = (TopicUuid, &str)> {
-        self.visible(Broker::topics_by_uuid, |(_, name)| Topic(name.as_bytes()))
+    /// The name of the topic with this id, if the caller may know of it.
+    pub(crate) fn topic_name(&self, uuid: TopicUuid) -> Option<&str> {
+        let mut found = self.visible(
+            |broker| broker.topics.find_uuid(uuid),
+            |topic| Topic(topic.name.as_bytes()),
+        );
+        found.next().map(|topic| &*topic.name)
     }
 
     pub(crate) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {

@@ -217,6 +217,8 @@ impl<F: Fs> Broker<F> {
             name: file.name.as_str().into(),
             uuid: file
                 .id
+                // A copied topic file repeats an id, and requests by id must not reach the wrong topic.
+                .filter(|id| self.topics.find_uuid(*id).is_none())
                 .unwrap_or_else(|| derived_id(&self.cluster_id(), &file.name)),
             overrides,
             partitions: Vec::new(),

@@ -155,13 +155,13 @@ const NEVER: i16 = i16::MAX;
 
 apis! {
     // librdkafka before 2.11.1 compresses nothing with gzip, snappy or lz4 where Produce does not begin at 0.
-    0 Produce 0..=11 served from 3 flexible from 9, produce_fetch::ProduceRequest<'a> => ProduceResponse<'a>;
-    1 Fetch 4..=12 flexible from 12, produce_fetch::FetchRequest<'a> => FetchResponse<'a>;
-    2 ListOffsets 1..=9 flexible from 6, produce_fetch::ListOffsetsRequest<'a> => ListOffsetsResponse<'a>;
-    3 Metadata 0..=12 flexible from 9, topics::MetadataRequest<'a> => MetadataResponse<'a>;
-    8 OffsetCommit 2..=9 flexible from 8, offsets::OffsetCommitRequest<'a> => OffsetCommitResponse<'a>;
-    9 OffsetFetch 1..=9 flexible from 6, offsets::OffsetFetchRequest<'a> => OffsetFetchResponse<'a>;
-    10 FindCoordinator 0..=5 flexible from 3, cluster::FindCoordinatorRequest<'a> => FindCoordinatorResponse<'a>;
+    0 Produce 0..=13 served from 3 flexible from 9, produce_fetch::ProduceRequest<'a> => ProduceResponse<'a>;
+    1 Fetch 4..=18 flexible from 12, produce_fetch::FetchRequest<'a> => FetchResponse<'a>;
+    2 ListOffsets 1..=11 flexible from 6, produce_fetch::ListOffsetsRequest<'a> => ListOffsetsResponse<'a>;
+    3 Metadata 0..=13 flexible from 9, topics::MetadataRequest<'a> => MetadataResponse<'a>;
+    8 OffsetCommit 2..=10 flexible from 8, offsets::OffsetCommitRequest<'a> => OffsetCommitResponse<'a>;
+    9 OffsetFetch 1..=10 flexible from 6, offsets::OffsetFetchRequest<'a> => OffsetFetchResponse<'a>;
+    10 FindCoordinator 0..=6 flexible from 3, cluster::FindCoordinatorRequest<'a> => FindCoordinatorResponse<'a>;
     11 JoinGroup 0..=9 flexible from 6, groups::JoinGroupRequest<'a> => JoinGroupResponse<'a>;
     12 Heartbeat 0..=4 flexible from 4, groups::HeartbeatRequest<'a> => HeartbeatResponse;
     13 LeaveGroup 0..=5 flexible from 4, groups::LeaveGroupRequest<'a> => LeaveGroupResponse<'a>;
@@ -176,7 +176,7 @@ apis! {
     23 OffsetForLeaderEpoch 2..=4 flexible from 4, produce_fetch::OffsetForLeaderEpochRequest<'a> => OffsetForLeaderEpochResponse<'a>;
     32 DescribeConfigs 1..=4 flexible from 4, configs::DescribeConfigsRequest<'a> => DescribeConfigsResponse<'a>;
     33 AlterConfigs 0..=2 flexible from 2, configs::AlterConfigsRequest<'a> => AlterConfigsResponse<'a>;
-    35 DescribeLogDirs 1..=4 flexible from 2, cluster::DescribeLogDirsRequest<'a> => DescribeLogDirsResponse<'a>;
+    35 DescribeLogDirs 1..=5 flexible from 2, cluster::DescribeLogDirsRequest<'a> => DescribeLogDirsResponse<'a>;
     37 CreatePartitions 0..=3 flexible from 2, topics::CreatePartitionsRequest<'a> => CreatePartitionsResponse<'a>;
     42 DeleteGroups 0..=2 flexible from 2, groups::DeleteGroupsRequest<'a> => DeleteGroupsResponse<'a>;
     44 IncrementalAlterConfigs 0..=1 flexible from 1, configs::IncrementalAlterConfigsRequest<'a> => IncrementalAlterConfigsResponse<'a>;

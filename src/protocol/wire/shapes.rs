@@ -110,6 +110,7 @@ impl<'a> OffsetFetchGroupResult<'a> {
             });
             OffsetFetchTopicResult {
                 name: topic.name,
+                topic_id: topic.topic_id,
                 partitions: partitions.collect(),
             }
         });

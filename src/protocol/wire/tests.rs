@@ -322,10 +322,10 @@ fn a_refusal_says_what_is_wrong() {
         "the request's header needs 2 bytes, 1 left"
     );
     assert_eq!(text(&head(71, 0)), "API 71 is not served");
-    assert_eq!(text(&head(0, 12)), "Produce 12 is not served, only 3 to 11");
+    assert_eq!(text(&head(0, 14)), "Produce 14 is not served, only 3 to 13");
     for (key, name) in [
-        (0, "Produce 2 is not served, only 3 to 11"),
-        (1, "Fetch 2 is not served, only 4 to 12"),
+        (0, "Produce 2 is not served, only 3 to 13"),
+        (1, "Fetch 2 is not served, only 4 to 18"),
     ] {
         let advice = "a client that has a setting for Kafka's version needs 2.1.0 or newer there";
         assert_eq!(text(&head(key, 2)), format!("{name}; {advice}"));
@@ -429,6 +429,7 @@ fn a_response_has_the_shape_of_its_version() {
         topics: Some(vec![OffsetFetchTopic {
             name: "t",
             partition_indexes: vec![5],
+            ..OffsetFetchTopic::default()
         }]),
         ..OffsetFetchGroup::default()
     };

@@ -58,7 +58,11 @@ impl Session {
         frame: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> bool {
-        let decoded = decode(frame);
+        let mut names = Vec::new();
+        let mut decoded = decode(frame);
+        if let Ok((_, request)) = &mut decoded {
+            super::topic_ids::resolve(request, &turn.gate.caller(&self.identity), &mut names);
+        }
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
                 let produce =

@@ -10,18 +10,18 @@ use crate::outbox::Outbox;
 use crate::protocol::wire::messages::produce_fetch::{
     FetchPartitionResult, FetchRequest, FetchResponse, FetchTopicResult,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode, Records};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Records, Uuid};
 
 use super::errors::code_of;
 use super::offsets::check_epoch;
 use super::topics::millis;
-use super::{Client, Context, Served, Waiting};
+use super::{Client, Context, Served, Waiting, topic_ids};
 
 /// Partitions in the order of the request: how the answer is put together.
 #[derive(Debug)]
 pub(super) struct Asked {
     call: Call,
-    topics: Vec<(Rc<str>, Vec<AskedPart>)>,
+    topics: Vec<(Rc<str>, Uuid, Vec<AskedPart>)>,
 }
 
 #[derive(Debug)]
@@ -51,7 +51,9 @@ impl Client {
             let name: Rc<str> = topic.topic.into();
             let mut asked = Vec::with_capacity(topic.partitions.len());
             for partition in &topic.partitions {
-                let refused = check_epoch(partition.current_leader_epoch).err();
+                let refused = topic_ids::check(topic.topic, topic.topic_id)
+                    .and(check_epoch(partition.current_leader_epoch))
+                    .err();
                 is_refused |= refused.is_some();
                 if refused.is_none() {
                     parts.push(FetchPart {
@@ -66,7 +68,7 @@ impl Client {
                     refused,
                 });
             }
-            topics.push((name, asked));
+            topics.push((name, topic.topic_id, asked));
         }
         let asked = Asked {
             call: context.call,
@@ -97,7 +99,7 @@ pub(super) fn answer(
 ) {
     let mut fetched = fetched.into_iter();
     let mut pieces: Vec<Vec<Piece>> = Vec::new();
-    let topics = asked.topics.iter().map(|(topic, parts)| {
+    let topics = asked.topics.iter().map(|(topic, topic_id, parts)| {
         let partitions = parts.iter().map(|part| {
             let result = match part.refused {
                 Some(code) => Err(code),
@@ -113,6 +115,7 @@ pub(super) fn answer(
         });
         FetchTopicResult {
             topic,
+            topic_id: *topic_id,
             partitions: partitions.collect(),
         }
     });

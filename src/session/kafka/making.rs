@@ -5,8 +5,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::HashMap;
-
 use crate::api::{Code, ErrorCode as Word, Request as Ask, RequestError, counted};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Outcome};
@@ -20,10 +18,7 @@ use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
 use super::errors::code_of;
 use super::topics::uuid_of;
-use super::{Client, Context, NODE_ID, Served, Shared, configs};
-
-/// Why a topic is not made, with words for people.
-type Refused = (ErrorCode, String);
+use super::{Client, Context, NODE_ID, Refused, Served, Shared, configs, unique};
 
 /// A request whose topics are being made.
 #[derive(Debug)]
@@ -74,18 +69,10 @@ impl Client {
         request: &CreateTopicsRequest<'_>,
         context: &mut Context<'_, F>,
     ) -> Served {
-        let mut named: HashMap<&str, u32> = HashMap::new();
-        for topic in &request.topics {
-            *named.entry(topic.name).or_default() += 1;
-        }
-        let wanted = request.topics.iter().map(|topic| Wanted {
+        let topics = unique(&request.topics, |topic| topic.name).into_iter();
+        let wanted = topics.map(|(topic, once)| Wanted {
             name: topic.name.into(),
-            growth: if named.get(topic.name).is_some_and(|times| *times > 1) {
-                let words = "the topic is named twice".to_owned();
-                Err((ErrorCode::INVALID_REQUEST, words))
-            } else {
-                new_topic(topic, context.shared)
-            },
+            growth: once.and_then(|()| new_topic(topic, context.shared)),
         });
         let making = Making {
             call: context.call,
@@ -102,12 +89,13 @@ impl Client {
         request: &CreatePartitionsRequest<'_>,
         context: &mut Context<'_, F>,
     ) -> Served {
-        let wanted = request.topics.iter().map(|topic| {
+        let topics = unique(&request.topics, |topic| topic.name).into_iter();
+        let wanted = topics.map(|(topic, once)| {
             let assignments = topic.assignments.iter().flatten();
             let assignments = assignments.map(|assignment| assignment.broker_ids.clone());
             Wanted {
                 name: topic.name.into(),
-                growth: Ok(Growth::Partitions {
+                growth: once.map(|()| Growth::Partitions {
                     count: topic.count,
                     assignments: topic.assignments.is_some().then(|| assignments.collect()),
                 }),
@@ -291,7 +279,7 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
     let partitions = match (topic.assignments.len(), topic.num_partitions) {
         (0, -1) => None,
         (0, count) => Some(u32::try_from(count).unwrap_or(0)),
-        (assigned, _) => Some(u32::try_from(assigned).unwrap_or(u32::MAX)),
+        _ => Some(assigned_partitions(topic)?),
     };
     if partitions == Some(0) {
         let words = format!(
@@ -328,6 +316,30 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
         partitions,
         configs,
     })
+}
+
+/// The number of partitions of a new topic whose request assigns them to brokers.
+fn assigned_partitions(topic: &CreatableTopic<'_>) -> Result<u32, Refused> {
+    if (topic.num_partitions, topic.replication_factor) != (-1, -1) {
+        let message = "with a replica assignment, the number of partitions and the replication factor must be -1";
+        return Err((ErrorCode::INVALID_REQUEST, message.to_owned()));
+    }
+    let assignments = topic.assignments.iter();
+    let (mut indexes, brokers): (Vec<_>, Vec<_>) = assignments
+        .map(|one| (one.partition_index, one.broker_ids.clone()))
+        .unzip();
+    indexes.sort_unstable();
+    if let Some((expected, found)) = (0..)
+        .zip(indexes)
+        .find(|(expected, found)| expected != found)
+    {
+        let message = format!(
+            "the assignment has partition {found} in place of {expected}; number the partitions from 0 without gaps"
+        );
+        return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+    }
+    let count = u32::try_from(brokers.len()).unwrap_or(u32::MAX);
+    check_assignments(Some(&brokers), count).map(|()| count)
 }
 
 /// Whether a topic can have so many partitions, which are more than it has, with the new ones on these brokers.

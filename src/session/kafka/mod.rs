@@ -17,9 +17,10 @@ mod groups;
 mod making;
 mod offsets;
 mod produce;
+mod topic_ids;
 mod topics;
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::hash::Hash;
 use std::net::SocketAddr;
@@ -29,7 +30,7 @@ use crate::api::{MemberAnswer, Request as Ask, RequestError, Response as Answer,
 use crate::broker::{Caller, Resumed};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::wire::{self as kafka, Call, Header, Refusal, Request, Response};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, Refusal, Request, Response};
 
 pub(super) use offsets::{Committing, commit};
 pub(super) use produce::{Producing, produce};
@@ -199,6 +200,31 @@ fn once<'a, T, K: Eq + Hash>(named: &'a [T], name: impl Fn(&'a T) -> K) -> Vec<&
     let mut seen = HashSet::new();
     let named = named.iter();
     named.filter(|thing| seen.insert(name(thing))).collect()
+}
+
+/// Why a part of a request failed: the code and the message of the response.
+type Refused = (ErrorCode, String);
+
+/// As [`once`], for requests that change things: a repeated name comes with Kafka's refusal.
+fn unique<'a, T, K: Eq + Hash>(
+    named: &'a [T],
+    name: impl Fn(&'a T) -> K,
+) -> Vec<(&'a T, Result<(), Refused>)> {
+    let mut counts: HashMap<K, usize> = HashMap::new();
+    for thing in named {
+        *counts.entry(name(thing)).or_default() += 1;
+    }
+    let check = |count| match count {
+        1 => Ok(()),
+        _ => Err((
+            ErrorCode::INVALID_REQUEST,
+            "named twice in one request".to_owned(),
+        )),
+    };
+    named
+        .iter()
+        .filter_map(|thing| Some((thing, check(counts.remove(&name(thing))?))))
+        .collect()
 }
 
 impl Client {

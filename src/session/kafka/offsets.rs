@@ -23,10 +23,10 @@ use crate::protocol::wire::messages::produce_fetch::{
     ListOffsetsTopicResult, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
     OffsetForLeaderTopicResult,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
 
 use super::errors::{code_of, code_of_word};
-use super::{Context, Served, once};
+use super::{Context, Served, once, topic_ids};
 
 /// The only leader epoch: one broker leads for ever.
 const EPOCH: i32 = 0;
@@ -43,12 +43,13 @@ const EARLIEST: i64 = -2;
 const LARGEST_TIMESTAMP: i64 = -3;
 const LOCAL_EARLIEST: i64 = -4;
 const TIERED: i64 = -5;
+const PENDING_UPLOAD: i64 = -6;
 
 /// Commits whose answer waits for the flush.
 #[derive(Debug)]
 pub(crate) struct Committing {
     call: Call,
-    topics: Vec<(Box<str>, Vec<Commit>)>,
+    topics: Vec<(Box<str>, Uuid, Vec<Commit>)>,
 }
 
 /// A partition of them, and what the flush decides on or why it was refused.
@@ -115,6 +116,7 @@ fn look_up<F: Fs>(
         LARGEST_TIMESTAMP => 7,
         LOCAL_EARLIEST => 8,
         TIERED => 9,
+        PENDING_UPLOAD => 11,
         EARLIEST.. => 0,
         _ => i16::MAX,
     };
@@ -129,7 +131,7 @@ fn look_up<F: Fs>(
     let at = match timestamp {
         LATEST => return Ok(Some((latest, -1))),
         EARLIEST | LOCAL_EARLIEST => return Ok(Some((earliest, -1))),
-        TIERED => return Ok(None),
+        TIERED | PENDING_UPLOAD => return Ok(None),
         LARGEST_TIMESTAMP => match context.caller.largest_timestamp(target).map_err(code)? {
             Some(largest) => largest,
             None => return Ok(None),
@@ -201,7 +203,7 @@ pub(crate) fn commit<F: Fs>(
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let metadata = partition.committed_metadata.unwrap_or_default();
-            let ticket = match allowed {
+            let ticket = match topic_ids::check(topic.name, topic.topic_id).and(allowed) {
                 Err(code) => Err(code),
                 Ok(()) if metadata.len() > METADATA_BYTES_MAX => {
                     Err(ErrorCode::OFFSET_METADATA_TOO_LARGE)
@@ -219,7 +221,7 @@ pub(crate) fn commit<F: Fs>(
             };
             partitions.push((index, ticket));
         }
-        topics.push((topic.name.into(), partitions));
+        topics.push((topic.name.into(), topic.topic_id, partitions));
     }
     Committing { call, topics }
 }
@@ -255,8 +257,9 @@ pub(super) fn offset_fetch<F: Fs>(
         };
         let topics = topics
             .iter()
-            .map(|(name, partitions)| OffsetFetchTopicResult {
+            .map(|(name, topic_id, partitions)| OffsetFetchTopicResult {
                 name,
+                topic_id: *topic_id,
                 partitions: partitions.iter().map(fetched).collect(),
             });
         OffsetFetchGroupResult {
@@ -349,7 +352,7 @@ impl Committing {
             }),
             Err(code) => *code,
         };
-        let topics = self.topics.iter().map(|(name, partitions)| {
+        let topics = self.topics.iter().map(|(name, topic_id, partitions)| {
             let partitions = partitions.iter();
             let partitions = partitions.map(|(index, result)| OffsetCommitPartitionResult {
                 partition_index: *index,
@@ -357,6 +360,7 @@ impl Committing {
             });
             OffsetCommitTopicResult {
                 name,
+                topic_id: *topic_id,
                 partitions: partitions.collect(),
             }
         });
@@ -377,7 +381,7 @@ fn code_of_commit(code: ErrorCode) -> ErrorCode {
 }
 
 /// A topic's partitions with what is committed of each.
-type CommittedTopic = (String, Vec<CommittedPartition>);
+type CommittedTopic = (String, Uuid, Vec<CommittedPartition>);
 type CommittedPartition = (i32, Result<Option<CommittedOffset>, ErrorCode>);
 
 /// What a group has committed: of all topics where none are named, else of each partition that is.
@@ -394,7 +398,8 @@ fn committed<F: Fs>(
                 let partitions = partitions.into_iter();
                 let partitions = partitions
                     .map(|(number, committed)| (number.cast_signed(), Ok(Some(committed))));
-                (topic, partitions.collect())
+                let id = caller.topic_uuid(topic.as_bytes()).unwrap_or_default();
+                (topic, id, partitions.collect())
             })
             .collect();
     };
@@ -404,13 +409,14 @@ fn committed<F: Fs>(
     for topic in topics {
         let mut partitions = Vec::new();
         for &index in &topic.partition_indexes {
-            if seen.insert((topic.name, index)) {
+            if seen.insert((topic.name, topic.topic_id, index)) {
                 let number = u32::try_from(index).unwrap_or(u32::MAX);
                 let committed = caller.committed_offset(group, topic.name, number);
-                partitions.push((index, committed.map_err(|error| code_of(&error))));
+                let known = topic_ids::check(topic.name, topic.topic_id);
+                partitions.push((index, known.and(committed.map_err(|error| code_of(&error)))));
             }
         }
-        found.push((topic.name.to_owned(), partitions));
+        found.push((topic.name.to_owned(), topic.topic_id, partitions));
     }
     found
 }

@@ -10,11 +10,11 @@ use crate::protocol::wire::messages::produce_fetch::{
     InitProducerIdRequest, InitProducerIdResponse, ProducePartitionResult, ProduceRequest,
     ProduceResponse, ProduceTopicResult, RecordError,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
 
 use super::errors::{code_of, code_of_word};
 use super::offsets::target;
-use super::{Context, Served};
+use super::{Context, Served, topic_ids};
 
 /// From this version on clients know zstd.
 const ZSTD_FROM: i16 = 7;
@@ -25,7 +25,7 @@ pub(crate) struct Producing {
     call: Call,
     /// Whether the client wants no answer.
     is_silent: bool,
-    topics: Vec<(Box<str>, Vec<Produced>)>,
+    topics: Vec<(Box<str>, Uuid, Vec<Produced>)>,
 }
 
 /// A partition of it.
@@ -42,7 +42,7 @@ pub(crate) fn produce<F: Fs>(
     caller: &mut Caller<'_, F>,
 ) -> Producing {
     let refused = match request.acks {
-        _ if request.transactional_id.is_some() => {
+        _ if request.transactional_id.is_some_and(|id| !id.is_empty()) => {
             Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
         }
         -1..=1 => None,
@@ -51,6 +51,9 @@ pub(crate) fn produce<F: Fs>(
     let knows_zstd = call.version >= ZSTD_FROM;
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in &request.topic_data {
+        let refused = topic_ids::check(topic.name, topic.topic_id)
+            .err()
+            .or(refused);
         let partitions = topic.partition_data.iter().map(|partition| {
             let result = if let Some(code) = refused {
                 Err((code, refusal(code)))
@@ -66,7 +69,7 @@ pub(crate) fn produce<F: Fs>(
             }
         });
         let partitions = partitions.collect();
-        topics.push((topic.name.into(), partitions));
+        topics.push((topic.name.into(), topic.topic_id, partitions));
     }
     Producing {
         call,
@@ -102,7 +105,7 @@ impl Producing {
     #[must_use]
     pub(crate) fn answer<F: Fs>(&self, gate: &Gate<'_, F>, out: &mut Outbox) -> bool {
         let mut is_good = true;
-        let topics = self.topics.iter().map(|(name, partitions)| {
+        let topics = self.topics.iter().map(|(name, topic_id, partitions)| {
             let partitions = partitions.iter().map(|partition| {
                 let result = partition.decided(gate);
                 is_good &= result.error_code == ErrorCode::NONE;
@@ -110,6 +113,7 @@ impl Producing {
             });
             ProduceTopicResult {
                 name,
+                topic_id: *topic_id,
                 partition_responses: partitions.collect(),
             }
         });
@@ -179,6 +183,7 @@ fn refusal(code: ErrorCode) -> RequestError {
     RequestError::new(
         Word::InvalidRecord,
         match code {
+            ErrorCode::UNKNOWN_TOPIC_ID => "no topic has this id".to_owned(),
             ErrorCode::INVALID_REQUIRED_ACKS => "acks is -1, 0 or 1".to_owned(),
             _ => "transactions are not served".to_owned(),
         },

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::api::{Request as Ask, RequestError, Response as Answer};
@@ -14,14 +13,15 @@ use crate::protocol::wire::messages::produce_fetch::{
     DeleteRecordsTopicResult,
 };
 use crate::protocol::wire::messages::topics::{
-    DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse, MetadataBroker,
-    MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
+    DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
+    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 
 use super::errors::code_of;
 use super::offsets::target;
-use super::{Client, Context, NODE_ID, Served, configs, once};
+use super::topic_ids::NO_ID;
+use super::{Client, Context, NODE_ID, Refused, Served, configs, once, unique};
 
 /// A topic as a response names it, with the number of its partitions or an error.
 type Found = (String, Result<u32, ErrorCode>);
@@ -34,7 +34,6 @@ impl Client {
     ) -> Served {
         self.name_in_log(context);
         let asked = request.topics.as_deref().unwrap_or_default();
-        let names = Names::of(asked.iter().any(|topic| topic.name.is_none()), context);
         let mut unknown_ids = Vec::new();
         let mut found: Vec<Found> = Vec::new();
         if request.topics.is_none() {
@@ -44,12 +43,22 @@ impl Client {
                 .map(|(name, n)| (name.to_owned(), Ok(n)))
                 .collect();
         }
-        for topic in once(asked, |topic| (topic.name, topic.topic_id)) {
-            match topic.name.or_else(|| names.get(topic.topic_id)) {
+        for topic in once(asked, |topic| {
+            (
+                topic.name.filter(|_| topic.topic_id == NO_ID),
+                topic.topic_id,
+            )
+        }) {
+            // Java's admin client sends an empty name with an id.
+            let name = match topic.topic_id {
+                NO_ID => topic.name,
+                id => context.caller.topic_name(id),
+            };
+            match name.map(str::to_owned) {
                 Some(name) => {
                     let may_create = request.allow_auto_topic_creation;
-                    let partitions = find_or_create(name, may_create, context);
-                    found.push((name.to_owned(), partitions));
+                    let partitions = find_or_create(&name, may_create, context);
+                    found.push((name, partitions));
                 }
                 None => unknown_ids.push(topic.topic_id),
             }
@@ -103,29 +112,19 @@ pub(super) fn delete_topics<F: Fs>(
     request: &DeleteTopicsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let topics = request.topics.iter();
-    let names = Names::of(topics.clone().any(|topic| topic.name.is_none()), context);
     let mut results = Vec::new();
-    for topic in &request.topics {
-        let name = topic.name.or_else(|| names.get(topic.topic_id));
-        let result = match name {
-            None => Err((
-                ErrorCode::UNKNOWN_TOPIC_ID,
-                "no topic has this id".to_owned(),
-            )),
-            Some(name) => {
-                let uuid = uuid_of(&context.caller, name);
-                let deleted = context.ask(&Ask::Delete(name.as_bytes()));
-                let deleted = deleted.map(|_| uuid);
-                deleted.map_err(|error| (code_of(&error), error.message))
-            }
-        };
-        results.push((name, result));
+    for (topic, once) in unique(&request.topics, |topic| (topic.name, topic.topic_id)) {
+        let name = topic
+            .name
+            .or_else(|| context.caller.topic_name(topic.topic_id))
+            .map(str::to_owned);
+        let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
+        results.push((topic, name, result));
     }
-    let responses = topics.zip(&results).map(|(topic, (name, result))| {
+    let responses = results.iter().map(|(topic, name, result)| {
         let error = result.as_ref().err();
         DeletableTopicResult {
-            name: *name,
+            name: name.as_deref(),
             topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
             error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
             error_message: error.map(|(_, message)| message.as_str()),
@@ -135,6 +134,31 @@ pub(super) fn delete_topics<F: Fs>(
         responses: responses.collect(),
         ..DeleteTopicsResponse::default()
     })
+}
+
+/// Deletes a topic and returns its id. `name` is the request's, or that of the request's id.
+fn delete_topic<F: Fs>(
+    topic: &DeleteTopicState<'_>,
+    name: Option<&str>,
+    context: &mut Context<'_, F>,
+) -> Result<Uuid, Refused> {
+    if topic.name.is_some() == (topic.topic_id != NO_ID) {
+        return Err((
+            ErrorCode::INVALID_REQUEST,
+            "give either the topic's name or its id".to_owned(),
+        ));
+    }
+    let name = name.ok_or_else(|| {
+        (
+            ErrorCode::UNKNOWN_TOPIC_ID,
+            "no topic has this id".to_owned(),
+        )
+    })?;
+    let id = uuid_of(&context.caller, name);
+    let deleted = context.ask(&Ask::Delete(name.as_bytes()));
+    deleted
+        .map(|_| id)
+        .map_err(|error| (code_of(&error), error.message))
 }
 
 pub(super) fn delete_records<F: Fs>(
@@ -189,23 +213,6 @@ fn trim<F: Fs>(
     match trimmed.map_err(code)? {
         Answer::Trimmed { earliest, .. } => Ok(earliest),
         _ => Ok(offset),
-    }
-}
-
-/// Names of topics by their ids, where a request needs them.
-struct Names(HashMap<Uuid, String>);
-
-impl Names {
-    fn of<F: Fs>(is_needed: bool, context: &Context<'_, F>) -> Self {
-        if !is_needed {
-            return Self(HashMap::new());
-        }
-        let topics = context.caller.topics_by_uuid();
-        Self(topics.map(|(uuid, name)| (uuid, name.to_owned())).collect())
-    }
-
-    fn get(&self, uuid: Uuid) -> Option<&str> {
-        self.0.get(&uuid).map(String::as_str)
     }
 }
 

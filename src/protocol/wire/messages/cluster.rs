@@ -122,6 +122,7 @@ messages! {
         topics: Vec<LogDirTopicResult<'a>>,
         total_bytes: i64 [4..] = -1,
         usable_bytes: i64 [4..] = -1,
+        is_cordoned: bool [5..],
     }
     /// A topic of a [`DescribeLogDirsResponse`].
     LogDirTopicResult<'a> {

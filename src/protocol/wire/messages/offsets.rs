@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::{ErrorCode, Uuid};
 
 messages! {
     /// Commits offsets.
@@ -17,7 +17,8 @@ messages! {
     }
     /// A topic of an [`OffsetCommitRequest`].
     OffsetCommitTopic<'a> {
-        name: &'a str,
+        name: &'a str [..=9],
+        topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitPartition<'a>>,
     }
     /// A partition of an [`OffsetCommitRequest`].
@@ -46,7 +47,8 @@ messages! {
     }
     /// A topic of an [`OffsetFetchRequest`].
     OffsetFetchTopic<'a> {
-        name: &'a str,
+        name: &'a str [..=9],
+        topic_id: Uuid [10..],
         partition_indexes: Vec<i32>,
     }
 
@@ -74,7 +76,8 @@ messages! {
     }
     /// A topic of an [`OffsetCommitResponse`].
     OffsetCommitTopicResult<'a> {
-        name: &'a str,
+        name: &'a str [..=9],
+        topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitPartitionResult>,
     }
     /// A partition of an [`OffsetCommitResponse`].
@@ -98,7 +101,8 @@ messages! {
     }
     /// A topic of an [`OffsetFetchResponse`].
     OffsetFetchTopicResult<'a> {
-        name: &'a str,
+        name: &'a str [..=9],
+        topic_id: Uuid [10..],
         partitions: Vec<OffsetFetchPartitionResult<'a>>,
     }
     /// A partition of an [`OffsetFetchResponse`].

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::protocol::wire::{ErrorCode, Records};
+use crate::protocol::wire::{ErrorCode, Records, Uuid};
 
 messages! {
     /// Appends a batch to each of some partitions.
@@ -15,7 +15,8 @@ messages! {
     }
     /// A topic of a [`ProduceRequest`].
     ProduceTopic<'a> {
-        name: &'a str,
+        name: &'a str [..=12],
+        topic_id: Uuid [13..],
         partition_data: Vec<ProducePartition<'a>>,
     }
     /// A partition of a [`ProduceRequest`].
@@ -26,7 +27,7 @@ messages! {
 
     /// Reads record batches from some partitions.
     FetchRequest<'a> {
-        replica_id: i32 = -1,
+        replica_id: i32 [..=14] = -1,
         max_wait_ms: i32,
         min_bytes: i32,
         max_bytes: i32 = i32::MAX,
@@ -41,7 +42,8 @@ messages! {
     }
     /// A topic of a [`FetchRequest`].
     FetchTopic<'a> {
-        topic: &'a str,
+        topic: &'a str [..=12],
+        topic_id: Uuid [13..],
         partitions: Vec<FetchPartition>,
     }
     /// A partition of a [`FetchRequest`].
@@ -55,7 +57,8 @@ messages! {
     }
     /// A topic that a fetch session no longer has.
     ForgottenTopic<'a> {
-        topic: &'a str,
+        topic: &'a str [..=12],
+        topic_id: Uuid [13..],
         partitions: Vec<i32>,
     }
 
@@ -64,6 +67,7 @@ messages! {
         replica_id: i32,
         isolation_level: i8 [2..],
         topics: Vec<ListOffsetsTopic<'a>>,
+        timeout_ms: i32 [10..],
     }
     /// A topic of a [`ListOffsetsRequest`].
     ListOffsetsTopic<'a> {
@@ -129,7 +133,8 @@ messages! {
     }
     /// A topic of a [`ProduceResponse`].
     ProduceTopicResult<'a> {
-        name: &'a str,
+        name: &'a str [..=12],
+        topic_id: Uuid [13..],
         partition_responses: Vec<ProducePartitionResult<'a>>,
     }
     /// A partition of a [`ProduceResponse`].
@@ -158,7 +163,8 @@ messages! {
     }
     /// A topic of a [`FetchResponse`].
     FetchTopicResult<'a> {
-        topic: &'a str,
+        topic: &'a str [..=12],
+        topic_id: Uuid [13..],
         partitions: Vec<FetchPartitionResult<'a>>,
     }
     /// A partition of a [`FetchResponse`].

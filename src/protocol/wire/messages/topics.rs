@@ -90,6 +90,7 @@ messages! {
         controller_id: i32 [1..] = -1,
         topics: Vec<MetadataTopicResult<'a>>,
         cluster_authorized_operations: i32 [8..=10] = OPERATIONS_NOT_ASKED,
+        error_code: ErrorCode [13..],
     }
     /// A broker of a [`MetadataResponse`].
     MetadataBroker<'a> {
