@@ -58,7 +58,7 @@ A .index prints offset and position of each row, a .timeindex timestamp and offs
 /// # Errors
 /// A file cannot be read, or is none of these three.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let out = BufWriter::with_capacity(64 * 1024, io::stdout().lock());
+    let out = BufWriter::with_capacity(64 * 1024, super::stdio::stdout());
     let mut dump = Dump {
         style: Style {
             json: args.json,

@@ -114,7 +114,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         && let Some(words) = old.warning(topic, |name| sink.config(topic, name))
     {
         // A reader who has gone away missed nothing.
-        let _ = writeln!(io::stderr(), "mini-broker: {words}");
+        let _ = writeln!(super::stdio::stderr(), "mini-broker: {words}");
     }
     let finished = finished.and(sink.close());
     report(args, sink.stored(), damage, done.and(finished))
@@ -160,7 +160,7 @@ fn report(
     }
     // A reader who has gone away missed nothing.
     let _ = writeln!(
-        io::stdout(),
+        super::stdio::stdout(),
         "imported {} of {file} into {}",
         counted(count, "record"),
         place(args)

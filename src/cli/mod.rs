@@ -24,6 +24,7 @@ pub mod shell;
 mod signals;
 mod spoken;
 mod stderr;
+mod stdio;
 mod stored;
 mod tail;
 mod target;
@@ -31,7 +32,7 @@ pub mod topics;
 pub mod verify;
 
 use std::ffi::OsString;
-use std::io::{self, Write};
+use std::io::Write;
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -177,7 +178,7 @@ fn print_help_of(args: &[OsString]) -> ExitCode {
         }
     }
     // Nobody there to read it is no reason to end otherwise.
-    let _ = write!(io::stderr(), "{}", command.render_long_help());
+    let _ = write!(stdio::stderr(), "{}", command.render_long_help());
     ExitCode::from(2)
 }
 
@@ -188,7 +189,9 @@ pub(crate) fn start_log(level: log::LevelFilter) {
 
 fn log_builder(level: log::LevelFilter) -> env_logger::Builder {
     let environment = env_logger::Env::default().default_filter_or(level.as_str());
-    env_logger::Builder::from_env(environment)
+    let mut builder = env_logger::Builder::from_env(environment);
+    builder.target(env_logger::Target::Pipe(Box::new(stdio::stderr())));
+    builder
 }
 
 /// Starts the log of a command that talks to a broker: what a person has to know while it runs, a line each. `RUST_LOG` makes it a log with times.
@@ -196,8 +199,7 @@ pub(crate) fn start_words() {
     if std::env::var_os("RUST_LOG").is_some() {
         return start_log(log::LevelFilter::Warn);
     }
-    env_logger::Builder::new()
-        .filter_level(log::LevelFilter::Warn)
+    log_builder(log::LevelFilter::Warn)
         .format(|out, record| writeln!(out, "mini-broker: {}", record.args()))
         .init();
 }
@@ -205,7 +207,7 @@ pub(crate) fn start_words() {
 /// Prints `--help` or `--version`.
 fn print(answer: &clap::Error) -> ExitCode {
     // A reader who has gone away missed nothing.
-    let _ = answer.print();
+    let _ = write!(stdio::stdout(), "{}", answer.render());
     ExitCode::SUCCESS
 }
 

@@ -19,7 +19,6 @@ use crate::storage::data_dir::is_topic_name;
 use crate::sys::is_reader_gone;
 
 use super::failure::{Failure, Stop, failure};
-use super::screen::Screen;
 
 /// Bytes of a group's name at most.
 const GROUP_NAME_BYTES_MAX: usize = 249;
@@ -270,7 +269,7 @@ impl Rows {
 
 /// Writes to stdout.
 pub(super) fn write_out(bytes: &[u8]) -> Result<(), Stop> {
-    let mut stdout = Screen::new(io::stdout().lock());
+    let mut stdout = super::stdio::stdout();
     stdout
         .write_all(bytes)
         .and_then(|()| stdout.flush())
@@ -335,7 +334,7 @@ impl Progress {
     pub(super) fn tell(&self, line: &str) {
         let tell = || {
             // Nobody there to read it is no reason to stop.
-            let _ = writeln!(io::stderr(), "mini-broker: {line}");
+            let _ = writeln!(super::stdio::stderr(), "mini-broker: {line}");
         };
         match &self.bar {
             Some(bar) => bar.suspend(tell),

@@ -6,7 +6,7 @@ mod json;
 mod ledger;
 
 use std::fs;
-use std::io::{self, BufRead, IsTerminal};
+use std::io::{self, IsTerminal};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -350,12 +350,10 @@ impl Lines {
     fn next(&mut self) -> Result<Option<&[u8]>, Failure> {
         self.line.clear();
         self.number += 1;
-        let stdin = io::stdin();
-        let len = stdin
-            .lock()
-            .read_until(b'\n', &mut self.line)
+        super::stdio::stdin()
+            .read_line(&mut self.line)
             .map_err(|e| Failure::Failed(format!("cannot read stdin: {e}")))?;
-        if len == 0 {
+        if self.line.is_empty() {
             return Ok(None);
         }
         let mut line = self.line.as_slice();

@@ -84,7 +84,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         );
     }
     // A reader who has gone away missed nothing.
-    let _ = io::stdout().lock().write_all(report.text.as_bytes());
+    let _ = super::stdio::stdout().write_all(report.text.as_bytes());
     result.map_err(|error| Failure::Failed(error.to_string()))
 }
 

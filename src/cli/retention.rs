@@ -104,7 +104,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
     }
     found.apply_total(args.retention_total_bytes);
-    let mut out = io::stdout().lock();
+    let mut out = super::stdio::stdout();
     for line in &found.lines {
         if writeln!(out, "{}", line.text(args.json)).is_err() {
             return Ok(ExitCode::SUCCESS);

@@ -3,14 +3,14 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 
 use crate::text::printable;
 
 /// The longest character in UTF-8.
 const CHARACTER_BYTES_MAX: usize = 4;
 
-/// Stdout, or what stands for it.
+/// Stdout or stderr.
 #[derive(Debug)]
 pub(super) struct Screen<W> {
     out: W,
@@ -20,11 +20,10 @@ pub(super) struct Screen<W> {
 }
 
 impl<W: Write> Screen<W> {
-    /// A writer to stdout, by way of `out`.
-    pub(super) fn new(out: W) -> Self {
+    pub(super) fn new(out: W, is_terminal: bool) -> Self {
         Self {
             out,
-            is_terminal: io::stdout().is_terminal(),
+            is_terminal,
             begun: Vec::new(),
         }
     }

@@ -264,7 +264,7 @@ fn announce(mut addresses: Vec<Address>, data_dir: &Path) {
     let (done, written) = mpsc::channel();
     // Where stdout is a full pipe, serving goes on without its reader.
     thread::spawn(move || {
-        let mut stdout = std::io::stdout().lock();
+        let mut stdout = super::stdio::stdout();
         let result = stdout.write_all(line.as_bytes());
         // Nobody waits any more when it took too long.
         let _ = done.send(result.and_then(|()| stdout.flush()));

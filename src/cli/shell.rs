@@ -22,7 +22,6 @@ use crate::protocol::line::verbs::{self, Kind};
 use super::client::{Payload, Rest, connect, held_back, is_idle, rest_of, verb};
 use super::failure::{Failure, Stop};
 use super::online::Connect;
-use super::screen::Screen;
 use super::spoken::{Argument, Spoken, Stdin, Takes};
 use super::start_words;
 use super::tail::{Interrupt, Stream, println_quietly};
@@ -69,7 +68,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut shell = Shell {
         client,
         interrupt,
-        out: Screen::new(BufWriter::new(io::stdout().lock())),
+        out: BufWriter::new(super::stdio::stdout()),
         is_terminal: io::stdout().is_terminal(),
         had_error: false,
         next: None,

@@ -33,7 +33,10 @@ fn ends() -> Arc<AtomicBool> {
 /// Prepares a process that has just started.
 pub(super) fn prepare() {
     if let Err(e) = try_prepare() {
-        let _ = writeln!(io::stderr(), "mini-broker: signals may be lost: {e}");
+        let _ = writeln!(
+            super::stdio::stderr(),
+            "mini-broker: signals may be lost: {e}"
+        );
     }
 }
 

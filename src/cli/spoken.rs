@@ -73,9 +73,7 @@ impl Stdin {
     fn fill(&mut self) -> Result<(), Stop> {
         let len = self.bytes.len();
         self.bytes.resize(len + STDIN_CHUNK_BYTES, 0);
-        let result = io::stdin()
-            .lock()
-            .read(self.bytes.get_mut(len..).unwrap_or_default());
+        let result = super::stdio::stdin().read(self.bytes.get_mut(len..).unwrap_or_default());
         self.bytes
             .truncate(len + result.as_ref().copied().unwrap_or(0));
         match result {

@@ -7,7 +7,7 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::File;
-use std::io::{self, ErrorKind, Write};
+use std::io::{self, Write};
 use std::os::fd::AsFd;
 use std::panic;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -27,9 +27,6 @@ const QUEUE_BYTES_MAX: usize = 1 << 20;
 /// How long the end of the process waits for the queue to become empty.
 const END_WAIT: Duration = Duration::from_secs(1);
 
-/// How long the writer pauses when another process has made stderr non-blocking and the pipe is full.
-const FULL_PAUSE: Duration = Duration::from_millis(50);
-
 /// The queue of this process; none where stderr is a file, which never waits for a reader.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
@@ -41,7 +38,7 @@ pub(super) fn start_log(level: LevelFilter) {
         let writer = Arc::clone(&queue);
         let started = thread::Builder::new()
             .name("stderr".to_owned())
-            .spawn(move || writer.write_out(&mut io::stderr()));
+            .spawn(move || writer.write_out(&mut super::stdio::stderr()));
         // Without a thread the log is written as by any other program.
         if started.is_ok() {
             builder.target(Target::Pipe(Box::new(Lines(Arc::clone(&queue)))));
@@ -67,7 +64,7 @@ pub fn say(line: &str) {
         queue.finish(END_WAIT);
     } else {
         // Nobody there to read it is no reason to end otherwise.
-        let _ = io::stderr().write_all(line.as_bytes());
+        let _ = super::stdio::stderr().write_all(line.as_bytes());
     }
 }
 
@@ -131,9 +128,10 @@ impl Queue {
             let bytes = std::mem::take(&mut waiting.bytes);
             let dropped = std::mem::take(&mut waiting.dropped);
             drop(waiting);
-            write_whole(out, &bytes);
+            // An error means that nobody will ever read it.
+            let _ = out.write_all(&bytes);
             if dropped > 0 {
-                write_whole(out, missing(dropped).as_bytes());
+                let _ = out.write_all(missing(dropped).as_bytes());
             }
         }
     }
@@ -152,19 +150,6 @@ fn missing(lines: u64) -> String {
     let seconds = now.replace_nanosecond(0).unwrap_or(now);
     let time = seconds.format(&Rfc3339).unwrap_or_default();
     format!("[{time} WARN  mini_broker] nobody read this log; lines missing: {lines}\n")
-}
-
-/// Writes all of it. An error means that nobody will ever read it.
-fn write_whole(out: &mut dyn Write, mut bytes: &[u8]) {
-    while !bytes.is_empty() {
-        match out.write(bytes) {
-            Ok(0) => return,
-            Ok(written) => bytes = bytes.get(written..).unwrap_or_default(),
-            Err(e) if e.kind() == ErrorKind::Interrupted => {}
-            Err(e) if e.kind() == ErrorKind::WouldBlock => thread::sleep(FULL_PAUSE),
-            Err(_) => return,
-        }
-    }
 }
 
 /// Takes the lines that the logger writes, each in one piece.

@@ -277,7 +277,7 @@ impl<'s> Stream<'s> {
 /// A word to the person, beside the replies.
 pub(super) fn println_quietly(text: &str) {
     // Nobody there to read it is no reason to stop.
-    let _ = writeln!(io::stderr(), "{text}");
+    let _ = writeln!(super::stdio::stderr(), "{text}");
 }
 
 /// Ctrl-C as something that can be waited for during a tail; otherwise it ends the process, as ever.

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, BufWriter, Write};
+use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -44,7 +44,7 @@ Examples:
 /// It is no data directory, or cannot be read.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
-    let mut out = BufWriter::new(io::stdout().lock());
+    let mut out = BufWriter::new(super::stdio::stdout());
     let mut damaged = 0;
     let result = check(args, &mut out, &mut damaged);
     finish(result, || damaged)

@@ -9,6 +9,7 @@
 mod consume;
 mod groups;
 mod lost;
+mod pipes;
 mod produce;
 mod terminal;
 mod topics;
