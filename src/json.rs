@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::format::headers;
 use crate::record::StoredRecord;
-use crate::text::is_plain;
+use crate::text::{is_harmless, is_plain};
 
 /// Appends a number in decimal.
 pub fn integer(number: impl itoa::Integer, out: &mut Vec<u8>) {
@@ -95,13 +95,23 @@ pub fn record_members(partition: u32, stored: &StoredRecord<'_>, out: &mut Vec<u
     }
 }
 
-/// Appends a string with its quotes and escapes.
+/// Appends a string with its quotes and escapes. It also escapes the control characters that JSON allows, because terminals obey them.
 pub fn string(text: &str, out: &mut Vec<u8>) {
     let start = out.len();
     // A string always serialises and a Vec takes every byte; should that ever change, the line stays JSON.
     if serde_json::to_writer(&mut *out, text).is_err() {
         out.truncate(start);
         out.extend_from_slice(b"null");
+    }
+    if text.chars().all(|c| c < '\x7f' || is_harmless(c)) {
+        return;
+    }
+    for character in String::from_utf8_lossy(&out.split_off(start)).chars() {
+        if is_harmless(character) {
+            out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+        } else {
+            out.extend_from_slice(format!("\\u{:04x}", u32::from(character)).as_bytes());
+        }
     }
 }
 
@@ -196,5 +206,17 @@ impl Object<'_> {
     pub fn flag(&mut self, name: &str, flag: bool) -> &mut Self {
         let word: &[u8] = if flag { b"true" } else { b"false" };
         self.value(name, |out| out.extend_from_slice(word))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn strings_hold_no_character_that_a_terminal_obeys() {
+        let text = "\u{9b}31m\x7f\x1b\u{202e}\"ä\n";
+        let mut out = b"[".to_vec();
+        super::string(text, &mut out);
+        let expected = r#"["\u009b31m\u007f\u001b\u202e\"ä\n""#;
+        assert_eq!(String::from_utf8_lossy(&out), expected);
     }
 }

@@ -38,7 +38,7 @@ pub(crate) fn printable(text: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// No control character, and none that changes the direction of those behind it.
-fn is_harmless(character: char) -> bool {
+pub(crate) fn is_harmless(character: char) -> bool {
     match character {
         '\t' | '\n' => true,
         '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => false,
