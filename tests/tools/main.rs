@@ -8,6 +8,7 @@
 #[path = "../harness/mod.rs"]
 mod harness;
 
+mod backup;
 mod completions;
 mod dump;
 mod import;
