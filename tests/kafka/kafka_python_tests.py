@@ -6,6 +6,7 @@ import re
 
 import broker
 import installs
+from outcomes import FAILED, PASSED, SKIPPED, judge
 
 PACKAGE = "kafka-python==3.0.12"
 OTHERS = ["pytest==9.2.0", "pytest-timeout==2.4.0", "py==1.11.0", "python-snappy==0.7.3", "lz4==4.4.5", "zstandard==0.25.0"]
@@ -39,22 +40,25 @@ class ExternalService:
 SpawnedService = None
 '''
 
+# Tests that skip themselves, and why. Any other skip fails the suite.
+SKIPS = {}
+
 
 def run():
     directory, python = source(), installs.python(PACKAGE, *OTHERS)
     chosen = [f"--ignore={file}" for file in LEFT_OUT] + ["-k", "not transactional and not acls"]
-    command = [python, "-m", "pytest", "-rfE", "--tb=short", "--show-capture=no", "-p", "no:cacheprovider", "test/integration", *chosen]
+    command = [python, "-m", "pytest", "-vv", "-rfE", "--tb=short", "--show-capture=no", "-p", "no:cacheprovider", "test/integration", *chosen]
     with broker.Broker(["--config", "num.partitions=4"]) as address:
         # The tests ask for a directory of Kafka, also where they start none.
         settings = {"KAFKA_URI": f"kafka://{address}", "KAFKA_VERSION": KAFKA_VERSION, "KAFKA_ROOT": directory}
         said = installs.finish(command, directory, 900, **settings).stdout
     if not re.search(r"^=+ .*\d+ passed", said, re.MULTILINE):
         raise AssertionError(f"no test passed: {said[-600:]}")
-    faults = dict(re.findall(r"^(?:FAILED|ERROR) \S+::(\S+)(?: - (.*))?$", said, re.MULTILINE))
-    wrong = [f"{test}: {reason}" for test, reason in faults.items() if test not in FAILURES and test.split("[")[0] not in UNSTABLE]
-    wrong += [f"{test} passes now: take it from FAILURES" for test in FAILURES if test not in faults]
-    if wrong:
-        raise AssertionError("\n" + "\n".join(wrong))
+    reasons = dict(re.findall(r"^(?:FAILED|ERROR) \S+::(\S+) - (.*)$", said, re.MULTILINE))
+    outcomes = {"PASSED": PASSED, "XPASS": PASSED, "SKIPPED": SKIPPED, "XFAIL": SKIPPED}
+    rows = re.findall(r"^test/\S+::(\S+) ([A-Z]+)(.*?) *\[", said, re.MULTILINE)
+    results = {test: (outcomes.get(word, FAILED), reasons.get(test, rest)) for test, word, rest in rows if test.split("[")[0] not in UNSTABLE}
+    judge("kafka-python", results, FAILURES, SKIPS)
 
 
 def source():

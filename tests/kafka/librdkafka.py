@@ -1,10 +1,13 @@
 """librdkafka's own test programs, as its npm package carries them: those that need a broker, but no transactions, TLS, SASL or Kafka scripts."""
 
 import os
+import re
+import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import broker
 import installs
+from outcomes import FAILED, PASSED, SKIPPED, judge
 
 PACKAGE = "node-rdkafka@3.6.1"
 
@@ -21,30 +24,42 @@ FAILURES = {
     "0092": "it sets message.format.version, which Kafka 4 does not know either",
 }
 
+# Tests that skip themselves, and why. Any other skip fails the suite.
+SKIPS = {}
+
 
 def run():
     directory = runner()
     numbers = os.environ.get("TESTS", TESTS).replace(",", " ").split()
-    with broker.Broker(["--config", "num.partitions=4"]) as address, ThreadPoolExecutor(3) as threads:
-        settings = os.path.join(directory, "test.conf")
-        with open(settings, "w", encoding="utf-8") as file:
-            file.write(f"metadata.broker.list={address}\nbroker.address.family=v4\ntest.topic.random=true\n")
-        faults = dict(zip(numbers, threads.map(lambda number: fault(directory, number), numbers)))
-    wrong = [f"{number}: {said}" for number, said in faults.items() if said and number not in FAILURES]
-    wrong += [f"{number} passes now: take it from FAILURES" for number, said in faults.items() if not said and number in FAILURES]
-    if wrong:
-        raise AssertionError("\n" + "\n".join(wrong))
+    results = {}
+    with broker.Broker(["--config", "num.partitions=4"]) as address, tempfile.NamedTemporaryFile("w") as settings, ThreadPoolExecutor(6) as threads:
+        settings.write(f"metadata.broker.list={address}\nbroker.address.family=v4\ntest.topic.random=true\n")
+        settings.flush()
+        for found in threads.map(lambda number: run_test(directory, settings.name, number), numbers):
+            results |= found
+    judge("librdkafka", results, FAILURES, SKIPS)
 
 
-def fault(directory, number):
-    """What a test says of its failure; nothing where it passes."""
-    # Quick, one at a time, on plain connections, and nothing that needs no broker.
-    command = ["./test-runner", "-p1", "-Q", "-E", "-L"]
+def run_test(directory, settings, number):
+    """The outcome of a test, and of each subtest that passed or skipped itself."""
+    # One at a time, on plain connections, and nothing that needs no broker. Not -Q, which drops subtests silently.
+    command = ["./test-runner", "-p1", "-E", "-L"]
+    env = {"TESTS": number, "TEST_KAFKA_VERSION": "3.4.0", "RDKAFKA_TEST_CONF": settings, "LD_LIBRARY_PATH": "../src:../src-cpp"}
     try:
-        installs.call(command, directory, 180, TESTS=number, TEST_KAFKA_VERSION="3.4.0", LD_LIBRARY_PATH="../src:../src-cpp")
+        done = installs.finish(command, directory, 1200, **env)
     except AssertionError as error:
-        return str(error)
-    return None
+        return {number: (FAILED, str(error))}
+    output = re.sub(r"\x1b\[[0-9;]*m", "", done.stdout + done.stderr)
+    subtests = re.findall(r"\[ (\w+):\d+.*: (PASS|SKIP)(.*) \]$", output, re.MULTILINE)
+    results = {f"{number}/{name}": (PASSED if word == "PASS" else SKIPPED, rest) for name, word, rest in sorted(subtests)}
+    rows = re.findall(rf"^\| {number}_\S+ +\| +(\w+) \|.*?\|(.*)", output, re.MULTILINE)
+    if done.returncode:
+        failure = output.find("TEST FAILURE")
+        results[number] = (FAILED, output[failure:][:600] if failure >= 0 else output[-600:])
+    else:
+        ran = any(word == "PASSED" for word, _ in rows) and (not subtests or any(word == "PASS" for _, word, _ in subtests))
+        results[number] = (PASSED if ran else SKIPPED, "".join(reason for _, reason in rows))
+    return results
 
 
 def runner():
