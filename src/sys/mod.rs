@@ -331,6 +331,15 @@ pub(crate) fn open_descriptors() -> u64 {
     }
 }
 
+/// The name of this machine; empty if it has none. It does not need `/proc/sys`, which a sandbox may hide.
+pub(crate) fn host_name() -> String {
+    let mut name = [0_u8; 256];
+    // SAFETY: the call writes at most the given length into the buffer, whose last byte stays zero.
+    unsafe { libc::gethostname(name.as_mut_ptr().cast(), name.len() - 1) };
+    let name = std::ffi::CStr::from_bytes_until_nul(&name).unwrap_or_default();
+    name.to_string_lossy().into_owned()
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(

@@ -10,9 +10,6 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 use crate::api::quoted;
 use crate::protocol::http::{Refusal, Status};
 
-/// Where the system keeps the name of the machine.
-const HOST_NAME_FILE: &str = "/proc/sys/kernel/hostname";
-
 /// What `serve` says about HTTP.
 #[derive(Debug, Clone)]
 pub struct HttpSettings {
@@ -41,7 +38,7 @@ pub(crate) struct Access {
 impl Access {
     /// The page, under the names of this machine.
     pub(crate) fn new() -> Self {
-        let name = std::fs::read_to_string(HOST_NAME_FILE).unwrap_or_default();
+        let name = crate::sys::host_name();
         let mut access = Self {
             has_page: true,
             names: Vec::new(),
