@@ -4,7 +4,12 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
+use std::time::Duration;
 
+use mini_broker::api::{Now, Target};
+use mini_broker::broker::{self, Settings};
+use mini_broker::clock::ManualClock;
+use mini_broker::fs::disk::DiskFs;
 use mini_broker::testing::Broker;
 
 /// Written by the first release, commit 1c9e4ff, with 60 records in `plain` and in `table`, which is compacted, and 10 in `original`, of layout 1.
@@ -79,4 +84,59 @@ fn data_of_the_first_release_opens_whole_and_takes_batches() {
     assert_eq!(format_of(&data), "format=2");
     check(&data);
     assert!(ask(&data, "READ plain/0 30").contains("in a batch"));
+}
+
+/// Written by f5c9d8a; see `make.py` there.
+const FORMAT_2: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-2");
+
+#[test]
+fn records_of_format_2_open_whole_in_every_codec() {
+    for end in ["stopped", "killed"] {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("data");
+        copy(&Path::new(FORMAT_2).join(end), &data);
+        let output = ask(&data, "READ codecs 0 max=1000 as=json");
+        let mut lines = output.lines();
+        assert_eq!(lines.next(), Some("OK 100 100 100"), "{end}");
+        for codec in ["none", "gzip", "snappy", "lz4", "zstd"] {
+            for n in 0..20 {
+                let value = format!("value {n} ").repeat(10);
+                let record =
+                    format!(r#""key":"{codec} {n}","value":"{value}","headers":[["n","{n}"]]"#);
+                assert!(lines.next().unwrap().contains(&record), "{end}: {record}");
+            }
+        }
+        assert_eq!(format_of(&data), "format=2");
+    }
+}
+
+#[test]
+fn format_2_keeps_its_producer_state_and_group_offsets() {
+    // Both expire, so the clock stands shortly after the fixture was written.
+    let now = Now {
+        wall_ms: 1_798_165_800_000,
+        mono: Duration::ZERO,
+    };
+    let target = Target {
+        topic: b"codecs",
+        partition: Some(0),
+    };
+    for end in ["stopped", "killed"] {
+        let directory = tempfile::tempdir().unwrap();
+        let data = directory.path().join("data");
+        copy(&Path::new(FORMAT_2).join(end), &data);
+        let (settings, clock) = (Settings::new(&data), ManualClock::new(now));
+        let mut broker = broker::Broker::open(DiskFs, settings, &clock, || Ok(())).unwrap();
+        let committed = broker
+            .committed_offset("kafka readers", "codecs", 0)
+            .unwrap();
+        assert_eq!((committed.offset, &*committed.metadata), (42, "a note"));
+        for base in [0, 80] {
+            let mut batch = fs::read(data.join(format!("codecs-0/{base:020}.log"))).unwrap();
+            batch.truncate(12 + u32::from_be_bytes(batch[8..12].try_into().unwrap()) as usize);
+            batch[..8].fill(0);
+            let retry = broker.append_encoded(target, &batch, true, now).unwrap();
+            assert_eq!(retry.run.first_offset, base, "{end}: stored twice");
+        }
+    }
 }
