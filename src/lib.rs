@@ -44,6 +44,8 @@ pub mod client;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod clock;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+mod compat;
+#[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod config;
 #[cfg(all(target_os = "linux", feature = "cli"))]
 pub mod dump;

@@ -48,6 +48,7 @@ const LAYERS: &[(&str, &[&str])] = &[
         "dump",
         &["api", "format", "fs", "json", "record", "storage"],
     ),
+    ("compat", &["api", "broker", "format", "fs", "storage"]),
     ("config", &["broker", "storage"]),
     (
         "session",

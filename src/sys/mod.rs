@@ -17,8 +17,10 @@ use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 use rustix::net::SendFlags;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 
+mod deprecated;
 mod map;
 
+pub use deprecated::*;
 pub use map::RawMap;
 
 /// Sends up to `len` bytes of `file` from `position` to a socket, without a copy through this process; the file's own cursor does not

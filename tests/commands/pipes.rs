@@ -16,7 +16,7 @@ fn command(broker: &Broker, args: &[&str]) -> Command {
 
 #[test]
 fn output_waits_for_a_full_non_blocking_pipe() {
-    let broker = Broker::start().unwrap();
+    let broker = Broker::start();
     let line = "v".repeat(100_000);
     run_with_input(
         &broker,
@@ -39,7 +39,7 @@ fn output_waits_for_a_full_non_blocking_pipe() {
 #[test]
 fn input_waits_for_an_empty_non_blocking_pipe() {
     for (args, prefix) in [(&["produce", "t"][..], ""), (&["shell"], "PUT t ")] {
-        let broker = Broker::start().unwrap();
+        let broker = Broker::start();
         run(&broker, &["shell", "CREATE t"]).good();
         let (reader, mut writer) = pipe().unwrap();
         ioctl_fionbio(&reader, true).unwrap();

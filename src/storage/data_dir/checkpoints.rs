@@ -168,6 +168,13 @@ impl<F: Fs> Checkpoints<F> {
     /// # Errors
     /// What the system says; the next writes of the files leave the lines out.
     pub(super) fn forget_partitions(&self, topic: &str, from: u32) -> Result<(), Error> {
+        self.remove_partitions(topic, from);
+        self.write_recovery_point()?;
+        self.write_log_start()
+    }
+
+    /// As [`Self::forget_partitions`], in memory only.
+    pub(crate) fn remove_partitions(&self, topic: &str, from: u32) {
         for table in [&self.recovery, &self.start] {
             let mut table = table.borrow_mut();
             let Some(partitions) = table.offsets.get_mut(topic) else {
@@ -179,8 +186,6 @@ impl<F: Fs> Checkpoints<F> {
             }
             table.is_dirty |= !gone.is_empty();
         }
-        self.write_recovery_point()?;
-        self.write_log_start()
     }
 
     /// Replaces a text file of the data directory whole: `tmp`, fsync, rename, fsync of both directories. Where there is no room, `spare` goes first.

@@ -14,7 +14,7 @@ use crate::fs::{File, Fs, OpenMode};
 
 use super::offset_index::{OffsetIndex, OffsetRow};
 use super::open_files::{Content, OpenFiles, SegmentFile};
-use super::sparse_index::{Row, SparseIndex};
+use super::sparse_index::SparseIndex;
 use super::time_index::{TimeIndex, TimeRow};
 use crate::storage::LogConfig;
 use crate::storage::names::segment_file;

@@ -17,7 +17,7 @@ use super::SealedName;
 use super::index_rows;
 use super::offset_index::{OffsetIndex, OffsetRow};
 use super::open_files::Spare;
-use super::sparse_index::{Row, SparseIndex};
+use super::sparse_index::SparseIndex;
 use super::time_index::TimeIndex;
 use super::walk::{Bounds, detect_bounds};
 use super::window::Window;

@@ -457,3 +457,15 @@ impl Walk {
         }
     }
 }
+
+/// The record format of a segment.
+#[doc(hidden)]
+#[deprecated(note = "use `detect_bounds`")]
+pub fn detect_layout(
+    window: &mut Window<'_>,
+    base: i64,
+    upper: i64,
+    rows: &dyn OffsetRows,
+) -> io::Result<Option<Layout>> {
+    Ok(detect_bounds(window, base, upper, rows)?.map(|bounds| bounds.layout))
+}
