@@ -130,7 +130,8 @@ fn format_2_keeps_its_producer_state_and_group_offsets() {
         let committed = broker
             .committed_offset("kafka readers", "codecs", 0)
             .unwrap();
-        assert_eq!((committed.offset, &*committed.metadata), (42, "a note"));
+        // confluent-kafka sends the terminating NUL too.
+        assert_eq!((committed.offset, &*committed.metadata), (42, "a note\0"));
         for base in [0, 80] {
             let mut batch = fs::read(data.join(format!("codecs-0/{base:020}.log"))).unwrap();
             batch.truncate(12 + u32::from_be_bytes(batch[8..12].try_into().unwrap()) as usize);
