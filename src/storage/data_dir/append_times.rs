@@ -2,12 +2,13 @@
 
 #![forbid(unsafe_code)]
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use crate::fs::{Fs, read_file};
 
-use super::checkpoints::Checkpoints;
+use super::checkpoints::{Checkpoints, is_worth_rewriting};
 use crate::storage::names::APPEND_TIMES;
 use crate::storage::{Error, LogConfig};
 
@@ -66,6 +67,8 @@ pub fn append_time_faults<F: Fs>(
 #[derive(Debug, Default)]
 pub(in crate::storage) struct AppendTimes {
     by_base: BTreeMap<i64, i64>,
+    /// Rolls since the last write that did not rewrite the file.
+    deferred: Cell<usize>,
 }
 
 impl AppendTimes {
@@ -99,6 +102,16 @@ impl AppendTimes {
         self.by_base.remove(&base)
     }
 
+    /// Counts a roll, and returns whether the file should be rewritten for it. Startup takes a missing line from the segment's files.
+    pub(in crate::storage) fn count_roll(&self, segment_bytes: u64) -> bool {
+        self.deferred.set(self.deferred.get() + 1);
+        is_worth_rewriting(self.by_base.len(), self.deferred.get(), segment_bytes)
+    }
+
+    pub(in crate::storage) fn has_deferred(&self) -> bool {
+        self.deferred.get() > 0
+    }
+
     /// What the file is to say.
     pub(in crate::storage) fn text(&self) -> String {
         let lines = self
@@ -114,6 +127,7 @@ impl AppendTimes {
         checkpoints: &Checkpoints<F>,
         dir: &Path,
     ) -> Result<(), Error> {
+        self.deferred.set(0);
         checkpoints.replace_text(&dir.join(APPEND_TIMES), &self.text())
     }
 }

@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -18,6 +18,14 @@ pub(super) const LOG_START: &str = "log-start-offset";
 pub(super) const TMP: &str = "tmp";
 pub(super) const SPARE: &str = "spare";
 const SPARE_BYTES: u64 = 64 * 1024;
+
+/// Whether to rewrite a text file that may lag behind, after `changes` changes and `data_bytes` of records. Short files are always rewritten.
+/// For long ones, the bytes written stay proportional to the changes and the data.
+pub(super) fn is_worth_rewriting(lines: usize, changes: usize, data_bytes: u64) -> bool {
+    const LINES_PER_CHANGE: usize = 16;
+    const LINE_BYTES: u64 = 64;
+    lines <= changes * LINES_PER_CHANGE || lines as u64 * LINE_BYTES <= data_bytes
+}
 
 /// The checkpoint files recovery-point and log-start-offset: in memory, and on the disk when told.
 #[derive(Debug)]
@@ -41,6 +49,10 @@ struct Table {
     offsets: Offsets,
     /// Whether something moved since it was written.
     is_dirty: bool,
+    /// Topics with lines that are removed here, but may still be in the file.
+    removed: BTreeSet<String>,
+    /// The number of lines at the last write; 0 before the first.
+    written_lines: usize,
 }
 
 impl<F: Fs> Checkpoints<F> {
@@ -109,6 +121,17 @@ impl<F: Fs> Checkpoints<F> {
         self.write_table(&self.recovery, RECOVERY_POINT)
     }
 
+    /// Writes recovery-point after a roll, unless it is long compared with the segment. The broker's periodic checkpoint writes it then.
+    pub(in crate::storage) fn write_recovery_point_if_due(
+        &self,
+        segment_bytes: u64,
+    ) -> Result<(), Error> {
+        if is_worth_rewriting(self.recovery.borrow().written_lines, 1, segment_bytes) {
+            self.write_recovery_point()?;
+        }
+        Ok(())
+    }
+
     /// The log start offset; 0 where the file has no line for the partition.
     pub fn log_start(&self, topic: &str, partition: u32) -> i64 {
         self.start.borrow().get(topic, partition).unwrap_or(0)
@@ -168,24 +191,37 @@ impl<F: Fs> Checkpoints<F> {
     /// # Errors
     /// What the system says; the next writes of the files leave the lines out.
     pub(super) fn forget_partitions(&self, topic: &str, from: u32) -> Result<(), Error> {
-        self.remove_partitions(topic, from);
-        self.write_recovery_point()?;
-        self.write_log_start()
+        self.remove_lines(topic, from, |table| table.removed.contains(topic))
     }
 
     /// As [`Self::forget_partitions`], in memory only.
     pub(crate) fn remove_partitions(&self, topic: &str, from: u32) {
         for table in [&self.recovery, &self.start] {
-            let mut table = table.borrow_mut();
-            let Some(partitions) = table.offsets.get_mut(topic) else {
-                continue;
-            };
-            let gone = partitions.split_off(&from);
-            if partitions.is_empty() {
-                table.offsets.remove(topic);
-            }
-            table.is_dirty |= !gone.is_empty();
+            table.borrow_mut().remove_from(topic, from);
         }
+    }
+
+    /// Removes the lines of a deleted topic. Long files may keep them for a while: a new topic of that name removes them first.
+    pub(super) fn remove_topic(&self, topic: &str) -> Result<(), Error> {
+        self.remove_lines(topic, 0, |_| false)
+    }
+
+    fn remove_lines(
+        &self,
+        topic: &str,
+        from: u32,
+        must_write: impl Fn(&Table) -> bool,
+    ) -> Result<(), Error> {
+        let tables = [(&self.recovery, RECOVERY_POINT), (&self.start, LOG_START)];
+        let due = tables.map(|(shared, name)| {
+            let mut table = shared.borrow_mut();
+            table.remove_from(topic, from);
+            let is_due = is_worth_rewriting(table.written_lines, table.removed.len().max(1), 0);
+            (is_due || must_write(&table)).then_some((shared, name))
+        });
+        due.into_iter()
+            .flatten()
+            .try_for_each(|(table, name)| self.write_table(table, name))
     }
 
     /// Replaces a text file of the data directory whole: `tmp`, fsync, rename, fsync of both directories. Where there is no room, `spare` goes first.
@@ -306,7 +342,10 @@ impl<F: Fs> Checkpoints<F> {
         }
         let text = table.borrow().text();
         self.replace_text(&self.root.join(name), &text)?;
-        table.borrow_mut().is_dirty = false;
+        let mut table = table.borrow_mut();
+        table.is_dirty = false;
+        table.removed.clear();
+        table.written_lines = table.offsets.values().map(BTreeMap::len).sum();
         Ok(())
     }
 }
@@ -336,6 +375,20 @@ impl Table {
     fn forget(&mut self, topic: &str, partition: u32) {
         if let Some(partitions) = self.offsets.get_mut(topic) {
             self.is_dirty |= partitions.remove(&partition).is_some();
+            self.removed.insert(topic.to_owned());
+        }
+    }
+
+    fn remove_from(&mut self, topic: &str, from: u32) {
+        let Some(partitions) = self.offsets.get_mut(topic) else {
+            return;
+        };
+        if !partitions.split_off(&from).is_empty() {
+            self.is_dirty = true;
+            self.removed.insert(topic.to_owned());
+        }
+        if partitions.is_empty() {
+            self.offsets.remove(topic);
         }
     }
 
@@ -391,6 +444,7 @@ fn load_table<F: Fs>(fs: &F, path: &Path) -> Table {
         Ok(offsets) => Table {
             offsets,
             is_dirty: false,
+            ..Table::default()
         },
         Err(words) => {
             log::error!(
@@ -399,8 +453,8 @@ fn load_table<F: Fs>(fs: &F, path: &Path) -> Table {
             );
             // The next write of it puts a whole one there.
             Table {
-                offsets: Offsets::new(),
                 is_dirty: true,
+                ..Table::default()
             }
         }
     }

@@ -11,7 +11,7 @@ use crate::storage::names::{FileKind, entry_kind};
 
 use super::checkpoints::remove_if_there;
 use super::topic_file::{DELETED, Found};
-use super::{DataDir, TOPICS, parse_partition_dir, read_text};
+use super::{DataDir, PARTITIONS_MAX, TOPICS, parse_partition_dir, read_text};
 
 /// A deletion that is under way: [`DataDir::delete_step`] goes on with it.
 #[derive(Debug, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub struct Deletion {
     /// Whether the topic's file is known to say on the disk that the topic is deleted. Before that none of its files may go: a power cut would
     /// bring back the topic without them.
     is_marked: bool,
+    /// Partitions whose directories are not listed yet.
+    unlisted: Vec<u32>,
     dirs: Vec<PathBuf>,
     files: Vec<PathBuf>,
     /// Logs of more than [`BIG_BYTES`], and their lengths.
@@ -51,6 +53,9 @@ impl Deletion {
         &self.topic
     }
 }
+
+/// The number of partition directories that one step lists.
+const DIRS_PER_STEP: usize = 16;
 
 /// Files of more than so many bytes take the file system noticeable time to remove.
 pub const BIG_BYTES: u64 = 1 << 20;
@@ -134,11 +139,18 @@ impl<F: Fs> DataDir<F> {
             deletion.big_files.pop();
             return Ok(false);
         }
-        for dir in &deletion.dirs {
+        if !deletion.unlisted.is_empty() {
+            return self.list_partitions(deletion).map(|()| false);
+        }
+        if let Some(dir) = deletion.dirs.last() {
             self.remove_partition_dir(dir)?;
+            deletion.dirs.pop();
+            if !deletion.dirs.is_empty() {
+                return Ok(false);
+            }
         }
         self.sync_root()?;
-        self.checkpoints.forget_partitions(&deletion.topic, 0)?;
+        self.checkpoints.remove_topic(&deletion.topic)?;
         remove_if_there(&self.fs, &self.topic_path(&deletion.topic))?;
         self.sync(&self.root.join(TOPICS))?;
         Ok(true)
@@ -156,24 +168,51 @@ impl<F: Fs> DataDir<F> {
     /// Everything of a topic whose file says that it is deleted; where its number of partitions is not known, every directory of its name. What a start
     /// reads may be in memory only, since a sync of it can have failed before: the first step writes it again.
     pub(super) fn deletion(&self, topic: &str, partitions: Option<u32>) -> Result<Deletion, Error> {
+        let unlisted = if let Some(partitions) = partitions {
+            (0..partitions.min(PARTITIONS_MAX)).rev().collect()
+        } else {
+            let entries = self.list(&self.root)?;
+            let names = entries
+                .iter()
+                .filter_map(|entry| parse_partition_dir(entry.name.to_str()?));
+            names
+                .filter_map(|(of, number)| (of == topic).then_some(number))
+                .collect()
+        };
         let mut deletion = Deletion {
             topic: topic.to_owned(),
             partitions,
             is_marked: false,
+            unlisted,
             dirs: Vec::new(),
             files: Vec::new(),
             big_files: Vec::new(),
         };
-        for entry in self.list(&self.root)? {
-            let name = entry.name.to_str().and_then(parse_partition_dir);
-            let is_of_topic = name.is_some_and(|(of, number)| {
-                of == topic && partitions.is_none_or(|partitions| number < partitions)
-            });
-            if !entry.is_dir || !is_of_topic {
-                continue;
-            }
-            let dir = self.root.join(&entry.name);
-            for file in self.list(&dir)? {
+        self.list_partitions(&mut deletion)?;
+        Ok(deletion)
+    }
+
+    /// Adds the files of the next few partitions to a deletion.
+    fn list_partitions(&self, deletion: &mut Deletion) -> Result<(), Error> {
+        for _ in 0..DIRS_PER_STEP {
+            let Some(&number) = deletion.unlisted.last() else {
+                break;
+            };
+            let dir = self.partition_dir(&deletion.topic, number);
+            let files = match self.list(&dir) {
+                Err(Error::Io { source, .. })
+                    if matches!(
+                        source.kind(),
+                        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+                    ) =>
+                {
+                    None
+                }
+                files => Some(files?),
+            };
+            deletion.unlisted.pop();
+            let Some(files) = files else { continue };
+            for file in files {
                 let path = dir.join(&file.name);
                 match entry_kind(&file) {
                     FileKind::Unknown => {}
@@ -186,7 +225,7 @@ impl<F: Fs> DataDir<F> {
             }
             deletion.dirs.push(dir);
         }
-        Ok(deletion)
+        Ok(())
     }
 
     pub(super) fn remove_partition_dir(&self, dir: &Path) -> Result<(), Error> {

@@ -118,7 +118,7 @@ impl<F: Fs> Log<F> {
         self.take_producers();
         self.store_producers();
         if self.context.fsync == FsyncPolicy::Always {
-            self.write_append_times();
+            self.write_append_times_if_due();
             let checkpoints = &self.context.checkpoints;
             checkpoints.set_recovery_point(
                 &self.topic,
@@ -127,7 +127,8 @@ impl<F: Fs> Log<F> {
             );
             // Not in the middle of a start: what other logs have changed may not be durable yet.
             if !self.context.syncs_at_once()
-                && let Err(error) = checkpoints.write_recovery_point()
+                && let Err(error) =
+                    checkpoints.write_recovery_point_if_due(self.last_sealed_bytes())
             {
                 log::warn!("{error}");
             }

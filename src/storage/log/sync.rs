@@ -159,8 +159,24 @@ impl<F: Fs> Log<F> {
         let synced = self.context.fs.sync_dir(&self.dir);
         self.check_sync(synced.map_err(Error::io("fsync", &self.dir)))?;
         self.unsynced.names = 0;
-        self.write_append_times();
+        self.write_append_times_if_due();
         Ok(())
+    }
+
+    /// Writes `append-times` after a roll, unless that would cost much more than the roll.
+    pub(super) fn write_append_times_if_due(&self) {
+        if self
+            .segments
+            .append_times()
+            .count_roll(self.last_sealed_bytes())
+        {
+            self.write_append_times();
+        }
+    }
+
+    pub(super) fn last_sealed_bytes(&self) -> u64 {
+        let last = self.segments.range(i64::MIN..).next_back();
+        last.map_or(0, |(_, segment)| segment.bytes)
     }
 
     /// Writes `append-times`. A failure is no harm: the file may lag behind.
