@@ -79,6 +79,8 @@ pub mod sys;
 pub mod testing;
 #[cfg(target_os = "linux")]
 mod text;
+#[cfg(target_os = "linux")]
+mod work;
 
 /// The examples of docs/client.md, run with those of the code.
 #[cfg(doctest)]

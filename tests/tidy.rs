@@ -26,6 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("record", &[]),
     ("sys", &[]),
     ("text", &[]),
+    ("work", &[]),
     ("format", &["record"]),
     ("fs", &["sys"]),
     ("json", &["format", "record", "text"]),
@@ -218,7 +219,12 @@ fn modules_name_only_what_is_below_them() {
         for (number, line) in source.code() {
             for name in named_modules(line) {
                 let is_module = LAYERS.iter().any(|(module, _)| *module == name);
-                if is_module && name != module && !allowed.contains(&name.as_str()) {
+                // Every layer may count its work.
+                if is_module
+                    && name != module
+                    && name != "work"
+                    && !allowed.contains(&name.as_str())
+                {
                     found.push(format!("{}:{number}: {module} names {name}", source.path));
                 }
             }

@@ -80,6 +80,7 @@ pub fn decompress(
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), Reason> {
+    let start = out.len();
     let end = out.len().saturating_add(limit);
     let result = match codec {
         Codec::None => plain(input, end, out),
@@ -95,6 +96,7 @@ pub fn decompress(
         #[cfg(not(feature = "broker"))]
         Codec::Gzip | Codec::Snappy | Codec::Lz4 | Codec::Zstd => Err(Failed::Damaged),
     };
+    crate::work::charge(input.len() + out.len().saturating_sub(start));
     result.map_err(|error| match error {
         Failed::Damaged => Reason::Compressed(codec),
         Failed::TooLarge => Reason::TooLarge(limit),

@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use crate::sys::{self, Advice, RawMap};
+use crate::work;
 
 pub use map::DiskMap;
 
@@ -82,6 +83,7 @@ impl Fs for DiskFs {
     type Lock = DiskLock;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<DiskFile> {
+        work::charge(work::FILE);
         let mut options = OpenOptions::new();
         options.read(true);
         match mode {
@@ -97,6 +99,7 @@ impl Fs for DiskFs {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        work::charge(work::FILE);
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
             let entry = entry?;
@@ -122,10 +125,12 @@ impl Fs for DiskFs {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         fs::create_dir(path)
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         match fs::remove_dir(path) {
             // A link to a directory, on another disk say: the link goes.
             Err(e) if e.kind() == io::ErrorKind::NotADirectory && path.is_dir() => {
@@ -136,14 +141,17 @@ impl Fs for DiskFs {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         fs::remove_file(path)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         fs::rename(from, to)
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::SYNC);
         sync_opened(path, fs::File::sync_all)
     }
 
@@ -171,6 +179,7 @@ impl Fs for DiskFs {
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::SYNC);
         sync_opened(path, |dir| sys::sync_filesystem(dir.as_fd()))
     }
 
@@ -209,6 +218,7 @@ impl Fs for DiskFs {
 
 impl ReadAt for DiskFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        work::charge(work::CALL + buf.len());
         let mut done = 0;
         while let Some(rest) = buf.get_mut(done..).filter(|rest| !rest.is_empty()) {
             match self.file.read_at(rest, position + done as u64) {
@@ -320,6 +330,7 @@ impl File for DiskFile {
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
+        work::charge(work::CALL);
         self.file.write_at(bytes, position)
     }
 
@@ -332,6 +343,7 @@ impl File for DiskFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        work::charge(work::SYNC);
         self.file.sync_data()
     }
 

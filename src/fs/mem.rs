@@ -16,6 +16,7 @@ mod crash;
 mod file;
 mod node;
 
+use crate::work;
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -280,6 +281,7 @@ impl Fs for MemFs {
     type Lock = MemLock;
 
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<MemFile> {
+        work::charge(work::FILE);
         let (dir, name) = self.split(path)?;
         let found = dir.borrow().live.get(&name).cloned();
         let is_writable = mode != OpenMode::Read;
@@ -298,6 +300,7 @@ impl Fs for MemFs {
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
+        work::charge(work::FILE);
         let dir = self.dir(path)?;
         let dir = dir.borrow();
         let entries = dir.live.iter().map(|(name, node)| {
@@ -316,6 +319,7 @@ impl Fs for MemFs {
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         let (dir, name) = self.split(path)?;
         if dir.borrow().live.contains_key(&name) {
             return Err(ErrorKind::AlreadyExists.into());
@@ -326,6 +330,7 @@ impl Fs for MemFs {
     }
 
     fn remove_dir(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         let (dir, name) = self.split(path)?;
         match dir.borrow().live.get(&name) {
             None => return Err(ErrorKind::NotFound.into()),
@@ -342,6 +347,7 @@ impl Fs for MemFs {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         let (dir, name) = self.split(path)?;
         match dir.borrow().live.get(&name) {
             None => return Err(ErrorKind::NotFound.into()),
@@ -357,6 +363,7 @@ impl Fs for MemFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        work::charge(work::FILE);
         let (from_dir, from_name) = self.split(from)?;
         let (to_dir, to_name) = self.split(to)?;
         let node = from_dir
@@ -389,6 +396,7 @@ impl Fs for MemFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
+        work::charge(work::SYNC);
         self.state.count_sync();
         let dir = self.dir(path)?;
         let mut pending = self.state.pending.borrow_mut();
@@ -430,6 +438,7 @@ impl Fs for MemFs {
     }
 
     fn sync_all(&self, _: &Path) -> io::Result<()> {
+        work::charge(work::SYNC);
         self.state.count_sync();
         if self.state.ignores_sync_all.get() {
             return Ok(());

@@ -10,6 +10,7 @@ use std::rc::Rc;
 use super::{MemFile, MemMap};
 use crate::fs::fault::LoseDirty;
 use crate::fs::{File, Map, ReadAt};
+use crate::work;
 
 impl MemFile {
     fn check_writable(&self) -> io::Result<()> {
@@ -23,6 +24,7 @@ impl MemFile {
 
 impl ReadAt for MemFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        work::charge(work::CALL + buf.len());
         let n = self.file.borrow().read(buf, position);
         self.state
             .bytes_read
@@ -53,6 +55,7 @@ impl File for MemFile {
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
+        work::charge(work::CALL);
         self.check_writable()?;
         let room = self.state.room();
         let mut file = self.file.borrow_mut();
@@ -81,6 +84,7 @@ impl File for MemFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        work::charge(work::SYNC);
         self.state.count_sync();
         self.file.borrow_mut().sync();
         Ok(())

@@ -1,0 +1,51 @@
+//! A deterministic measure of the work that a thread has done.
+//!
+//! Expensive operations call [`charge`], whether they succeed or fail. Loops that must leave time for other clients check a [`Budget`].
+//! The unit is one byte processed, roughly a nanosecond. The counter is per thread, like a CPU clock, so background threads do not use up
+//! the event loop's budget. Unlike a clock, it gives the same result in every run.
+
+#![forbid(unsafe_code)]
+
+use std::cell::Cell;
+
+/// Handling one element of a request, or one record.
+pub(crate) const ITEM: usize = 64;
+/// A small request, or a read or write system call without its bytes.
+pub(crate) const CALL: usize = 2 * 1024;
+/// Opening, listing, renaming or removing a file.
+pub(crate) const FILE: usize = 32 * 1024;
+/// A sync of a file or directory.
+pub(crate) const SYNC: usize = 1024 * 1024;
+/// The default budget of one phase of a turn.
+pub(crate) const PHASE: usize = 8 * 1024 * 1024;
+
+thread_local! {
+    static DONE: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Records work of the current thread.
+#[inline]
+pub(crate) fn charge(units: usize) {
+    DONE.set(DONE.get().wrapping_add(units));
+}
+
+/// A limit on the work that is charged after its creation.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Budget {
+    start: usize,
+    units: usize,
+}
+
+impl Budget {
+    pub(crate) fn new(units: usize) -> Self {
+        Self {
+            start: DONE.get(),
+            units,
+        }
+    }
+
+    #[inline]
+    pub(crate) fn is_spent(self) -> bool {
+        DONE.get().wrapping_sub(self.start) >= self.units
+    }
+}
