@@ -84,6 +84,11 @@ pub trait ReadAt: Debug {
     /// # Errors
     /// What the system says.
     fn is_resident(&self, position: u64, len: u64) -> io::Result<bool>;
+
+    /// These bytes without a copy, if the process has them in its own memory.
+    fn as_slice(&self, _position: u64, _len: u64) -> Option<&[u8]> {
+        None
+    }
 }
 
 /// An open file.

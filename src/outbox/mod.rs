@@ -109,7 +109,9 @@ impl Outbox {
 
     /// Owes a piece of a file.
     pub fn push_file(&mut self, range: FileRange) {
-        if range.len > 0 {
+        if let Some(bytes) = range.file.as_slice(range.position, range.len) {
+            self.bytes.extend_from_slice(bytes);
+        } else if range.len > 0 {
             self.push(range.len, Piece::File(range));
         }
     }

@@ -16,6 +16,7 @@ use super::data_dir::Checkpoints;
 use super::segment::open_files::{OpenFiles, Spare};
 use super::segment::records::UNPACKED_KEPT_MAX;
 use super::segment::sealed::Handles;
+use super::tail_cache::TailCache;
 use super::{Error, FsyncPolicy};
 
 /// Empty write buffers that are kept for later appends, at the most.
@@ -36,6 +37,7 @@ pub struct LogContext<F: Fs> {
     pub(super) handles: Rc<Handles<F>>,
     /// Active segments.
     pub(super) files: Rc<OpenFiles<F>>,
+    pub(super) tails: TailCache,
     ages: RefCell<Ages>,
     buffers: RefCell<Vec<Vec<u8>>>,
     /// Records of a batch that is appended, unpacked.
@@ -62,6 +64,7 @@ impl<F: Fs> LogContext<F> {
             checkpoints,
             handles,
             files: Rc::new(files),
+            tails: TailCache::default(),
             ages: RefCell::default(),
             buffers: RefCell::default(),
             unpacked: RefCell::default(),

@@ -30,6 +30,7 @@ pub mod names;
 mod read;
 pub mod recovery;
 pub mod segment;
+mod tail_cache;
 
 pub use cleanup::dirtiness::Dirtiness;
 pub use config::{CleanupPolicy, FsyncPolicy, LogConfig, TimestampType};

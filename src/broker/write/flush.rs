@@ -205,6 +205,9 @@ impl<F: Fs> Broker<F> {
         let before = partition.log.high_watermark();
         partition.log.publish();
         if partition.log.high_watermark() > before {
+            if self.waiters.has_readers(key) {
+                partition.log.enable_tail_cache();
+            }
             self.waiters.wake(key);
         }
     }

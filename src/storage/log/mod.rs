@@ -139,7 +139,13 @@ impl<F: Fs> Log<F> {
         if self.active.layout == Layout::V3 {
             self.context.checkpoints.allow_batches()?;
         }
+        let position = self.active.written.bytes;
         let written = self.active.write(entries);
+        if written.is_ok() {
+            self.context
+                .tails
+                .append(self.id, self.active.base, position, entries);
+        }
         written.map_err(|source| {
             let path = segment_file(&self.dir, self.active.base, "log");
             Error::io("write", &path)(source)
@@ -349,6 +355,9 @@ impl<F: Fs> Log<F> {
             self.sync()?;
             self.sync_indexes(&self.active.index, &self.active.time);
         }
+        if self.segments.append_times().has_deferred() {
+            self.write_append_times();
+        }
         self.close_producers();
         self.context.handles.forget_log(self.id);
         self.context
@@ -446,6 +455,7 @@ impl<F: Fs> Drop for Log<F> {
     fn drop(&mut self) {
         // Deleting a topic does not wait for the sync of its records.
         self.unsynced.leave();
+        self.context.tails.remove(self.id);
         self.context.handles.forget_log(self.id);
     }
 }

@@ -5,7 +5,8 @@
 use std::io;
 use std::rc::Rc;
 
-use crate::fs::{Fs, is_out_of_descriptors};
+use crate::api::FileRange;
+use crate::fs::{Fs, ReadAt, is_out_of_descriptors};
 
 use super::Log;
 use super::segments::Known;
@@ -14,7 +15,7 @@ use crate::storage::segment::SealedName;
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::sealed::SealedFiles;
 use crate::storage::segment::walk::Bounds;
-use crate::storage::segment::window::Window;
+use crate::storage::segment::window::{MemoryRange, Window};
 use crate::storage::{Damage, Error};
 
 /// Bytes that a lookup reads at once: an index interval and more.
@@ -48,6 +49,38 @@ impl<F: Fs> Log<F> {
         Some(next.map_or(self.active.base, |(base, _)| *base))
     }
 
+    /// Keeps the most recent of the following writes in memory, for readers at the end of the log.
+    pub(crate) fn enable_tail_cache(&self) {
+        self.context.tails.enable(self.id);
+    }
+
+    fn cached_tail(&self, base: i64) -> Option<Rc<MemoryRange>> {
+        // Compaction can rewrite any other segment.
+        (base == self.active.base).then(|| self.context.tails.get(self.id, base))?
+    }
+
+    /// A range of a segment for a reader: from the tail cache if it is there and at most `copy_bytes_max` long, otherwise from the file.
+    pub(in crate::storage) fn range_for_reader(
+        &mut self,
+        (base, file): (i64, Rc<F::File>),
+        range: std::ops::Range<u64>,
+        copy_bytes_max: u64,
+    ) -> FileRange {
+        let (position, len) = (range.start, range.end - range.start);
+        let file: Rc<dyn ReadAt> = match self.cached_tail(base) {
+            Some(tail) if len <= copy_bytes_max && tail.as_slice(position, len).is_some() => tail,
+            _ => {
+                self.segments.lend(base, &file);
+                file
+            }
+        };
+        FileRange {
+            file,
+            position,
+            len,
+        }
+    }
+
     /// Shows a segment to `look`, with a window over its log.
     pub(in crate::storage) fn with_view<T>(
         &mut self,
@@ -69,7 +102,7 @@ impl<F: Fs> Log<F> {
         if buffer.capacity() <= 16 * LOOKUP_CHUNK_BYTES {
             self.scratch = buffer;
         }
-        result.map_err(Error::io("read", &segment_file(&self.dir, base, "log")))
+        result.map_err(|error| Error::io("read", &segment_file(&self.dir, base, "log"))(error))
     }
 
     fn look<T>(
@@ -131,7 +164,9 @@ impl<F: Fs> Log<F> {
             misled_bytes,
             unpacked: self.context.read_batch(self.id),
         };
+        let cached = self.cached_tail(base);
         let mut window = Window::new(&**log, limit, LOOKUP_CHUNK_BYTES, buffer);
+        window.cached = cached.as_deref();
         let result = look(&view, &mut window);
         (result, window.into_buffer())
     }

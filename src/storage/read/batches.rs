@@ -5,7 +5,7 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use crate::api::{CrcMode, FileRange, Piece};
+use crate::api::{CrcMode, Piece};
 use crate::format::Layout;
 use crate::format::batch::{BatchBuilder, without_records};
 use crate::format::compression::Codec;
@@ -70,9 +70,7 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
     ) -> Result<(Batches, Vec<Aborted>), Error> {
         let end = self.read_end(isolation);
-        let Some((batches, next_offset)) =
-            self.stored_batches(offset..end, limits.max_bytes, limits.has_to)?
-        else {
+        let Some((batches, next_offset)) = self.stored_batches(offset..end, limits)? else {
             return Ok((
                 self.converted_batches(isolation, offset, limits)?,
                 Vec::new(),
@@ -153,8 +151,11 @@ impl<F: Fs> Log<F> {
             start: offset,
             end: stop,
         }: Range<i64>,
-        max_bytes: u64,
-        has_to: bool,
+        BatchLimits {
+            max_bytes,
+            made_bytes,
+            has_to,
+        }: BatchLimits,
     ) -> Result<Option<(Batches, i64)>, Error> {
         self.check_range(offset)?;
         if offset >= stop {
@@ -181,12 +182,7 @@ impl<F: Fs> Log<F> {
             return Ok(Some((Batches::default(), offset)));
         }
         let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
-        self.segments.lend(base, &file);
-        let range = FileRange {
-            file,
-            position: found.position,
-            len: end - found.position,
-        };
+        let range = self.range_for_reader((base, file), found.position..end, made_bytes);
         let batches = Batches {
             pieces: vec![Piece::File(range)],
             records: next_offset.abs_diff(found.head.first_offset),

@@ -2,9 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::fmt;
-use std::io::{self, Read};
-use std::os::fd::BorrowedFd;
+use std::io;
 use std::rc::Rc;
 
 use crate::api::{CrcMode, FileRange};
@@ -17,7 +15,7 @@ use crate::storage::log::Log;
 use crate::storage::log::views::LOOKUP_CHUNK_BYTES;
 use crate::storage::segment::lookup::{Found, View};
 use crate::storage::segment::offset_index::OffsetRow;
-use crate::storage::segment::window::Window;
+use crate::storage::segment::window::{MemoryRange, Window};
 
 /// Fetches of fewer bytes are not worth a look ahead.
 const LOOK_AHEAD_BYTES: u64 = 64 * 1024;
@@ -102,13 +100,7 @@ impl<F: Fs> Log<F> {
             return self.fetch_converted(isolation, offset, max_bytes);
         }
         let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
-        self.segments.lend(base, &file);
-        let file: Rc<dyn ReadAt> = file;
-        let range = FileRange {
-            file,
-            position: found.position,
-            len: end - found.position,
-        };
+        let range = self.range_for_reader((base, file), found.position..end, u64::MAX);
         Ok(Fetched {
             range: Some(range),
             // A batch may begin before the offset that was asked for.
@@ -149,38 +141,13 @@ impl<F: Fs> Log<F> {
         let range = first.map(|_| FileRange {
             position: 0,
             len: bytes.len() as u64,
-            file: Rc::new(Converted(bytes)),
+            file: Rc::new(MemoryRange { position: 0, bytes }),
         });
         Ok(Fetched {
             range,
             first_offset: first.map_or(offset, |stored| stored.offset),
             next_offset,
         })
-    }
-}
-
-/// Bytes in memory, in the place of a file.
-struct Converted(Vec<u8>);
-
-impl fmt::Debug for Converted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} converted bytes", self.0.len())
-    }
-}
-
-impl ReadAt for Converted {
-    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        let from = usize::try_from(position).unwrap_or(usize::MAX);
-        let mut rest = self.0.get(from..).unwrap_or_default();
-        rest.read(buf)
-    }
-
-    fn fd(&self) -> Option<BorrowedFd<'_>> {
-        None
-    }
-
-    fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
-        Ok(true)
     }
 }
 

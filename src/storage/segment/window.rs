@@ -3,7 +3,8 @@
 #![forbid(unsafe_code)]
 
 use std::fmt;
-use std::io;
+use std::io::{self, Read};
+use std::os::fd::BorrowedFd;
 
 use crate::format::{DecodeError, EntryHead, Layout};
 use crate::fs::ReadAt;
@@ -14,9 +15,50 @@ const HEAD_GUESS_BYTES: u64 = 64;
 /// Bytes that [`Window::peek`] gives: as many as hold magic, layout and offset in every layout.
 pub const PEEK_BYTES: usize = 32;
 
+/// Bytes in memory that stand in for a range of a file.
+#[derive(Clone, Default)]
+pub(in crate::storage) struct MemoryRange {
+    /// The file position of the first byte.
+    pub(in crate::storage) position: u64,
+    pub(in crate::storage) bytes: Vec<u8>,
+}
+
+impl MemoryRange {
+    fn rest(&self, position: u64) -> Option<&[u8]> {
+        let start = usize::try_from(position.checked_sub(self.position)?).ok()?;
+        self.bytes.get(start..)
+    }
+}
+
+impl fmt::Debug for MemoryRange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "MemoryRange({}+{})", self.position, self.bytes.len())
+    }
+}
+
+impl ReadAt for MemoryRange {
+    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.rest(position).unwrap_or_default().read(buf)
+    }
+
+    fn fd(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
+
+    fn is_resident(&self, _: u64, _: u64) -> io::Result<bool> {
+        Ok(true)
+    }
+
+    fn as_slice(&self, position: u64, len: u64) -> Option<&[u8]> {
+        self.rest(position)?.get(..usize::try_from(len).ok()?)
+    }
+}
+
 /// A window over the first `limit` bytes of a file. It never shows what lies beyond the limit.
 pub struct Window<'f> {
     file: &'f dyn ReadAt,
+    /// A part of the file that need not be read.
+    pub(in crate::storage) cached: Option<&'f MemoryRange>,
     limit: u64,
     /// Position of the first byte held.
     start: u64,
@@ -45,6 +87,7 @@ impl<'f> Window<'f> {
     pub fn new(file: &'f dyn ReadAt, limit: u64, chunk: usize, buffer: Vec<u8>) -> Self {
         Self {
             file,
+            cached: None,
             limit,
             start: 0,
             buffer,
@@ -85,6 +128,12 @@ impl<'f> Window<'f> {
         let len = len.min(self.limit.saturating_sub(position));
         if len == 0 {
             return Ok(&[]);
+        }
+        if let Some(bytes) = self
+            .cached
+            .and_then(|cached| cached.as_slice(position, len))
+        {
+            return Ok(bytes);
         }
         let is_held = position >= self.start && position + len <= self.start + self.filled as u64;
         if !is_held {
