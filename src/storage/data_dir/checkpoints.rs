@@ -3,14 +3,14 @@
 #![forbid(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::Write as _;
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
 
+use super::checkpoint_table::{Offsets, Table};
 use super::{FORMAT_WITH_BATCHES, PROPERTIES, is_topic_name, properties, read_text};
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
@@ -41,18 +41,6 @@ pub struct Checkpoints<F: Fs> {
     durable_format: Cell<u32>,
     /// Whether the last write of the format failed, so that what the file shows may not be durable.
     is_format_doubtful: Cell<bool>,
-}
-
-/// One of the files.
-#[derive(Debug, Default)]
-struct Table {
-    offsets: Offsets,
-    /// Whether something moved since it was written.
-    is_dirty: bool,
-    /// Topics with lines that are removed here, but may still be in the file.
-    removed: BTreeSet<String>,
-    /// The number of lines at the last write; 0 before the first.
-    written_lines: usize,
 }
 
 impl<F: Fs> Checkpoints<F> {
@@ -349,63 +337,6 @@ impl<F: Fs> Checkpoints<F> {
         Ok(())
     }
 }
-
-impl Table {
-    fn get(&self, topic: &str, partition: u32) -> Option<i64> {
-        self.offsets.get(topic)?.get(&partition).copied()
-    }
-
-    fn raise(&mut self, topic: &str, partition: u32, offset: i64) {
-        if let Some(found) = self
-            .offsets
-            .get_mut(topic)
-            .and_then(|partitions| partitions.get_mut(&partition))
-        {
-            self.is_dirty |= offset > *found;
-            *found = offset.max(*found);
-            return;
-        }
-        self.offsets
-            .entry(topic.to_owned())
-            .or_default()
-            .insert(partition, offset);
-        self.is_dirty = true;
-    }
-
-    fn forget(&mut self, topic: &str, partition: u32) {
-        if let Some(partitions) = self.offsets.get_mut(topic) {
-            self.is_dirty |= partitions.remove(&partition).is_some();
-            self.removed.insert(topic.to_owned());
-        }
-    }
-
-    fn remove_from(&mut self, topic: &str, from: u32) {
-        let Some(partitions) = self.offsets.get_mut(topic) else {
-            return;
-        };
-        if !partitions.split_off(&from).is_empty() {
-            self.is_dirty = true;
-            self.removed.insert(topic.to_owned());
-        }
-        if partitions.is_empty() {
-            self.offsets.remove(topic);
-        }
-    }
-
-    fn text(&self) -> String {
-        let mut text = String::new();
-        for (topic, partitions) in &self.offsets {
-            for (partition, offset) in partitions {
-                // Writing to a String cannot fail.
-                let _ = writeln!(text, "{topic} {partition} {offset}");
-            }
-        }
-        text
-    }
-}
-
-/// What recovery-point and log-start-offset say: offsets by topic and partition.
-pub type Offsets = BTreeMap<String, BTreeMap<u32, i64>>;
 
 /// Reads recovery-point or log-start-offset, for the broker and for whoever checks it. One that is missing or empty has no lines.
 ///

@@ -12,6 +12,7 @@
 #![forbid(unsafe_code)]
 
 pub(super) mod append_times;
+mod checkpoint_table;
 mod checkpoints;
 pub(super) mod cleaned;
 mod deletion;
@@ -39,7 +40,8 @@ use crate::fs::{Fs, OpenMode, is_read_only, move_directory_aside, read_file};
 use super::Error;
 
 pub use append_times::append_time_faults;
-pub use checkpoints::{Checkpoints, Offsets, read_checkpoint};
+pub use checkpoint_table::Offsets;
+pub use checkpoints::{Checkpoints, read_checkpoint};
 pub(super) use checkpoints::{remove_if_there, replace_whole};
 pub use cleaned::{cleaned_end, may_have_gaps};
 pub use deletion::{BIG_BYTES, Deletion, shortened};
