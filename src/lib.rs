@@ -13,7 +13,7 @@
 //!
 //! An arrow between modules only points down this list; `tests/tidy.rs` checks it.
 //!
-//! The feature `client` has [`client`], `broker` has [`testing`] and everything below it, and `cli`, the default, has all.
+//! The feature `client` has [`client`], `broker` has [`testing`] and everything below it, `tls` adds TLS to the client, and `cli`, the default, has all.
 
 #![deny(unsafe_code)]
 #![cfg_attr(
@@ -61,6 +61,8 @@ pub mod murmur2;
 pub mod net;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod outbox;
+#[cfg(target_os = "linux")]
+mod properties;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod protocol;
 #[cfg(target_os = "linux")]
@@ -79,6 +81,8 @@ pub mod sys;
 pub mod testing;
 #[cfg(target_os = "linux")]
 mod text;
+#[cfg(target_os = "linux")]
+mod tls;
 #[cfg(target_os = "linux")]
 mod work;
 

@@ -4,8 +4,8 @@
 
 use std::time::Duration;
 
-use crate::addr::Address;
 use crate::api::counted;
+use crate::client::Endpoint;
 use crate::client::wire::Connection;
 use crate::protocol::line::extension::find_verb;
 use crate::protocol::line::payload_bytes;
@@ -17,8 +17,8 @@ use super::failure::Failure;
 ///
 /// # Errors
 /// What to do about it.
-pub(super) fn connect(address: &Address) -> Result<Connection, Failure> {
-    let mut connection = Connection::open(address)?;
+pub(super) fn connect(endpoint: &Endpoint) -> Result<Connection, Failure> {
+    let mut connection = Connection::open(endpoint)?;
     connection.wait_patiently();
     Ok(connection)
 }
@@ -38,6 +38,14 @@ fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
 /// The verb that a line begins with, where it is one.
 pub(super) fn verb(line: &[u8]) -> Option<Kind> {
     verbs::find(words(line).next()?).ok().map(|verb| verb.kind)
+}
+
+/// Whether a line may contain a password, which the shell's history must not keep.
+pub(super) fn has_password(line: &str) -> bool {
+    let mut words = line.split_whitespace();
+    words
+        .next()
+        .is_some_and(|verb| verb.eq_ignore_ascii_case("AUTH"))
 }
 
 /// How long the broker may hold back the reply to a line, because the line says so.

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use crate::api::{ErrorCode, OffsetSpec};
-use crate::client::{Admin, Consumer, Error, Fetched, PartitionOffsets, Records};
+use crate::client::{Admin, Consumer, ConsumerOptions, Error, Fetched, PartitionOffsets, Records};
 use crate::protocol::line::Form;
 use crate::record::{Record, StoredRecord};
 
@@ -195,8 +195,8 @@ impl<'a> Run<'a> {
     }
 
     fn admin(&mut self) -> Result<Admin, Stop> {
-        let address = self.args.connect.address()?.to_string();
-        self.asked(|| Admin::connect(&address))
+        let endpoint = self.args.connect.endpoint()?;
+        self.asked(|| Admin::connect_to(endpoint.clone()))
     }
 
     /// Where the topic begins and ends; waits for it where it is to be followed.
@@ -238,8 +238,9 @@ impl<'a> Run<'a> {
         let mut admin = self.admin()?;
         let offsets = self.offsets(&mut admin)?;
         let mut parts = self.parts(&mut admin, &offsets)?;
-        let address = self.args.connect.address()?.to_string();
-        let mut consumer = self.asked(|| Consumer::connect(&address))?;
+        let endpoint = self.args.connect.endpoint()?;
+        let mut consumer =
+            self.asked(|| Consumer::connect_to(endpoint.clone(), ConsumerOptions::default()))?;
         consumer.be_impatient();
         parts.retain(|part| part.end.is_none_or(|end| part.start < end));
         for part in &parts {

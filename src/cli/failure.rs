@@ -100,6 +100,15 @@ pub(super) fn failure(error: Error) -> Failure {
             Failure::Usage(error.to_string())
         }
         Error::Refused(refusal) => Failure::Failed(advised(refusal)),
+        Error::Connect { .. } if !error.is_retryable() => {
+            let message = error.to_string();
+            let advice = if message.contains("trusted CA") {
+                "; set MINI_BROKER_CA or ssl.ca.location to the broker's ca.pem"
+            } else {
+                ""
+            };
+            Failure::Failed(message + advice)
+        }
         Error::Connect { .. } => Failure::Failed(format!(
             "{error}; start a broker with `mini-broker serve`, or give its address with --connect"
         )),
@@ -111,23 +120,31 @@ pub(super) fn failure(error: Error) -> Failure {
 fn advised(refusal: &Refusal) -> String {
     let advice = [
         (
-            ErrorCode::UnknownTopic,
+            ErrorCode::UnknownTopic.word(),
             "`mini-broker topics list` prints all topics",
         ),
         (
-            ErrorCode::UnknownGroup,
+            ErrorCode::UnknownGroup.word(),
             "`mini-broker groups list` prints all groups",
         ),
         (
-            ErrorCode::TopicExists,
+            ErrorCode::TopicExists.word(),
             "change it with `mini-broker topics alter`, or accept it with --if-not-exists",
         ),
         (
-            ErrorCode::DiskFull,
+            ErrorCode::DiskFull.word(),
             "free some space, for instance with `mini-broker topics delete`, and retry",
         ),
+        (
+            "AUTH_REQUIRED",
+            "set MINI_BROKER_USER and MINI_BROKER_PASSWORD, or use --connect file:client.conf",
+        ),
+        (
+            "TLS_REQUIRED",
+            "use --connect tls://HOST:PORT or --connect file:client.conf",
+        ),
     ];
-    let found = advice.iter().find(|(code, _)| refusal.is(*code));
+    let found = advice.iter().find(|(code, _)| refusal.word == *code);
     let Some((_, advice)) = found else {
         return format!("{} {}", refusal.word, refusal.message);
     };

@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use crate::addr::Address;
 use crate::api::{ConnectionId, Payload, Request, Response, Run, Target, counted};
 use crate::broker::{Broker, Outcome, Settings};
+use crate::client::Endpoint;
 use crate::client::wire::Connection;
 use crate::client::{Admin, Error};
 use crate::clock::{Clock, SystemClock};
@@ -21,7 +21,7 @@ use crate::record::Record;
 
 use super::failure::failure;
 use super::old_records::OldRecords;
-use super::online::Progress;
+use super::online::{Progress, with_environment};
 use super::stored::Stored;
 use super::target::{parse_target, write_as_owner};
 use super::{Failure, start_words};
@@ -55,9 +55,9 @@ pub struct Args {
     #[arg(long, value_name = "DIR", default_value = DATA_DIR, conflicts_with = "connect")]
     data_dir: PathBuf,
 
-    /// Import through the broker at this address, HOST:PORT or unix:PATH
+    /// Import through the broker at this address, HOST:PORT, `tls://HOST:PORT`, unix:PATH or file:CLIENT.CONF
     #[arg(long, value_name = "ADDR")]
-    connect: Option<Address>,
+    connect: Option<Endpoint>,
 }
 
 const EXAMPLES: &str = "\
@@ -77,7 +77,10 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     let file = flat::open(&DiskFs, &args.file).map_err(|e| Failure::Failed(e.to_string()))?;
     let mut records = Flat::new(&file).map_err(unreadable)?;
     let mut sink: Box<dyn Sink> = match &args.connect {
-        Some(address) => Box::new(Online::new(address, &args.target)?),
+        Some(endpoint) => Box::new(Online::new(
+            with_environment(endpoint.clone())?,
+            &args.target,
+        )?),
         None => Box::new(Offline::new(&args.data_dir, topic, partition)?),
     };
     let progress = Progress::new(Some(records.len()), "byte", true);
@@ -298,7 +301,7 @@ impl Sink for Offline<'_> {
 /// A broker at the other end of a connection.
 struct Online<'t> {
     client: Connection,
-    address: &'t Address,
+    endpoint: Endpoint,
     target: &'t str,
     /// Requests that are not sent yet.
     requests: Vec<u8>,
@@ -307,10 +310,10 @@ struct Online<'t> {
 }
 
 impl<'t> Online<'t> {
-    fn new(address: &'t Address, target: &'t str) -> Result<Self, Failure> {
+    fn new(endpoint: Endpoint, target: &'t str) -> Result<Self, Failure> {
         Ok(Self {
-            client: Connection::open(address)?,
-            address,
+            client: Connection::open(&endpoint)?,
+            endpoint,
             target,
             requests: Vec::new(),
             in_flight: 0,
@@ -398,7 +401,7 @@ impl Sink for Online<'_> {
     }
 
     fn config(&mut self, topic: &str, name: &str) -> Option<String> {
-        let mut admin = Admin::connect(&self.address.to_string()).ok()?;
+        let mut admin = Admin::connect_to(self.endpoint.clone()).ok()?;
         let configs = admin.describe(topic).ok()?.configs;
         let found = configs.into_iter().find(|config| config.name == name);
         found.map(|config| config.value)

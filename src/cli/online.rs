@@ -9,9 +9,8 @@ use std::os::fd::AsFd;
 
 use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
 
-use crate::addr::Address;
 use crate::api::{OffsetSpec, TimeSpec, counted, escape};
-use crate::client::Admin;
+use crate::client::{Admin, Endpoint};
 use crate::config::LISTEN;
 use crate::json;
 use crate::protocol::line::offsets;
@@ -29,28 +28,55 @@ const CONNECT_VARIABLE: &str = "MINI_BROKER_CONNECT";
 /// Where the broker is.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connect {
-    /// Address of the broker, HOST:PORT or unix:PATH; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
+    /// Address of the broker, HOST:PORT, `tls://HOST:PORT`, unix:PATH or file:CLIENT.CONF; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
     #[arg(long, value_name = "ADDR")]
-    connect: Option<Address>,
+    connect: Option<Endpoint>,
 }
 
 impl Connect {
     /// # Errors
     /// What stands in the environment is no address.
-    pub(super) fn address(&self) -> Result<Address, Failure> {
-        if let Some(address) = &self.connect {
-            return Ok(address.clone());
-        }
-        let variable = std::env::var_os(CONNECT_VARIABLE).filter(|value| !value.is_empty());
-        let text = variable.map_or(Cow::Borrowed(LISTEN), |value| {
-            Cow::Owned(value.to_string_lossy().into_owned())
-        });
-        text.parse()
-            .map_err(|words| Failure::Usage(format!("{CONNECT_VARIABLE}: {words}")))
+    pub(super) fn endpoint(&self) -> Result<Endpoint, Failure> {
+        with_environment(match &self.connect {
+            Some(endpoint) => endpoint.clone(),
+            None => variable(CONNECT_VARIABLE)
+                .as_deref()
+                .unwrap_or(LISTEN)
+                .parse()
+                .map_err(|words| Failure::Usage(format!("{CONNECT_VARIABLE}: {words}")))?,
+        })
     }
 
     pub(super) fn admin(&self) -> Result<Admin, Failure> {
-        Admin::connect(&self.address()?.to_string()).map_err(failure)
+        Admin::connect_to(self.endpoint()?).map_err(failure)
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
+}
+
+/// Adds the CA and the credentials from the environment, where a `file:` address has not set them.
+pub(super) fn with_environment(mut endpoint: Endpoint) -> Result<Endpoint, Failure> {
+    if endpoint.is_tls
+        && endpoint.ca.is_none()
+        && let Some(path) = variable("MINI_BROKER_CA")
+    {
+        endpoint = endpoint.ca_file(path);
+    }
+    if endpoint.login.is_some() || endpoint.identity.is_some() {
+        return Ok(endpoint);
+    }
+    match (
+        variable("MINI_BROKER_USER"),
+        variable("MINI_BROKER_PASSWORD"),
+    ) {
+        (Some(user), Some(password)) => Ok(endpoint.login(user, password)),
+        (None, None) => Ok(endpoint),
+        _ => Err(Failure::Failed(
+            "only one of MINI_BROKER_USER and MINI_BROKER_PASSWORD is set; set both".to_owned(),
+        )),
     }
 }
 

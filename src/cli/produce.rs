@@ -15,7 +15,7 @@ use std::time::Duration;
 use memchr::memmem;
 
 use crate::api::quoted;
-use crate::client::{Admin, Message, Producer, ProducerOptions};
+use crate::client::{Admin, Endpoint, Message, Producer, ProducerOptions};
 use crate::protocol::line::offsets::other_unit;
 use crate::text::without_mark;
 
@@ -119,7 +119,7 @@ struct Sink<'t> {
     is_typed: bool,
     mistyped: u64,
     old: OldRecords,
-    address: String,
+    endpoint: Endpoint,
     progress: Progress,
 }
 
@@ -131,8 +131,8 @@ impl<'t> Sink<'t> {
             _ => (Some(files), "file"),
         };
         let is_typed = files == 0 && io::stdin().is_terminal();
-        let address = args.connect.address()?.to_string();
-        let producer = Producer::with_options(&address, OPTIONS).map_err(failure)?;
+        let endpoint = args.connect.endpoint()?;
+        let producer = Producer::connect_to(endpoint.clone(), OPTIONS).map_err(failure)?;
         // Whoever types the lines sees how far it is.
         let progress = Progress::new(total, noun, !is_typed);
         let ledger = Arc::new(Mutex::new(Ledger::new(args.file.clone(), is_typed)));
@@ -152,7 +152,7 @@ impl<'t> Sink<'t> {
             is_typed,
             mistyped: 0,
             old: OldRecords::default(),
-            address,
+            endpoint,
             progress,
         })
     }
@@ -258,8 +258,8 @@ impl<'t> Sink<'t> {
         if let Some(ms) = record.timestamp {
             message = message.timestamp(ms);
             self.check_unit(&place, ms);
-            let (address, topic) = (&self.address, self.topic);
-            self.old.note(ms, |name| config(address, topic, name));
+            let (endpoint, topic) = (&self.endpoint, self.topic);
+            self.old.note(ms, |name| config(endpoint, topic, name));
         }
         if let Some(key) = &record.key {
             message = message.key(key);
@@ -309,7 +309,7 @@ impl<'t> Sink<'t> {
         // Who was told of another unit knows why they are old.
         if !self.is_warned
             && let Some(words) =
-                old.warning(self.topic, |name| config(&self.address, self.topic, name))
+                old.warning(self.topic, |name| config(&self.endpoint, self.topic, name))
         {
             self.progress.tell(&words);
         }
@@ -327,8 +327,8 @@ fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
 }
 
 /// A config of a topic, if that can be told.
-fn config(address: &str, topic: &str, name: &str) -> Option<String> {
-    let mut admin = Admin::connect(address).ok()?;
+fn config(endpoint: &Endpoint, topic: &str, name: &str) -> Option<String> {
+    let mut admin = Admin::connect_to(endpoint.clone()).ok()?;
     let configs = admin.describe(topic).ok()?.configs;
     let found = configs.into_iter().find(|config| config.name == name);
     found.map(|config| config.value)

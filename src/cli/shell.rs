@@ -12,14 +12,14 @@ use std::process::ExitCode;
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 
-use crate::addr::Address;
 use crate::api::{counted, escape};
+use crate::client::Endpoint;
 use crate::client::wire::Connection;
 use crate::protocol::http::{First, first_line};
 use crate::protocol::line::extension::find_verb;
 use crate::protocol::line::verbs::{self, Kind};
 
-use super::client::{Payload, Rest, connect, held_back, is_idle, rest_of, verb};
+use super::client::{Payload, Rest, connect, has_password, held_back, is_idle, rest_of, verb};
 use super::failure::{Failure, Stop};
 use super::online::Connect;
 use super::spoken::{Argument, Spoken, Stdin, Takes};
@@ -59,8 +59,8 @@ Examples:
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     check_quotes(&args.commands)?;
-    let address = args.connect.address()?;
-    let client = connect(&address)?;
+    let endpoint = args.connect.endpoint()?;
+    let client = connect(&endpoint)?;
     let mut source = Source::of(args)?;
     // Behind the editor, which takes Ctrl-C for itself when it is made.
     let interrupt =
@@ -75,7 +75,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     };
     let is_interactive = matches!(source, Source::Editor(..));
     let done = if is_interactive {
-        shell.interact(&mut source, &address)
+        shell.interact(&mut source, &endpoint)
     } else {
         shell.lines(&mut source)
     };
@@ -155,8 +155,10 @@ impl Source {
             Self::Editor(editor, _) => loop {
                 match editor.readline(prompt) {
                     Ok(line) => {
-                        // A history that cannot be kept is no reason to stop.
-                        let _ = editor.add_history_entry(line.as_str());
+                        if !line.lines().any(has_password) {
+                            // A history that cannot be kept is no reason to stop.
+                            let _ = editor.add_history_entry(line.as_str());
+                        }
                         return Ok(Some(line.into_bytes()));
                     }
                     Err(ReadlineError::Interrupted | ReadlineError::Signal(_)) => {}
@@ -246,14 +248,14 @@ enum Next {
 }
 
 impl<W: Write> Shell<W> {
-    fn interact(&mut self, source: &mut Source, address: &Address) -> Result<(), Stop> {
+    fn interact(&mut self, source: &mut Source, endpoint: &Endpoint) -> Result<(), Stop> {
         let history = history_file();
         if let (Source::Editor(editor, _), Some(path)) = (&mut *source, &history) {
             // A missing history is an empty one.
             let _ = editor.load_history(path);
         }
         println_quietly(&format!(
-            "{address}: HELP lists the verbs, HELP <verb> says more, Ctrl-D ends"
+            "{endpoint}: HELP lists the verbs, HELP <verb> says more, Ctrl-D ends"
         ));
         let done = self.lines(source);
         if let (Source::Editor(editor, _), Some(path)) = (&mut *source, &history) {

@@ -6,8 +6,8 @@ mod answers;
 
 use std::time::{Duration, Instant};
 
-use crate::addr::Address;
 use crate::api::{ErrorCode, OffsetSpec, TimeSpec, TopicInfo, escape};
+use crate::client::Endpoint;
 
 pub use self::answers::{Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
 use self::answers::{Described, described};
@@ -43,7 +43,7 @@ const PARTITION_TIME: Duration = Duration::from_millis(20);
 /// ```
 #[derive(Debug)]
 pub struct Admin {
-    address: Address,
+    endpoint: Endpoint,
     /// `None` after it was lost.
     connection: Option<Connection>,
     /// No request takes longer.
@@ -51,21 +51,28 @@ pub struct Admin {
 }
 
 impl Admin {
-    /// Connects to `host:port` or `unix:PATH`.
+    /// Connects to an address in one of the forms of [`Endpoint::new`].
     ///
     /// # Errors
     /// [`Error::Usage`] where that is no address, [`Error::Connect`] where nobody listens there.
     pub fn connect(address: &str) -> Result<Self, Error> {
-        let address: Address = address.parse().map_err(Error::Usage)?;
-        let mut admin = Self::lazy(address);
+        Self::connect_to(Endpoint::new(address)?)
+    }
+
+    /// As [`Self::connect`], with the TLS settings and credentials of an [`Endpoint`].
+    ///
+    /// # Errors
+    /// As [`Self::connect`]. A rejected certificate or password is not [retryable](Error::is_retryable).
+    pub fn connect_to(endpoint: Endpoint) -> Result<Self, Error> {
+        let mut admin = Self::lazy(endpoint);
         admin.open()?;
         Ok(admin)
     }
 
     /// One that connects when it is needed.
-    pub(super) fn lazy(address: Address) -> Self {
+    pub(super) fn lazy(endpoint: Endpoint) -> Self {
         Self {
-            address,
+            endpoint,
             connection: None,
             limit: None,
         }
@@ -78,7 +85,7 @@ impl Admin {
 
     fn open(&mut self) -> Result<&mut Connection, Error> {
         if self.connection.is_none() {
-            self.connection = Some(Connection::open(&self.address)?);
+            self.connection = Some(Connection::open(&self.endpoint)?);
         }
         let connection = self.connection.as_mut().ok_or(Error::Closed)?;
         connection.set_limit(self.limit);

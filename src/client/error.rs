@@ -97,7 +97,11 @@ impl Error {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Connect { .. } | Self::Lost { .. } | Self::TimedOut { .. } => true,
+            // A rejected certificate has this kind.
+            Self::Connect { source, .. } | Self::Lost { source, .. } => {
+                source.kind() != io::ErrorKind::InvalidData
+            }
+            Self::TimedOut { .. } => true,
             Self::Refused(refusal) => {
                 refusal.is(ErrorCode::DiskFull) || refusal.is(ErrorCode::TooManyConnections)
             }

@@ -23,6 +23,7 @@
 
 mod admin;
 mod consumer;
+pub(crate) mod endpoint;
 mod error;
 mod producer;
 pub(crate) mod wire;
@@ -34,5 +35,6 @@ pub use crate::api::{
 };
 pub use admin::{Admin, Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
 pub use consumer::{Consumer, Fetched, GroupOptions, Options as ConsumerOptions, Records, Reset};
+pub use endpoint::Endpoint;
 pub use error::{Error, Refusal};
 pub use producer::{Delivery, Message, Options as ProducerOptions, Placed, Producer};

@@ -5,16 +5,17 @@
 #![forbid(unsafe_code)]
 
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpStream, ToSocketAddrs};
+use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use memchr::memchr;
 
-use crate::addr::{Address, Stream};
+use crate::addr::Address;
 
 use super::Error;
+use super::endpoint::{Endpoint, Stream};
 use super::words::{numbers, unescape};
 
 /// How long a connection may take to be made.
@@ -78,19 +79,20 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Connects.
-    pub(crate) fn open(address: &Address) -> Result<Self, Error> {
-        Self::open_within(address, CONNECT_TIMEOUT)
+    pub(crate) fn open(endpoint: &Endpoint) -> Result<Self, Error> {
+        Self::open_within(endpoint, CONNECT_TIMEOUT)
     }
 
     /// Connects, within that time.
-    pub(super) fn open_within(address: &Address, timeout: Duration) -> Result<Self, Error> {
-        let stream = connect(address, timeout).map_err(|source| Error::Connect {
-            address: address.clone(),
+    pub(super) fn open_within(endpoint: &Endpoint, timeout: Duration) -> Result<Self, Error> {
+        let deadline = after(Instant::now(), timeout);
+        let stream = Stream::connect(endpoint, deadline).map_err(|source| Error::Connect {
+            address: endpoint.address.clone(),
             source: Arc::new(source),
         })?;
         let mut connection = Self {
             stream,
-            address: address.clone(),
+            address: endpoint.address.clone(),
             input: Vec::new(),
             taken: 0,
             end: 0,
@@ -103,17 +105,41 @@ impl Connection {
         };
         connection
             .stream
+            .socket
             .set_read_timeout(Some(SLICE))
-            .and_then(|()| connection.stream.set_write_timeout(Some(REPLY_TIMEOUT)))
+            .and_then(|()| {
+                connection
+                    .stream
+                    .socket
+                    .set_write_timeout(Some(REPLY_TIMEOUT))
+            })
             .map_err(|e| connection.lost(e))?;
+        connection.set_limit(Some(deadline));
+        connection.log_in(endpoint)?;
+        connection.set_limit(None);
         connection.expect(Duration::ZERO);
         Ok(connection)
+    }
+
+    fn log_in(&mut self, endpoint: &Endpoint) -> Result<(), Error> {
+        let Some((user, password)) = &endpoint.login else {
+            return Ok(());
+        };
+        if user.is_empty() || user.contains([' ', '\r', '\n']) || password.contains(['\r', '\n']) {
+            let rule = "a user name must be one word, and a password one line";
+            return Err(Error::Usage(rule.to_owned()));
+        }
+        if !endpoint.is_tls && self.stream.is_remote() {
+            // A broker that requires TLS refuses this before the password crosses the network.
+            self.ask("VERSION")?;
+        }
+        self.ask(format!("AUTH {user} {password}")).map(drop)
     }
 
     /// Ends both sides, so that whoever writes to the connection gives up.
     pub(super) fn end(&self) {
         // One that is gone already is as good.
-        let _ = self.stream.shutdown(Shutdown::Both);
+        let _ = self.stream.socket.shutdown(Shutdown::Both);
     }
 
     /// Waits for each reply as long as it takes: a person sees that, and ends it.
@@ -315,6 +341,7 @@ impl Connection {
         let timeout = timeout.clamp(Duration::from_millis(1), SLICE);
         if timeout != self.timeout {
             self.stream
+                .socket
                 .set_read_timeout(Some(timeout))
                 .map_err(|e| self.lost(e))?;
             self.timeout = timeout;
@@ -324,7 +351,7 @@ impl Connection {
 
     /// Whether reading gives up at once where nothing is there: see [`Connection::fill_now`].
     pub(crate) fn set_nonblocking(&self, is_on: bool) -> Result<(), Error> {
-        let set = self.stream.set_nonblocking(is_on);
+        let set = self.stream.socket.set_nonblocking(is_on);
         set.map_err(|e| self.lost(e))
     }
 
@@ -405,7 +432,7 @@ impl Connection {
 
 impl AsFd for Connection {
     fn as_fd(&self) -> BorrowedFd<'_> {
-        self.stream.as_fd()
+        self.stream.socket.as_fd()
     }
 }
 
@@ -446,28 +473,6 @@ pub(super) fn write_all(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// Connects to one of the addresses that the name has; each gets its part of the time.
-fn connect(address: &Address, timeout: Duration) -> io::Result<Stream> {
-    let Address::Tcp(name) = address else {
-        return address.connect();
-    };
-    let until = after(Instant::now(), timeout);
-    let found: Vec<SocketAddr> = name.as_str().to_socket_addrs()?.collect();
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
-    for (found, left) in found.iter().zip((1..=found.len()).rev()) {
-        let part = until.saturating_duration_since(Instant::now())
-            / u32::try_from(left).unwrap_or(u32::MAX);
-        match TcpStream::connect_timeout(found, part.max(Duration::from_millis(1))) {
-            Ok(stream) => {
-                stream.set_nodelay(true)?;
-                return Ok(Stream::Tcp(stream));
-            }
-            Err(e) => failure = e,
-        }
-    }
-    Err(failure)
 }
 
 #[cfg(test)]

@@ -91,9 +91,10 @@ impl Run<'_> {
             is_idle_told: false,
             asked: Instant::now(),
         };
-        let address = self.args.connect.address()?.to_string();
+        let endpoint = self.args.connect.endpoint()?;
         let (topic, options) = (self.topic, share.options());
-        let mut consumer = self.asked(|| Consumer::in_group(&address, name, topic, options))?;
+        let mut consumer =
+            self.asked(|| Consumer::in_group_at(endpoint.clone(), name, topic, options))?;
         loop {
             let records = consumer.poll(self.wait());
             // As long as a commit is to be tried again, the broker is not back.

@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::addr::Address;
 use crate::api::OffsetSpec;
+use crate::client::Endpoint;
 
 use super::super::wire::{Connection, REPLY_TIMEOUT, after};
 use super::super::words::offset_words;
@@ -64,7 +64,7 @@ struct Asked {
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Assigned {
-    address: Address,
+    endpoint: Endpoint,
     options: Options,
     connection: Option<Connection>,
     admin: Admin,
@@ -84,11 +84,11 @@ pub(super) struct Assigned {
 }
 
 impl Assigned {
-    pub(super) fn connect(address: Address, options: Options) -> Result<Self, Error> {
+    pub(super) fn connect(endpoint: Endpoint, options: Options) -> Result<Self, Error> {
         Ok(Self {
-            connection: Some(Connection::open(&address)?),
-            admin: Admin::lazy(address.clone()),
-            address,
+            connection: Some(Connection::open(&endpoint)?),
+            admin: Admin::lazy(endpoint.clone()),
+            endpoint,
             options,
             slots: Vec::new(),
             generation: 0,
@@ -365,7 +365,7 @@ impl Assigned {
         }
         line.push('\n');
         if self.connection.is_none() {
-            self.connection = Some(Connection::open(&self.address)?);
+            self.connection = Some(Connection::open(&self.endpoint)?);
         }
         if let Some(connection) = &mut self.connection {
             connection.send(line.as_bytes())?;

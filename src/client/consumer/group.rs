@@ -12,8 +12,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::addr::Address;
 use crate::api::{ErrorCode, StartAt};
+use crate::client::Endpoint;
 
 use super::super::wire::{Connection, REPLY_TIMEOUT, SILENCE, after};
 use super::super::words::group_line;
@@ -37,7 +37,7 @@ type Ack = (u32, i64);
 /// See the module.
 #[derive(Debug)]
 pub(super) struct Member {
-    address: Address,
+    endpoint: Endpoint,
     group: String,
     topic: Arc<str>,
     options: GroupOptions,
@@ -63,13 +63,13 @@ pub(super) struct Member {
 
 impl Member {
     pub(super) fn join(
-        address: Address,
+        endpoint: Endpoint,
         group: &str,
         topic: &str,
         options: GroupOptions,
     ) -> Result<Self, Error> {
         let mut member = Self {
-            address,
+            endpoint,
             group: group.to_owned(),
             topic: Arc::from(topic),
             options,
@@ -92,7 +92,7 @@ impl Member {
         if self.connection.is_some() {
             return Ok(());
         }
-        let mut connection = Connection::open(&self.address)?;
+        let mut connection = Connection::open(&self.endpoint)?;
         let from = match self.options.start {
             StartAt::Earliest => "earliest",
             StartAt::Latest => "latest",

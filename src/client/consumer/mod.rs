@@ -9,8 +9,8 @@ mod records;
 
 use std::time::{Duration, Instant};
 
-use crate::addr::Address;
 use crate::api::{ErrorCode, OffsetSpec, StartAt};
+use crate::client::Endpoint;
 
 pub use records::{Fetched, Records};
 
@@ -129,7 +129,7 @@ struct Chosen {
 }
 
 impl Consumer {
-    /// Connects to `host:port` or `unix:PATH`. [`Consumer::assign`] says what is read.
+    /// Connects to an address in one of the forms of [`Endpoint::new`]. [`Consumer::assign`] says what is read.
     ///
     /// # Errors
     /// [`Error::Usage`] where that is no address, [`Error::Connect`] where nobody listens there.
@@ -142,17 +142,24 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::connect`], and [`Error::Usage`] for options that no consumer could work with.
     pub fn with_options(address: &str, options: Options) -> Result<Self, Error> {
+        Self::connect_to(Endpoint::new(address)?, options)
+    }
+
+    /// As [`Self::with_options`], with the TLS settings and credentials of an [`Endpoint`].
+    ///
+    /// # Errors
+    /// As [`Self::with_options`]. A rejected certificate or password is not [retryable](Error::is_retryable).
+    pub fn connect_to(endpoint: Endpoint, options: Options) -> Result<Self, Error> {
         if !(1..=FETCH_BYTES_MAX).contains(&options.fetch_bytes) {
             return Err(Error::Usage(format!(
                 "fetch_bytes of a consumer is from 1 to {FETCH_BYTES_MAX}, not {}",
                 options.fetch_bytes
             )));
         }
-        let address: Address = address.parse().map_err(Error::Usage)?;
         Ok(Self {
             source: Source::Assigned(Box::new(Chosen {
                 options,
-                assigned: Assigned::connect(address, options)?,
+                assigned: Assigned::connect(endpoint, options)?,
                 group: None,
                 committed: Instant::now(),
             })),
@@ -171,10 +178,22 @@ impl Consumer {
         topic: &str,
         options: GroupOptions,
     ) -> Result<Self, Error> {
-        let address: Address = address.parse().map_err(Error::Usage)?;
+        Self::in_group_at(Endpoint::new(address)?, group, topic, options)
+    }
+
+    /// As [`Self::in_group`], with the TLS settings and credentials of an [`Endpoint`].
+    ///
+    /// # Errors
+    /// As [`Self::in_group`]. A rejected certificate or password is not [retryable](Error::is_retryable).
+    pub fn in_group_at(
+        endpoint: Endpoint,
+        group: &str,
+        topic: &str,
+        options: GroupOptions,
+    ) -> Result<Self, Error> {
         let (group, topic) = (word("group", group)?, topic_word(topic)?);
         Ok(Self {
-            source: Source::Group(Box::new(Member::join(address, group, topic, options)?)),
+            source: Source::Group(Box::new(Member::join(endpoint, group, topic, options)?)),
         })
     }
 

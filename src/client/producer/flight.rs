@@ -254,8 +254,15 @@ impl State {
             after: timeout,
             last: self.trouble.clone().map(Box::new),
         };
-        let is_over = |opened: Instant| now.saturating_duration_since(opened) >= timeout;
         self.expire_in_flight(&error, now);
+        self.fail_waiting(&error, |opened| {
+            now.saturating_duration_since(opened) >= timeout
+        });
+    }
+
+    /// Fails the sealed batches that are not in flight and that `is_over` selects by the time they were opened.
+    pub(super) fn fail_waiting(&mut self, error: &Error, is_over: impl Fn(Instant) -> bool) {
+        let timeout = self.options.delivery_timeout;
         let mut oldest: Option<Instant> = None;
         for at in 0..self.queues.len() {
             // Both are in the order in which their batches were opened.
@@ -266,7 +273,7 @@ impl State {
                     &mut queue.again
                 };
                 match waiting.pop_front_if(|batch| is_over(batch.opened)) {
-                    Some(batch) => self.fail(batch, &error),
+                    Some(batch) => self.fail(batch, error),
                     None => break,
                 }
             }

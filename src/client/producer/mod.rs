@@ -25,8 +25,8 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use crate::addr::Address;
 use crate::api::ErrorCode;
+use crate::client::Endpoint;
 
 pub use message::Message;
 pub use receipt::{Delivery, Placed};
@@ -80,7 +80,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_millis(100);
 /// What the threads of a producer share.
 #[derive(Debug)]
 struct Shared {
-    address: Address,
+    endpoint: Endpoint,
     state: Mutex<State>,
     /// The sender waits here.
     work: Condvar,
@@ -133,7 +133,7 @@ pub struct Producer {
 }
 
 impl Producer {
-    /// Connects to `host:port` or `unix:PATH`.
+    /// Connects to an address in one of the forms of [`Endpoint::new`].
     ///
     /// # Errors
     /// [`Error::Usage`] where that is no address, [`Error::Connect`] where nobody listens there.
@@ -146,6 +146,14 @@ impl Producer {
     /// # Errors
     /// As [`Producer::connect`], and [`Error::Usage`] for options that no producer could work with.
     pub fn with_options(address: &str, options: Options) -> Result<Self, Error> {
+        Self::connect_to(Endpoint::new(address)?, options)
+    }
+
+    /// As [`Self::with_options`], with the TLS settings and credentials of an [`Endpoint`].
+    ///
+    /// # Errors
+    /// As [`Self::with_options`]. A rejected certificate or password is not [retryable](Error::is_retryable).
+    pub fn connect_to(endpoint: Endpoint, options: Options) -> Result<Self, Error> {
         if options.in_flight == 0 || options.buffer_bytes == 0 {
             return Err(Error::Usage(
                 "in_flight and buffer_bytes of a producer are at least 1".to_owned(),
@@ -157,10 +165,9 @@ impl Producer {
                 options.batch_bytes
             )));
         }
-        let address: Address = address.parse().map_err(Error::Usage)?;
-        let connection = Connection::open(&address)?;
+        let connection = Connection::open(&endpoint)?;
         let shared = Arc::new(Shared {
-            address: address.clone(),
+            endpoint: endpoint.clone(),
             state: Mutex::new(State::new(options)),
             work: Condvar::new(),
             room: Condvar::new(),
@@ -171,7 +178,7 @@ impl Producer {
         };
         Ok(Self {
             shared,
-            admin: Mutex::new(Admin::lazy(address)),
+            admin: Mutex::new(Admin::lazy(endpoint)),
             sender: Some(sender),
         })
     }

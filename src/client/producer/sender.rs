@@ -31,6 +31,7 @@ pub(super) fn run(shared: &Arc<Shared>, first: Connection) {
     let mut backoff = shared.lock().options.backoff;
     let mut is_told = false;
     loop {
+        let was_connected = next.is_ok();
         let error = match next {
             Ok(connection) => {
                 let Some(error) = serve(shared, connection) else {
@@ -46,7 +47,12 @@ pub(super) fn run(shared: &Arc<Shared>, first: Connection) {
             }
             Err(error) => error,
         };
-        if !is_told && shared.lock().has_work() {
+        // No retry fixes a rejected password or certificate.
+        if !error.is_retryable() && (!was_connected || matches!(error, Error::Lost { .. })) {
+            let mut state = shared.lock();
+            state.seal_open();
+            state.fail_waiting(&error, |_| true);
+        } else if !is_told && shared.lock().has_work() {
             is_told = true;
             log::warn!("{error}; trying again");
         }
@@ -59,7 +65,7 @@ pub(super) fn run(shared: &Arc<Shared>, first: Connection) {
         let timeout = left
             .unwrap_or(CONNECT_TIMEOUT)
             .clamp(CONNECT_TIMEOUT_MIN, CONNECT_TIMEOUT);
-        next = Connection::open_within(&shared.address, timeout);
+        next = Connection::open_within(&shared.endpoint, timeout);
     }
 }
 
@@ -125,13 +131,13 @@ fn serve(shared: &Arc<Shared>, connection: Connection) -> Option<Error> {
             .try_for_each(|out: Outgoing| write_all(&mut stream, out.bytes()));
         if let Err(source) = written {
             break Some(Error::Lost {
-                address: shared.address.clone(),
+                address: shared.endpoint.address.clone(),
                 source: Arc::new(source),
             });
         }
     };
     // It ends the reader; a connection that is gone already is as good.
-    let _ = stream.shutdown(Shutdown::Both);
+    let _ = stream.socket.shutdown(Shutdown::Both);
     if reader.join().is_err() {
         log::error!("the thread that reads a producer's answers panicked");
     }
@@ -194,7 +200,7 @@ fn read(shared: &Shared, mut connection: Connection) {
                     is_told = true;
                     log::warn!(
                         "the broker at {} has not answered for {} s; still waiting",
-                        shared.address,
+                        shared.endpoint,
                         SILENCE.as_secs()
                     );
                     continue;

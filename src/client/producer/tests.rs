@@ -17,7 +17,7 @@ use super::{Message, Options, Shared};
 
 fn shared() -> Arc<Shared> {
     Arc::new(Shared {
-        address: "127.0.0.1:1".parse().unwrap(),
+        endpoint: "127.0.0.1:1".parse().unwrap(),
         state: Mutex::new(State::new(Options::default())),
         work: Condvar::new(),
         room: Condvar::new(),

@@ -1,0 +1,153 @@
+//! The connection settings in a configuration file for librdkafka or the Java client.
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use crate::properties::{self, Properties, jaas_option};
+
+use super::{Endpoint, PemSource};
+
+/// The largest file; it may contain a bundle of CAs.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Only files for Java have these settings, and only they treat a backslash as an escape.
+const JAVA_PREFIXES: [&str; 3] = ["sasl.jaas.", "ssl.truststore.", "ssl.keystore."];
+
+/// A client's configuration file. Settings that do not concern the connection are ignored.
+pub(crate) struct ClientFile {
+    path: PathBuf,
+    properties: Properties,
+}
+
+impl ClientFile {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let name = path.display();
+        let mut text = String::new();
+        let len = File::open(path)
+            .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text))
+            .map_err(|error| format!("cannot read {name}: {error}"))?;
+        if len as u64 > FILE_BYTES_MAX {
+            return Err(format!(
+                "{name} is larger than {FILE_BYTES_MAX} bytes; expected a client.conf"
+            ));
+        }
+        let text = text.trim_start_matches('\u{feff}');
+        let is_java = |line: &str| {
+            JAVA_PREFIXES
+                .iter()
+                .any(|prefix| line.trim_start().starts_with(prefix))
+        };
+        let properties = if text.lines().any(is_java) {
+            properties::parse_java(text)
+        } else {
+            properties::parse_plain(text)
+        };
+        Ok(Self {
+            properties: properties.map_err(|error| format!("{name}: {error}"))?,
+            path: path.to_owned(),
+        })
+    }
+
+    /// The trimmed value of a setting, unless it is missing or empty.
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.untrimmed(name)
+            .map(str::trim)
+            .filter(|value| !value.is_empty())
+    }
+
+    fn untrimmed(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.properties.iter().rfind(|(other, _)| other == name)?;
+        Some(value)
+    }
+
+    /// The first bootstrap server.
+    pub(crate) fn endpoint(&self) -> Result<Endpoint, String> {
+        let servers = self
+            .get("bootstrap.servers")
+            .or(self.get("metadata.broker.list"));
+        let first = servers.and_then(|servers| servers.split(',').next());
+        self.endpoint_at(first.ok_or_else(|| self.error("bootstrap.servers is missing"))?)
+    }
+
+    /// `server` with the file's TLS settings and credentials.
+    pub(crate) fn endpoint_at(&self, server: &str) -> Result<Endpoint, String> {
+        let (scheme, address) = server
+            .trim()
+            .split_once("://")
+            .unwrap_or(("PLAINTEXT", server.trim()));
+        let protocol = self.get("security.protocol").unwrap_or(scheme);
+        let (is_tls, is_sasl) = match protocol.to_ascii_uppercase().as_str() {
+            "PLAINTEXT" => (false, false),
+            "SSL" => (true, false),
+            "SASL_PLAINTEXT" => (false, true),
+            "SASL_SSL" => (true, true),
+            _ => return Err(self.error(&format!(
+                "security.protocol is {protocol:?}; use PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+            ))),
+        };
+        let chain = self.pem(
+            ["ssl.certificate.location", "ssl.keystore.location"],
+            ["ssl.certificate.pem", "ssl.keystore.certificate.chain"],
+        );
+        let key = self.pem(
+            ["ssl.key.location", "ssl.keystore.location"],
+            ["ssl.key.pem", "ssl.keystore.key"],
+        );
+        if chain.is_some() != key.is_some() {
+            return Err(self.error(
+                "a client certificate needs both ssl.certificate.location and ssl.key.location",
+            ));
+        }
+        Ok(Endpoint {
+            address: address
+                .parse()
+                .map_err(|error: String| self.error(&error))?,
+            is_tls,
+            ca: self.pem(
+                ["ssl.ca.location", "ssl.truststore.location"],
+                ["ssl.ca.pem", "ssl.truststore.certificates"],
+            ),
+            identity: chain.zip(key),
+            login: if is_sasl { self.login()? } else { None },
+        })
+    }
+
+    fn login(&self) -> Result<Option<(String, String)>, String> {
+        let jaas = |option| jaas_option(self.get("sasl.jaas.config")?, option);
+        let user = self
+            .get("sasl.username")
+            .map(str::to_owned)
+            .or_else(|| jaas("username"));
+        let password = self
+            .untrimmed("sasl.password")
+            .map(str::to_owned)
+            .or_else(|| jaas("password"));
+        if user.is_some() != password.is_some() {
+            return Err(self.error("set both sasl.username and sasl.password, or neither"));
+        }
+        Ok(user.zip(password))
+    }
+
+    fn pem(&self, files: [&str; 2], texts: [&str; 2]) -> Option<PemSource> {
+        let first = |names: [&str; 2]| names.into_iter().find_map(|name| self.get(name));
+        // Continuation lines of Java properties join the PEM markers to the Base64 text.
+        let text = first(texts).map(|text| {
+            let parts = text
+                .split("-----")
+                .map(str::trim)
+                .zip(["\n-----", "-----\n"].iter().cycle());
+            PemSource::Text(parts.flat_map(|(part, marker)| [part, *marker]).collect())
+        });
+        // `probe` is librdkafka's name for the system's CAs.
+        text.or_else(|| {
+            first(files)
+                .filter(|path| *path != "probe")
+                .map(|path| PemSource::File(path.into()))
+        })
+    }
+
+    fn error(&self, message: &str) -> String {
+        format!("{}: {message}", self.path.display())
+    }
+}

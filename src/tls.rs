@@ -1,0 +1,146 @@
+//! What both ends of TLS share: the cryptography provider, PEM input, and errors that name their cause.
+
+#![cfg(feature = "tls")]
+#![forbid(unsafe_code)]
+
+use std::fmt;
+use std::path::Path;
+use std::sync::Arc;
+
+use rustls::crypto::{CryptoProvider, ring};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{AlertDescription, CertificateError, Error, NamedGroup, RootCertStore};
+
+/// The largest PEM file; a bundle of all public CAs is a fifth of it.
+const PEM_BYTES_MAX: u64 = 1 << 20;
+
+/// ring's algorithms, with the cheapest key exchange first.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but builds with a C compiler alone"
+)]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
+    let mut provider = ring::default_provider();
+    provider
+        .kx_groups
+        .sort_by_key(|group| group.name() != NamedGroup::X25519);
+    Arc::new(provider)
+}
+
+/// PEM text, and the file or setting that errors name.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Pem {
+    pub(crate) origin: String,
+    pub(crate) text: String,
+}
+
+impl fmt::Debug for Pem {
+    /// Omits the text, which may be a private key.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.origin)
+    }
+}
+
+impl Pem {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+        let origin = path.display().to_string();
+        let unreadable = |error| format!("cannot read {origin}: {error}");
+        let metadata = path.metadata().map_err(unreadable)?;
+        if !metadata.is_file() || metadata.len() > PEM_BYTES_MAX {
+            return Err(format!(
+                "{origin} must be a regular file of at most {PEM_BYTES_MAX} bytes"
+            ));
+        }
+        let bytes = std::fs::read(path).map_err(unreadable)?;
+        let text = String::from_utf8_lossy(&bytes)
+            .trim_start_matches('\u{feff}')
+            .to_owned();
+        Ok(Self { origin, text })
+    }
+
+    /// At least one certificate.
+    pub(crate) fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, String> {
+        let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
+        all.ok()
+            .filter(|all| !all.is_empty())
+            .ok_or_else(|| self.lacks("certificate", "CERTIFICATE-"))
+    }
+
+    /// The certificates as trusted CAs.
+    pub(crate) fn roots(&self) -> Result<RootCertStore, String> {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(self.certificates()?);
+        if roots.is_empty() {
+            return Err(self.lacks("certificate", "CERTIFICATE-"));
+        }
+        Ok(roots)
+    }
+
+    /// The certificates as a chain that is presented with `key`.
+    pub(crate) fn with_key(&self, key: &Self) -> Result<Arc<SingleCertAndKey>, String> {
+        let chain = self.certificates()?;
+        let (chain_name, key_name) = (&self.origin, &key.origin);
+        if key.text.contains("ENCRYPTED") {
+            return Err(format!(
+                "{key_name} is protected by a passphrase; remove it with `openssl pkey -in OLD -out NEW`"
+            ));
+        }
+        let der = PrivateKeyDer::from_pem_slice(key.text.as_bytes())
+            .map_err(|_| key.lacks("private key", "PRIVATE KEY-"))?;
+        match CertifiedKey::from_der(chain, der, &provider()) {
+            Ok(pair) => Ok(Arc::new(pair.into())),
+            Err(Error::InconsistentKeys(_)) => Err(format!(
+                "the key in {key_name} does not match the first certificate in {chain_name}; a chain starts with its own certificate, then the issuers"
+            )),
+            Err(error @ Error::InvalidCertificate(_)) => {
+                Err(format!("{chain_name}: {}", explain(&error)))
+            }
+            Err(_) => Err(format!(
+                "{key_name} has an unsupported key; use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"
+            )),
+        }
+    }
+
+    /// Why no section with `label` could be read.
+    fn lacks(&self, what: &str, label: &str) -> String {
+        let has = |label: &str| self.text.contains(label);
+        let cause = if has(label) {
+            "it is truncated or damaged"
+        } else if has("CERTIFICATE REQUEST-") {
+            "it is a signing request, which a CA has to sign first"
+        } else if has("CERTIFICATE-") || has("PRIVATE KEY-") {
+            "are certificate and key swapped?"
+        } else if self.text.is_empty() {
+            "it is empty"
+        } else {
+            "convert DER with `openssl x509` or `openssl pkey`, and a keystore with `openssl pkcs12 -nodes`"
+        };
+        format!("{} has no {what} in PEM format: {cause}", self.origin)
+    }
+}
+
+/// The cause of a TLS error and, where it is known, the fix.
+pub(crate) fn explain(error: &Error) -> String {
+    let text = error.to_string();
+    match error {
+        Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
+            "the certificate is not signed by a trusted CA, or its chain is incomplete".to_owned()
+        }
+        // rustls passes these two on as opaque errors of its verifier.
+        _ if text.contains("UnsupportedCertVersion") => {
+            "the certificate is X.509 version 1; issue it with an extension, such as subjectAltName in `openssl x509 -extfile`, to get version 3".to_owned()
+        }
+        _ if text.contains("CaUsedAsEndEntity") => {
+            "the certificate is marked as a CA; issue it with `-addext basicConstraints=CA:FALSE`".to_owned()
+        }
+        Error::AlertReceived(alert @ (AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::CertificateUnknown | AlertDescription::CertificateExpired | AlertDescription::DecryptError)) => {
+            format!("the peer rejects our certificate ({alert:?}); check its CA file, and the certificate's names and dates")
+        }
+        Error::InvalidMessage(_) => format!("the peer does not speak TLS ({text})"),
+        Error::PeerIncompatible(_) => format!("{text}; TLS 1.2 or 1.3 with ECDHE and an AEAD cipher is required"),
+        // It may quote the peer's certificate.
+        _ => text.replace(char::is_control, "?"),
+    }
+}
