@@ -28,6 +28,7 @@ mod stdio;
 mod stored;
 mod tail;
 mod target;
+mod tls_flags;
 pub mod topics;
 pub mod verify;
 

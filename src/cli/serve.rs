@@ -26,6 +26,7 @@ use crate::protocol::line;
 use crate::storage::FsyncPolicy;
 use crate::sys;
 
+use super::tls_flags::TlsFlags;
 use super::{Failure, limits, signals, stderr};
 
 /// What stands below `--help`.
@@ -84,6 +85,13 @@ pub struct Args {
     #[arg(long, value_name = "N", help = MAX_CONNECTIONS.help,
         default_value_t = MAX_CONNECTIONS.default_count(), value_parser = |text: &str| MAX_CONNECTIONS.parse_count(text))]
     max_connections: u32,
+
+    /// Maximum number of connections from one IP address; default: unlimited
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
+    max_connections_per_ip: Option<u32>,
+
+    #[command(flatten)]
+    tls: TlsFlags,
 
     #[arg(long, value_name = "BYTES", help = MAX_BACKLOG_BYTES.help,
         default_value_t = MAX_BACKLOG_BYTES.default, value_parser = |text: &str| MAX_BACKLOG_BYTES.parse(text))]
@@ -168,6 +176,7 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
         log::warn!("the limit of file descriptors cannot be raised: {e}");
         DESCRIPTORS_UNKNOWN
     });
+    let tls = args.tls.acceptor(&args.data_dir)?;
     let clock = Box::new(SystemClock::new());
     let mut listeners = Vec::new();
     let broker = Broker::open(DiskFs, args.settings(), &*clock, || {
@@ -181,6 +190,8 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
     let advertised = advertised(&args.advertise, &addresses);
     let serving = EventLoop::new(broker, listeners, stop, clock, args.limits(max_descriptors))
         .map_err(|e| failed("polling sockets", e))?
+        .tls(tls)
+        .max_connections_per_ip(args.max_connections_per_ip)
         .advertise(advertised)
         .http(&HttpSettings {
             has_page: args.page,

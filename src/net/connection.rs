@@ -9,8 +9,10 @@ use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
 
 use super::socket::Peer;
+use super::tls::stream::{Received, Stream};
 use super::transport::{Readiness, Transport};
 use crate::session::input::ReadBuffer;
+use crate::session::link::Link;
 use crate::session::{Session, Turn};
 
 /// A peer whose machine answers nothing for so long is given up. One that only does not read is not: its machine says that it has no room.
@@ -64,7 +66,7 @@ pub(super) struct Connection<T> {
     taken: u64,
     /// When some were taken last, as far as was seen.
     taken_at: Duration,
-    transport: T,
+    pub(super) stream: Stream<T>,
     /// Who is at the other end.
     pub(super) peer: Peer,
     /// Whether the socket may have bytes, or the end of input: an event said so, and no read has found it empty since.
@@ -99,7 +101,7 @@ impl<T: Transport> Connection<T> {
             untaken: 0,
             taken: 0,
             taken_at: Duration::ZERO,
-            transport,
+            stream: Stream::new(transport),
             peer,
             is_readable: false,
             is_writable: true,
@@ -138,7 +140,7 @@ impl<T: Transport> Connection<T> {
             self.stage = Stage::Dead;
         } else if self.is_ending && !self.is_asked && self.session.is_idle() {
             self.is_asked = true;
-            if let Err(error) = self.transport.probe() {
+            if let Err(error) = self.stream.probe() {
                 self.fail("asking", &error);
             }
         }
@@ -162,6 +164,9 @@ impl<T: Transport> Connection<T> {
 
     /// Whether [`Connection::output`] has something to do.
     pub(super) fn wants_output(&self) -> bool {
+        if self.stream.has_queued_output() {
+            return self.stage == Stage::Serving && self.is_writable;
+        }
         let can_send = self.is_writable && !self.is_cold;
         match self.session.backlog() {
             0 => self.stage == Stage::Serving && self.session.is_closing(),
@@ -189,7 +194,8 @@ impl<T: Transport> Connection<T> {
                     budget = budget.saturating_sub(len);
                     turn.bytes_read += len;
                 }
-                Ok(None) => {}
+                // Input without plaintext, such as a handshake, continues in the next turn.
+                Ok(None) => break,
                 Err(error) => return self.fail("reading", &error),
             }
         }
@@ -200,11 +206,7 @@ impl<T: Transport> Connection<T> {
 
     /// Sends what is owed, as far as the socket, the budget and the disk allow.
     pub(super) fn output(&mut self, cold: ColdReads) -> Progress {
-        match self
-            .session
-            .outbox()
-            .send(&mut self.transport, WRITE_BUDGET, cold)
-        {
+        match self.send(cold) {
             Ok(progress) => {
                 self.session.note_sent();
                 self.is_writable = progress != Progress::Blocked;
@@ -226,6 +228,19 @@ impl<T: Transport> Connection<T> {
         }
     }
 
+    /// Writes the outbox, then the ciphertext that TLS has queued.
+    fn send(&mut self, cold: ColdReads) -> io::Result<Progress> {
+        let progress = self
+            .session
+            .outbox()
+            .send(&mut self.stream, WRITE_BUDGET, cold)?;
+        let is_last = progress == Progress::Drained && self.session.is_closing();
+        if progress == Progress::Blocked || !self.stream.flush(is_last)? {
+            return Ok(Progress::Blocked);
+        }
+        Ok(progress)
+    }
+
     /// How long it has waited for what it is owed to be read into memory.
     pub(super) fn cold_wait(&mut self, now: Duration) -> Duration {
         now.saturating_sub(*self.cold_since.get_or_insert(now))
@@ -239,7 +254,7 @@ impl<T: Transport> Connection<T> {
     /// Bytes of all replies that the peer's machine has taken.
     pub(super) fn taken_total(&mut self) -> u64 {
         let sent = self.session.outbox().sent_total();
-        sent.saturating_sub(self.transport.in_flight_bytes())
+        sent.saturating_sub(self.stream.in_flight_bytes())
     }
 
     /// From here on it is seen whether the peer's machine takes anything.
@@ -259,10 +274,10 @@ impl<T: Transport> Connection<T> {
 
     /// Whether bytes are on their way to a peer whose machine answers. Where it answers nothing any more, the connection is over.
     pub(super) fn is_sending(&mut self) -> bool {
-        if self.stage == Stage::Dead || self.transport.in_flight_bytes() == 0 {
+        if self.stage == Stage::Dead || self.stream.in_flight_bytes() == 0 {
             return false;
         }
-        if self.transport.silence() >= SILENCE_MAX {
+        if self.stream.inner.silence() >= SILENCE_MAX {
             self.fail("sending", &io::ErrorKind::TimedOut.into());
             return false;
         }
@@ -272,26 +287,26 @@ impl<T: Transport> Connection<T> {
     /// Whether a lingering connection may be closed: its peer's machine has taken everything, since the last look at the latest. However long a reader
     /// pauses, nobody else keeps what is on its way: the kernel gives up a closed connection after some minutes.
     pub(super) fn has_lingered(&mut self, is_stopping: bool) -> bool {
-        let before = std::mem::replace(&mut self.untaken, self.transport.in_flight_bytes());
+        let before = std::mem::replace(&mut self.untaken, self.stream.in_flight_bytes());
         self.untaken == 0 && (is_stopping || before == 0)
     }
 
     /// Ends a connection to which nothing is owed any more. Where the peer has not ended its side, or has not taken everything, it lingers.
     pub(super) fn end(&mut self, now: Duration) {
         self.taken_at = now;
-        let is_over =
-            self.session.is_ended() && !self.is_on_its_way() || self.transport.shutdown().is_err();
+        let is_over = self.session.is_ended() && !self.is_on_its_way()
+            || self.stream.inner.shutdown().is_err();
         self.stage = if is_over {
             Stage::Dead
         } else {
             Stage::Lingering
         };
-        self.untaken = self.transport.in_flight_bytes();
+        self.untaken = self.stream.in_flight_bytes();
     }
 
     /// Whether something that was sent is still to be taken by the peer's machine, or to be committed for that. A close would lose it.
     fn is_on_its_way(&self) -> bool {
-        self.session.has_receipts() || self.transport.in_flight_bytes() > 0
+        self.session.has_receipts() || self.stream.in_flight_bytes() > 0
     }
 
     /// Ends it without waiting for the peer, once what the peer has sent so far is dropped.
@@ -305,14 +320,16 @@ impl<T: Transport> Connection<T> {
 
     /// Reads into the buffer: `None` where there is nothing, 0 for the end of input.
     fn read(&mut self, buffer: &mut ReadBuffer) -> io::Result<Option<usize>> {
-        let room = buffer.room();
-        match self.transport.read(room) {
-            Ok(len) => {
+        match self.stream.read(buffer.room()) {
+            Ok(Received { len, is_short }) => {
+                if let Some(info) = self.stream.take_tls_info() {
+                    self.session.link = Link::Tls(info.into());
+                }
                 // epoll(7): a short read has emptied a stream socket, and more makes an event. So does the end of input, unless it was there before.
                 // Urgent data is the exception, and so are descriptors passed over a Unix socket: who sends us those waits until it sends more.
-                let is_emptied = len < room.len() && !self.is_ending && !self.has_urgent;
-                self.is_readable = len > 0 && !is_emptied;
-                Ok(Some(len))
+                let is_emptied = is_short && !self.is_ending && !self.has_urgent;
+                self.is_readable = len != Some(0) && !is_emptied;
+                Ok(len)
             }
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                 self.is_readable = false;

@@ -17,6 +17,7 @@ use super::bind::Bound;
 use super::listener::{Accepted, LISTENERS_MAX, Listener};
 use super::server::{Limits, Server};
 use super::socket::Socket;
+use super::tls::acceptor::Acceptor;
 
 /// How many events one poll gives at most.
 const EVENTS_PER_POLL: usize = 1024;
@@ -83,6 +84,16 @@ impl<F: Fs> EventLoop<F> {
     #[must_use]
     pub fn http(mut self, settings: &HttpSettings) -> Self {
         self.server.http.set(settings);
+        self
+    }
+
+    pub(crate) fn tls(mut self, acceptor: Acceptor) -> Self {
+        self.server.tls = acceptor;
+        self
+    }
+
+    pub(crate) fn max_connections_per_ip(mut self, limit: Option<u32>) -> Self {
+        self.server.max_connections_per_ip = limit;
         self
     }
 

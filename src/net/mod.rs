@@ -15,6 +15,7 @@ pub(crate) mod server;
 pub(crate) mod socket;
 mod table;
 mod tails;
+pub(crate) mod tls;
 pub(crate) mod transport;
 mod underway;
 

@@ -1,10 +1,11 @@
-//! Connections above `--max-connections`.
+//! Connections above `--max-connections` or `--max-connections-per-ip`.
 //!
 //! Each is told why, in its own protocol, which its first bytes tell. Who sends none for a while, as a person who looks at `nc`, is told in a line.
 
 #![forbid(unsafe_code)]
 
 use std::collections::VecDeque;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
@@ -20,6 +21,13 @@ const SILENCE: Duration = Duration::from_secs(1);
 /// So many may be waited for at once. One more is told at once, in a line.
 const WAITING_MAX: usize = 256;
 
+/// The limit that a new connection would exceed.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Limit {
+    Total(usize),
+    PerIp(IpAddr, u32),
+}
+
 /// Connections that are to be refused, and have sent nothing yet.
 #[derive(Debug, Default)]
 pub(super) struct Refused {
@@ -30,16 +38,26 @@ pub(super) struct Refused {
 
 impl Refused {
     /// Refuses a connection that has just come.
-    pub(super) fn add(&mut self, session: &mut Session, max_connections: usize, now: Now) {
+    pub(super) fn add(&mut self, session: &mut Session, limit: Limit, now: Now) {
+        let (setting, reason) = match limit {
+            Limit::Total(max) => (
+                format!("max_connections={max}"),
+                format!("{} already (--max-connections)", counted(max, "connection")),
+            ),
+            Limit::PerIp(ip, max) => (
+                format!("peer={ip} max_connections_per_ip={max}"),
+                format!(
+                    "{} from {ip} already (--max-connections-per-ip)",
+                    counted(max, "connection")
+                ),
+            ),
+        };
         if self.warnings.is_due(now.mono) {
-            log::warn!("connections are refused: max_connections={max_connections}");
+            log::warn!("connections are refused: {setting}");
         }
         session.refuse(ApiError::new(
             ErrorCode::TooManyConnections,
-            format!(
-                "the broker serves {} already (--max-connections); try again later",
-                counted(max_connections, "connection")
-            ),
+            format!("the broker serves {reason}; try again later"),
         ));
         if self.waiting.len() < WAITING_MAX {
             self.waiting.push_back((now.mono + SILENCE, session.id()));

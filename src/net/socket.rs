@@ -3,8 +3,8 @@
 #![forbid(unsafe_code)]
 
 use std::fmt;
-use std::io::{self, Read};
-use std::net::{Shutdown, SocketAddr};
+use std::io::{self, IoSlice, Read};
+use std::net::{IpAddr, Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::Path;
 use std::rc::Rc;
@@ -66,6 +66,10 @@ impl Socket {
 }
 
 impl Transport for Socket {
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        SockRef::from(&*self).send_vectored_with_flags(slices, libc::MSG_NOSIGNAL)
+    }
+
     /// Sends a byte that a reading peer does not see. A closed Unix socket raises an event by itself.
     fn probe(&mut self) -> io::Result<()> {
         match self {
@@ -144,6 +148,15 @@ impl AsFd for Socket {
 pub(crate) enum Peer {
     Tcp(SocketAddr),
     Unix(Rc<Path>),
+}
+
+impl Peer {
+    pub(super) fn ip(&self) -> Option<IpAddr> {
+        match self {
+            Self::Tcp(address) => Some(address.ip().to_canonical()),
+            Self::Unix(_) => None,
+        }
+    }
 }
 
 impl fmt::Display for Peer {

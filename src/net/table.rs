@@ -5,7 +5,9 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::VecDeque;
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, VecDeque};
+use std::net::IpAddr;
 
 use slab::Slab;
 
@@ -24,6 +26,8 @@ pub(super) struct Table<T> {
     tenants: u64,
     /// Connections that count against the limit.
     served: usize,
+    /// The same for each address that has any.
+    served_by_ip: HashMap<IpAddr, u32>,
     /// Those to take input from.
     ready: VecDeque<usize>,
     /// Those to send to.
@@ -41,6 +45,7 @@ impl<T: Transport> Table<T> {
             slots: Slab::new(),
             tenants: 0,
             served: 0,
+            served_by_ip: HashMap::new(),
             ready: VecDeque::new(),
             owing: Vec::new(),
             dead: Vec::new(),
@@ -60,6 +65,10 @@ impl<T: Transport> Table<T> {
         self.served
     }
 
+    pub(super) fn served_from(&self, ip: IpAddr) -> u32 {
+        self.served_by_ip.get(&ip).copied().unwrap_or(0)
+    }
+
     /// The slot that the next connection gets.
     pub(super) fn next_slot(&self) -> usize {
         self.slots.vacant_key()
@@ -76,6 +85,9 @@ impl<T: Transport> Table<T> {
         let id = ConnectionId(self.tenants << SLOT_BITS | slot as u64);
         self.tenants += 1;
         self.served += 1;
+        if let Some(ip) = peer.ip() {
+            *self.served_by_ip.entry(ip).or_default() += 1;
+        }
         self.slots
             .insert(Connection::new(transport, peer, session(id)))
     }
@@ -104,6 +116,14 @@ impl<T: Transport> Table<T> {
         if connection.is_counted && !connection.is_served() {
             connection.is_counted = false;
             self.served -= 1;
+            if let Some(ip) = connection.peer.ip()
+                && let Entry::Occupied(mut count) = self.served_by_ip.entry(ip)
+            {
+                *count.get_mut() -= 1;
+                if *count.get() == 0 {
+                    count.remove();
+                }
+            }
         }
         if connection.stage == Stage::Dead {
             self.dead.push(slot);

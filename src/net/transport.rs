@@ -1,7 +1,7 @@
 //! The byte stream below a connection: a socket, or an in-memory pipe in the simulation.
 
 use std::fmt::Debug;
-use std::io::{self, Read};
+use std::io::{self, IoSlice, Read};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -20,6 +20,13 @@ pub(crate) trait Transport: Read + Sink + Debug {
 
     /// The address that the peer connected to; `None` for a Unix socket.
     fn local_addr(&self) -> Option<SocketAddr>;
+
+    /// Writes a prefix of several buffers; a short write does not mean that the transport is full.
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        slices
+            .first()
+            .map_or(Ok(0), |first| self.write(first, false))
+    }
 
     /// Provokes an error event if the peer has closed the connection, rather than only ended its output.
     fn probe(&mut self) -> io::Result<()> {

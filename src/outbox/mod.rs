@@ -15,7 +15,7 @@ use std::rc::Rc;
 
 use crate::api::FileRange;
 
-pub(crate) use sink::Sink;
+pub(crate) use sink::{Sink, copy_file};
 
 /// A shared piece of at most so many bytes is copied: that costs less than the send of its own that it would need.
 const SHARED_COPY_BYTES_MAX: usize = 8 * 1024;

@@ -1,5 +1,6 @@
 //! Where an outbox writes to.
 
+use std::cell::RefCell;
 use std::io;
 use std::os::fd::BorrowedFd;
 
@@ -33,8 +34,18 @@ impl Sink for BorrowedFd<'_> {
     }
 }
 
-fn copy_file(sink: &mut (impl Sink + ?Sized), range: &FileRange, len: usize) -> io::Result<usize> {
-    let mut copy = vec![0; len.min(COPY_BYTES)];
-    let read = range.file.read_at(&mut copy, range.position)?;
-    sink.write(copy.get(..read).unwrap_or_default(), false)
+/// [`Sink::send_file`] through a buffer that all connections share.
+pub(crate) fn copy_file(
+    sink: &mut (impl Sink + ?Sized),
+    range: &FileRange,
+    len: usize,
+) -> io::Result<usize> {
+    thread_local! {
+        static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; COPY_BYTES]);
+    }
+    BUFFER.with_borrow_mut(|buffer| {
+        let copy = buffer.get_mut(..len.min(COPY_BYTES)).unwrap_or_default();
+        let read = range.file.read_at(copy, range.position)?;
+        sink.write(copy.get(..read).unwrap_or_default(), false)
+    })
 }

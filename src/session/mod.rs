@@ -12,6 +12,7 @@ pub(crate) mod http;
 pub(crate) mod input;
 pub(crate) mod kafka;
 pub(crate) mod line;
+pub(crate) mod link;
 mod protocol;
 
 use std::collections::VecDeque;
@@ -31,6 +32,7 @@ use self::input::{Input, ReadBuffer};
 use self::kafka::Shared;
 use self::line::news::News;
 use self::line::stranger::Acquaintance;
+use self::link::Link;
 use self::protocol::Protocol;
 
 /// The most bytes that the answer to one append takes, error text included. They count as owed until the answer is known.
@@ -91,6 +93,7 @@ pub(crate) struct Session {
     identity: Box<Identity>,
     /// The line protocol's side, which most connections speak.
     codec: Box<LineCodec>,
+    pub(crate) link: Link,
     /// What the peer speaks.
     protocol: Protocol,
     /// Why the connection is refused, until the peer is told.
@@ -128,6 +131,7 @@ impl Session {
             id,
             identity: Box::new(Identity::new(id, peer)),
             codec,
+            link: Link::Plain,
             protocol: Protocol::Unknown(local.map(Box::new)),
             refusal: None,
             input: Input::default(),

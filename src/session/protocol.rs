@@ -68,14 +68,16 @@ impl Session {
         local: Option<Box<SocketAddr>>,
         turn: &Turn<'_, F>,
     ) -> Protocol {
+        let tls = self.link.tls().cloned();
         match bytes.first() {
             None => Protocol::Unknown(local),
             Some(&first) if kafka::is_first_byte(first) => {
-                let client = kafka::Client::new(self.identity.peer(), local.as_deref(), turn.kafka);
+                let address = turn.kafka.address_for(local.as_deref(), tls.as_deref());
+                let client = kafka::Client::new(self.identity.peer(), address);
                 Protocol::Kafka(Some(Box::new(client)))
             }
             Some(_) => match first_line(bytes) {
-                First::Http => Protocol::Http(Some(Box::new(http::Client::new(local)))),
+                First::Http => Protocol::Http(Some(Box::new(http::Client::new(local, tls)))),
                 First::Other => Protocol::Lines,
                 First::Part => Protocol::Unknown(local),
             },

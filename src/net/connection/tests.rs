@@ -64,7 +64,8 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
     let mut connection = connection(Socket::Tcp(mio::net::TcpStream::from_std(ours)));
     let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(8));
     connection
-        .transport
+        .stream
+        .inner
         .register(poll.registry(), Token(0))
         .unwrap();
     let (mut buffer, mut bytes) = (ReadBuffer::new(), 0);
@@ -99,7 +100,8 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         let mut connection = connection(Socket::Tcp(mio::net::TcpStream::from_std(ours)));
         let (mut poll, mut events) = (Poll::new().unwrap(), Events::with_capacity(8));
         connection
-            .transport
+            .stream
+            .inner
             .register(poll.registry(), Token(0))
             .unwrap();
         if is_ended {

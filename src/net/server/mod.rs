@@ -25,10 +25,11 @@ use crate::outbox::{ColdReads, Progress};
 use crate::protocol::line::{self, LineCodec};
 
 use super::connection::Stage;
-use super::refused::Refused;
+use super::refused::{Limit, Refused};
 use super::socket::Peer;
 use super::table::Table;
 use super::tails::Tails;
+use super::tls::acceptor::Acceptor;
 use super::transport::{Readiness, Transport};
 use super::underway::{Underway, commit_taken};
 use crate::session::http::Access;
@@ -67,6 +68,8 @@ pub(crate) struct Server<F: Fs, T> {
     turn_end: Duration,
     pub(crate) broker: Broker<F>,
     limits: Limits,
+    pub(crate) tls: Acceptor,
+    pub(super) max_connections_per_ip: Option<u32>,
     refused: Refused,
     /// Of connections that speak something else.
     foreign: Warnings,
@@ -97,6 +100,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             turn_end: now.mono,
             broker,
             limits,
+            tls: Acceptor::default(),
+            max_connections_per_ip: None,
             refused: Refused::default(),
             foreign: Warnings::default(),
             strangers: Warnings::default(),
@@ -156,6 +161,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             (!self.cold.is_empty()).then_some(self.cold_retry),
             self.underway.next_deadline(),
             self.refused.next_deadline(),
+            self.tls.next_deadline(),
             self.stop_deadline(),
         ];
         let nearest = deadlines.into_iter().flatten().min();
@@ -180,7 +186,15 @@ impl<F: Fs, T: Transport> Server<F, T> {
             max_backlog_bytes,
             ..
         } = self.limits;
-        let is_full = self.table.served() >= max_connections;
+        let reached = if self.table.served() >= max_connections {
+            Some(Limit::Total(max_connections))
+        } else {
+            let per_ip = peer.ip().zip(self.max_connections_per_ip);
+            per_ip
+                .filter(|(ip, max)| self.table.served_from(*ip) >= *max)
+                .map(|(ip, max)| Limit::PerIp(ip, max))
+        };
+        let is_full = reached.is_some();
         let names = (peer.to_string().into(), transport.local_addr());
         let slot = self.table.insert(transport, peer, |id| {
             Session::new(id, names, Box::new(LineCodec::new(line)), max_backlog_bytes)
@@ -188,9 +202,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let Some(connection) = self.table.get_mut(slot) else {
             return slot;
         };
-        if is_full {
-            self.refused
-                .add(&mut connection.session, max_connections, now);
+        self.tls.admit(connection);
+        if let Some(limit) = reached {
+            self.refused.add(&mut connection.session, limit, now);
         }
         let id = connection.session.id();
         log::debug!(
@@ -203,6 +217,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     fn input(&mut self) {
+        self.tls.begin_turn(&mut self.table, self.now.mono);
         self.refused.end(&mut self.table, self.now);
         self.broker.set_connections(self.table.served() as u64);
         self.underway
@@ -226,7 +241,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 continue;
             };
             connection.session.outbox().adopt(&mut self.spares);
-            connection.input(&mut self.buffer, &mut turn);
+            self.tls.input(connection, &mut self.buffer, &mut turn);
             if let Some(byte) = connection.session.take_foreign_byte()
                 && self.foreign.is_due(self.now.mono)
             {

@@ -9,6 +9,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::api::quoted;
 use crate::protocol::http::{Refusal, Status};
+use crate::session::link::{TlsInfo, covers};
 
 /// What `serve` says about HTTP.
 #[derive(Debug, Clone)]
@@ -61,7 +62,7 @@ impl Access {
     }
 
     /// Whether a request to this host is served.
-    pub(super) fn check(&self, host: &str) -> Result<(), Refusal> {
+    pub(super) fn check(&self, host: &str, tls: Option<&TlsInfo>) -> Result<(), Refusal> {
         let name = plain(without_port(host));
         let is_number = name.parse::<Ipv4Addr>().is_ok()
             || name
@@ -70,7 +71,8 @@ impl Access {
                 .is_some_and(|inside| inside.parse::<Ipv6Addr>().is_ok());
         let lower = name.to_ascii_lowercase();
         let is_loopback = lower == "localhost" || lower.ends_with(".localhost");
-        if is_number || is_loopback || self.names.contains(&lower) {
+        let is_certified = tls.is_some_and(|tls| covers(&tls.names, &lower));
+        if is_number || is_certified || is_loopback || self.names.contains(&lower) {
             return Ok(());
         }
         Err(Refusal::new(
@@ -119,7 +121,7 @@ mod tests {
             "BROKER.EXAMPLE.COM.",
             "web1",
         ] {
-            assert_eq!(access.check(good), Ok(()), "{good}");
+            assert_eq!(access.check(good, None), Ok(()), "{good}");
         }
         for bad in [
             "",
@@ -135,7 +137,7 @@ mod tests {
             "127.0.0.1:x",
             "<script>",
         ] {
-            let refusal = access.check(bad).expect_err(bad);
+            let refusal = access.check(bad, None).expect_err(bad);
             assert_eq!(refusal.status, Status::MISDIRECTED);
             assert!(refusal.message.contains("--http-host"), "{refusal}");
         }

@@ -26,6 +26,7 @@ mod topic;
 mod topics;
 
 use std::net::SocketAddr;
+use std::rc::Rc;
 
 use crate::api::{Now, Request as Ask, RequestError, Response};
 use crate::broker::Caller;
@@ -35,6 +36,7 @@ use crate::outbox::Outbox;
 use crate::protocol::http::{Call, Framing, Head, Query, Refusal, Request, Status, Target};
 
 use super::kafka;
+use super::link::TlsInfo;
 pub(crate) use access::Access;
 pub use access::HttpSettings;
 use answer::{Answer, Answered, JSON};
@@ -64,6 +66,7 @@ pub(super) enum Served {
 pub(super) struct Client {
     /// The address that it connected to; `None` for a Unix socket.
     local: Option<Box<SocketAddr>>,
+    tls: Option<Rc<TlsInfo>>,
     /// How far was looked for the end of the head in front of the input.
     pub(super) scanned: usize,
     /// An answer of which more is to come.
@@ -94,9 +97,10 @@ impl<F: Fs> Context<'_, F> {
 }
 
 impl Client {
-    pub(super) fn new(local: Option<Box<SocketAddr>>) -> Self {
+    pub(super) fn new(local: Option<Box<SocketAddr>>, tls: Option<Rc<TlsInfo>>) -> Self {
         Self {
             local,
+            tls,
             scanned: 0,
             unfinished: None,
             waiting: None,
@@ -114,7 +118,7 @@ impl Client {
         let answered = match (request.host, &self.local) {
             // No browser gets to a Unix socket, and no web page leaves the host out.
             (None, _) | (_, None) => Ok(()),
-            (Some(host), Some(_)) => around.access.check(host),
+            (Some(host), Some(_)) => around.access.check(host, self.tls.as_deref()),
         };
         let answered = match answered {
             Ok(()) => self.answer(&Target::parse(request.target), context, around),
@@ -261,7 +265,9 @@ impl Client {
     ) -> Answered {
         let pieces = match *path {
             [b"broker"] => {
-                let advertised = around.kafka.address_for(self.local.as_deref());
+                let advertised = around
+                    .kafka
+                    .address_for(self.local.as_deref(), self.tls.as_deref());
                 return overview::broker(&advertised.to_string(), query, context);
             }
             [b"topics"] => Pieces::Topics(topics::list(query)?),

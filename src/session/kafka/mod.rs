@@ -31,6 +31,7 @@ use crate::broker::{Caller, Resumed};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, Refusal, Request, Response};
+use crate::session::link::TlsInfo;
 
 pub(super) use offsets::{Committing, commit};
 pub(super) use produce::{Producing, produce};
@@ -69,22 +70,21 @@ impl Shared {
     }
 
     /// What a client is told that came to this local address.
-    pub(super) fn address_for(&self, local: Option<&SocketAddr>) -> Address {
+    pub(super) fn address_for(&self, local: Option<&SocketAddr>, tls: Option<&TlsInfo>) -> Address {
         let port = local.map_or(0, SocketAddr::port);
         let set = self
             .advertised
             .iter()
             .find(|(at, _)| local.is_some_and(|local| is_reached_by(at, local)));
-        set.map_or_else(
-            || Address {
-                host: local.map_or_else(
-                    || "127.0.0.1".into(),
-                    |local| local.ip().to_canonical().to_string().into(),
-                ),
-                port,
-            },
-            |(_, address)| address.clone(),
-        )
+        if let Some((_, address)) = set {
+            return address.clone();
+        }
+        let ip = local.map_or_else(
+            || "127.0.0.1".to_owned(),
+            |local| local.ip().to_canonical().to_string(),
+        );
+        let host = tls.map_or(&*ip, |tls| tls.advertised_host(&ip)).into();
+        Address { host, port }
     }
 }
 
@@ -228,11 +228,11 @@ fn unique<'a, T, K: Eq + Hash>(
 }
 
 impl Client {
-    pub(super) fn new(peer: &str, local: Option<&SocketAddr>, shared: &Shared) -> Self {
+    pub(super) fn new(peer: &str, address: Address) -> Self {
         let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host);
         Self {
             host: host.trim_matches(['[', ']']).into(),
-            address: shared.address_for(local),
+            address,
             software: String::new(),
             waiting: None,
         }
@@ -398,7 +398,7 @@ mod tests {
             ("[2001:db8::5]:9093", "six:1"),
             ("[::ffff:10.0.0.5]:9093", "six:1"),
         ] {
-            assert_eq!(shared.address_for(Some(&at(local))).to_string(), told);
+            assert_eq!(shared.address_for(Some(&at(local)), None).to_string(), told);
         }
     }
 }

@@ -1,0 +1,125 @@
+//! Offers TLS to new connections, and limits the time that handshakes take.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::ConnectionId;
+use crate::clock::Warnings;
+use crate::fs::Fs;
+use crate::net::connection::{Connection, Stage};
+use crate::net::table::Table;
+use crate::net::transport::Transport;
+use crate::session::Turn;
+use crate::session::input::ReadBuffer;
+use crate::session::link::Link;
+
+use super::identity::IdentityFiles;
+
+/// How long a handshake may take, from its first byte.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Handshake steps in one turn. With an RSA key, a step takes about a millisecond.
+pub(super) const STEPS_PER_TURN: usize = 4;
+
+/// Who may omit TLS once a certificate or a user exists.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
+pub(crate) enum Plaintext {
+    /// Clients on loopback and Unix sockets
+    Local,
+    /// All clients
+    #[default]
+    Any,
+    /// No client
+    None,
+}
+
+/// The server's TLS settings and its handshakes in progress. The default has no TLS.
+#[derive(Debug, Default)]
+pub(crate) struct Acceptor {
+    files: Option<Rc<RefCell<IdentityFiles>>>,
+    plaintext: Plaintext,
+    /// Handshake steps in this turn.
+    steps: usize,
+    /// The nearest first. Entries of finished handshakes stay until they are due.
+    deadlines: VecDeque<(Duration, ConnectionId)>,
+    warnings: Warnings,
+}
+
+impl Acceptor {
+    pub(crate) fn new(files: IdentityFiles, plaintext: Plaintext) -> Self {
+        Self {
+            files: Some(Rc::new(RefCell::new(files))),
+            plaintext,
+            ..Self::default()
+        }
+    }
+
+    /// Prepares a new connection.
+    pub(in crate::net) fn admit(&self, connection: &mut Connection<impl Transport>) {
+        let Some(files) = &self.files else {
+            return;
+        };
+        connection.stream.offer_tls(Rc::clone(files));
+        connection.session.link = match self.plaintext {
+            Plaintext::Any => Link::Plain,
+            Plaintext::Local if connection.peer.ip().is_none_or(|ip| ip.is_loopback()) => {
+                Link::Plain
+            }
+            _ if files.borrow_mut().current().is_some() => Link::PlainForbidden,
+            _ => Link::PlainUntilProtected,
+        };
+    }
+
+    pub(in crate::net) fn next_deadline(&self) -> Option<Duration> {
+        self.deadlines.front().map(|(deadline, _)| *deadline)
+    }
+
+    /// Resets the turn's budget, and closes connections whose handshake has timed out.
+    pub(in crate::net) fn begin_turn(&mut self, table: &mut Table<impl Transport>, now: Duration) {
+        self.steps = 0;
+        while let Some((_, id)) = self
+            .deadlines
+            .pop_front_if(|(deadline, _)| *deadline <= now)
+        {
+            if let Some((slot, connection)) = table.find(id)
+                && connection.stream.is_handshaking()
+            {
+                self.log_failure(connection, "the handshake timed out", now);
+                connection.stage = Stage::Dead;
+                table.attend(slot);
+            }
+        }
+    }
+
+    /// Runs [`Connection::input`], unless that could exceed the turn's handshake steps; the connection then stays ready.
+    pub(in crate::net) fn input<F: Fs>(
+        &mut self,
+        connection: &mut Connection<impl Transport>,
+        buffer: &mut ReadBuffer,
+        turn: &mut Turn<'_, F>,
+    ) {
+        let was_handshaking = connection.stream.is_handshaking();
+        if self.steps >= STEPS_PER_TURN && (was_handshaking || connection.stream.is_undecided()) {
+            return;
+        }
+        connection.input(buffer, turn);
+        let now = turn.gate.now().mono;
+        let has_begun = !was_handshaking && connection.stream.is_handshaking();
+        self.steps += usize::from(was_handshaking || has_begun);
+        if let Some(cause) = connection.stream.take_tls_failure() {
+            self.log_failure(connection, &cause, now);
+        } else if has_begun {
+            self.deadlines
+                .push_back((now + HANDSHAKE_TIMEOUT, connection.session.id()));
+        }
+    }
+
+    fn log_failure<T>(&mut self, connection: &Connection<T>, cause: &str, now: Duration) {
+        if self.warnings.is_due(now) {
+            log::warn!("peer={} TLS failed: {cause}", connection.peer);
+        }
+    }
+}

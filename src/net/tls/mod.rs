@@ -1,0 +1,7 @@
+//! TLS on the broker's port, between a connection's transport and its session.
+
+pub(crate) mod acceptor;
+pub(crate) mod certificate;
+pub(crate) mod identity;
+mod records;
+pub(super) mod stream;

@@ -1,0 +1,201 @@
+//! Encrypts and decrypts one connection, and maps delivered ciphertext back to plaintext.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice, Read, Write};
+use std::ops::Range;
+use std::rc::Rc;
+
+use rustls::ServerConnection;
+
+use crate::net::transport::Transport;
+use crate::session::link::TlsInfo;
+use crate::tls::explain;
+
+use super::certificate::Certificate;
+use super::identity::Identity;
+
+/// The most plaintext in a TLS record.
+pub(super) const RECORD_BYTES: usize = 16 * 1024;
+
+/// The most plaintext that is encrypted before the transport has accepted the earlier ciphertext.
+const BATCH_BYTES: usize = 4 * RECORD_BYTES;
+
+/// Delivered checkpoints are dropped at most once in so many writes, because that takes a system call.
+const CHECKPOINTS_MIN: usize = 32;
+
+/// Bytes of output since the connection began.
+#[derive(Debug, Clone, Copy, Default)]
+struct Position {
+    ciphertext: u64,
+    plaintext: u64,
+}
+
+/// The TLS state of a connection.
+#[derive(Debug)]
+pub(super) struct Records {
+    pub(super) connection: ServerConnection,
+    /// The certificate's names, until the session has them.
+    names: Option<Rc<[String]>>,
+    /// Plaintext that was encrypted, and ciphertext that the transport accepted.
+    written: Position,
+    /// Plaintext encrypted since the last checkpoint.
+    batch_bytes: usize,
+    /// Positions at which no ciphertext was queued: a peer with that ciphertext can decrypt all that plaintext.
+    checkpoints: VecDeque<Position>,
+    /// Whether `close_notify` has arrived.
+    pub(super) is_input_closed: bool,
+    /// Why the connection failed, until it is logged.
+    pub(super) failure: Option<String>,
+}
+
+impl Records {
+    pub(super) fn new(identity: &Identity) -> io::Result<Self> {
+        let mut connection = identity.accept().map_err(io::Error::other)?;
+        connection.set_buffer_limit(None);
+        Ok(Self {
+            connection,
+            names: Some(Rc::clone(&identity.names)),
+            written: Position::default(),
+            batch_bytes: 0,
+            checkpoints: VecDeque::with_capacity(CHECKPOINTS_MIN),
+            is_input_closed: false,
+            failure: None,
+        })
+    }
+
+    /// The result of the handshake, once.
+    pub(super) fn take_info(&mut self) -> Option<TlsInfo> {
+        let names = self.names.take_if(|_| !self.connection.is_handshaking())?;
+        let client = self.connection.peer_certificates().and_then(<[_]>::first);
+        Some(TlsInfo {
+            names,
+            server_name: self.connection.server_name().map(str::to_ascii_lowercase),
+            common_name: client.and_then(|der| Certificate::parse(der)?.common_name),
+        })
+    }
+
+    /// Decrypts `buffer[input]` to the start of `buffer` and returns the length of the plaintext.
+    ///
+    /// rustls holds at most part of one record from earlier input. With [`RECORD_BYTES`] before `input`, all plaintext therefore fits,
+    /// and none stays behind where no event would report it.
+    pub(super) fn decrypt(
+        &mut self,
+        buffer: &mut [u8],
+        mut input: Range<usize>,
+    ) -> io::Result<usize> {
+        let mut len = 0;
+        while !input.is_empty() && !self.is_input_closed {
+            input.start += self
+                .connection
+                .read_tls(&mut buffer.get(input.clone()).unwrap_or_default())?;
+            let state = self.connection.process_new_packets().map_err(|error| {
+                self.failure = Some(explain(&error));
+                io::Error::other(error)
+            })?;
+            let end = len + state.plaintext_bytes_to_read();
+            let output = buffer.get_mut(len..end).filter(|_| end <= input.start);
+            self.connection
+                .reader()
+                .read_exact(output.ok_or(io::ErrorKind::InvalidData)?)?;
+            len = end;
+            self.is_input_closed = state.peer_has_closed();
+        }
+        // rustls shrinks its input buffer only when it starts a read. This saves 14 KiB for each idle connection.
+        let _ = self.connection.read_tls(&mut NoInput);
+        Ok(len)
+    }
+
+    /// How much plaintext can be encrypted now; fails with `WouldBlock` instead of returning 0.
+    pub(super) fn room(&mut self, transport: &mut impl Transport) -> io::Result<usize> {
+        if self.batch_bytes >= BATCH_BYTES {
+            self.flush(transport)?;
+        }
+        Ok(BATCH_BYTES - self.batch_bytes)
+    }
+
+    /// Encrypts a prefix of `bytes`. The last batch stays queued until [`Records::flush`].
+    pub(super) fn write(
+        &mut self,
+        transport: &mut impl Transport,
+        bytes: &[u8],
+    ) -> io::Result<usize> {
+        let mut rest = bytes;
+        while !rest.is_empty() {
+            let room = match self.room(transport) {
+                Err(error)
+                    if error.kind() == io::ErrorKind::WouldBlock && rest.len() < bytes.len() =>
+                {
+                    break;
+                }
+                room => room?,
+            };
+            let (part, after) = rest.split_at(room.min(rest.len()));
+            self.connection.writer().write_all(part)?;
+            self.batch_bytes += part.len();
+            self.written.plaintext += part.len() as u64;
+            rest = after;
+        }
+        Ok(bytes.len() - rest.len())
+    }
+
+    /// Writes all queued ciphertext, or fails with `WouldBlock`.
+    pub(super) fn flush(&mut self, transport: &mut impl Transport) -> io::Result<()> {
+        while self.connection.wants_write() {
+            self.written.ciphertext += self.connection.write_tls(&mut Output(transport))? as u64;
+        }
+        if std::mem::take(&mut self.batch_bytes) > 0 {
+            if self.checkpoints.len() == self.checkpoints.capacity() {
+                self.checkpoints
+                    .drain(..self.last_delivered(transport).unwrap_or(0));
+                self.checkpoints
+                    .shrink_to(CHECKPOINTS_MIN.max(2 * self.checkpoints.len()));
+            }
+            self.checkpoints.push_back(self.written);
+        }
+        Ok(())
+    }
+
+    /// Plaintext that the peer's machine may not be able to decrypt yet.
+    pub(super) fn in_flight_bytes(&self, transport: &impl Transport) -> u64 {
+        let delivered = self
+            .last_delivered(transport)
+            .and_then(|at| self.checkpoints.get(at));
+        self.written.plaintext - delivered.map_or(0, |position| position.plaintext)
+    }
+
+    /// The index of the last checkpoint that has reached the peer's machine.
+    fn last_delivered(&self, transport: &impl Transport) -> Option<usize> {
+        let delivered = self
+            .written
+            .ciphertext
+            .saturating_sub(transport.in_flight_bytes());
+        self.checkpoints
+            .partition_point(|position| position.ciphertext <= delivered)
+            .checked_sub(1)
+    }
+}
+
+struct NoInput;
+
+impl Read for NoInput {
+    fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
+        Err(io::ErrorKind::WouldBlock.into())
+    }
+}
+
+/// A transport as the writer that rustls expects.
+struct Output<'t, T>(&'t mut T);
+
+impl<T: Transport> Write for Output<'_, T> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes, false)
+    }
+
+    fn write_vectored(&mut self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.0.write_vectored(slices)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

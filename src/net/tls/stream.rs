@@ -1,0 +1,177 @@
+//! A transport with or without TLS: the peer's first byte decides.
+
+use std::cell::RefCell;
+use std::io;
+use std::rc::Rc;
+
+use crate::api::FileRange;
+use crate::net::transport::Transport;
+use crate::outbox::{Sink, copy_file};
+use crate::session::link::TlsInfo;
+
+use super::identity::IdentityFiles;
+use super::records::{RECORD_BYTES, Records};
+
+/// The first byte of a TLS handshake. No other protocol of the broker begins with it.
+const HANDSHAKE: u8 = 0x16;
+
+#[derive(Debug)]
+enum Mode {
+    Undecided(Rc<RefCell<IdentityFiles>>),
+    Plain,
+    Tls(Box<Records>),
+}
+
+/// The result of one read from the transport.
+#[derive(Debug)]
+pub(in crate::net) struct Received {
+    /// Bytes of plaintext: 0 at EOF, `None` if the input completed no TLS record.
+    pub(in crate::net) len: Option<usize>,
+    /// Whether the transport had less than was asked for.
+    pub(in crate::net) is_short: bool,
+}
+
+/// A transport as its session sees it: all lengths count plaintext.
+#[derive(Debug)]
+pub(in crate::net) struct Stream<T> {
+    pub(in crate::net) inner: T,
+    mode: Mode,
+}
+
+impl<T: Transport> Stream<T> {
+    pub(in crate::net) fn new(inner: T) -> Self {
+        Self {
+            inner,
+            mode: Mode::Plain,
+        }
+    }
+
+    /// Lets the peer of a new connection start TLS.
+    pub(in crate::net) fn offer_tls(&mut self, files: Rc<RefCell<IdentityFiles>>) {
+        self.mode = Mode::Undecided(files);
+    }
+
+    /// Whether the peer's first byte is still to come.
+    pub(in crate::net) fn is_undecided(&self) -> bool {
+        matches!(self.mode, Mode::Undecided(_))
+    }
+
+    pub(in crate::net) fn is_handshaking(&self) -> bool {
+        matches!(&self.mode, Mode::Tls(tls) if tls.connection.is_handshaking())
+    }
+
+    /// Whether ciphertext waits for [`Stream::flush`].
+    pub(in crate::net) fn has_queued_output(&self) -> bool {
+        matches!(&self.mode, Mode::Tls(tls) if tls.connection.wants_write())
+    }
+
+    fn tls(&mut self) -> Option<(&mut Records, &mut T)> {
+        match &mut self.mode {
+            Mode::Tls(tls) => Some((tls, &mut self.inner)),
+            Mode::Undecided(_) | Mode::Plain => None,
+        }
+    }
+
+    /// The result of the TLS handshake, once.
+    pub(in crate::net) fn take_tls_info(&mut self) -> Option<TlsInfo> {
+        self.tls()?.0.take_info()
+    }
+
+    /// The cause of a TLS error, once.
+    pub(in crate::net) fn take_tls_failure(&mut self) -> Option<String> {
+        self.tls()?.0.failure.take()
+    }
+
+    /// Reads from the transport once. `buffer` must be larger than a TLS record.
+    pub(in crate::net) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+        let start = match &self.mode {
+            Mode::Tls(tls) if tls.is_input_closed => {
+                return Ok(Received {
+                    len: Some(0),
+                    is_short: true,
+                });
+            }
+            Mode::Tls(_) => RECORD_BYTES,
+            Mode::Undecided(_) | Mode::Plain => 0,
+        };
+        let len = self
+            .inner
+            .read(buffer.get_mut(start..).unwrap_or_default())?;
+        let is_short = start + len < buffer.len();
+        if let Mode::Undecided(files) = &self.mode {
+            let is_tls = len > 0 && buffer.first() == Some(&HANDSHAKE);
+            let tls = if is_tls {
+                files.borrow_mut().current().map(Records::new).transpose()?
+            } else {
+                None
+            };
+            self.mode = tls.map_or(Mode::Plain, |tls| Mode::Tls(Box::new(tls)));
+        }
+        let Some((tls, inner)) = self.tls().filter(|_| len > 0) else {
+            return Ok(Received {
+                len: Some(len),
+                is_short,
+            });
+        };
+        // After an error, the queued alert gives the peer the cause.
+        let len = tls
+            .decrypt(buffer, start..start + len)
+            .inspect_err(|_| _ = tls.flush(inner))?;
+        Ok(Received {
+            len: (len > 0).then_some(len),
+            is_short: is_short && !tls.is_input_closed,
+        })
+    }
+
+    /// Writes queued ciphertext, followed by `close_notify` if it `is_last`. Returns false if the transport is full.
+    pub(in crate::net) fn flush(&mut self, is_last: bool) -> io::Result<bool> {
+        let Some((tls, inner)) = self.tls() else {
+            return Ok(true);
+        };
+        // Separate writes: the last checkpoint must not depend on an alert that a closed peer never acknowledges.
+        let mut result = tls.flush(inner);
+        if is_last && result.is_ok() {
+            tls.connection.send_close_notify();
+            result = tls.flush(inner);
+        }
+        match result {
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// See [`Transport::in_flight_bytes`].
+    pub(in crate::net) fn in_flight_bytes(&self) -> u64 {
+        match &self.mode {
+            Mode::Tls(tls) => tls.in_flight_bytes(&self.inner),
+            Mode::Undecided(_) | Mode::Plain => self.inner.in_flight_bytes(),
+        }
+    }
+
+    /// See [`Transport::probe`]. Under TLS the probe is a key update, because a proxy may inline an urgent byte.
+    pub(in crate::net) fn probe(&mut self) -> io::Result<()> {
+        let Some((tls, _)) = self.tls() else {
+            return self.inner.probe();
+        };
+        // TLS 1.2 has no key update; there, keepalive detects the closed peer.
+        let _ = tls.connection.refresh_traffic_keys();
+        Ok(())
+    }
+}
+
+impl<T: Transport> Sink for Stream<T> {
+    fn write(&mut self, bytes: &[u8], more: bool) -> io::Result<usize> {
+        match self.tls() {
+            Some((tls, inner)) => tls.write(inner, bytes),
+            None => self.inner.write(bytes, more),
+        }
+    }
+
+    fn send_file(&mut self, range: &FileRange, len: usize) -> io::Result<usize> {
+        let Some((tls, inner)) = self.tls() else {
+            return self.inner.send_file(range, len);
+        };
+        let room = tls.room(inner)?;
+        copy_file(self, range, len.min(room))
+    }
+}
