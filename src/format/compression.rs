@@ -6,11 +6,16 @@
 
 #[cfg(feature = "broker")]
 mod codecs;
+#[cfg(feature = "broker")]
+mod lz4;
 
 use std::fmt;
 use std::io;
 
 use super::Reason;
+
+/// Work counted for the block in which a decoder failed, whose output is never seen.
+const FAILED_BLOCK_BYTES: usize = 128 << 10;
 
 /// How the records of a batch are compressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -80,6 +85,26 @@ pub fn decompress(
     limit: usize,
     out: &mut Vec<u8>,
 ) -> Result<(), Reason> {
+    #[cfg(feature = "broker")]
+    let start = out.len();
+    let result = decompress_strict(codec, input, limit, out);
+    #[cfg(feature = "broker")]
+    if result == Err(Reason::Compressed(Codec::Lz4)) {
+        out.truncate(start);
+        let result = lz4::decode_lenient(input, start.saturating_add(limit), out);
+        crate::work::charge(out.len() - start);
+        return result.map_err(|error| error.reason(codec, limit));
+    }
+    result
+}
+
+/// As [`decompress`], for bytes that are not stored yet: accepts only the framings that Kafka reads.
+pub(super) fn decompress_strict(
+    codec: Codec,
+    input: &[u8],
+    limit: usize,
+    out: &mut Vec<u8>,
+) -> Result<(), Reason> {
     let start = out.len();
     let end = out.len().saturating_add(limit);
     let result = match codec {
@@ -89,18 +114,23 @@ pub fn decompress(
         #[cfg(feature = "broker")]
         Codec::Snappy => codecs::unsnap(input, end, out),
         #[cfg(feature = "broker")]
-        Codec::Lz4 => codecs::unlz4(input, end, out),
+        Codec::Lz4 => lz4::decode(input, end, out),
         #[cfg(feature = "broker")]
         Codec::Zstd => codecs::unzstd(input, end, out),
         // A client without codecs asks for single records instead.
         #[cfg(not(feature = "broker"))]
         Codec::Gzip | Codec::Snappy | Codec::Lz4 | Codec::Zstd => Err(Failed::Damaged),
     };
-    crate::work::charge(input.len() + out.len().saturating_sub(start));
-    result.map_err(|error| match error {
-        Failed::Damaged => Reason::Compressed(codec),
-        Failed::TooLarge => Reason::TooLarge(limit),
-    })
+    let unseen = usize::from(result.is_err()) * FAILED_BLOCK_BYTES;
+    crate::work::charge(input.len() + out.len() - start + unseen);
+    result.map_err(|error| error.reason(codec, limit))
+}
+
+/// Whether `compressed` decodes to exactly `original`.
+pub(super) fn decodes_to(codec: Codec, compressed: &[u8], original: &[u8]) -> bool {
+    let mut decoded = Vec::with_capacity(original.len());
+    decompress_strict(codec, compressed, original.len(), &mut decoded).is_ok()
+        && decoded == original
 }
 
 /// Appends the compressed form of the bytes to `out`.
@@ -116,9 +146,9 @@ pub fn compress(codec: Codec, input: &[u8], out: &mut Vec<u8>) -> io::Result<()>
         #[cfg(feature = "broker")]
         Codec::Snappy => codecs::snap_blocks(input, out)?,
         #[cfg(feature = "broker")]
-        Codec::Lz4 => codecs::lz4(input, out)?,
+        Codec::Lz4 => lz4::encode(input, out)?,
         #[cfg(feature = "broker")]
-        Codec::Zstd => codecs::zstd(input, out),
+        Codec::Zstd => codecs::zstd(input, out)?,
         #[cfg(not(feature = "broker"))]
         Codec::Gzip | Codec::Snappy | Codec::Lz4 | Codec::Zstd => {
             return Err(io::ErrorKind::Unsupported.into());
@@ -131,6 +161,15 @@ pub fn compress(codec: Codec, input: &[u8], out: &mut Vec<u8>) -> io::Result<()>
 enum Failed {
     Damaged,
     TooLarge,
+}
+
+impl Failed {
+    fn reason(self, codec: Codec, limit: usize) -> Reason {
+        match self {
+            Self::Damaged => Reason::Compressed(codec),
+            Self::TooLarge => Reason::TooLarge(limit),
+        }
+    }
 }
 
 /// Appends what a decoder has ready, if the output stays within its end.

@@ -110,7 +110,7 @@ impl BatchBuilder {
 
     /// Completes the batch. A codec works through `scratch`, and is left out where it would not make the batch smaller.
     pub fn finish(self, codec: Codec, scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> EntryHead {
-        let codec = compress_tail(codec, self.start + HEAD_BYTES, scratch, out);
+        let codec = compress_tail(codec, self.start + HEAD_BYTES, scratch, out, |_, _| true);
         let head = BatchHead {
             base_offset: self.base_offset,
             length: 0,
@@ -186,7 +186,23 @@ pub fn retain(
     head.max_timestamp = latest.unwrap_or(before.max_timestamp);
     // `records` refused an unknown codec.
     let codec = before.attributes.codec().unwrap_or(Codec::None);
-    let codec = compress_tail(codec, start + HEAD_BYTES, scratch, out);
+    // The result replaces the only copy of the records, so the encoder is not trusted.
+    let codec = compress_tail(
+        codec,
+        start + HEAD_BYTES,
+        scratch,
+        out,
+        |compressed, plain| {
+            let is_same = compression::decodes_to(codec, compressed, plain);
+            if !is_same {
+                log::error!(
+                    "the {codec} encoder failed on the batch at offset {}; it is stored uncompressed",
+                    before.base_offset
+                );
+            }
+            is_same
+        },
+    );
     head.attributes = before.attributes.with_codec(codec);
     Ok(seal(head, out.get_mut(start..).unwrap_or_default()))
 }
@@ -228,15 +244,21 @@ fn set_crc(batch: &mut [u8]) {
     put_at(batch, CRC_AT, &crc.to_be_bytes());
 }
 
-/// Replaces what stands from `from` on by its compressed form, if that is smaller. Returns the codec that the bytes then have.
-fn compress_tail(codec: Codec, from: usize, scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> Codec {
+/// Replaces what stands from `from` on by its compressed form, if that is smaller and passes `verify`. Returns the codec that the bytes then have.
+fn compress_tail(
+    codec: Codec,
+    from: usize,
+    scratch: &mut Vec<u8>,
+    out: &mut Vec<u8>,
+    verify: impl FnOnce(&[u8], &[u8]) -> bool,
+) -> Codec {
     if codec == Codec::None {
         return codec;
     }
     scratch.clear();
     let plain = out.get(from..).unwrap_or_default();
     let result = compression::compress(codec, plain, scratch);
-    if result.is_err() || scratch.len() >= plain.len() {
+    if result.is_err() || scratch.len() >= plain.len() || !verify(scratch, plain) {
         return Codec::None;
     }
     out.truncate(from);

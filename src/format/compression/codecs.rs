@@ -2,13 +2,12 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, BufRead, Read, Write};
+use std::cell::Cell;
+use std::io::{self, BufRead, Cursor, Read, Write};
 
-use flate2::read::MultiGzDecoder;
+use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
-use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
-use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder as ZstdDecoder};
-use ruzstd::encoding::CompressionLevel;
+use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective};
 
 use super::{Failed, plain};
 
@@ -20,8 +19,18 @@ const XERIAL_MAGIC: usize = 8;
 const XERIAL_BLOCK: usize = 32 << 10;
 /// No snappy element makes more than 64 bytes of 3: an announced length beyond 22 times the input is false.
 const SNAPPY_RATIO_MAX: usize = 22;
-/// The largest window that a zstd frame may ask for: what zstd's own highest level uses.
-const ZSTD_WINDOW_MAX: u64 = 128 << 20;
+/// The first bytes of a gzip member: magic and method.
+const GZIP_MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
+/// A decoder that grew beyond this many bytes is freed after its batch.
+const DECODER_KEPT_MAX: usize = 10 << 20;
+
+// Creating a decoder costs more than decoding a small batch, so each thread keeps one per codec.
+thread_local! {
+    /// It owns its input, because it outlives any borrowed one.
+    static GZIP: Cell<Option<GzDecoder<Cursor<Vec<u8>>>>> = const { Cell::new(None) };
+    /// With room for one block of output.
+    static ZSTD: Cell<Option<(DCtx<'static>, Vec<u8>)>> = const { Cell::new(None) };
+}
 
 impl<E: std::error::Error> From<E> for Failed {
     fn from(_: E) -> Self {
@@ -36,14 +45,29 @@ pub(super) fn gzip(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
+/// Like Java, reads consecutive members and ignores anything else after the last one.
 pub(super) fn gunzip(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
-    let allowed = (end - out.len()) as u64;
-    let mut decoder = MultiGzDecoder::new(input).take(allowed.saturating_add(1));
-    let result = decoder.read_to_end(out);
-    if out.len() > end {
-        return Err(Failed::TooLarge);
+    let mut decoder = GZIP
+        .take()
+        .unwrap_or_else(|| GzDecoder::new(Cursor::default()));
+    input.clone_into(decoder.get_mut().get_mut());
+    decoder.get_mut().set_position(0);
+    loop {
+        let rest = std::mem::take(decoder.get_mut());
+        decoder.reset(rest);
+        let allowed = (end - out.len()) as u64;
+        let result = (&mut decoder)
+            .take(allowed.saturating_add(1))
+            .read_to_end(out);
+        if out.len() > end {
+            return Err(Failed::TooLarge);
+        }
+        result?;
+        if !decoder.get_mut().fill_buf()?.starts_with(&GZIP_MAGIC) {
+            break;
+        }
     }
-    result?;
+    GZIP.set((input.len() <= DECODER_KEPT_MAX).then_some(decoder));
     Ok(())
 }
 
@@ -52,8 +76,13 @@ pub(super) fn unsnap(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
     if !input.starts_with(magic) {
         return unsnap_block(input, end, out);
     }
-    let mut rest = input.get(XERIAL_HEAD.len()..).ok_or(Failed::Damaged)?;
+    let mut rest = input;
     while !rest.is_empty() {
+        // Streams may be concatenated, each with its own header.
+        if rest.starts_with(magic) {
+            rest = rest.get(XERIAL_HEAD.len()..).ok_or(Failed::Damaged)?;
+            continue;
+        }
         let (len, behind) = rest.split_first_chunk().ok_or(Failed::Damaged)?;
         let (block, behind) = behind
             .split_at_checked(u32::from_be_bytes(*len) as usize)
@@ -95,46 +124,38 @@ pub(super) fn snap_blocks(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
     Ok(())
 }
 
-pub(super) fn lz4(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
-    let info = FrameInfo::new()
-        .block_mode(BlockMode::Independent)
-        .block_size(BlockSize::Max64KB);
-    let mut encoder = FrameEncoder::with_frame_info(info, out);
-    encoder.write_all(input)?;
-    encoder.finish()?;
-    Ok(())
-}
-
-pub(super) fn unlz4(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
-    let mut decoder = FrameDecoder::new(input);
-    loop {
-        let part = decoder.fill_buf()?;
-        let len = part.len();
-        if len == 0 {
-            return Ok(());
-        }
-        plain(part, end, out)?;
-        decoder.consume(len);
-    }
-}
-
-/// A frame is decoded whole before any of it is copied: the decoder holds back a window's worth, which may be larger than the limit.
+/// Reads consecutive frames, skippable ones included. The library refuses windows above 128 MiB, as it does in Kafka.
 pub(super) fn unzstd(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
-    let mut rest = input;
-    let mut decoder = ZstdDecoder::new();
-    decoder.set_max_window_size(ZSTD_WINDOW_MAX);
-    while !rest.is_empty() {
-        decoder.reset(&mut rest)?;
-        let allowed = end - out.len();
-        let strategy = BlockDecodingStrategy::UptoBytes(allowed.saturating_add(1));
-        if !decoder.decode_blocks(&mut rest, strategy)? || decoder.can_collect() > allowed {
-            return Err(Failed::TooLarge);
+    let (mut decoder, mut block) = ZSTD
+        .take()
+        .unwrap_or_else(|| (DCtx::create(), Vec::with_capacity(DCtx::out_size())));
+    decoder
+        .reset(ResetDirective::SessionOnly)
+        .map_err(|_| Failed::Damaged)?;
+    let mut source = InBuffer::around(input);
+    loop {
+        block.clear();
+        let missing = decoder
+            .decompress_stream(&mut OutBuffer::around(&mut block), &mut source)
+            .map_err(|_| Failed::Damaged)?;
+        plain(&block, end, out)?;
+        if source.pos() == input.len() {
+            if missing == 0 {
+                break;
+            }
+            if block.is_empty() {
+                return Err(Failed::Damaged);
+            }
         }
-        decoder.collect_to_writer(&mut *out)?;
     }
+    ZSTD.set((decoder.sizeof() <= DECODER_KEPT_MAX).then_some((decoder, block)));
     Ok(())
 }
 
-pub(super) fn zstd(input: &[u8], out: &mut Vec<u8>) {
-    ruzstd::encoding::compress(input, out, CompressionLevel::Fastest);
+pub(super) fn zstd(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
+    out.extend(zstd::bulk::compress(
+        input,
+        zstd::DEFAULT_COMPRESSION_LEVEL,
+    )?);
+    Ok(())
 }

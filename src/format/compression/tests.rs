@@ -82,3 +82,52 @@ fn lz4_blocks_are_independent() {
     // Behind the magic: version 1 and the bit for independent blocks.
     assert_eq!(packed.get(4).unwrap() & 0xe0, 0x60);
 }
+
+fn compressed(codec: Codec, input: &[u8]) -> Vec<u8> {
+    let mut out = Vec::new();
+    compress(codec, input, &mut out).unwrap();
+    out
+}
+
+#[test]
+fn framings_that_kafka_reads_are_accepted() {
+    let skippable = b"\x50\x2a\x4d\x18\x01\0\0\0x";
+    for (codec, before, after) in [
+        (Codec::Zstd, &skippable[..], &skippable[..]),
+        (Codec::Snappy, &XERIAL_HEAD, &XERIAL_HEAD),
+        (Codec::Gzip, &[], &[0; 8]),
+        (Codec::Lz4, &[], &[0; 8]),
+    ] {
+        let input = [before, &compressed(codec, b"text"), after].concat();
+        assert!(decodes_to(codec, &input, b"text"), "{codec}");
+        assert!(!decodes_to(codec, &input, b"test"), "{codec}");
+    }
+}
+
+#[test]
+fn lz4_options_are_read_but_linked_blocks_only_from_disk() {
+    use lz4_flex::frame::{BlockMode, FrameEncoder, FrameInfo};
+    let text = &text()[..2000];
+    for options in 0..16 {
+        let is_linked = options & 8 != 0;
+        let info = FrameInfo::new()
+            .block_checksums(options & 1 != 0)
+            .content_checksum(options & 2 != 0)
+            .content_size((options & 4 != 0).then_some(2000))
+            .block_mode(if is_linked {
+                BlockMode::Linked
+            } else {
+                BlockMode::Independent
+            });
+        let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
+        io::Write::write_all(&mut encoder, text).unwrap();
+        let (frame, mut out) = (encoder.finish().unwrap(), Vec::new());
+        assert_eq!(
+            decodes_to(Codec::Lz4, &frame, text),
+            !is_linked,
+            "{options}"
+        );
+        decompress(Codec::Lz4, &frame, text.len(), &mut out).unwrap();
+        assert_eq!(out, text);
+    }
+}
