@@ -7,14 +7,14 @@ use std::rc::Rc;
 
 use crate::api::{CrcMode, Piece};
 use crate::format::Layout;
-use crate::format::batch::{BatchBuilder, without_records};
+use crate::format::batch::{BatchBuilder, set_append_time, without_records};
 use crate::format::compression::Codec;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
 use super::fetch::fetch_end;
 use crate::storage::log::Log;
-use crate::storage::{Aborted, Error};
+use crate::storage::{Aborted, Error, TimestampType};
 
 /// At most so many bytes of records are made into one batch: a slice of work, and a size that every client takes.
 const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
@@ -108,23 +108,10 @@ impl<F: Fs> Log<F> {
             CrcMode::Check,
             &mut records,
         )?;
-        let mut bytes = Vec::new();
-        let mut stored = records.iter();
-        let Some(first) = stored.next() else {
+        let Some(first_offset) = records.iter().next().map(|first| first.offset) else {
             return Ok(Self::nothing_from(offset, end));
         };
-        let first_offset = first.offset;
-        let mut next_offset = first_offset;
-        let mut batch = BatchBuilder::new(first.offset, first.record.timestamp, &mut bytes);
-        let mut next = Some(first);
-        while let Some(stored_record) = next {
-            if !batch.push(stored_record.offset, &stored_record.record, &mut bytes) {
-                break;
-            }
-            next_offset = stored_record.offset + 1;
-            next = stored.next();
-        }
-        batch.finish(Codec::None, &mut Vec::new(), &mut bytes);
+        let (bytes, next_offset) = convert(&records, self.config.timestamp_type, most);
         if !has_to && bytes.len() as u64 > max_bytes {
             return Ok(Batches::default());
         }
@@ -190,4 +177,32 @@ impl<F: Fs> Log<F> {
         };
         Ok(Some((batches, next_offset)))
     }
+}
+
+/// Encodes records as batches, and returns the offset after the last one encoded. Only the first batch may exceed `max_bytes`. Under `LogAppendTime`
+/// a batch has a single timestamp, so each timestamp starts a new batch.
+fn convert(records: &Records, timestamp_type: TimestampType, max_bytes: u64) -> (Vec<u8>, i64) {
+    let is_append_time = timestamp_type == TimestampType::LogAppendTime;
+    let (mut bytes, mut next_offset) = (Vec::new(), 0);
+    let mut records = records.iter().peekable();
+    while let Some(first) = records.peek() {
+        let (start, timestamp) = (bytes.len(), first.record.timestamp);
+        let mut batch = BatchBuilder::new(first.offset, timestamp, &mut bytes);
+        while let Some(next) = records.peek()
+            && (!is_append_time || next.record.timestamp == timestamp)
+            && batch.push(next.offset, &next.record, &mut bytes)
+        {
+            records.next();
+        }
+        let head = batch.finish(Codec::None, &mut Vec::new(), &mut bytes);
+        if start > 0 && bytes.len() as u64 > max_bytes {
+            bytes.truncate(start);
+            break;
+        }
+        if is_append_time {
+            set_append_time(bytes.get_mut(start..).unwrap_or_default(), timestamp);
+        }
+        next_offset = head.last_offset + 1;
+    }
+    (bytes, next_offset)
 }
