@@ -23,6 +23,8 @@ mod build;
 mod head;
 mod marker;
 mod records;
+#[cfg(feature = "broker")]
+mod validation;
 mod varint;
 
 #[cfg(test)]
@@ -36,6 +38,8 @@ pub use build::{
 pub use head::{Attributes, BatchHead, check, entry_head, frame};
 pub(crate) use marker::{marker, marker_outcome, set_transactional};
 pub use records::{BatchRecords, Place, Unpacked, records, records_at, unpack_behind};
+#[cfg(feature = "broker")]
+pub(crate) use validation::{Summary, validate};
 
 /// Bytes in front of the records.
 pub const HEAD_BYTES: usize = 61;

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::api::Now;
-use crate::format::batch::{self, BatchRecords, UNPACKED_BYTES_MAX, Unpacked};
+use crate::format::batch::{self, BatchHead, BatchRecords, Summary, UNPACKED_BYTES_MAX, Unpacked};
+use crate::format::compression::Codec;
 use crate::format::{DecodeError, Reason};
 use crate::fs::Fs;
 
@@ -42,8 +43,10 @@ pub struct LogContext<F: Fs> {
     buffers: RefCell<Vec<Vec<u8>>>,
     /// Records of a batch that is appended, unpacked.
     unpacked: RefCell<Vec<u8>>,
-    /// Bytes that further batches of the request may unpack to.
-    unpack_left: Cell<usize>,
+    /// Bytes decompressed for the current request, those of refused batches included.
+    decompressed_bytes: Cell<usize>,
+    /// Whether a batch of the current request exceeded the decompression limit.
+    is_over_limit: Cell<bool>,
     /// The batch that was read last, of the log with that id.
     read_batch: RefCell<Unpacked>,
     read_from: Cell<u64>,
@@ -68,7 +71,8 @@ impl<F: Fs> LogContext<F> {
             ages: RefCell::default(),
             buffers: RefCell::default(),
             unpacked: RefCell::default(),
-            unpack_left: Cell::new(UNPACKED_BYTES_MAX),
+            decompressed_bytes: Cell::new(0),
+            is_over_limit: Cell::new(false),
             read_batch: RefCell::default(),
             read_from: Cell::new(u64::MAX),
             next_log_id: Cell::new(0),
@@ -154,13 +158,14 @@ impl<F: Fs> LogContext<F> {
 
     /// Bytes to which the batches of this request were unpacked: a few that came may be many. The next request begins.
     pub fn end_request(&self) -> usize {
-        UNPACKED_BYTES_MAX - self.unpack_left.replace(UNPACKED_BYTES_MAX)
+        self.is_over_limit.set(false);
+        self.decompressed_bytes.take()
     }
 
     /// Shows the records of a batch that is to be appended, which take at most `bytes_max` when they are unpacked.
     ///
     /// # Errors
-    /// `Unreadable`; `Busy` where the batches of the request before it were too much already.
+    /// `Unreadable`; `Busy` for a compressed batch after one of the same request that exceeded the limit.
     pub fn look_into<T>(
         &self,
         batch: &[u8],
@@ -168,15 +173,46 @@ impl<F: Fs> LogContext<F> {
         look: impl FnOnce(BatchRecords<'_>) -> T,
     ) -> Result<T, Error> {
         let bytes_max = bytes_max.min(UNPACKED_BYTES_MAX);
-        let left = self.unpack_left.get();
+        self.decode(batch, |scratch| {
+            batch::records(batch, scratch, bytes_max).map(look)
+        })
+    }
+
+    /// Checks every record of a batch that is to be appended.
+    ///
+    /// # Errors
+    /// As [`Self::look_into`].
+    pub(super) fn validate(&self, batch: &[u8]) -> Result<Summary, Error> {
+        self.decode(batch, |scratch| {
+            batch::validate(batch, scratch, UNPACKED_BYTES_MAX)
+        })
+    }
+
+    /// Runs `decode` with the shared buffer, and accounts for what it decompressed.
+    fn decode<T>(
+        &self,
+        batch: &[u8],
+        decode: impl FnOnce(&mut Vec<u8>) -> Result<T, DecodeError>,
+    ) -> Result<T, Error> {
+        let is_compressed = |head: BatchHead| head.attributes.codec() != Ok(Codec::None);
+        if self.is_over_limit.get() && BatchHead::parse(batch).is_ok_and(is_compressed) {
+            return Err(Error::Busy);
+        }
         let mut unpacked = self.unpacked.borrow_mut();
-        let seen = batch::records(batch, &mut unpacked, left.min(bytes_max)).map(look);
-        self.unpack_left.set(left.saturating_sub(unpacked.len()));
+        let seen = decode(&mut unpacked);
+        let work = match &seen {
+            Err(DecodeError::Corrupt(Reason::TooLarge(limit))) => {
+                self.is_over_limit.set(true);
+                *limit
+            }
+            _ => unpacked.len(),
+        };
+        self.decompressed_bytes
+            .update(|bytes| bytes.saturating_add(work));
         if unpacked.capacity() > UNPACKED_KEPT_MAX {
             *unpacked = Vec::new();
         }
         seen.map_err(|error| match error {
-            DecodeError::Corrupt(Reason::TooLarge(_)) if left < bytes_max => Error::Busy,
             DecodeError::Corrupt(reason) => Error::Unreadable(reason),
             DecodeError::Incomplete(len) => Error::Unreadable(Reason::Length(len.cast_signed())),
         })

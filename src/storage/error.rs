@@ -62,7 +62,7 @@ pub enum Error {
     },
     /// The records in a batch cannot be read, where they must be looked at.
     Unreadable(Reason),
-    /// The batches of the request take so long to unpack that others would wait. Nothing is wrong with this one.
+    /// An earlier batch of the request exceeded the decompression limit, so this one was not decoded.
     Busy,
     /// The record does not fit the partition's record version.
     Unstorable(EncodeError),
@@ -170,9 +170,10 @@ impl fmt::Display for Error {
                     counted(bytes, "byte")
                 )
             }
+            Self::Unreadable(reason @ Reason::TooLarge(_)) => write!(f, "the batch cannot be read: {reason}; send smaller batches or records"),
             Self::Unreadable(reason) => write!(f, "the batch cannot be read: {reason}"),
             Self::Busy => f.write_str(
-                "the batches before it in the request take too long to unpack; send it again",
+                "an earlier batch of the request exceeded the decompression limit; send this one again",
             ),
             Self::Unstorable(reason) => write!(f, "{reason}"),
             Self::OutOfOrder { producer, sequence } => write!(

@@ -38,6 +38,27 @@ pub(crate) fn encoded(records: &[Rec], codec: Codec) -> (Vec<u8>, BatchHead) {
     (bytes, head)
 }
 
+/// Changes the batches of the first segment on disk.
+pub(crate) fn edit_batches<F: Fs>(fs: &F, edit: impl Fn(&BatchHead, &mut [u8])) {
+    let name = "00000000000000000000.log";
+    let mut bytes = content(fs, name);
+    let mut rest = bytes.as_mut_slice();
+    while let Ok(head) = BatchHead::parse(rest) {
+        edit(&head, rest.split_off_mut(..head.length as usize).unwrap());
+    }
+    put_file(fs, &file(name), &bytes);
+}
+
+/// Makes the stored batch at `offset` undecodable under a valid checksum, which 0.2.0 accepted.
+pub(crate) fn garble_batch<F: Fs>(fs: &F, offset: i64) {
+    edit_batches(fs, |head, bytes| {
+        if head.base_offset == offset {
+            bytes.last_chunk_mut::<12>().unwrap().fill(0x55);
+            mini_broker::format::batch::set_create_time(bytes, head.max_timestamp);
+        }
+    });
+}
+
 pub(crate) fn numbered(from: i64, count: i64) -> Vec<Rec> {
     (from..from + count)
         .map(|number| Rec {
@@ -547,14 +568,10 @@ fn a_batch_that_cannot_be_unpacked_is_damage_and_no_more() {
         },
     );
     world.put(&numbered(0, 2), NOW);
-    let (mut bytes, _) = encoded(&numbered(2, 3), Codec::Gzip);
-    // Its checksum is right, and nothing is unpacked on arrival.
-    let len = bytes.len();
-    bytes[len - 20..].fill(0x55);
-    mini_broker::format::batch::set_create_time(&mut bytes, NOW + 4);
-    let head = admit(&bytes, true).unwrap();
+    let (bytes, head) = encoded(&numbered(2, 3), Codec::Gzip);
     world.log.append_encoded(&bytes, &head, NOW).unwrap();
     world.put(&numbered(5, 2), NOW);
+    garble_batch(&fs, 2);
     let (found, damage) = read_all(&mut world.log);
     let offsets: Vec<i64> = found.iter().map(|(offset, _)| *offset).collect();
     assert_eq!(offsets, [0, 1, 5, 6]);

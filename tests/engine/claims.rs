@@ -2,7 +2,8 @@
 
 use crate::batches::{config, encoded, numbered};
 use crate::world::{Rec, World, read_all};
-use mini_broker::format::batch::{BatchHead, Refusal, admit, set_append_time};
+use mini_broker::format::Reason;
+use mini_broker::format::batch::{BatchHead, Refusal, admit, set_append_time, set_create_time};
 use mini_broker::format::compression::Codec;
 use mini_broker::fs::fault::FaultFs;
 use mini_broker::fs::mem::MemFs;
@@ -34,7 +35,7 @@ fn a_made_up_count_takes_no_offsets() {
         for count in [100_000, i32::MAX] {
             bytes[23..27].copy_from_slice(&(count - 1).to_be_bytes());
             bytes[57..61].copy_from_slice(&count.to_be_bytes());
-            mini_broker::format::batch::set_create_time(&mut bytes, head.max_timestamp);
+            set_create_time(&mut bytes, head.max_timestamp);
             match admitted(&bytes) {
                 Err(refusal) => {
                     assert!(matches!(refusal, Refusal::Room { .. }), "{refusal}");
@@ -68,24 +69,34 @@ fn many_records_in_few_bytes_are_taken() {
 }
 
 #[test]
-fn what_a_request_unpacks_to_is_bounded() {
+fn only_a_batch_over_the_limit_ends_decompression_for_its_request() {
     let mut world = start(LogConfig {
         cleanup: CleanupPolicy::Compact,
         max_message_bytes: 1 << 20,
         segment_bytes: 1 << 24,
         ..config()
     });
-    let record = Rec {
-        key: Some(b"key".to_vec()),
-        ..Rec::new(NOW, &vec![0; 40 << 20])
+    let batch = |len, codec| {
+        let record = Rec {
+            key: Some(b"key".to_vec()),
+            ..Rec::new(NOW, &vec![0; len])
+        };
+        encoded(&[record], codec)
     };
-    let (bytes, head) = encoded(&[record], Codec::Lz4);
-    world.log.append_encoded(&bytes, &head, NOW).unwrap();
-    let second = world.log.append_encoded(&bytes, &head, NOW).unwrap_err();
-    assert!(matches!(second, Error::Busy), "{second}");
-    assert!(world.context.end_request() >= 40 << 20);
-    world.log.append_encoded(&bytes, &head, NOW).unwrap();
-    assert_eq!(world.log.log_end_offset(), 2);
+    let mut append =
+        |(bytes, head): &(Vec<u8>, BatchHead)| world.log.append_encoded(bytes, head, NOW);
+    let valid = batch(33 << 20, Codec::Zstd);
+    append(&valid).unwrap();
+    append(&valid).unwrap();
+    let oversized = append(&batch(64 << 20, Codec::Zstd));
+    assert!(matches!(
+        oversized,
+        Err(Error::Unreadable(Reason::TooLarge(_)))
+    ));
+    assert!(matches!(append(&valid), Err(Error::Busy)));
+    append(&batch(10, Codec::None)).unwrap();
+    assert_eq!(world.context.end_request() >> 20, 33 + 33 + 64);
+    append(&valid).unwrap();
 }
 
 #[test]
@@ -113,5 +124,43 @@ fn a_producer_that_claims_the_brokers_times_gets_its_own() {
             matches!(refused, Error::FutureTimestamp { .. }),
             "{refused}"
         );
+    }
+}
+
+#[test]
+fn truncated_records_under_a_valid_checksum_are_refused() {
+    for codec in CODECS {
+        let mut world = start(config());
+        let (whole, head) = encoded(&vec![Rec::new(NOW, &[7; 100]); 3], codec);
+        assert_eq!(head.attributes.codec(), Ok(codec));
+        for len in 61..whole.len() {
+            let mut bytes = whole[..len].to_vec();
+            bytes[8..12].copy_from_slice(&u32::try_from(len - 12).unwrap().to_be_bytes());
+            set_create_time(&mut bytes, NOW);
+            if let Ok(head) = admitted(&bytes) {
+                let result = world.log.append_encoded(&bytes, &head, NOW);
+                assert!(matches!(result, Err(Error::Unreadable(_))), "{codec} {len}");
+            }
+        }
+        let placed = world.log.append_encoded(&whole, &head, NOW).unwrap();
+        assert_eq!(placed.first_offset, 0);
+    }
+}
+
+#[test]
+fn the_largest_timestamp_comes_from_the_records() {
+    for codec in CODECS {
+        for claimed in [-1, 0, NOW - 9, i64::MAX] {
+            for (times, largest) in [([NOW - 9, NOW - 2], (1, NOW - 2)), ([-1, -1], (0, NOW))] {
+                let mut world = start(config());
+                let (mut bytes, _) = encoded(&times.map(|time| Rec::new(time, &[7; 100])), codec);
+                set_create_time(&mut bytes, claimed);
+                let head = admitted(&bytes).unwrap();
+                world.log.append_encoded(&bytes, &head, NOW).unwrap();
+                world.flush().unwrap();
+                assert_eq!(world.log.largest_of_all().unwrap(), Some(largest.1));
+                assert_eq!(world.log.offset_at_time(NOW - 5).unwrap(), Some(largest));
+            }
+        }
     }
 }

@@ -160,3 +160,12 @@ fn a_produce_to_a_lost_directory_leaves_the_topic_file_alone() {
     assert_eq!(refusal.fault, BatchFault::Other(ErrorCode::ReadOnly));
     assert_eq!(file(&rig).unwrap(), before);
 }
+
+#[test]
+fn an_invalid_batch_does_not_change_the_record_version() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 1, &[("cleanup.policy", "compact")]);
+    assert_eq!(send(&mut rig, 0, 0).unwrap_err().records, [0, 1]);
+    let file = crate::fs::read_file(&rig.mem, Path::new("/data/topics/a"), 1000).unwrap();
+    assert!(!String::from_utf8(file).unwrap().contains("record.version"));
+}

@@ -7,8 +7,8 @@ use crate::api::{
     counted, quoted,
 };
 use crate::broker::{Broker, errors, is_internal};
-use crate::format::Layout;
-use crate::format::batch::{BatchHead, BatchRecords, Refusal, UNPACKED_BYTES_MAX, admit, records};
+use crate::format::batch::{BatchHead, BatchRecords, Refusal, admit};
+use crate::format::{Layout, Reason};
 use crate::fs::Fs;
 use crate::record::Record;
 use crate::storage::{Error, LogConfig, TimestampType};
@@ -71,7 +71,7 @@ impl<F: Fs> Broker<F> {
         head: &BatchHead,
         now: Now,
     ) -> Result<AppendedBatch, BatchRefusal> {
-        let must_upgrade = self.must_upgrade(target, key)?;
+        let must_upgrade = self.must_upgrade(target, key, batch, now)?;
         self.prepare_append(now, |broker| {
             let (id, topic) = broker.find_topic(target.topic)?;
             if must_upgrade {
@@ -102,27 +102,35 @@ impl<F: Fs> Broker<F> {
                     log_start: partition.log.log_start_offset(),
                 })
             }
-            Err(error) => {
-                let refusal = BatchRefusal::from(self.refuse_append(key, &error));
-                let records = match &error {
-                    Error::NoKey => keyless(batch),
-                    _ => Vec::new(),
-                };
-                Err(BatchRefusal {
-                    fault: fault_of(&error).unwrap_or(refusal.fault),
-                    records,
-                    ..refusal
-                })
-            }
+            Err(error) => Err(self.refuse_batch(key, batch, &error)),
         }
+    }
+
+    #[cold]
+    fn refuse_batch(&mut self, key: PartitionKey, batch: &[u8], error: &Error) -> BatchRefusal {
+        let mut refusal = BatchRefusal::from(self.refuse_append(key, error));
+        refusal.fault = fault_of(error).unwrap_or(refusal.fault);
+        if matches!(error, Error::NoKey) {
+            let places = self
+                .context
+                .look_into(batch, usize::MAX, |all| keyless(batch, all));
+            refusal.records = places.unwrap_or_default();
+        }
+        refusal
     }
 }
 
 impl<F: Fs> Broker<F> {
     /// Whether the topic must change to `record.version=3` to store a batch. One whose own config names another version refuses it.
-    fn must_upgrade(&self, target: Target<'_>, key: PartitionKey) -> Result<bool, BatchRefusal> {
+    fn must_upgrade(
+        &mut self,
+        target: Target<'_>,
+        key: PartitionKey,
+        batch: &[u8],
+        now: Now,
+    ) -> Result<bool, BatchRefusal> {
         let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
-        if partition.log.config().record_version == Layout::V3 {
+        if partition.log.config().record_version == Layout::V3 || partition.log.is_read_only() {
             return Ok(false);
         }
         let layout = partition.log.config().record_version;
@@ -135,6 +143,14 @@ impl<F: Fs> Broker<F> {
                 ..errors::holds_no(&name, layout, "batches").into()
             });
         }
+        drop(own);
+        // A refused batch must leave the topic as it is.
+        let upgraded = LogConfig {
+            record_version: Layout::V3,
+            ..*partition.log.config()
+        };
+        let checked = self.context.check_batch(&upgraded, batch, now.wall_ms);
+        checked.map_err(|error| self.refuse_batch(key, batch, &error))?;
         Ok(true)
     }
 }
@@ -186,7 +202,10 @@ impl<F: Fs> Broker<F> {
     ) -> Result<(), ApiError> {
         announced(topic, config.record_version, count, batch)?;
         if config.record_version == Layout::V3 {
-            return Ok(());
+            let checked = self.context.check_batch(config, batch, now.wall_ms);
+            return checked
+                .map(drop)
+                .map_err(|error| errors::of_partition(&error, topic, 0));
         }
         let check = |record: Record<'_>| config.check_record(&record, now.wall_ms).map(drop);
         let checked = self
@@ -231,11 +250,7 @@ fn each(records: BatchRecords<'_>) -> Result<impl Iterator<Item = Record<'_>> + 
 
 /// The places of records without a key, of which the producer is told each. Eight bytes of batch allow for one, so that the answer to a
 /// batch that was compressed very well is no longer than the batch.
-fn keyless(batch: &[u8]) -> Vec<u32> {
-    let mut scratch = Vec::new();
-    let Ok(all) = records(batch, &mut scratch, UNPACKED_BYTES_MAX) else {
-        return Vec::new();
-    };
+fn keyless(batch: &[u8], all: BatchRecords<'_>) -> Vec<u32> {
     let places = (0..).zip(all);
     let keyless = places.filter(|(_, stored)| stored.record.key.is_none());
     let keyless = keyless.map(|(place, _)| place);
@@ -245,7 +260,9 @@ fn keyless(batch: &[u8]) -> Vec<u32> {
 /// What an error of the engine says of the batch; `None` where it speaks of the partition or the disk.
 fn fault_of(error: &Error) -> Option<BatchFault> {
     match error {
-        Error::TooLarge { .. } => Some(BatchFault::TooLarge),
+        Error::TooLarge { .. } | Error::Unreadable(Reason::TooLarge(_)) => {
+            Some(BatchFault::TooLarge)
+        }
         Error::LargerThanSegment { .. } => Some(BatchFault::LargerThanSegment),
         Error::Unreadable(_) | Error::NoKey => Some(BatchFault::Invalid),
         Error::Busy => Some(BatchFault::Busy),

@@ -139,7 +139,7 @@ fn unpack(
     let decompressed = scratch.len() - start;
     let unpacked = scratch.get(start..).unwrap_or_default();
     let plain = if is_plain { stored } else { unpacked };
-    let blocks = check_records(head, plain).map_err(DecodeError::Corrupt)?;
+    let blocks = check_records(head, plain, |_, _| {}).map_err(DecodeError::Corrupt)?;
     let used = decompressed.saturating_add(blocks);
     if used > limit {
         return Err(DecodeError::Corrupt(Reason::TooLarge(limit)));
@@ -317,12 +317,22 @@ impl<'a> Fields<'a> {
         for at in 0..self.header_count {
             let (name, value) = take_header(&mut rest)?;
             if at < HEADERS_MAX {
-                let name = String::from_utf8_lossy(name);
-                bytes += 2 * size_of::<i32>() + name.len() + value.map_or(0, <[u8]>::len);
+                bytes += 2 * size_of::<i32>() + lossy_len(name) + value.map_or(0, <[u8]>::len);
             }
         }
         rest.is_empty().then_some(bytes)
     }
+}
+
+/// The length of `String::from_utf8_lossy(name)`, without its allocation.
+fn lossy_len(name: &[u8]) -> usize {
+    if name.is_ascii() {
+        return name.len();
+    }
+    let replacement = char::REPLACEMENT_CHARACTER.len_utf8();
+    name.utf8_chunks()
+        .map(|chunk| chunk.valid().len() + usize::from(!chunk.invalid().is_empty()) * replacement)
+        .sum()
 }
 
 /// `None` where the lengths do not add up, `Some(None)` for null.
@@ -344,7 +354,13 @@ fn take_header<'a>(headers: &mut &'a [u8]) -> Option<crate::format::Header<'a>> 
 }
 
 /// Checks that the bytes are the records that the head announces. Returns how many bytes their headers take in the scratch buffer.
-fn check_records(head: &BatchHead, plain: &[u8]) -> Result<usize, Reason> {
+/// `visit` gets each record's create time, and whether it has a key.
+#[inline]
+pub(super) fn check_records(
+    head: &BatchHead,
+    plain: &[u8],
+    mut visit: impl FnMut(i64, bool),
+) -> Result<usize, Reason> {
     let count = usize::try_from(head.count).map_err(|_| Reason::Records)?;
     if count > plain.len() / RECORD_BYTES_MIN {
         return Err(Reason::Records);
@@ -359,6 +375,10 @@ fn check_records(head: &BatchHead, plain: &[u8]) -> Result<usize, Reason> {
             return Err(Reason::Offset(head.base_offset.wrapping_add(delta)));
         }
         next = delta + 1;
+        visit(
+            head.base_timestamp.wrapping_add(record.timestamp_delta),
+            record.key.is_some(),
+        );
         blocks = blocks.saturating_add(record.block_bytes().ok_or(Reason::Headers)?);
     }
     if !rest.is_empty() {

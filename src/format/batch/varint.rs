@@ -13,6 +13,12 @@ pub(super) fn take_long(bytes: &mut &[u8]) -> Option<i64> {
         *bytes = rest;
         return Some(unfold(u64::from(first)));
     }
+    if let Some((&second, rest)) = rest.split_first()
+        && second < 0x80
+    {
+        *bytes = rest;
+        return Some(unfold(u64::from(first & 0x7f) | u64::from(second) << 7));
+    }
     take_many(bytes)
 }
 
@@ -36,10 +42,12 @@ fn take_many(bytes: &mut &[u8]) -> Option<i64> {
     None
 }
 
-/// As [`take_long`], for a number that must fit 32 bits.
+/// As [`take_long`], for a number that must fit 32 bits, in the five bytes that Java reads at most.
 #[inline]
 pub(super) fn take_int(bytes: &mut &[u8]) -> Option<i32> {
-    i32::try_from(take_long(bytes)?).ok()
+    let before = bytes.len();
+    let number = i32::try_from(take_long(bytes)?).ok()?;
+    (before - bytes.len() <= 5).then_some(number)
 }
 
 /// Bytes that the number takes.

@@ -9,12 +9,12 @@ use crate::format::batch::{
 };
 use crate::format::compression::Codec;
 use crate::fs::Fs;
-use crate::record::Record;
+use crate::record::{NO_TIMESTAMP, Record};
 
 use super::producers::transactions::TxnEvent;
 use super::producers::{Admission, Sequence};
 use super::{Log, WRITE_BUFFER_BYTES};
-use crate::storage::{Error, TimestampType};
+use crate::storage::{Error, LogConfig, LogContext, TimestampType};
 
 /// The term of the leader, which a log without followers does not have.
 const LEADER_EPOCH: i32 = 0;
@@ -87,7 +87,7 @@ impl<F: Fs> Log<F> {
             .note(head.last_offset, head.max_timestamp, head.length, interval);
     }
 
-    /// Appends a producer's batch as it is, but for its offsets, and its timestamps under `LogAppendTime`. `head` is what [`admit`](crate::format::batch::admit) returned for these
+    /// Validates a producer's batch and appends it as it is, but for the offsets and timestamps in its header. `head` is what [`admit`](crate::format::batch::admit) returned for these
     /// bytes. A batch that its producer sent before is not stored again: it is where it was.
     ///
     /// # Errors
@@ -99,14 +99,14 @@ impl<F: Fs> Log<F> {
         now_ms: i64,
     ) -> Result<Placed, Error> {
         self.check_writable(now_ms)?;
-        let timestamp = self.check_batch(batch, head, now_ms)?;
+        let create_time = self.context.check_batch(&self.config, batch, now_ms)?;
         let sequence = Sequence::of(head).filter(|_| head.base_sequence >= 0);
         if let Some(sequence) = &sequence
             && let Some(before) = self.find_duplicate(sequence, head, now_ms)?
         {
             return Ok(before);
         }
-        self.place_batch(batch, head, timestamp, now_ms)
+        self.place_batch(batch, head, create_time, now_ms)
     }
 
     /// Fails if the log takes no appends.
@@ -117,14 +117,15 @@ impl<F: Fs> Log<F> {
         self.cut_pending(now_ms)
     }
 
-    /// Appends a batch that has passed all checks. `timestamp` is its largest.
+    /// Appends a batch that has passed all checks. `create_time` is its largest, unless the broker sets the timestamps.
     pub(super) fn place_batch(
         &mut self,
         batch: &[u8],
         head: &BatchHead,
-        timestamp: i64,
+        create_time: Option<i64>,
         now_ms: i64,
     ) -> Result<Placed, Error> {
+        let timestamp = create_time.unwrap_or(now_ms);
         let first = self.marks.next();
         let last = first
             .checked_add(i64::from(head.last_offset_delta))
@@ -141,7 +142,7 @@ impl<F: Fs> Log<F> {
             self.write()?;
             self.roll(now_ms, true)?;
         }
-        self.put_encoded(batch, head, first, timestamp);
+        self.put_encoded(batch, head, first, create_time, now_ms);
         let interval = self.config.index_interval_bytes;
         self.active.note(last, timestamp, head.length, interval);
         self.active.last_append_ms = now_ms;
@@ -171,21 +172,36 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Puts a producer's batch into the write buffer, with what the broker sets of it. `timestamp` is its largest.
-    fn put_encoded(&mut self, batch: &[u8], head: &BatchHead, first: i64, timestamp: i64) {
+    /// Puts a producer's batch into the write buffer, with what the broker sets of it. `create_time` is from [`LogContext::check_batch`].
+    fn put_encoded(
+        &mut self,
+        batch: &[u8],
+        head: &BatchHead,
+        first: i64,
+        create_time: Option<i64>,
+        now_ms: i64,
+    ) {
         self.begin_encoding();
         let start = self.buffer.len();
         self.buffer.extend_from_slice(batch);
         let stored = self.buffer.get_mut(start..).unwrap_or_default();
         set_place(stored, first, LEADER_EPOCH);
-        match self.config.timestamp_type {
-            TimestampType::LogAppendTime => set_append_time(stored, timestamp),
-            // As Kafka does: the topic decides who sets the timestamps.
-            TimestampType::CreateTime if head.attributes.is_append_time() => {
-                set_create_time(stored, timestamp);
+        // As in Kafka, the topic decides who sets the timestamps, and the records decide the largest.
+        match (self.config.timestamp_type, create_time) {
+            (TimestampType::LogAppendTime, _) => set_append_time(stored, now_ms),
+            (TimestampType::CreateTime, Some(max)) => {
+                if max != head.max_timestamp || head.attributes.is_append_time() {
+                    set_create_time(stored, max);
+                }
             }
-            TimestampType::CreateTime if head.is_untimed() => set_first_time(stored, timestamp),
-            TimestampType::CreateTime => {}
+            (TimestampType::CreateTime, None) => {
+                // All records have this delta, normally 0.
+                let delta = NO_TIMESTAMP.wrapping_sub(head.base_timestamp);
+                set_first_time(stored, now_ms.wrapping_sub(delta));
+                if delta != 0 {
+                    set_create_time(stored, now_ms);
+                }
+            }
         }
     }
 
@@ -216,10 +232,19 @@ impl<F: Fs> Log<F> {
             }),
         }
     }
+}
 
-    /// Whether the topic's configs let a batch be stored. Returns the largest timestamp that it will have.
-    fn check_batch(&self, batch: &[u8], head: &BatchHead, now_ms: i64) -> Result<i64, Error> {
-        let config = &self.config;
+impl<F: Fs> LogContext<F> {
+    /// Checks a batch and all its records against a topic's configs. Returns its largest create time, or `None` if the broker sets the timestamps.
+    ///
+    /// # Errors
+    /// Why such a topic refuses the batch.
+    pub(crate) fn check_batch(
+        &self,
+        config: &LogConfig,
+        batch: &[u8],
+        now_ms: i64,
+    ) -> Result<Option<i64>, Error> {
         if config.record_version != Layout::V3 {
             return Err(Error::Unstorable(EncodeError::NoBatches));
         }
@@ -231,10 +256,15 @@ impl<F: Fs> Log<F> {
         if bytes > max {
             return Err(Error::LargerThanSegment { bytes, max });
         }
-        let newest = self.look_into(batch, head)?;
-        if config.timestamp_type == TimestampType::LogAppendTime || head.is_untimed() {
-            return Ok(now_ms);
+        let summary = self.validate(batch)?;
+        if config.cleanup.compacts() && !summary.has_keys {
+            return Err(Error::NoKey);
         }
+        if config.timestamp_type == TimestampType::LogAppendTime || summary.min_timestamp.is_none()
+        {
+            return Ok(None);
+        }
+        let newest = summary.max_timestamp;
         let latest = now_ms.saturating_add(config.timestamp_after_max_ms);
         if newest > latest {
             return Err(Error::FutureTimestamp {
@@ -242,29 +272,6 @@ impl<F: Fs> Log<F> {
                 latest,
             });
         }
-        Ok(newest)
-    }
-
-    /// Unpacks a batch whose head does not tell enough: the topic needs to know the keys, the count is beyond what its bytes suggest, or its producer says that
-    /// the broker set the timestamps. Returns the largest timestamp that the producer gave.
-    fn look_into(&self, batch: &[u8], head: &BatchHead) -> Result<i64, Error> {
-        let compacts = self.config.cleanup.compacts();
-        let is_stamped = self.config.timestamp_type == TimestampType::LogAppendTime;
-        let claims_times = head.attributes.is_append_time() && !is_stamped;
-        if !compacts && !claims_times && head.has_room() {
-            return Ok(head.max_timestamp);
-        }
-        self.context.look_into(batch, usize::MAX, |records| {
-            let (mut newest, mut has_keys) = (None, true);
-            for stored in records.with_create_times() {
-                newest = newest.max(Some(stored.record.timestamp));
-                has_keys &= stored.record.key.is_some();
-            }
-            match newest {
-                _ if compacts && !has_keys => Err(Error::NoKey),
-                Some(newest) if claims_times => Ok(newest),
-                _ => Ok(head.max_timestamp),
-            }
-        })?
+        Ok(Some(newest))
     }
 }

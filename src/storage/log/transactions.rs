@@ -104,7 +104,7 @@ impl<F: Fs> Log<F> {
         let head = BatchHead::parse(batch)
             .map_err(|_| Error::io("encode", &self.dir)(std::io::ErrorKind::InvalidData.into()))?;
         let version = std::mem::replace(&mut self.config.record_version, Layout::V3);
-        let placed = self.place_batch(batch, &head, head.max_timestamp, now_ms);
+        let placed = self.place_batch(batch, &head, Some(head.max_timestamp), now_ms);
         self.config.record_version = version;
         placed.map(drop)
     }

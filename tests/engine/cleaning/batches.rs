@@ -248,12 +248,10 @@ fn a_batch_that_cannot_be_read_keeps_its_log_from_being_compacted() {
     )
     .unwrap()
     .log;
-    let (mut bytes, _) = encoded(&vec![(1, Some(vec![5; 200])); 2], Codec::Gzip, (-1, -1));
-    let from = bytes.len() - 12;
-    bytes[from..].fill(0x55);
-    set_create_time(&mut bytes, 0);
-    let (head, _) = batch::check(&bytes).unwrap();
+    let (bytes, head) = encoded(&vec![(1, Some(vec![5; 200])); 2], Codec::Gzip, (-1, -1));
     log.append_encoded(&bytes, &head, 0).unwrap();
+    log.write().unwrap();
+    crate::batches::garble_batch(&fs, 0);
     log.set_config(config());
     for _ in 0..20 {
         send(&mut log, &[(1, Some(vec![0; 99]))], Codec::None, (-1, -1)).unwrap();
