@@ -63,7 +63,10 @@ use write::space::Space;
 
 pub(crate) use caller::{Caller, Gate, Identity};
 pub use groups::{ConsumeId, Ticket};
+pub(crate) use read::batch_fetch::FetchOptions;
+pub(crate) use read::batches::{PartitionData, SlotResults};
 pub use read::browse::contents;
+pub(crate) use read::memory::ResponseMemory;
 pub use registry::is_internal;
 pub use start::KEEPS_ALL;
 
@@ -137,6 +140,8 @@ pub struct Broker<F: Fs> {
     /// Which partitions are to be written and synced, and when.
     durability: Durability,
     waiters: Waiters,
+    /// Set by the event loop while it serves a connection.
+    pub(crate) response_memory: ResponseMemory,
     groups: Groups,
     classic: Classic,
     retention: Retention,
@@ -291,6 +296,7 @@ impl<F: Fs> Broker<F> {
 
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
+        self.waiters.fetches.close(connection);
         self.waiters.remove(connection);
         self.leave(connection, Leave::Gone);
         self.give_up(connection);

@@ -85,6 +85,7 @@ impl<F: Fs> Broker<F> {
             last_heard: Duration::ZERO,
             durability: Durability::default(),
             waiters: Waiters::default(),
+            response_memory: super::ResponseMemory::default(),
             groups: Groups::new(started.mono),
             classic: Classic::new(member_seed),
             retention: Retention::new(started.mono.saturating_add(delay)),

@@ -144,6 +144,11 @@ impl<F: Fs> LogContext<F> {
         self.files.set_most(most);
     }
 
+    /// How many files one response may keep open until it is sent.
+    pub(crate) fn files_per_response(&self) -> u64 {
+        self.files.most.get() as u64 / 4
+    }
+
     pub(super) fn new_log_id(&self) -> u64 {
         self.next_log_id.replace(self.next_log_id.get() + 1)
     }

@@ -1,13 +1,11 @@
 //! Appends and fetches.
 
-use std::time::Duration;
+use std::rc::Rc;
 
-use crate::api::{
-    AppendedBatch, FetchPart, FetchSize, FetchedPart, Payload, RequestError, Run, Target,
-};
+use crate::api::{AppendedBatch, FetchPart, Payload, RequestError, Run, Target};
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic};
-use crate::broker::Broker;
+use crate::broker::{Broker, FetchOptions, SlotResults};
 use crate::fs::Fs;
 use crate::record::PlainRecord;
 
@@ -68,37 +66,46 @@ impl<F: Fs> Caller<'_, F> {
             .largest_timestamp(target)?)
     }
 
-    /// One result for each part; `None` if the fetch waits. A fetch with a refused part does not wait.
-    pub(crate) fn fetch_batches(
+    /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.
+    pub(crate) fn start_fetch(
         &mut self,
-        mut parts: Vec<FetchPart>,
-        mut size: FetchSize,
-    ) -> Option<Vec<Result<FetchedPart, RequestError>>> {
-        let (connection, now) = (self.connection(), self.now());
-        let mut refusals = Vec::with_capacity(parts.len());
-        parts.retain(|part| {
-            let refusal = self.check(Read, Topic(part.topic.as_bytes())).err();
-            let is_allowed = refusal.is_none();
-            refusals.push(refusal);
-            is_allowed
-        });
-        if parts.len() < refusals.len() {
-            size.wait = Duration::ZERO;
+        mut changes: Vec<(usize, Option<FetchPart>)>,
+        options: FetchOptions,
+    ) -> Option<SlotResults> {
+        let mut allowed: Option<Rc<str>> = None;
+        for (_, change) in &mut changes {
+            let Some(part) = change else { continue };
+            if allowed
+                .as_ref()
+                .is_some_and(|topic| Rc::ptr_eq(topic, &part.topic))
+            {
+                continue;
+            }
+            if self.may(Read, Topic(part.topic.as_bytes())) {
+                allowed = Some(Rc::clone(&part.topic));
+            } else {
+                *change = None;
+            }
         }
-        let mut fetched = self
-            .own_state()
-            .fetch_batches(connection, parts, size, now)?
-            .into_iter();
-        let results = refusals.into_iter().filter_map(|refusal| match refusal {
-            Some(error) => Some(Err(error)),
-            None => Some(fetched.next()?.map_err(Into::into)),
-        });
-        Some(results.collect())
+        let (connection, now) = (self.connection(), self.now());
+        self.own_state()
+            .start_fetch(connection, changes, options, now)
     }
 
-    pub(crate) fn resume_fetch(&mut self) -> Option<Vec<Result<FetchedPart, RequestError>>> {
+    pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {
+        self.general()
+            .waiters
+            .fetches
+            .has_room(self.connection(), partitions)
+    }
+
+    pub(crate) fn close_fetch_session(&mut self) {
+        let connection = self.connection();
+        self.own_state().waiters.fetches.close(connection);
+    }
+
+    pub(crate) fn poll_fetch(&mut self) -> Option<SlotResults> {
         let (connection, now) = (self.connection(), self.now());
-        let fetched = self.own_state().resume_fetch(connection, now)?;
-        Some(fetched.into_iter().map(|part| Ok(part?)).collect())
+        self.own_state().poll_fetch(connection, now)
     }
 }

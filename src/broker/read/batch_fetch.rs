@@ -1,84 +1,189 @@
-//! A request for batches of many partitions that waits: how much each has, and which of them moved.
+//! The partitions of each connection's Kafka fetch, and which of them changed.
+//!
+//! A partition has a slot, chosen by the caller. Within a fetch session the slots outlive the request, and idle partitions are not visited.
 
-#![forbid(unsafe_code)]
+use std::collections::HashMap;
 
-use std::collections::VecDeque;
+use slab::Slab;
 
-use crate::api::{FetchPart, FetchSize, PartitionKey};
+use crate::api::{ConnectionId, FetchPart, FetchSize, PartitionKey};
+use crate::record::Isolation;
 
-/// A request for batches that waits for more.
-#[derive(Debug)]
-pub(in crate::broker) struct BatchFetch {
-    parts: Vec<Awaited>,
-    size: FetchSize,
-    /// Places in `parts` that may have more, each once.
-    news: VecDeque<usize>,
+/// The memory of one slot, here and in the caller, with its topic's name in the worst case.
+const SLOT_BYTES: usize = 512;
+
+/// The memory of all sessions and waiting fetches together.
+const BYTES_MAX: usize = 128 * 1024 * 1024;
+
+/// A fetch with so few partitions is kept even at the limit.
+const SLOTS_ALWAYS_KEPT: usize = 8;
+
+/// How a fetch reads.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct FetchOptions {
+    pub(crate) size: FetchSize,
+    pub(crate) isolation: Isolation,
+    /// Whether the partitions are kept for the connection's next fetch.
+    pub(crate) is_session: bool,
 }
 
-/// A partition of it.
+#[derive(Debug, Default)]
+pub(super) struct Slot {
+    /// `None` if the slot is free.
+    pub(super) part: Option<FetchPart>,
+    /// The partition that reports its changes to this slot, and the index among its watchers.
+    watch: Option<(PartitionKey, usize)>,
+    /// The bytes counted towards `min_bytes`, and the offset after them.
+    pub(super) counted: Option<(u64, i64)>,
+    pub(super) is_pending: bool,
+    pub(super) is_changed: bool,
+}
+
+/// One connection's fetch.
 #[derive(Debug)]
-struct Awaited {
-    key: PartitionKey,
-    part: FetchPart,
-    /// Bytes that were there when it was looked at last.
-    bytes: u64,
-    /// Whether it stands in `news`.
-    has_news: bool,
+pub(super) struct BatchFetch {
+    pub(super) connection: ConnectionId,
+    pub(super) options: FetchOptions,
+    pub(super) slots: Vec<Slot>,
+    /// The slots that the next response must look at, in order.
+    pub(super) pending: Vec<usize>,
+    /// The pending slots that changed since their bytes were counted.
+    pub(super) changed: Vec<usize>,
+    /// The bytes counted in all slots.
+    pub(super) bytes: u64,
+    /// Whether the request has enough to respond.
+    pub(super) is_ready: bool,
 }
 
 impl BatchFetch {
-    /// Waits with these partitions, each with the bytes that it has already.
-    pub(super) fn new(parts: Vec<(PartitionKey, FetchPart, u64)>, size: FetchSize) -> Self {
-        let parts = parts.into_iter().map(|(key, part, bytes)| Awaited {
-            key,
-            part,
-            bytes,
-            has_news: false,
-        });
+    pub(super) fn new(connection: ConnectionId, options: FetchOptions, slots: usize) -> Self {
         Self {
-            parts: parts.collect(),
-            size,
-            news: VecDeque::new(),
+            connection,
+            options,
+            slots: Vec::with_capacity(slots),
+            pending: Vec::with_capacity(slots),
+            changed: Vec::with_capacity(slots),
+            bytes: 0,
+            is_ready: false,
         }
     }
 
-    /// What was asked for.
-    pub(super) fn into_parts(self) -> (Vec<FetchPart>, FetchSize) {
-        let parts = self.parts.into_iter().map(|awaited| awaited.part);
-        (parts.collect(), self.size)
+    pub(super) fn mark_changed(&mut self, index: usize) {
+        let Some(slot) = self.slots.get_mut(index) else {
+            return;
+        };
+        if !std::mem::replace(&mut slot.is_pending, true) {
+            self.pending.push(index);
+        }
+        if !std::mem::replace(&mut slot.is_changed, true) {
+            self.changed.push(index);
+        }
+    }
+}
+
+/// All waiting fetches and fetch sessions.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Fetches {
+    by_connection: HashMap<ConnectionId, BatchFetch>,
+    /// Connection and slot of each watcher, indexed by partition key.
+    watchers: Vec<Slab<(ConnectionId, usize)>>,
+    /// The slots of all fetches in `by_connection`.
+    slots: usize,
+}
+
+impl Fetches {
+    /// Whether the connection may keep a fetch of that size in place of its current one.
+    pub(in crate::broker) fn has_room(&self, connection: ConnectionId, slots: usize) -> bool {
+        let own = self
+            .by_connection
+            .get(&connection)
+            .map_or(0, |fetch| fetch.slots.len());
+        slots <= own.max(SLOTS_ALWAYS_KEPT) || (self.slots - own + slots) * SLOT_BYTES <= BYTES_MAX
     }
 
-    /// Its partitions, each with its place.
-    pub(in crate::broker) fn keys(&self) -> impl Iterator<Item = (PartitionKey, usize)> {
-        self.parts
-            .iter()
-            .enumerate()
-            .map(|(place, awaited)| (awaited.key, place))
+    /// Takes a fetch out to work on it. [`Self::keep`] or [`Self::discard`] must follow.
+    pub(super) fn take(&mut self, connection: ConnectionId) -> Option<BatchFetch> {
+        let fetch = self.by_connection.remove(&connection)?;
+        self.slots -= fetch.slots.len();
+        Some(fetch)
     }
 
-    /// There may be more at this place.
-    pub(in crate::broker) fn note_news(&mut self, place: usize) {
-        if let Some(awaited) = self.parts.get_mut(place)
-            && !awaited.has_news
+    pub(super) fn keep(&mut self, fetch: BatchFetch) {
+        self.slots += fetch.slots.len();
+        self.by_connection.insert(fetch.connection, fetch);
+    }
+
+    pub(super) fn discard(&mut self, fetch: BatchFetch) {
+        for mut slot in fetch.slots {
+            self.unwatch(&mut slot);
+        }
+    }
+
+    /// Ends the connection's fetch session, if it has one.
+    pub(in crate::broker) fn close(&mut self, connection: ConnectionId) {
+        if let Some(fetch) = self.take(connection) {
+            self.discard(fetch);
+        }
+    }
+
+    /// Replaces or frees a slot.
+    pub(super) fn set(&mut self, fetch: &mut BatchFetch, index: usize, part: Option<FetchPart>) {
+        if fetch.slots.len() <= index {
+            fetch.slots.resize_with(index + 1, Slot::default);
+        }
+        if let Some(slot) = fetch.slots.get_mut(index) {
+            self.unwatch(slot);
+            slot.part = part;
+        }
+        fetch.mark_changed(index);
+    }
+
+    /// Has the partition report its changes to the slot.
+    pub(super) fn watch(
+        &mut self,
+        slot: &mut Slot,
+        key: PartitionKey,
+        watcher: (ConnectionId, usize),
+    ) {
+        if slot.watch.is_some_and(|(watched, _)| watched == key) {
+            return;
+        }
+        // The topic may have been deleted and created again.
+        self.unwatch(slot);
+        let at = key.0 as usize;
+        if self.watchers.len() <= at {
+            self.watchers.resize_with(at + 1, Slab::new);
+        }
+        slot.watch = self
+            .watchers
+            .get_mut(at)
+            .map(|all| (key, all.insert(watcher)));
+    }
+
+    fn unwatch(&mut self, slot: &mut Slot) {
+        if let Some((key, index)) = slot.watch.take()
+            && let Some(watchers) = self.watchers.get_mut(key.0 as usize)
         {
-            awaited.has_news = true;
-            self.news.push_back(place);
+            watchers.try_remove(index);
+            if watchers.is_empty() && watchers.capacity() > SLOTS_ALWAYS_KEPT {
+                *watchers = Slab::new();
+            }
         }
     }
 
-    /// The next partition to be looked at.
-    pub(super) fn next_news(&mut self) -> Option<(usize, PartitionKey, FetchPart)> {
-        let place = self.news.pop_front()?;
-        let awaited = self.parts.get_mut(place)?;
-        awaited.has_news = false;
-        Some((place, awaited.key, awaited.part.clone()))
+    pub(super) fn is_watched(&self, key: PartitionKey) -> bool {
+        self.watchers
+            .get(key.0 as usize)
+            .is_some_and(|all| !all.is_empty())
     }
 
-    /// Notes what is there, and says whether all partitions together have enough.
-    pub(super) fn note_bytes(&mut self, place: usize, bytes: u64) -> bool {
-        if let Some(awaited) = self.parts.get_mut(place) {
-            awaited.bytes = bytes;
+    /// Marks the partition as changed in every fetch that has it, and passes their connections to `wake`.
+    pub(super) fn notify(&mut self, key: PartitionKey, mut wake: impl FnMut(ConnectionId)) {
+        for (_, &(connection, index)) in self.watchers.get(key.0 as usize).into_iter().flatten() {
+            if let Some(fetch) = self.by_connection.get_mut(&connection) {
+                fetch.mark_changed(index);
+                wake(connection);
+            }
         }
-        self.parts.iter().map(|awaited| awaited.bytes).sum::<u64>() >= self.size.min_bytes
     }
 }

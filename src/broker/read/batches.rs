@@ -1,34 +1,57 @@
-//! Readers that want batches as they are stored, of many partitions at once.
+//! Kafka fetches: batches as they are stored, from many partitions at once.
 //!
-//! Such a request waits for bytes over all of its partitions. When one of them moves, that one alone is looked at; only when there is
-//! enough are all of them read.
+//! While a fetch waits for `min_bytes`, only the newly appended bytes of changed partitions are counted. The response is read once.
 
-#![forbid(unsafe_code)]
+use std::rc::Rc;
 
-use crate::api::{ApiError, ConnectionId, FetchPart, FetchSize, FetchedPart, Now, Piece, Target};
+use crate::api::{
+    ApiError, ConnectionId, FetchPart, FetchSize, FetchedPart, Now, PartitionKey, Piece, Target,
+};
 use crate::broker::Broker;
+use crate::broker::registry::TopicId;
+use crate::format::batch::HEAD_BYTES;
 use crate::fs::Fs;
-use crate::storage::{BatchLimits, Batches, Error};
+use crate::record::Isolation;
+use crate::storage::{Aborted, BatchLimits, Batches};
+use crate::work::{self, Budget};
 
-use super::batch_fetch::BatchFetch;
+use super::batch_fetch::{BatchFetch, FetchOptions, Slot};
 use super::waiters::Wait;
 
 /// What each partition of a request gave.
 type Fetched = Vec<Result<FetchedPart, ApiError>>;
 
-/// At most so many bytes of an answer are made of records that are no batches yet. All of them are in memory until the client has taken them; clients ask again
-/// for the partitions that got nothing.
-const MADE_BYTES_MAX: u64 = 2 * 1024 * 1024;
+/// The results of the slots that may have changed since the last response.
+pub(crate) type SlotResults = Vec<(usize, Result<PartitionData, ApiError>)>;
 
-/// How much an answer may still hold.
-#[derive(Debug, Clone, Copy)]
-struct Left {
+/// The most bytes of records that one response holds in memory: converted, cached or copied ones. Clients fetch the rest next time.
+const MEMORY_BYTES_MAX: u64 = 2 * 1024 * 1024;
+
+/// A file range up to this size is copied into the response. The lookup has just read it, and `sendfile` would cost more.
+const COPY_BYTES_MAX: u64 = 8 * 1024;
+
+/// One partition of a response.
+#[derive(Debug, Default)]
+pub(crate) struct PartitionData {
+    pub(crate) fetched: FetchedPart,
+    pub(crate) last_stable_offset: i64,
+    pub(crate) aborted: Vec<Aborted>,
+}
+
+/// How much a response may still hold.
+#[derive(Debug)]
+struct Room {
     bytes: u64,
-    /// Of those that are made for it.
-    made: u64,
-    /// Whether it has no batch yet: the first one is given whatever its size.
+    memory: u64,
+    /// File ranges, each of which keeps a descriptor open until it is sent.
+    files: u64,
+    work: Budget,
+    /// Whether it has no batch yet: the first one is returned whatever its size.
     is_empty: bool,
 }
+
+/// The topic that was looked up last: requests list their partitions topic by topic.
+type LastTopic = Option<(Rc<str>, TopicId)>;
 
 impl<F: Fs> Broker<F> {
     /// Reads batches of many partitions. `None`: there is not enough yet, and [`Broker::resume_fetch`] gives the answer once the connection is
@@ -40,141 +63,333 @@ impl<F: Fs> Broker<F> {
         size: FetchSize,
         now: Now,
     ) -> Option<Fetched> {
-        self.last_heard = now.mono;
-        let fetched = self.gather(&parts, size);
-        let bytes: u64 = fetched.iter().flatten().map(bytes_of).sum();
-        let has_failed = fetched.iter().any(Result::is_err);
-        let has_more = fetched.iter().flatten().any(|part| part.has_more);
-        let is_over = has_failed || has_more || parts.is_empty() || size.wait.is_zero();
-        if is_over || bytes >= size.min_bytes {
-            self.count_fetched(&parts, &fetched);
-            return Some(fetched);
-        }
-        let mut awaited = Vec::with_capacity(parts.len());
-        for (part, fetched) in parts.into_iter().zip(&fetched) {
-            let (key, _) = self.find_partition(target(&part)).ok()?;
-            awaited.push((key, part, fetched.as_ref().map_or(0, bytes_of)));
-        }
-        let fetch = BatchFetch::new(awaited, size);
-        let deadline = now.mono.saturating_add(size.wait);
-        self.waiters
-            .park(connection, Wait::Batches(Box::new(fetch)), Some(deadline));
-        None
+        self.waiters.fetches.close(connection);
+        let options = FetchOptions {
+            size,
+            isolation: Isolation::Uncommitted,
+            is_session: false,
+        };
+        let changes = parts.into_iter().map(Some).enumerate().collect();
+        self.start_fetch(connection, changes, options, now)
+            .map(without_slots)
     }
 
     /// The answer to the request that a connection has parked; `None` where it waits on.
     pub fn resume_fetch(&mut self, connection: ConnectionId, now: Now) -> Option<Fetched> {
-        let waiter = self.waiters.get_mut(connection)?;
-        let mut is_over =
-            waiter.deadline.is_some_and(|deadline| deadline <= now.mono) || waiter.ended.is_some();
-        while !is_over {
-            let waiter = self.waiters.get_mut(connection)?;
-            let Wait::Batches(fetch) = &mut waiter.wait else {
-                return None;
-            };
-            let (place, key, part) = fetch.next_news()?;
-            let found = match self.written(key) {
-                Ok(partition) => {
-                    let log = &mut partition.log;
-                    let limits = BatchLimits {
-                        max_bytes: part.max_bytes,
-                        made_bytes: MADE_BYTES_MAX,
-                        has_to: true,
-                    };
-                    log.read_batches(part.offset, limits).ok()
-                }
-                Err(_) => None,
-            };
-            let waiter = self.waiters.get_mut(connection)?;
-            if let Wait::Batches(fetch) = &mut waiter.wait {
-                // What failed is told at once, by reading all again.
-                is_over = found
-                    .is_none_or(|found| found.has_more || fetch.note_bytes(place, found.bytes()));
-            }
-        }
-        let Some(Wait::Batches(fetch)) = self.waiters.remove(connection).map(|waiter| waiter.wait)
-        else {
-            return None;
-        };
-        let (parts, size) = fetch.into_parts();
-        let fetched = self.gather(&parts, size);
-        self.count_fetched(&parts, &fetched);
-        Some(fetched)
+        self.poll_fetch(connection, now).map(without_slots)
     }
 
-    /// Reads the partitions in order until there are enough bytes.
-    fn gather(&mut self, parts: &[FetchPart], size: FetchSize) -> Fetched {
-        let mut left = Left {
-            bytes: size.max_bytes,
-            made: MADE_BYTES_MAX,
+    /// Sets or frees slots of the connection's fetch, and reads. `None` if the fetch waits for [`Self::poll_fetch`].
+    pub(in crate::broker) fn start_fetch(
+        &mut self,
+        connection: ConnectionId,
+        changes: Vec<(usize, Option<FetchPart>)>,
+        mut options: FetchOptions,
+        now: Now,
+    ) -> Option<SlotResults> {
+        self.last_heard = now.mono;
+        options.size.max_bytes = options.size.max_bytes.min(self.settings.max_fetch_bytes);
+        let fetches = &mut self.waiters.fetches;
+        let session = fetches.take(connection);
+        let mut fetch =
+            session.unwrap_or_else(|| BatchFetch::new(connection, options, changes.len()));
+        fetch.options = options;
+        for (index, part) in changes {
+            fetches.set(&mut fetch, index, part);
+        }
+        let is_over = options.size.wait.is_zero()
+            || options.size.min_bytes == 0
+            || fetch.slots.is_empty()
+            || !options.is_session && !fetches.has_room(connection, fetch.slots.len());
+        let results = self.try_batches(fetch, is_over, now);
+        if results.is_none() {
+            let deadline = now.mono.saturating_add(options.size.wait);
+            self.waiters.park(connection, Wait::Batches, Some(deadline));
+        }
+        results
+    }
+
+    /// The results of the connection's waiting fetch; `None` if it keeps waiting.
+    pub(in crate::broker) fn poll_fetch(
+        &mut self,
+        connection: ConnectionId,
+        now: Now,
+    ) -> Option<SlotResults> {
+        let waiter = self.waiters.get(connection)?;
+        let is_over =
+            waiter.deadline.is_some_and(|deadline| deadline <= now.mono) || waiter.ended.is_some();
+        let fetch = self.waiters.fetches.take(connection)?;
+        let results = self.try_batches(fetch, is_over, now)?;
+        self.waiters.remove(connection);
+        Some(results)
+    }
+
+    fn try_batches(
+        &mut self,
+        mut fetch: BatchFetch,
+        is_over: bool,
+        now: Now,
+    ) -> Option<SlotResults> {
+        if !is_over && !self.has_min_bytes(&mut fetch) {
+            self.waiters.fetches.keep(fetch);
+            return None;
+        }
+        let results = self.read_pending(&mut fetch);
+        if !is_over && is_withheld(&results) {
+            if !self.response_memory.is_wanted() {
+                self.waiters.retry(fetch.connection, now.mono);
+            }
+            self.waiters.fetches.keep(fetch);
+            return None;
+        }
+        if fetch.options.is_session {
+            prepare_next_request(&mut fetch, &results);
+            self.waiters.fetches.keep(fetch);
+        } else {
+            self.waiters.fetches.discard(fetch);
+        }
+        Some(results)
+    }
+
+    fn key_of_part(
+        &self,
+        part: &FetchPart,
+        last: &mut LastTopic,
+    ) -> Result<PartitionKey, ApiError> {
+        work::charge(work::ITEM);
+        let topic = part.topic.as_bytes();
+        if !last
+            .as_ref()
+            .is_some_and(|(name, _)| Rc::ptr_eq(name, &part.topic))
+        {
+            *last = self
+                .topics
+                .find(topic)
+                .map(|id| (Rc::clone(&part.topic), id));
+        }
+        let known = last.as_ref().and_then(|(_, id)| self.topics.get(*id));
+        match known.and_then(|topic| topic.partitions.get(part.partition as usize)) {
+            Some(&key) => Ok(key),
+            None => Ok(self
+                .find_partition(Target {
+                    topic,
+                    partition: Some(part.partition),
+                })?
+                .0),
+        }
+    }
+
+    /// Counts what the changed partitions have gained. Returns whether the fetch should respond now.
+    fn has_min_bytes(&mut self, fetch: &mut BatchFetch) -> bool {
+        let mut last = None;
+        let budget = Budget::new(work::PHASE);
+        let FetchSize {
+            min_bytes,
+            max_bytes,
+            ..
+        } = fetch.options.size;
+        while !fetch.is_ready
+            && let Some(index) = fetch.changed.pop()
+        {
+            let Some(slot) = fetch.slots.get_mut(index) else {
+                continue;
+            };
+            slot.is_changed = false;
+            let Some(part) = &slot.part else { continue };
+            let gained = self.key_of_part(part, &mut last).ok().and_then(|key| {
+                self.waiters
+                    .fetches
+                    .watch(slot, key, (fetch.connection, index));
+                self.count_new_bytes(key, slot, fetch.options)
+            });
+            fetch.bytes += gained.unwrap_or(0);
+            fetch.is_ready = gained.is_none_or(|gained| {
+                let is_full = fetch.bytes > max_bytes.max(gained) || budget.is_spent();
+                gained > 0 && (is_full || fetch.bytes >= min_bytes)
+            });
+        }
+        fetch.is_ready
+    }
+
+    /// The bytes that a slot has gained. `None` if waiting is pointless: it has an error, or as much as the fetch needs or can take.
+    fn count_new_bytes(
+        &mut self,
+        key: PartitionKey,
+        slot: &mut Slot,
+        options: FetchOptions,
+    ) -> Option<u64> {
+        let part = slot.part.as_ref()?;
+        self.check_range(key, part.offset).ok()?;
+        let log = &mut self.partitions.get_mut(key)?.log;
+        let end = log.read_end(options.isolation);
+        let (before, from) = slot.counted.unwrap_or((0, part.offset));
+        if from >= end {
+            return Some(0);
+        }
+        if options.size.min_bytes <= 1 {
+            return None;
+        }
+        let max_bytes = part.max_bytes.min(options.size.max_bytes);
+        let limits = BatchLimits {
+            max_bytes,
+            made_bytes: MEMORY_BYTES_MAX,
+            has_to: true,
+        };
+        let (found, _) = log
+            .read_batches_isolated(options.isolation, from, limits)
+            .ok()?;
+        let mut gained = found.bytes();
+        if before > 0 && matches!(found.pieces.first(), Some(Piece::Bytes(_))) {
+            // Converted records share one batch header in the response.
+            gained = gained.saturating_sub(HEAD_BYTES as u64);
+        }
+        slot.counted = Some((before + gained, end));
+        (!found.has_more && before + gained <= max_bytes.max(gained)).then_some(gained)
+    }
+
+    /// Reads the pending partitions in order until the response is full.
+    fn read_pending(&mut self, fetch: &mut BatchFetch) -> SlotResults {
+        let mut room = Room {
+            bytes: fetch.options.size.max_bytes,
+            memory: self.response_memory.room().unwrap_or(MEMORY_BYTES_MAX),
+            files: self.context.files_per_response(),
+            work: Budget::new(work::PHASE),
             is_empty: true,
         };
-        let mut fetched = Vec::with_capacity(parts.len());
-        for part in parts {
-            let found = self.fetch_part(part, left);
-            for piece in found.iter().flat_map(|part| &part.pieces) {
-                left.bytes = left.bytes.saturating_sub(piece.len());
-                left.is_empty &= piece.is_empty();
-                if let Piece::Bytes(_) = piece {
-                    left.made = left.made.saturating_sub(piece.len());
+        let mut last = None;
+        let mut results = Vec::with_capacity(fetch.pending.len());
+        for &index in &fetch.pending {
+            let Some(slot) = fetch.slots.get_mut(index) else {
+                continue;
+            };
+            let Some(part) = &slot.part else { continue };
+            let wanted = (part.offset, part.max_bytes);
+            let result = self.key_of_part(part, &mut last).and_then(|key| {
+                if fetch.options.is_session {
+                    self.waiters
+                        .fetches
+                        .watch(slot, key, (fetch.connection, index));
                 }
-            }
-            fetched.push(found);
+                self.read_partition(key, wanted, fetch.options.isolation, &mut room)
+            });
+            results.push((index, result));
         }
-        fetched
+        results
     }
 
-    /// Reads one partition.
-    fn fetch_part(&mut self, part: &FetchPart, left: Left) -> Result<FetchedPart, ApiError> {
-        let (key, _) = self.find_partition(target(part))?;
-        self.check_range(key, part.offset)?;
+    fn read_partition(
+        &mut self,
+        key: PartitionKey,
+        (offset, max_bytes): (i64, u64),
+        isolation: Isolation,
+        room: &mut Room,
+    ) -> Result<PartitionData, ApiError> {
+        self.check_range(key, offset)?;
         let log = &mut self.written(key)?.log;
-        let (high_watermark, log_start) = (log.high_watermark(), log.log_start_offset());
+        let mut data = PartitionData {
+            fetched: FetchedPart {
+                has_more: offset < log.read_end(isolation),
+                high_watermark: log.high_watermark(),
+                log_start: log.log_start_offset(),
+                ..FetchedPart::default()
+            },
+            last_stable_offset: log.read_end(Isolation::Committed),
+            aborted: Vec::new(),
+        };
         let limits = BatchLimits {
-            max_bytes: part.max_bytes.min(left.bytes),
-            made_bytes: left.made,
-            has_to: left.is_empty,
+            max_bytes: max_bytes.min(room.bytes),
+            made_bytes: room.memory,
+            has_to: room.is_empty,
         };
-        let found = if part.offset < high_watermark && (limits.has_to || limits.max_bytes > 0) {
-            log.read_batches(part.offset, limits)
-        } else {
-            Ok(Batches::default())
+        let is_full = || limits.max_bytes == 0 || room.files == 0 || room.work.is_spent();
+        if !data.fetched.has_more || !room.is_empty && is_full() {
+            return Ok(data);
+        }
+        let (mut found, aborted) = match log.read_batches_isolated(isolation, offset, limits) {
+            Ok(found) => found,
+            // The partition is healthy; a later fetch gets its records.
+            Err(error) if error.is_out_of_descriptors() => return Ok(data),
+            Err(error) => return Err(self.explain_error(key, &error)),
         };
-        let Batches {
-            pieces,
-            records,
-            has_more,
-        } = found.map_err(|error: Error| self.explain_error(key, &error))?;
-        Ok(FetchedPart {
-            // Where others have taken all the room, the answer is not empty.
-            has_more: has_more
-                || !limits.has_to && pieces.is_empty() && part.offset < high_watermark,
-            pieces,
-            records,
-            high_watermark,
-            log_start,
-        })
+        let is_converted = matches!(found.pieces.first(), Some(Piece::Bytes(_)));
+        if found.pieces.is_empty() || is_converted && !self.response_memory.admits(found.bytes()) {
+            return Ok(data);
+        }
+        room.add(&mut found);
+        if found.records > 0 {
+            self.count_out(key, found.records, found.bytes());
+        }
+        data.fetched.pieces = found.pieces;
+        data.fetched.records = found.records;
+        data.fetched.has_more = found.has_more;
+        data.aborted = aborted;
+        Ok(data)
     }
+}
 
-    fn count_fetched(&mut self, parts: &[FetchPart], fetched: &Fetched) {
-        for (part, fetched) in parts.iter().zip(fetched) {
-            if let Ok(fetched) = fetched
-                && fetched.records > 0
-                && let Ok((key, _)) = self.find_partition(target(part))
+impl Room {
+    /// Subtracts the batches, and replaces small file ranges with copies.
+    fn add(&mut self, batches: &mut Batches) {
+        for piece in &mut batches.pieces {
+            let len = piece.len();
+            self.is_empty = false;
+            self.bytes = self.bytes.saturating_sub(len);
+            if let Piece::File(range) = piece
+                && range.file.as_slice(range.position, len).is_none()
             {
-                self.count_out(key, fetched.records, bytes_of(fetched));
+                let size = usize::try_from(len)
+                    .ok()
+                    .filter(|_| len <= COPY_BYTES_MAX.min(self.memory));
+                let copy = size.and_then(|size| {
+                    let mut bytes = vec![0; size];
+                    (range.file.read_at(&mut bytes, range.position).ok()? == size).then_some(bytes)
+                });
+                let Some(bytes) = copy else {
+                    self.files = self.files.saturating_sub(1);
+                    continue;
+                };
+                *piece = Piece::Bytes(bytes);
+            }
+            self.memory = self.memory.saturating_sub(len);
+        }
+    }
+}
+
+/// Whether there are records, but no descriptor or memory to return any.
+fn is_withheld(results: &SlotResults) -> bool {
+    let mut parts = results
+        .iter()
+        .map(|(_, result)| result.as_ref().map(|data| &data.fetched));
+    parts
+        .clone()
+        .all(|part| part.is_ok_and(|part| part.pieces.is_empty()))
+        && parts.any(|part| part.is_ok_and(|part| part.has_more))
+}
+
+/// Leaves only the slots with records or errors pending: the client alone advances offsets. Those that returned records move to the back, so
+/// that none starves.
+fn prepare_next_request(fetch: &mut BatchFetch, results: &SlotResults) {
+    for index in fetch.pending.drain(..) {
+        if let Some(slot) = fetch.slots.get_mut(index) {
+            (slot.is_pending, slot.is_changed, slot.counted) = (false, false, None);
+        }
+    }
+    fetch.changed.clear();
+    (fetch.bytes, fetch.is_ready) = (0, false);
+    for served in [false, true] {
+        for (index, result) in results {
+            let part = result.as_ref().ok().map(|data| &data.fetched);
+            let has_records = part.is_some_and(|part| !part.pieces.is_empty());
+            if has_records == served && (has_records || part.is_none_or(|part| part.has_more)) {
+                fetch.mark_changed(*index);
             }
         }
     }
 }
 
-fn target(part: &FetchPart) -> Target<'_> {
-    Target {
-        topic: part.topic.as_bytes(),
-        partition: Some(part.partition),
-    }
-}
-
-fn bytes_of(part: &FetchedPart) -> u64 {
-    part.pieces.iter().map(Piece::len).sum()
+fn without_slots(results: SlotResults) -> Fetched {
+    results
+        .into_iter()
+        .map(|(_, result)| result.map(|data| data.fetched))
+        .collect()
 }

@@ -2,9 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-mod batch_fetch;
-mod batches;
+pub(super) mod batch_fetch;
+pub(super) mod batches;
 pub(super) mod browse;
+pub(super) mod memory;
 pub(super) mod requests;
 pub(super) mod tail;
 pub(super) mod tail_requests;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId, CrcMode, PartitionKey, Portion};
 
-use super::batch_fetch::BatchFetch;
+use super::batch_fetch::Fetches;
 use super::tail::{Position, Tail};
 
 /// What a connection waits for.
@@ -21,7 +21,7 @@ pub(in crate::broker) enum Wait {
     /// One answer.
     Parked(Parked),
     /// Batches of many partitions, once there is enough.
-    Batches(Box<BatchFetch>),
+    Batches,
     /// More in one of these partitions: the connection then looks by itself.
     News(Vec<PartitionKey>),
     /// TAIL, until it is stopped.
@@ -64,12 +64,11 @@ impl Waiter {
     fn keys(&self) -> Vec<(PartitionKey, usize)> {
         match &self.wait {
             Wait::Parked(Parked::Read { at, .. } | Parked::Fetch { at, .. }) => vec![(at.key, 0)],
-            Wait::Parked(Parked::Sync { .. } | Parked::Made { .. }) => Vec::new(),
+            Wait::Batches | Wait::Parked(Parked::Sync { .. } | Parked::Made { .. }) => Vec::new(),
             Wait::Tail(tail) => {
                 let keys = tail.followed.iter().map(|followed| followed.position.key);
                 keys.zip(0..).collect()
             }
-            Wait::Batches(fetch) => fetch.keys().collect(),
             Wait::News(keys) | Wait::Consume(keys) => keys.iter().map(|&key| (key, 0)).collect(),
         }
     }
@@ -82,6 +81,8 @@ const DESCRIPTOR_RETRY: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Waiters {
     connections: HashMap<ConnectionId, Waiter>,
+    /// The partitions of those that wait for batches.
+    pub(in crate::broker) fetches: Fetches,
     /// Who waits for a partition, and its place where that is a tail.
     by_partition: BTreeMap<(PartitionKey, ConnectionId), usize>,
     deadlines: BTreeSet<(Duration, ConnectionId)>,
@@ -187,7 +188,7 @@ impl Waiters {
 
     /// Whether a reader of any kind follows the partition.
     pub(in crate::broker) fn has_readers(&self, key: PartitionKey) -> bool {
-        self.has_waiters(key)
+        self.fetches.is_watched(key) || self.has_waiters(key)
     }
 
     /// Whether anybody waits for the partition.
@@ -211,9 +212,21 @@ impl Waiters {
 
     /// The partition's high watermark moved.
     pub(in crate::broker) fn wake(&mut self, key: PartitionKey) {
+        self.wake_fetches(key);
         if self.has_waiters(key) && self.is_woken.insert(key) {
             self.woken.push_back(key);
         }
+    }
+
+    fn wake_fetches(&mut self, key: PartitionKey) {
+        self.fetches.notify(key, |connection| {
+            if let Some(waiter) = self.connections.get_mut(&connection)
+                && matches!(waiter.wait, Wait::Batches)
+                && !std::mem::replace(&mut waiter.is_ready, true)
+            {
+                self.ready.push_back(connection);
+            }
+        });
     }
 
     /// One connection can go on.
@@ -255,6 +268,7 @@ impl Waiters {
 
     /// The partition is gone: everybody who waits for it ends with the error. Its key may be given anew.
     pub(in crate::broker) fn end(&mut self, key: PartitionKey, error: &ApiError) {
+        self.wake_fetches(key);
         if self.is_woken.remove(&key) {
             self.woken.retain(|woken| *woken != key);
         }
@@ -325,8 +339,8 @@ impl Waiters {
                 .map(|waiter| &mut waiter.wait)
             {
                 Some(Wait::Tail(tail)) => tail.note_news(place),
-                Some(Wait::Batches(fetch)) => fetch.note_news(place),
-                Some(Wait::Parked(_) | Wait::News(_) | Wait::Consume(_)) | None => {}
+                Some(Wait::Batches | Wait::Parked(_) | Wait::News(_) | Wait::Consume(_)) | None => {
+                }
             }
             return Some(connection);
         }

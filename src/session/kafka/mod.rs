@@ -13,6 +13,7 @@ mod configs;
 mod driver;
 mod errors;
 mod fetch;
+mod fetch_session;
 mod groups;
 mod making;
 mod offsets;
@@ -52,6 +53,7 @@ pub(crate) struct Shared {
     advertised: Vec<(SocketAddr, Address)>,
     /// What the log has said once.
     named: HashSet<String>,
+    last_fetch_session: i32,
 }
 
 impl Shared {
@@ -157,7 +159,7 @@ pub(super) enum Served {
 /// What a parked request needs for its response.
 #[derive(Debug)]
 enum Waiting {
-    Fetch(Box<fetch::Asked>),
+    Fetch(fetch::PendingFetch),
     Making(Box<making::Making>),
     Member(groups::Asked),
 }
@@ -172,6 +174,8 @@ pub(super) struct Client {
     /// What the client is, where it says so.
     software: String,
     waiting: Option<Waiting>,
+    /// Between its requests.
+    fetch_session: Option<Box<fetch_session::FetchSession>>,
 }
 
 /// What the handling of a request may use.
@@ -235,6 +239,7 @@ impl Client {
             address,
             software: String::new(),
             waiting: None,
+            fetch_session: None,
         }
     }
 
@@ -342,13 +347,8 @@ impl Client {
     /// Answers the parked fetch, if enough has come or its time is over, or goes on with the topics that are being made.
     pub(super) fn resume<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Outbox) -> Served {
         match self.waiting.take() {
-            Some(Waiting::Fetch(asked)) => {
-                let Some(fetched) = caller.resume_fetch() else {
-                    self.waiting = Some(Waiting::Fetch(asked));
-                    return Served::Parked;
-                };
-                fetch::answer(&asked, fetched, out);
-                Served::Answered
+            Some(Waiting::Fetch(fetch)) => {
+                self.finish_fetch(fetch, caller.poll_fetch(), caller, out)
             }
             Some(Waiting::Making(mut making)) => {
                 let Resumed::Reply(answer) = caller.resume() else {

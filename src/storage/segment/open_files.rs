@@ -252,7 +252,7 @@ pub(in crate::storage) struct OpenFiles<F: Fs> {
     fs: F,
     others: Rc<dyn Spare>,
     /// How many may be open, but for those that are being closed or read.
-    most: Cell<usize>,
+    pub(in crate::storage) most: Cell<usize>,
     /// The system gives the lowest free number to a descriptor. From this one on few are left.
     few_left_from: u64,
     /// By their place: those opened or looked at last have the highest.

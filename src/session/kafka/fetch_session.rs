@@ -1,0 +1,162 @@
+//! The partitions of a Fetch. With a fetch session (KIP-227) they are kept for the connection's next requests, which list only changes.
+
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+use slab::Slab;
+
+use crate::api::FetchPart;
+use crate::auth::{Operation, Resource};
+use crate::broker::Caller;
+use crate::fs::Fs;
+use crate::protocol::wire::messages::produce_fetch::FetchRequest;
+use crate::protocol::wire::{ErrorCode, Uuid};
+
+use super::errors::code_of;
+use super::offsets::check_epoch;
+use super::topic_ids::NO_ID;
+
+/// A partition as requests identify it: by topic id, or else by topic name.
+type Key = (Uuid, Option<Rc<str>>, i32);
+
+fn key(id: Uuid, name: &Rc<str>, index: i32) -> Key {
+    (id, (id == NO_ID).then(|| Rc::clone(name)), index)
+}
+
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) part: FetchPart,
+    pub(super) topic_id: Uuid,
+    leader_epoch: i32,
+    /// High watermark, last stable offset and log start offset, as last sent to the client.
+    pub(super) reported: Option<[i64; 3]>,
+}
+
+/// The partitions that a connection fetches. Their keys in `entries` are the broker's slots.
+#[derive(Debug, Default)]
+pub(super) struct FetchSession {
+    /// 0 if it lasts for one request only.
+    pub(super) id: i32,
+    /// The epoch of the last request.
+    pub(super) epoch: i32,
+    pub(super) uses_topic_ids: bool,
+    pub(super) entries: Slab<Entry>,
+    /// Empty if `id` is 0.
+    slots: HashMap<Key, usize>,
+    /// The slots that the broker does not read. Every request checks them again.
+    pub(super) refused: BTreeMap<usize, ErrorCode>,
+}
+
+impl FetchSession {
+    pub(super) fn new(id: i32, uses_topic_ids: bool, partitions: usize) -> Self {
+        Self {
+            id,
+            uses_topic_ids,
+            entries: Slab::with_capacity(partitions),
+            ..Self::default()
+        }
+    }
+
+    /// Applies a request, and returns the changes for the broker.
+    pub(super) fn update<F: Fs>(
+        &mut self,
+        request: &FetchRequest<'_>,
+        caller: &Caller<'_, F>,
+    ) -> Vec<(usize, Option<FetchPart>)> {
+        let mut changed: Vec<usize> = std::mem::take(&mut self.refused).into_keys().collect();
+        for topic in &request.topics {
+            let name: Rc<str> = topic.topic.into();
+            changed.extend(topic.partitions.iter().map(|partition| {
+                self.insert(Entry {
+                    part: FetchPart {
+                        topic: Rc::clone(&name),
+                        partition: partition.partition.cast_unsigned(),
+                        offset: partition.fetch_offset,
+                        max_bytes: u64::try_from(partition.partition_max_bytes).unwrap_or(0),
+                    },
+                    topic_id: topic.topic_id,
+                    leader_epoch: partition.current_leader_epoch,
+                    reported: None,
+                })
+            }));
+        }
+        for topic in request
+            .forgotten_topics_data
+            .iter()
+            .filter(|_| request.session_epoch > 0)
+        {
+            let name = topic.topic.into();
+            for &index in &topic.partitions {
+                if let Some(slot) = self.slots.remove(&key(topic.topic_id, &name, index)) {
+                    self.entries.try_remove(slot);
+                    changed.push(slot);
+                }
+            }
+        }
+        let mut topics = TopicCheck::default();
+        let mut admit = |slot| {
+            let entry = self.entries.get(slot)?;
+            let checked = topics
+                .check(entry, caller)
+                .and_then(|()| check_epoch(entry.leader_epoch));
+            if let Err(code) = checked {
+                self.refused.insert(slot, code);
+            }
+            checked.is_ok().then(|| entry.part.clone())
+        };
+        changed
+            .into_iter()
+            .map(|slot| (slot, admit(slot)))
+            .collect()
+    }
+
+    fn insert(&mut self, entry: Entry) -> usize {
+        if self.id == 0 {
+            return self.entries.insert(entry);
+        }
+        let key = key(
+            entry.topic_id,
+            &entry.part.topic,
+            entry.part.partition.cast_signed(),
+        );
+        let slot = *self.slots.entry(key).or_insert(self.entries.vacant_key());
+        match self.entries.get_mut(slot) {
+            Some(old) => {
+                *old = Entry {
+                    reported: old.reported,
+                    ..entry
+                }
+            }
+            None => drop(self.entries.insert(entry)),
+        }
+        slot
+    }
+}
+
+/// Checks that a topic still has its id and may be read, once for consecutive partitions of the topic.
+#[derive(Debug, Default)]
+pub(super) struct TopicCheck(Option<(Rc<str>, Result<(), ErrorCode>)>);
+
+impl TopicCheck {
+    pub(super) fn check<F: Fs>(
+        &mut self,
+        entry: &Entry,
+        caller: &Caller<'_, F>,
+    ) -> Result<(), ErrorCode> {
+        let name = &entry.part.topic;
+        if let Some((last, result)) = &self.0
+            && Rc::ptr_eq(last, name)
+        {
+            return *result;
+        }
+        let result =
+            if entry.topic_id != NO_ID && caller.topic_name(entry.topic_id) != Some(&**name) {
+                Err(ErrorCode::UNKNOWN_TOPIC_ID)
+            } else {
+                let allowed = caller.check(Operation::Read, Resource::Topic(name.as_bytes()));
+                allowed.map_err(|error| code_of(&error))
+            };
+        self.0 = Some((Rc::clone(name), result));
+        result
+    }
+}
