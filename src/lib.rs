@@ -49,6 +49,8 @@ mod compat;
 pub mod config;
 #[cfg(all(target_os = "linux", feature = "cli"))]
 pub mod dump;
+#[cfg(all(target_os = "linux", feature = "broker"))]
+mod entropy;
 #[cfg(target_os = "linux")]
 pub mod format;
 #[cfg(target_os = "linux")]
@@ -69,6 +71,8 @@ pub mod protocol;
 pub mod record;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 mod session;
+#[cfg(all(target_os = "linux", feature = "broker", test))]
+mod sim;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod storage;
 #[cfg(all(target_os = "linux", feature = "broker"))]

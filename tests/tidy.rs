@@ -23,6 +23,7 @@ use std::process::Command;
 #[rustfmt::skip]
 const LAYERS: &[(&str, &[&str])] = &[
     ("addr", &[]),
+    ("entropy", &[]),
     ("murmur2", &[]),
     ("record", &[]),
     ("sys", &[]),
@@ -37,7 +38,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("clock", &["api"]),
     ("auth", &["api"]),
     ("outbox", &["api", "sys"]),
-    ("storage", &["api", "format", "fs", "record"]),
+    ("storage", &["api", "entropy", "format", "fs", "record"]),
     ("broker", &["api", "auth", "clock", "format", "fs", "murmur2", "record", "storage"]),
     ("protocol", &["api", "format", "json", "outbox", "record", "text"]),
     ("dump", &["api", "format", "fs", "json", "record", "storage"]),
@@ -98,7 +99,7 @@ impl Source {
 
     /// Whether it is a test module below `src/`.
     fn is_test(&self) -> bool {
-        self.path.contains("/tests")
+        self.path.contains("/tests") || self.module() == "sim"
     }
 
     /// Its lines of code with their numbers: no comments, and nothing from the test module on.

@@ -71,8 +71,38 @@ pub struct FaultFile<T> {
     plan: Rc<Plan>,
 }
 
+/// The kind of a file operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    /// Opens an existing file or directory.
+    Open,
+    Read,
+    /// Creates a file.
+    Create,
+    /// Syncs file contents.
+    Sync,
+    /// Any other change.
+    Write,
+}
+
+impl Operation {
+    pub(crate) fn is_read(self) -> bool {
+        matches!(self, Self::Open | Self::Read)
+    }
+}
+
+/// Runs before each operation, and may make it fail.
+struct Hook(Box<dyn Fn(Operation) -> Option<FaultKind>>);
+
+impl std::fmt::Debug for Hook {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hook")
+    }
+}
+
 #[derive(Debug, Default)]
 struct Plan {
+    hook: Option<Hook>,
     fault: Cell<Option<Fault>>,
     operations: Cell<u64>,
     struck: Cell<u64>,
@@ -86,6 +116,20 @@ impl<F> FaultFs<F> {
             inner,
             plan: Rc::default(),
         }
+    }
+
+    /// Wraps a file system whose operations also fail where `hook` says so.
+    #[cfg(test)]
+    pub(crate) fn with_hook(
+        inner: F,
+        hook: impl Fn(Operation) -> Option<FaultKind> + 'static,
+    ) -> Self {
+        let hook = Some(Hook(Box::new(hook)));
+        let plan = Rc::new(Plan {
+            hook,
+            ..Plan::default()
+        });
+        Self { inner, plan }
     }
 
     /// Sets the fault and starts to count from 0.
@@ -144,16 +188,16 @@ impl Plan {
     }
 
     fn look(&self) -> io::Result<()> {
-        match self.count(true) {
-            None | Some(FaultKind::NoSpaceAtSync | FaultKind::Short(_)) => Ok(()),
-            Some(kind) => Err(kind.error()),
-        }
+        self.run_as(Operation::Read, || Ok(()))
     }
 
     /// Counts an operation, and returns what happens to it.
-    fn count(&self, only_looks: bool) -> Option<FaultKind> {
+    fn count(&self, operation: Operation) -> Option<FaultKind> {
+        if let Some(kind) = self.hook.as_ref().and_then(|hook| hook.0(operation)) {
+            return Some(kind);
+        }
         let fault = self.fault.get();
-        if only_looks && !fault.is_some_and(|fault| fault.reads) {
+        if operation.is_read() && !fault.is_some_and(|fault| fault.reads) {
             return None;
         }
         let number = self.operations.get();
@@ -179,7 +223,15 @@ impl Plan {
 
     /// Does an operation that is no write, as the plan has it.
     fn run<T>(&self, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-        match self.count(false) {
+        self.run_as(Operation::Write, operation)
+    }
+
+    fn run_as<T>(
+        &self,
+        kind: Operation,
+        operation: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        match self.count(kind) {
             None | Some(FaultKind::NoSpaceAtSync | FaultKind::Short(_)) => operation(),
             Some(kind) => {
                 if kind == FaultKind::IoAfter {
@@ -205,12 +257,12 @@ where
             OpenMode::CreateOrKeep => self.plan.is_read_only() || !self.inner.exists(path)?,
             OpenMode::CreateNew => true,
         };
-        let inner = if creates {
-            self.plan.run(|| self.inner.open(path, mode))?
+        let kind = if creates {
+            Operation::Create
         } else {
-            self.plan.look()?;
-            self.inner.open(path, mode)?
+            Operation::Open
         };
+        let inner = self.plan.run_as(kind, || self.inner.open(path, mode))?;
         Ok(FaultFile {
             inner,
             plan: Rc::clone(&self.plan),
@@ -218,8 +270,8 @@ where
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        self.plan.look()?;
-        self.inner.read_dir(path)
+        self.plan
+            .run_as(Operation::Open, || self.inner.read_dir(path))
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -301,7 +353,7 @@ impl<T: ReadAt> ReadAt for FaultFile<T> {
 impl<F: File + LoseDirty> FaultFile<F> {
     /// A sync, which fails as a whole: what is dirty is lost.
     fn sync(&self, inner: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-        match self.plan.count(false) {
+        match self.plan.count(Operation::Sync) {
             None | Some(FaultKind::Short(_)) => inner(),
             Some(kind) => {
                 if kind == FaultKind::IoAfter {
@@ -335,7 +387,7 @@ impl<T: File + LoseDirty> File for FaultFile<T> {
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<usize> {
         let part = |n: usize| bytes.get(..n).unwrap_or(bytes);
-        let kind = match self.plan.count(false) {
+        let kind = match self.plan.count(Operation::Write) {
             None | Some(FaultKind::NoSpaceAtSync) => return self.inner.write_at(bytes, position),
             Some(FaultKind::Short(n)) => return self.inner.write_at(part(n.max(1)), position),
             Some(kind) => kind,

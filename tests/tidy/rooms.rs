@@ -87,7 +87,7 @@ fn paths(source: &Source) -> Vec<String> {
 /// The files that each file of `src/` imports from, test modules aside.
 fn imports() -> BTreeMap<String, BTreeSet<String>> {
     let mut sources = sources("src", ".rs");
-    sources.retain(|source| !source.path.contains("/tests") && source.path != "src/main.rs");
+    sources.retain(|source| !source.is_test() && source.path != "src/main.rs");
     let by_module: BTreeMap<Vec<String>, &str> = sources
         .iter()
         .map(|source| (module_path(&source.path), source.path.as_str()))

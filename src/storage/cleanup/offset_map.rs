@@ -8,7 +8,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::hash::{BuildHasher, RandomState};
 use std::io;
 
 use siphasher::sip128::{Hash128, SipHasher13};
@@ -50,14 +49,14 @@ impl OffsetMap {
         let slots = ((most - bit_bytes.min(most)) / SLOT_BYTES)
             .min(wanted)
             .max(2);
-        // The standard library's own hash keys, which differ in every state.
-        let random = || RandomState::new().hash_one(0_u8);
+        let mut hash_key = [0; 16];
+        crate::entropy::fill(&mut hash_key)?;
         Ok(Self {
             slots: Memory::zeroed(slots.saturating_mul(SLOT_BYTES))?,
             used: 0,
             first: None,
             superseded: Memory::zeroed(bit_bytes)?,
-            hasher: SipHasher13::new_with_keys(random(), random()),
+            hasher: SipHasher13::new_with_key(&hash_key),
         })
     }
 

@@ -460,8 +460,7 @@ fn new_cluster_id() -> Result<String, Error> {
 
 fn random<const N: usize>(what: &str) -> Result<[u8; N], Error> {
     let mut bytes = [0; N];
-    getrandom::fill(&mut bytes)
-        .map_err(|e| Error::io("getrandom", Path::new(what))(io::Error::other(e.to_string())))?;
+    crate::entropy::fill(&mut bytes).map_err(Error::io("getrandom", Path::new(what)))?;
     Ok(bytes)
 }
 

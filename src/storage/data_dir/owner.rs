@@ -18,7 +18,7 @@ impl<F: Fs> DataDir<F> {
     pub(super) fn mark_owner(&mut self) -> Result<(), Error> {
         self.mark = format!(
             "process {}, start {:016x}\n",
-            std::process::id(),
+            crate::entropy::process_id(),
             random_id()?
         );
         if let Err(error) = self.write_mark() {

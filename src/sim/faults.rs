@@ -1,0 +1,275 @@
+//! The random faults and settings of a run. Each seed enables a subset, so that no fault always masks another.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::disk::Burst;
+use super::machine::Machine;
+use super::world::{Crash, Sim};
+use crate::fs::fault::{Fault, FaultKind};
+use crate::fs::mem::MemFs;
+use crate::fs::{File, Fs, OpenMode, read_file};
+use crate::storage::FsyncPolicy;
+
+/// The default `retention.ms` of a run: longer than any run, shorter than a step of the wall clock.
+const RETENTION_MS: i64 = 6 * 3_600_000;
+
+/// The mean number of steps between two faults of a kind, and how to inject one.
+type Injector = (u32, fn(&mut Machine));
+
+const INJECTORS: &[Injector] = &[
+    (400, |machine| machine.sim.crash(random_crash(&machine.sim))),
+    (400, |machine| schedule_crash(&machine.sim, 30)),
+    (500, Machine::stop),
+    (1000, lose_directory),
+    (1500, turn_read_only),
+    (300, fill_disk),
+    (150, |Machine { sim, .. }| {
+        sim.disk.borrow_mut().next_sync_ms = sim.pick(&[50, 1500, 8000, 61_000])
+    }),
+    (200, |Machine { sim, .. }| {
+        sim.wall_clock_error.set(sim.pick(&[0, 3 * RETENTION_MS]))
+    }),
+    (30, |Machine { sim, fs, .. }| {
+        fs.put_off(sim.pick(&[0, 1, 3, 20]))
+    }),
+    (50, |Machine { sim, fs, .. }| {
+        fs.inner().set_cold(sim.random(0..4))
+    }),
+    (50, |Machine { sim, fs, .. }| {
+        fs.inner().write_back(&mut |n| sim.random(0..n))
+    }),
+    (30, |machine| {
+        if let Some(server) = &machine.server {
+            server.broker.let_go_descriptors();
+        }
+    }),
+    (8, disturb_connection),
+];
+
+pub(super) struct Faults {
+    injectors: Vec<Injector>,
+    disk_faults: Vec<FaultKind>,
+    crashes: bool,
+    corrupts_checkpoints: bool,
+    busy_step_ms: i64,
+}
+
+impl Faults {
+    pub(super) fn choose(sim: &Sim) -> Self {
+        use FsyncPolicy::{Always, EveryMs, Never};
+        sim.settings.borrow_mut().fsync = sim.pick(&[Always, Always, Always, EveryMs(50), Never]);
+        sim.configure("retention.ms", &RETENTION_MS.to_string());
+        sim.configure("message.timestamp.after.max.ms", "86400000");
+        sim.configure("auto.create.topics.enable", "false");
+        sim.configure("index.interval.bytes", sim.pick(&["100", "4096"]));
+        sim.configure("file.delete.delay.ms", "500");
+        sim.configure("log.initial.task.delay.ms", "100");
+        sim.configure("log.retention.check.interval.ms", "900");
+        sim.configure("log.cleaner.backoff.ms", "300");
+        sim.trace(format_args!("{:?}", sim.settings.borrow()));
+        if sim.one_in(2) {
+            sim.disk.borrow().files.ignore_sync_all();
+        }
+        let kinds = [
+            FaultKind::Io,
+            FaultKind::IoAfter,
+            FaultKind::NoSpace,
+            FaultKind::NoSpaceAtSync,
+            FaultKind::NoDescriptor,
+            FaultKind::Short(sim.random(1..60)),
+            FaultKind::Torn(sim.random(1..200)),
+        ];
+        Self {
+            injectors: INJECTORS
+                .iter()
+                .copied()
+                .filter(|_| sim.one_in(2))
+                .collect(),
+            disk_faults: kinds.into_iter().filter(|_| sim.one_in(4)).collect(),
+            crashes: !sim.one_in(3),
+            corrupts_checkpoints: sim.one_in(4),
+            busy_step_ms: sim.pick(&[3, 20, 60]),
+        }
+    }
+
+    /// Injects the faults of one step.
+    pub(super) fn inject(&self, machine: &mut Machine) {
+        let sim = machine.sim.clone();
+        machine.busy_step_ms = self.busy_step_ms;
+        if machine.server.is_none() {
+            return self.inject_at_start(&sim);
+        }
+        if sim.one_in(20) {
+            sim.disk.borrow_mut().bursts.clear();
+            machine.fs.inner().set_capacity(None);
+        }
+        let is_invited = sim.fault_invited.take();
+        if sim.one_in(if is_invited { 5 } else { 200 }) {
+            self.schedule_bursts(&sim, 8);
+        }
+        if self.crashes && is_invited && sim.one_in(20) {
+            schedule_crash(&sim, 10);
+        }
+        // Many disk errors leave a partition read-only until an operator restarts the broker.
+        if sim.disk_has_failed() && sim.one_in(120) {
+            sim.crash(random_crash(&sim));
+        }
+        for (interval, inject) in &self.injectors {
+            if sim.up.get() && sim.one_in(*interval) {
+                inject(machine);
+            }
+        }
+    }
+
+    fn inject_at_start(&self, sim: &Sim) {
+        sim.disk.borrow_mut().end_faults();
+        if self.crashes && sim.one_in(4) {
+            sim.crash(random_crash(sim));
+        }
+        if self.crashes && sim.one_in(4) {
+            schedule_crash(sim, 60);
+        }
+        if sim.one_in(2) {
+            self.schedule_bursts(sim, sim.pick(&[10, 60, 400]));
+        }
+        if self.corrupts_checkpoints && sim.one_in(3) {
+            corrupt_checkpoint(sim);
+        }
+    }
+
+    /// Schedules one or two bursts, the first within `operations`.
+    fn schedule_bursts(&self, sim: &Sim, operations: u32) {
+        if self.disk_faults.is_empty() {
+            return;
+        }
+        let bursts = [operations, 4].map(|within| Burst {
+            kind: sim.pick(&self.disk_faults),
+            includes_reads: !sim.one_in(3),
+            skip: sim.random(0..within),
+            failures: sim.pick(&[1, 1, 2, 3, u32::MAX]),
+        });
+        sim.disk.borrow_mut().bursts = bursts.into_iter().take(sim.random(1..3)).collect();
+    }
+}
+
+fn random_crash(sim: &Sim) -> Crash {
+    sim.pick(&[Crash::Kill, Crash::PowerCut(sim.random(0..1 << 32))])
+}
+
+fn schedule_crash(sim: &Sim, operations: u64) {
+    sim.disk.borrow_mut().crash = Some((sim.random(0..operations), random_crash(sim)));
+}
+
+fn disturb_connection(Machine { sim, .. }: &mut Machine) {
+    let pipes = sim.pipes.borrow();
+    if pipes.is_empty() {
+        return;
+    }
+    let mut pipe = pipes[sim.random(0..pipes.len())].borrow_mut();
+    match sim.random(0..6) {
+        0 => pipe.is_reset = true,
+        1 => pipe.stalled_until = sim.time() + sim.pick(&[30, 300, 1500, 7000]),
+        2 => pipe.send_buffer = Some(sim.random(50..1000)),
+        _ => pipe.splits = true,
+    }
+}
+
+fn fill_disk(Machine { sim, fs, .. }: &mut Machine) {
+    sim.trace(format_args!("FAULT the disk is full"));
+    sim.disk.borrow_mut().has_failed = true;
+    fs.inner()
+        .set_capacity(Some(fs.inner().used_bytes() + sim.random(0..10_000)));
+}
+
+fn turn_read_only(Machine { sim, fs, .. }: &mut Machine) {
+    sim.trace(format_args!("FAULT the disk turns read-only"));
+    sim.disk.borrow_mut().has_failed = true;
+    sim.allow_loss();
+    fs.arm(Fault {
+        at: sim.random(1..10),
+        from_then_on: true,
+        kind: FaultKind::ReadOnly,
+        reads: false,
+    });
+}
+
+/// Another broker takes the directory over. Once this one can have noticed, it must change no topic and no log.
+fn lose_directory(machine: &mut Machine) {
+    let (sim, files) = (machine.sim.clone(), machine.fs.inner().clone());
+    if !sim.sometimes("lost directory", !sim.disk_has_failed()) {
+        return;
+    }
+    sim.trace(format_args!("FAULT the directory is lost"));
+    sim.disk.borrow_mut().end_faults();
+    sim.disk.borrow_mut().has_failed = true;
+    overwrite(&files, Path::new("/data/LOCK"), "process 2, start 0\n");
+    sim.advance(1001);
+    let (before, start) = (topics_and_logs(&files), sim.starts.get());
+    for _ in 0..60 {
+        if sim.up.get() && sim.starts.get() == start {
+            machine.step();
+        }
+    }
+    for (path, content) in topics_and_logs(&files) {
+        // Renames that were already running in the background may complete.
+        let is_same = before.values().any(|old| *old == content);
+        assert!(is_same, "{} changed in a lost directory", path.display());
+    }
+    sim.crash(Crash::Kill);
+}
+
+fn topics_and_logs(files: &MemFs) -> BTreeMap<PathBuf, Vec<u8>> {
+    let paths = list(files, Path::new("/data")).flat_map(|directory| list(files, &directory));
+    paths
+        .filter(|path| path.starts_with("/data/topics") || path.to_string_lossy().contains(".log"))
+        .map(|path| (path.clone(), read_file(files, &path, 1 << 30).unwrap()))
+        .collect()
+}
+
+fn list(files: &MemFs, directory: &Path) -> std::vec::IntoIter<PathBuf> {
+    let entries = files.read_dir(directory).unwrap_or_default();
+    let paths: Vec<_> = entries
+        .iter()
+        .map(|entry| directory.join(&entry.name))
+        .collect();
+    paths.into_iter()
+}
+
+/// Writes impossible numbers into a file that describes a log. The broker must not delete records because of them.
+fn corrupt_checkpoint(sim: &Sim) {
+    let files = sim.disk.borrow().files.clone();
+    let topics: Vec<_> = list(&files, Path::new("/data/topics")).collect();
+    if topics.is_empty() {
+        return;
+    }
+    let topic = sim.pick(&topics).file_name().unwrap().display().to_string();
+    let offset = sim.pick(&[1 << 40, i64::MAX]);
+    let (name, text) = match sim.random(0..3) {
+        0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),
+        1 => ("recovery-point".to_owned(), format!("{topic} 0 {offset}\n")),
+        _ => {
+            // The existing lines stay: they are the only record of a TRIM.
+            let old = read_file(&files, Path::new("/data/log-start-offset"), 1 << 20);
+            let old = String::from_utf8_lossy(&old.unwrap_or_default()).into_owned();
+            if old.contains(&format!("{topic} 0 ")) {
+                return;
+            }
+            (
+                "log-start-offset".to_owned(),
+                format!("{old}{topic} 0 {offset}\n"),
+            )
+        }
+    };
+    sim.trace(format_args!("FAULT {name} says {text:?}"));
+    overwrite(&files, &Path::new("/data").join(name), &text);
+}
+
+fn overwrite(files: &MemFs, path: &Path, text: &str) {
+    files.set_capacity(None);
+    if let Ok(file) = files.open(path, OpenMode::Write) {
+        file.set_len(0).unwrap();
+        file.write_all_at(text.as_bytes(), 0).unwrap();
+        file.sync_data().unwrap();
+    }
+}

@@ -1,0 +1,237 @@
+//! Drives a run: polls the clients, turns the server as the event loop would, and restarts it.
+
+use std::rc::Rc;
+use std::task::{Context, Waker};
+
+use super::pipe::ServerEnd;
+use super::world::{Crash, Report, Sim, Step, Task};
+use crate::broker::Broker;
+use crate::clock::Clock;
+use crate::fs::fault::FaultFs;
+use crate::fs::mem::MemFs;
+use crate::net::server::Server;
+use crate::net::socket::Peer;
+use crate::net::{Limits, READ_BUDGET};
+use crate::protocol::line;
+use crate::storage::FsyncPolicy;
+
+/// Clients that need more steps without faults are stuck.
+const FINISH_STEPS_MAX: Step = 30_000;
+
+/// The longest step, so that conditions without a deadline are evaluated soon.
+const IDLE_STEP_MS: i64 = 500;
+
+pub(super) struct Machine {
+    pub(super) sim: Sim,
+    pub(super) server: Option<Server<FaultFs<MemFs>, ServerEnd>>,
+    /// The file system of the running broker.
+    pub(super) fs: FaultFs<MemFs>,
+    /// The longest duration of a step in which something happens.
+    pub(super) busy_step_ms: i64,
+    tasks: Vec<Task>,
+    /// When the server's poll times out.
+    deadline: i64,
+    accepted: u16,
+}
+
+impl Machine {
+    pub(super) fn new(sim: &Sim) -> Self {
+        Self {
+            sim: sim.clone(),
+            server: None,
+            fs: FaultFs::new(MemFs::new()),
+            busy_step_ms: 1,
+            tasks: Vec::new(),
+            deadline: 0,
+            accepted: 0,
+        }
+    }
+
+    pub(super) fn step(&mut self) {
+        let sim = self.sim.clone();
+        let mut is_busy = false;
+        if self.server.is_none() {
+            self.start();
+            is_busy = true;
+        } else if sim.up.get() {
+            is_busy = self.turn();
+        }
+        for pipe in sim.pipes.borrow().iter() {
+            let mut pipe = pipe.borrow_mut();
+            is_busy |= pipe.deliver(&sim);
+            if !sim.up.get() {
+                (pipe.is_reset, pipe.is_shut_down) = (true, true);
+            }
+        }
+        if !sim.up.get() {
+            self.server = None;
+        }
+        sim.pipes
+            .borrow_mut()
+            .retain(|pipe| Rc::strong_count(pipe) > 1);
+        let wakeup = sim.next_wakeup.replace(i64::MAX).min(self.deadline);
+        sim.advance(if is_busy {
+            sim.random(1..self.busy_step_ms + 1)
+        } else {
+            (wakeup - sim.time()).clamp(1, IDLE_STEP_MS)
+        });
+        sim.step_times.borrow_mut().push(sim.time());
+        self.tasks.append(&mut sim.spawned.borrow_mut());
+        let mut context = Context::from_waker(Waker::noop());
+        self.tasks
+            .retain_mut(|(_, task)| task.as_mut().poll(&mut context).is_pending());
+    }
+
+    /// Starts the broker. Only a disk fault may prevent that.
+    pub(super) fn start(&mut self) {
+        let sim = self.sim.clone();
+        // Checkers rely on every response coming from the current process.
+        for pipe in sim.pipes.take() {
+            pipe.borrow_mut().responses.delivered.clear();
+        }
+        sim.trace(format_args!("START"));
+        sim.starts.update(|starts| starts + 1);
+        sim.wall_clock_error.set(0);
+        sim.up.set(true);
+        let files = sim.disk.borrow().files.clone();
+        sim.disk.borrow_mut().has_failed = false;
+        files.set_capacity(None);
+        files.set_time(sim.now().wall_ms);
+        let disk = sim.clone();
+        self.fs = FaultFs::with_hook(files, move |operation| disk.file_operation(operation));
+        let settings = sim.settings.borrow().clone();
+        let limits = Limits {
+            max_connections: 1000,
+            max_backlog_bytes: sim.pick(&[4096, 4 << 20]),
+            read_budget: READ_BUDGET,
+            line: line::Limits::new(1 << 20),
+            max_descriptors: 10_000,
+        };
+        match Broker::open(self.fs.clone(), settings, &sim, || Ok(())) {
+            _ if !sim.up.get() => {}
+            Ok(broker) => {
+                self.server = Some(Server::new(broker, Box::new(sim.clone()), limits));
+                self.deadline = sim.time();
+                if !sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
+                    sim.mark_recovered();
+                }
+            }
+            Err(error) => {
+                assert!(sim.disk_has_failed(), "the broker does not start: {error}");
+                sim.crash(Crash::Kill);
+            }
+        }
+    }
+
+    /// Runs a turn if poll would return now, so that a lost wakeup leaves a client stuck.
+    fn turn(&mut self) -> bool {
+        let (sim, server) = (&self.sim, self.server.as_mut().unwrap());
+        let (now, began) = (sim.now(), sim.time());
+        let mut is_due = self.deadline <= began;
+        let mut pipes = sim.pipes.borrow().clone();
+        let first = sim.random(0..pipes.len() + 1);
+        pipes.rotate_left(first);
+        for pipe in pipes {
+            if pipe.borrow().slot.is_none() && !pipe.borrow().is_shut_down {
+                self.accepted = self.accepted.wrapping_add(1);
+                let peer = Peer::Tcp(([127, 0, 0, 1], self.accepted).into());
+                let end = ServerEnd {
+                    sim: sim.clone(),
+                    pipe: Rc::clone(&pipe),
+                };
+                let slot = server.connect(end, peer, now);
+                pipe.borrow_mut().slot = Some(slot);
+                is_due = true;
+            }
+            let slot = pipe.borrow().slot;
+            let event = pipe.borrow_mut().poll(sim);
+            if let Some((slot, event)) = slot.zip(event) {
+                server.notify(slot, event);
+                is_due = true;
+            }
+        }
+        if !is_due {
+            return false;
+        }
+        self.fs.inner().set_time(now.wall_ms);
+        server.turn(now);
+        let timeout = server
+            .timeout()
+            .and_then(|timeout| i64::try_from(timeout.as_millis()).ok());
+        self.deadline = sim.time().saturating_add(timeout.unwrap_or(i64::MAX));
+        if let FsyncPolicy::EveryMs(ms) = sim.settings.borrow().fsync
+            && timeout != Some(0)
+            && sim.up.get()
+            && !sim.disk_has_failed()
+        {
+            let synced = began - i64::from(ms);
+            sim.mark_durable(
+                sim.step_times
+                    .borrow()
+                    .partition_point(|time| *time < synced),
+            );
+        }
+        true
+    }
+
+    /// Shuts the broker down in order.
+    pub(super) fn stop(&mut self) {
+        let sim = &self.sim;
+        let Some(server) = self.server.as_mut().filter(|_| sim.up.get()) else {
+            return;
+        };
+        let result = server.broker.close(sim);
+        sim.trace(format_args!("STOP {result:?}"));
+        if sim.up.get() {
+            match result {
+                Ok(()) => sim.mark_durable(sim.step() + 1),
+                Err(error) => assert!(sim.disk_has_failed(), "shutdown failed: {error}"),
+            }
+            sim.crash(Crash::Kill);
+        }
+    }
+
+    /// Runs until all clients have finished.
+    pub(super) fn run_clients(&mut self) {
+        for _ in 0..FINISH_STEPS_MAX {
+            self.step();
+            if self.tasks.is_empty() && self.sim.spawned.borrow().is_empty() {
+                return;
+            }
+        }
+        let names: Vec<_> = self.tasks.iter().map(|(name, _)| name).collect();
+        panic!("clients are stuck without faults: {names:?}");
+    }
+
+    /// Ends all faults, restarts the broker, and runs clients and checks to their end.
+    pub(super) fn finish(mut self) -> Report {
+        let sim = self.sim.clone();
+        sim.disk.borrow_mut().end_faults();
+        sim.crash(Crash::Kill);
+        self.busy_step_ms = 1;
+        self.step();
+        sim.ending.set(true);
+        self.run_clients();
+        for check in sim.final_checks.take() {
+            self.tasks.push(check);
+            self.run_clients();
+        }
+        let is_idle = (0..FINISH_STEPS_MAX).any(|_| {
+            self.step();
+            self.deadline > sim.time() + 100
+        });
+        assert!(is_idle, "the loop does not become idle");
+        let connections = self.server.as_ref().unwrap().connection_count();
+        assert_eq!(connections, 0, "connections are leaked");
+        self.stop();
+        sim.report.take()
+    }
+}
+
+impl Drop for Machine {
+    fn drop(&mut self) {
+        self.sim.up.set(false);
+        // Tasks hold handles to the world that holds them.
+        drop((self.sim.spawned.take(), self.sim.final_checks.take()));
+    }
+}

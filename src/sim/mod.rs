@@ -1,0 +1,134 @@
+//! A deterministic simulation of the whole broker: the real `Server::turn` over in-memory
+//! connections, a faulty disk and a manual clock. docs/testing.md says how to run it.
+//!
+//! A workload is one file in `workloads/` with clients, which are async tasks, and a checker that sees only their
+//! requests and responses. A run has three phases:
+//!
+//! 1. The clients work while faults are injected.
+//! 2. Faults end, [`Sim::is_ending`] becomes true and the broker restarts. Every client must finish.
+//! 3. The checks of [`Sim::finally`] run, and the loop must become idle.
+
+#![forbid(unsafe_code)]
+#![allow(
+    clippy::indexing_slicing,
+    clippy::unwrap_used,
+    reason = "a test may panic"
+)]
+
+mod batch;
+mod connection;
+mod disk;
+mod faults;
+mod machine;
+mod pipe;
+mod requests;
+mod workloads;
+mod world;
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use crate::clock::{Clock, SystemClock};
+use faults::Faults;
+use machine::Machine;
+use world::{Crash, Report, Sim};
+
+/// Seeds of `cargo test`, and with `LONG=1`.
+const SEEDS: u64 = 12;
+const SEEDS_LONG: u64 = 600;
+
+fn env_number(name: &str) -> Option<u64> {
+    let text = std::env::var(name).ok()?;
+    let number = text.parse();
+    Some(number.unwrap_or_else(|_| panic!("{name}={text} is not a number")))
+}
+
+fn is_long() -> bool {
+    std::env::var_os("LONG").is_some()
+}
+
+/// Runs workloads under the random faults and settings of one seed.
+fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
+    let sim = Sim::new(seed);
+    let faults = Faults::choose(&sim);
+    workloads(&sim);
+    let mut machine = Machine::new(&sim);
+    for _ in 0..sim.random(200..1500) {
+        faults.inject(&mut machine);
+        machine.step();
+    }
+    machine.finish()
+}
+
+/// Runs a scenario under `--fsync always`, once for each file operation that it causes, with a crash before that
+/// operation. The broker restarts, the clients finish, and the checks of [`Sim::finally`] run.
+///
+/// With `LONG=1`, every operation gets both a kill and a power cut; otherwise they alternate.
+fn crash_at_every_operation(scenario: impl Fn(&Sim)) {
+    let run = |seed: u64| {
+        let sim = Sim::new(0);
+        scenario(&sim);
+        let mut machine = Machine::new(&sim);
+        machine.start();
+        let crash = [Crash::Kill, Crash::PowerCut(seed)][usize::from(seed % 2 == 1)];
+        sim.disk.borrow_mut().crash = Some((seed / 2, crash));
+        machine.run_clients();
+        let has_crashed = sim.disk.borrow().crash.is_none();
+        machine.finish();
+        has_crashed
+    };
+    if let Some(seed) = env_number("SEED") {
+        run(seed);
+        return;
+    }
+    for seed in (0..).filter(|seed| is_long() || matches!(seed % 4, 0 | 3)) {
+        let result = catch_unwind(AssertUnwindSafe(|| run(seed)));
+        if !result.unwrap_or_else(|_| panic!("SEED={seed} failed")) {
+            assert!(seed > 0, "the scenario changes no file");
+            return;
+        }
+    }
+}
+
+#[test]
+fn random_runs_keep_every_guarantee() {
+    if let Some(seed) = env_number("SEED") {
+        println!("{:?}", run_seed(seed, workloads::start));
+        return;
+    }
+    let (clock, seconds) = (SystemClock::new(), env_number("SIM_SECONDS"));
+    let seeds = match seconds {
+        Some(_) => env_number("SIM_FROM").unwrap_or_else(|| fastrand::u64(..1 << 40))..u64::MAX,
+        None if is_long() => 0..SEEDS_LONG,
+        None => 0..SEEDS,
+    };
+    let (mut total, mut runs, mut failed) = (Report::default(), 0, Vec::new());
+    for seed in seeds.take_while(|_| seconds.is_none_or(|end| clock.now().mono.as_secs() < end)) {
+        runs += 1;
+        if let Ok(report) = catch_unwind(|| run_seed(seed, workloads::start)) {
+            for (event, count) in report.events {
+                *total.events.entry(event).or_default() += count;
+            }
+        } else {
+            println!("SEED={seed} failed");
+            failed.push(seed);
+        }
+    }
+    println!("{runs} runs: {:?}", total.events);
+    assert!(failed.is_empty(), "replay these with SEED=<n>: {failed:?}");
+    if is_long() {
+        total.events.retain(|_, count| *count == 0);
+        assert!(
+            total.events.is_empty(),
+            "never happened: {:?}",
+            total.events
+        );
+    }
+}
+
+#[test]
+fn a_seed_replays_exactly() {
+    for seed in 0..if is_long() { 20 } else { 2 } {
+        let [first, second] = [seed; 2].map(|seed| run_seed(seed, workloads::start));
+        assert_eq!(first, second, "SEED={seed}");
+    }
+}

@@ -1,0 +1,12 @@
+//! The clients and their checkers. Each workload uses its own topics and groups.
+
+mod counter;
+mod topics;
+
+use super::world::Sim;
+
+/// Starts the workloads of a random run, before the broker's first start.
+pub(super) fn start(sim: &Sim) {
+    counter::start(sim);
+    topics::start(sim);
+}

@@ -1,0 +1,241 @@
+//! The administrator of one topic name: creates, alters, trims, grows and deletes the topic.
+
+use std::rc::Rc;
+
+use super::history::{RETENTION_BYTES, RETENTION_MS, Rule};
+use super::{Group, Slot, Topic, commits, is_out_of_range, is_unknown_topic, readers};
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::produce_fetch::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
+};
+use crate::protocol::wire::messages::topics::DeleteTopicsRequest;
+use crate::sim::connection::{Connection, Result, check};
+use crate::sim::world::{Sim, Step};
+
+#[derive(Clone, Copy)]
+enum Action {
+    Delete,
+    Toggle(Rule),
+    Alter,
+    Trim,
+    Grow,
+    Sync,
+    Rewind,
+}
+
+pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str) {
+    let mut actions = vec![
+        Action::Delete,
+        Action::Toggle(Rule::Compaction),
+        Action::Toggle(Rule::RetentionMs),
+        Action::Toggle(Rule::RetentionBytes),
+        Action::Alter,
+        Action::Trim,
+        Action::Grow,
+        Action::Rewind,
+    ];
+    actions.retain(|_| sim.random(0..5) < 2);
+    actions.push(Action::Sync);
+    let slot = Rc::clone(slot);
+    sim.spawn("admin", async move |sim| {
+        let mut may_exist = false;
+        loop {
+            let topic = Rc::new(create(&sim, name, may_exist).await);
+            slot.replace(Some(Rc::clone(&topic)));
+            let Some(is_acknowledged) = manage(&topic, &actions).await else {
+                return;
+            };
+            // Responses do not say which topic of this name they are about, so its clients finish first.
+            slot.take();
+            sim.until(|| Rc::strong_count(&topic) == 1).await;
+            topic.check();
+            may_exist = !sim.sometimes("deleted topic", is_acknowledged);
+        }
+    });
+}
+
+/// Creates an empty topic. What a failed creation or deletion may have left is deleted first.
+async fn create(sim: &Sim, name: &'static str, mut may_exist: bool) -> Topic {
+    let partitions = sim.pick(&[1, 2, 2, 3, 3, super::PARTITIONS_MAX]);
+    let request = format!(
+        "CREATE {name} partitions={partitions} segment.bytes={} segment.ms={} min.cleanable.dirty.ratio=0.01 delete.retention.ms=500",
+        sim.pick(&[600, 2000, 20_000]),
+        sim.pick(&[500, 3_600_000]),
+    );
+    sim.retry("admin", async |client| {
+        sim.invite_fault();
+        let could_exist = std::mem::replace(&mut may_exist, true);
+        match client.command(&request).await {
+            Err(error) if error.has_code("TOPIC_EXISTS") && could_exist => {
+                client.command(&format!("DELETE {name}")).await?;
+                client.command(&request).await
+            }
+            result => result,
+        }
+    })
+    .await;
+    Topic::new(sim, name, partitions)
+}
+
+/// Runs until the end of the run (`None`) or of the topic; then returns whether its deletion was acknowledged.
+async fn manage(topic: &Topic, actions: &[Action]) -> Option<bool> {
+    let sim = &topic.sim;
+    loop {
+        sim.sleep(sim.random(1..1500)).await;
+        let client = &mut sim.connect("admin").await;
+        let result = match sim.pick(actions) {
+            _ if sim.is_ending() => match readers::offsets(client, topic, 0).await {
+                Ok(_) => return None,
+                Err(error) => Err(error),
+            },
+            Action::Delete => match delete(client, topic).await {
+                Ok(()) => return Some(true),
+                error => error,
+            },
+            Action::Toggle(rule) => toggle(client, topic, rule).await,
+            Action::Alter => {
+                let settings = [
+                    "record.version=2",
+                    "record.version=3",
+                    "record.version=default",
+                    "segment.ms=500",
+                ];
+                alter(client, topic, sim.pick(&settings)).await
+            }
+            Action::Trim => trim(client, topic).await,
+            Action::Grow => grow(client, topic).await,
+            Action::Sync => {
+                let requested = sim.step();
+                client
+                    .command("SYNC")
+                    .await
+                    .map(|_| sim.mark_durable(requested + 1))
+            }
+            Action::Rewind => rewind(client, topic).await,
+        };
+        if let Err(error) = result {
+            topic.expect_fault(&error);
+            if is_unknown_topic(&error) {
+                return Some(false);
+            }
+        }
+    }
+}
+
+async fn delete(client: &mut Connection, topic: &Topic) -> Result {
+    let sim = &topic.sim;
+    let before = topic.history.borrow_mut().deletion.replace(Step::MAX);
+    sim.invite_fault();
+    let result = if sim.one_in(2) {
+        client
+            .command(&format!("DELETE {}", topic.name))
+            .await
+            .map(drop)
+    } else {
+        let request = DeleteTopicsRequest {
+            topic_names: vec![topic.name],
+            ..Default::default()
+        };
+        let response = client.call(sim.random(1..6), &request).await;
+        response.and_then(|response| check(response.responses[0].error_code))
+    };
+    let was_gone = result.as_ref().is_err_and(is_unknown_topic);
+    topic.history.borrow_mut().deletion = if was_gone { before } else { Some(sim.step()) };
+
+    result
+}
+
+async fn alter(client: &mut Connection, topic: &Topic, setting: &str) -> Result {
+    topic.sim.invite_fault();
+    client
+        .command(&format!("ALTER {} {setting}", topic.name))
+        .await
+        .map(drop)
+}
+
+async fn toggle(client: &mut Connection, topic: &Topic, rule: Rule) -> Result {
+    let (name, value) = match rule {
+        Rule::RetentionMs => ("retention.ms", RETENTION_MS.to_string()),
+        Rule::RetentionBytes => ("retention.bytes", RETENTION_BYTES.to_string()),
+        _ => (
+            "cleanup.policy",
+            topic.sim.pick(&["compact", "compact,delete"]).to_owned(),
+        ),
+    };
+    if topic.sim.one_in(3) {
+        alter(client, topic, &format!("{name}=default")).await?;
+        topic.history.borrow_mut().disable(rule);
+        return Ok(());
+    }
+    topic.history.borrow_mut().enable(rule);
+    alter(client, topic, &format!("{name}={value}")).await
+}
+
+async fn trim(client: &mut Connection, topic: &Topic) -> Result {
+    let (sim, name, partition) = (&topic.sim, topic.name, topic.random_partition());
+    let mut kafka = sim.connect("admin").await;
+    let below = sim.random(0..readers::offsets(client, topic, partition).await?.end + 1);
+    topic
+        .history
+        .borrow_mut()
+        .enable(Rule::Trim { partition, below });
+    sim.invite_fault();
+    let start = if sim.one_in(2) {
+        client
+            .command(&format!("TRIM {name}/{partition} {below}"))
+            .await?[0]
+    } else {
+        let partitions = vec![DeleteRecordsPartition {
+            partition_index: partition,
+            offset: below,
+        }];
+        let request = DeleteRecordsRequest {
+            topics: vec![DeleteRecordsTopic { name, partitions }],
+            timeout_ms: 0,
+        };
+        let response = kafka.call(sim.random(0..3), &request).await?;
+        let result = &response.topics[0].partitions[0];
+        if result.error_code == ErrorCode::POLICY_VIOLATION {
+            assert!(topic.history.borrow().was_enabled(Rule::Compaction));
+            return Ok(());
+        }
+        check(result.error_code).map(|()| result.low_watermark)?
+    };
+    assert!(
+        start >= below,
+        "{sim:?}: the log starts at {start} after a trim to {below}"
+    );
+    topic.history.borrow_mut().trimmed(partition, below);
+    Ok(())
+}
+
+async fn grow(client: &mut Connection, topic: &Topic) -> Result {
+    let found = client.command(&format!("OFFSETS {}", topic.name)).await?[0];
+    for _ in 0..found {
+        client.read_line().await?;
+    }
+    let count = i32::try_from(found).unwrap() + 1;
+    assert!(
+        count > topic.partitions.get(),
+        "{:?}: partitions are lost",
+        topic.sim
+    );
+    if count <= 5 {
+        topic.sim.invite_fault();
+        client
+            .command(&format!("PARTITIONS {} {count}", topic.name))
+            .await?;
+        topic.partitions.set(count);
+    }
+    Ok(())
+}
+
+/// Moves a group back to the log start while its members are running.
+async fn rewind(client: &mut Connection, topic: &Topic) -> Result {
+    let partition = topic.random_partition();
+    let start = readers::offsets(client, topic, partition).await?.start;
+    match commits::line_commit(client, topic, (Group::Manual, partition), start).await {
+        Err(error) if is_out_of_range(&error) => Ok(()),
+        result => result,
+    }
+}
