@@ -70,6 +70,7 @@ impl<'r> Checks<'r> {
 
     pub(super) fn entry(&mut self, position: u64, head: &EntryHead) {
         self.entries += 1;
+        let mut is_indexed = false;
         while let Some(row) = self
             .offsets
             .and_then(|rows| rows.rows.get(self.offset_row))
@@ -89,6 +90,8 @@ impl<'r> Checks<'r> {
                 self.offset_fault(format!(
                     "names offset {names} for the record at position {position}, which has offset {found}"
                 ));
+            } else {
+                is_indexed = true;
             }
             self.offset_row += 1;
         }
@@ -104,6 +107,28 @@ impl<'r> Checks<'r> {
             }
             self.check_time(row, relative, head.max_timestamp);
             self.time_row += 1;
+        }
+        if is_indexed && !self.has_damage {
+            self.check_gaps(position, head.last_offset);
+        }
+    }
+
+    /// Finds entries that are missing before a record with an offset entry. A crash only loses entries at the end.
+    fn check_gaps(&mut self, position: u64, offset: i64) {
+        // Kafka's first offset entry comes after one interval, together with its first time entry.
+        if self.offset_row == 1 && position > 0 && (!self.may_lack_rows || self.time_row > 2) {
+            let what = format!("points to position {position}: the rows before it are missing");
+            self.offset_faults.push(RowFault { row: 1, what });
+        }
+        let times = self.times.map_or(&[][..], |times| &times.rows);
+        let indexed = self.time_row.checked_sub(1).and_then(|row| times.get(row));
+        if self.time_faults.is_empty()
+            && self.time_row < times.len()
+            && indexed.map(|row| row.timestamp) < self.max_timestamp
+        {
+            self.time_fault(format!(
+                "follows a gap: no row has the largest timestamp up to offset {offset}"
+            ));
         }
     }
 

@@ -13,6 +13,7 @@ mod crowd;
 mod faults;
 mod format_golden;
 mod fuzz;
+mod indexes;
 mod kafka_partitions;
 mod life;
 mod mending;

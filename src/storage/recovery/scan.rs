@@ -86,7 +86,15 @@ impl<F: Fs> Scan<'_, F> {
         });
         let first = window.head(bounds.layout, 0)?.ok();
         let mut start = Start::default();
-        if let Some(index) = &index {
+        if index.as_ref().is_some_and(SparseIndex::is_disordered)
+            || time.as_ref().is_some_and(SparseIndex::is_disordered)
+        {
+            // The entries before the disorder may have gaps, so none is kept.
+            log::error!(
+                "an index of {} is out of order: rebuilding both",
+                path("log").display()
+            );
+        } else if let Some(index) = &index {
             start = self.start(&bounds, index, &mut window)?;
         }
         let mut builder = RowBuilder::after(start.row, None);

@@ -323,6 +323,15 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         self.rows
     }
 
+    /// Whether entries are out of order in a way that no crash explains. An unsynced tail leaves zeros, or half an entry at a sector boundary.
+    pub(in crate::storage) fn is_disordered(&self) -> bool {
+        const SECTOR_BYTES: usize = 512;
+        let next = self.rising_rows();
+        let may_be_torn = next * R::BYTES % SECTOR_BYTES + R::BYTES > SECTOR_BYTES;
+        let is_used = |number| self.get(number).is_some_and(|row| row != R::default());
+        is_used(next) && !may_be_torn || is_used(next + 1)
+    }
+
     fn last_written(&self) -> Option<R> {
         self.rows.checked_sub(1).and_then(|number| self.get(number))
     }

@@ -60,7 +60,16 @@ pub(in crate::storage) fn find_time<F: Fs>(
         None => u32::MAX,
     };
     let from_start = u32::try_from(log_start - view.bounds.base).unwrap_or(0);
-    let start = start_below(view, window, below, from_start)?;
+    let mut start = start_below(view, window, below, from_start)?;
+    // An indexed record before `row` that is later than `before` proves that time entries are missing.
+    if start > 0
+        && let Ok(head) = window.head(view.bounds.layout, start)?
+        && head.last_offset - view.bounds.base < i64::from(below)
+        && before.is_none_or(|before| head.max_timestamp > before.timestamp)
+    {
+        is_odd = true;
+        start = start_below(view, window, 0, from_start)?;
+    }
     let mut walk = Walk::new(view.bounds, start, view.bounds.base);
     loop {
         match walk.step(window, view.index)? {
