@@ -1,9 +1,9 @@
 //! What the records of a batch say, as opposed to what its header claims.
 
 use super::records::check_records;
-use super::{HEAD_BYTES, frame};
+use super::{BatchHead, HEAD_BYTES, UNPACKED_BYTES_MAX, check, frame, records};
 use crate::format::compression::{Codec, decompress_strict};
-use crate::format::{DecodeError, Reason};
+use crate::format::{DecodeError, EntryHead, Reason};
 use crate::record::NO_TIMESTAMP;
 
 /// Facts about the records of a valid batch.
@@ -52,6 +52,30 @@ pub(crate) fn validate(
         return Err(DecodeError::Corrupt(Reason::TooLarge(limit)));
     }
     Ok(summary)
+}
+
+impl BatchHead {
+    /// Whether the header shows that its producer may have left the max timestamp unset, which 0.2.0 stored as it came: sarama up to 1.45.0 sends
+    /// -1, and librdkafka 0 for records without a timestamp.
+    pub(crate) fn has_suspect_timestamp(&self) -> bool {
+        let (base, max) = (self.base_timestamp, self.max_timestamp);
+        (max < base && !self.attributes.has_delete_horizon() || base == NO_TIMESTAMP && max <= 0)
+            && !self.attributes.is_append_time()
+            && self.count > 0
+    }
+
+    /// As [`BatchHead::entry`], but a suspect max timestamp is replaced by that of the records in `batch`, if they can be read.
+    pub(crate) fn corrected_entry(&self, batch: &[u8]) -> EntryHead {
+        let mut entry = self.entry();
+        if self.has_suspect_timestamp()
+            && check(batch).is_ok()
+            && let Ok(records) = records(batch, &mut Vec::new(), UNPACKED_BYTES_MAX)
+            && let Some(max) = records.map(|stored| stored.record.timestamp).max()
+        {
+            entry.max_timestamp = max;
+        }
+        entry
+    }
 }
 
 #[cfg(test)]

@@ -200,7 +200,7 @@ impl Chunk {
             if output.bytes() + entry.len() as u64 > SEGMENT_BYTES_MAX {
                 return Err(io::ErrorKind::FileTooLarge.into());
             }
-            output.note(0, &head.entry(), interval);
+            output.note(0, &head.corrected_entry(entry), interval);
             output.push(entry)?;
             counted.records_after += u64::try_from(head.count).unwrap_or(0);
         }

@@ -108,7 +108,10 @@ impl Bounds {
             )))));
         }
         let bytes = window.slice(position, u64::from(head.length))?;
-        Ok(self.layout.content(bytes))
+        Ok(self
+            .layout
+            .content(bytes)
+            .map(|(_, content)| (*head, content)))
     }
 
     /// The entry at the start of `bytes`, if these alone tell that it is good by the rules of [`Bounds::good_entry`], but that the checksums of

@@ -6,6 +6,7 @@ use std::fmt;
 use std::io::{self, Read};
 use std::os::fd::BorrowedFd;
 
+use crate::format::batch::BatchHead;
 use crate::format::{DecodeError, EntryHead, Layout};
 use crate::fs::ReadAt;
 
@@ -181,7 +182,7 @@ impl<'f> Window<'f> {
         Ok(())
     }
 
-    /// The head of the entry at `position`. `Incomplete` means that the limit cuts it short.
+    /// The head of the entry at `position`. `Incomplete` means that the limit cuts it short. A batch whose header lacks its max timestamp is decoded for it.
     ///
     /// # Errors
     /// What the system says.
@@ -196,6 +197,14 @@ impl<'f> Window<'f> {
             match layout.head(bytes) {
                 Err(DecodeError::Incomplete(needed)) if bytes.len() as u64 == len => {
                     len = needed.max(len + 1);
+                }
+                Ok(entry) if layout == Layout::V3 => {
+                    return Ok(Ok(match BatchHead::parse(bytes) {
+                        Ok(head) if head.has_suspect_timestamp() => {
+                            head.corrected_entry(self.slice(position, u64::from(head.length))?)
+                        }
+                        _ => entry,
+                    }));
                 }
                 other => return Ok(other),
             }
