@@ -105,7 +105,7 @@ impl<F: Fs> Partition<F> {
 
     /// How it is.
     pub(super) fn health(&self) -> PartitionHealth {
-        if self.log.is_read_only() {
+        if self.log.is_read_only() && !self.log.is_offline() {
             PartitionHealth::ReadOnly
         } else if self.log.is_damaged() {
             PartitionHealth::Damaged

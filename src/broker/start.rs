@@ -12,7 +12,7 @@ use crate::api::{Now, PartitionKey};
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
-use crate::storage::{Error, LogContext, StartFrom, sync_opened};
+use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
 
 use super::configs::{Config, InForce, Overrides};
 use super::groups::Groups;
@@ -28,7 +28,7 @@ use super::write::durability::Durability;
 use super::write::ownership::Ownership;
 use super::write::space::Space;
 use super::write::sync_together::TOGETHER_MIN;
-use super::{Broker, Settings, errors};
+use super::{Broker, Settings, errors, is_internal};
 
 impl<F: Fs> Broker<F> {
     /// Locks the data directory and opens every partition in it. `bind` is called before anything is changed, and where the directory
@@ -69,6 +69,7 @@ impl<F: Fs> Broker<F> {
         let context = LogContext::new(fs.clone(), settings.fsync, checkpoints);
         context.note_time(clock.now());
         context.sync_at_once(is_synced);
+        context.upgrade(&settings.data_dir, &loaded);
         let mut broker = Self {
             fs,
             space: Space::new(settings.min_free_bytes),
@@ -137,7 +138,8 @@ impl<F: Fs> Broker<F> {
                 }
             }
             let has_failed = !self.unserved.is_empty()
-                || (self.partitions.iter()).any(|found| found.log.has_failed());
+                || (self.partitions.iter())
+                    .any(|found| found.log.has_failed() || found.log.is_offline());
             if is_last || !has_failed || !self.context.checkpoints.find_read_only() {
                 break;
             }
@@ -166,8 +168,33 @@ impl<F: Fs> Broker<F> {
                 error.message
             );
         }
-        self.open_topic(file, overrides, start, clock.now())
-            .map(|_| ())
+        let (config, now) = (self.in_force(Some(&overrides)).log_config(), clock.now());
+        let (name, mut logs) = (file.name.as_str(), Vec::new());
+        for number in 0..file.partitions {
+            match self.open_logs(name, number..number + 1, config, start, now) {
+                Ok(opened) => logs.extend(opened),
+                Err(error)
+                    if file.partitions == 1 || is_internal(name) || is_machine_wide(&error) =>
+                {
+                    return Err(error);
+                }
+                Err(error) => {
+                    log::error!(
+                        "topic={name} partition={number} is offline: {error}; fix that and restart the broker"
+                    );
+                    let root = &self.settings.data_dir;
+                    logs.push(Log::offline(
+                        &self.context,
+                        root,
+                        (name, number),
+                        config,
+                        &error,
+                    )?);
+                }
+            }
+        }
+        self.register_topic(file, overrides, logs, now);
+        Ok(())
     }
 
     /// A topic cannot be opened: the others are served.
@@ -175,8 +202,8 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// The reason is one of the whole machine: a limit, or a full disk.
     fn leave_unserved(&mut self, topic: &str, error: &Error) -> Result<(), String> {
-        let remedy = remedy(error);
-        if !remedy.is_empty() || error.is_disk_full() {
+        if is_machine_wide(error) {
+            let remedy = remedy(error);
             return Err(format!("topic {topic} cannot be opened: {error}{remedy}"));
         }
         log::error!(
@@ -311,6 +338,11 @@ impl<F: Fs> Broker<F> {
                 format!("the shutdown is not clean, so the next start-up checks the ends of all logs: {error}")
             })
     }
+}
+
+/// Whether the cause is a limit or a full disk, and not the partition's files.
+fn is_machine_wide(error: &Error) -> bool {
+    !remedy(error).is_empty() || error.is_disk_full()
 }
 
 /// What helps where the system holds fewer partitions than there are.

@@ -113,6 +113,15 @@ pub fn is_in_the_way(entry: &DirEntry) -> bool {
         )
 }
 
+/// Whether a directory has the name of a segment's log. No crash causes that, and the log cannot be rebuilt.
+pub(crate) fn replaces_segment(entry: &DirEntry) -> bool {
+    entry.is_dir && matches!(file_kind(&entry.name.to_string_lossy()), FileKind::Log(_))
+}
+
+/// What is reported of such a directory, after its name.
+pub(crate) const NOT_A_SEGMENT: &str =
+    "is a directory, not a segment: restore the file, or accept the loss with mini-broker repair";
+
 /// The name of the text file that says how far compaction has come.
 pub const CLEANED: &str = "cleaned";
 

@@ -383,3 +383,28 @@ fn a_segment_that_stands_there_twice_is_left_for_a_person_to_tell() {
         );
     }
 }
+
+#[test]
+fn undecodable_batches_are_moved_aside_and_keep_their_offsets() {
+    use crate::batches::{config, encoded, garble_batch, numbered};
+    use crate::world::{World, read_all};
+    let fs = FaultFs::new(MemFs::new());
+    let start = || World::start(&fs, FsyncPolicy::Always, config(), 0).unwrap();
+    let mut world = start();
+    let (bytes, head) = encoded(
+        &numbered(0, 2),
+        mini_broker::format::compression::Codec::Gzip,
+    );
+    for _ in 0..3 {
+        world.log.append_encoded(&bytes, &head, 0).unwrap();
+    }
+    world.flush().unwrap();
+    drop(world);
+    garble_batch(&fs, 0);
+    garble_batch(&fs, 4);
+    repair(&fs).unwrap();
+    let mut world = start();
+    let (found, damage) = read_all(&mut world.log);
+    assert!(found.into_iter().eq((2..).zip(numbered(0, 2))));
+    assert_eq!((damage, world.log.log_end_offset()), (vec![], 6));
+}

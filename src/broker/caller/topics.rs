@@ -56,6 +56,11 @@ impl<F: Fs> Caller<'_, F> {
         self.if_visible(Topic(topic))?.partition_count(topic)
     }
 
+    pub(crate) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
+        self.if_visible(Topic(topic))
+            .map_or_else(Vec::new, |broker| broker.offline_partitions(topic))
+    }
+
     pub(crate) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
         Ok(self
             .view(Delete, Topic(target.topic))?

@@ -162,7 +162,12 @@ impl<F: Fs> Broker<F> {
             let topic = topics.get(topics.find(topic.as_bytes())?)?;
             let key = topic.partitions.get(usize::try_from(number).ok()?)?;
             // Where the start could not sync, readers do not see all that is there.
-            Some(partitions.get(*key)?.log.written_offset())
+            let log = &partitions.get(*key)?.log;
+            Some(if log.is_offline() {
+                i64::MAX
+            } else {
+                log.written_offset()
+            })
         });
         log::info!("opened groups={} commits={count}", self.groups.len());
     }

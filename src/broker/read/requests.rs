@@ -36,6 +36,9 @@ impl<F: Fs> Broker<F> {
                     "the topic was deleted",
                 ));
             }
+            Some(partition) if partition.log.is_offline() => {
+                return Err(crate::broker::errors::of_system(&partition.log.refusal()));
+            }
             Some(partition) if partition.is_dirty => partition.log.write().err(),
             Some(_) => None,
         };
@@ -333,6 +336,10 @@ impl<F: Fs> Broker<F> {
     /// OFFSETS.
     pub(in crate::broker) fn offsets(&mut self, target: Target<'_>) -> Result<Response, ApiError> {
         let keys = self.find_partitions(target)?;
+        if let &[key] = keys.as_slice() {
+            // Fails for an offline partition, whose end is unknown.
+            self.written(key)?;
+        }
         let partitions = keys.into_iter().filter_map(|key| self.partitions.get(key));
         let line = |p: &Partition<F>| (p.number, p.log.log_start_offset(), p.log.high_watermark());
         Ok(Response::Offsets(partitions.map(line).collect()))

@@ -38,6 +38,7 @@ mod owner;
 mod producers;
 mod read_only;
 mod readers;
+mod recovery;
 mod retention;
 mod sim;
 mod slow_disk;

@@ -70,6 +70,17 @@ impl<F: Fs> Broker<F> {
         Some(self.topics.get(id)?.partition_count())
     }
 
+    /// The numbers of a topic's partitions that could not be opened, ascending.
+    pub(in crate::broker) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
+        let topic = self.topics.find(topic).and_then(|id| self.topics.get(id));
+        let all = topic
+            .into_iter()
+            .flat_map(|topic| self.partitions_of(topic));
+        all.filter(|partition| partition.log.is_offline())
+            .map(|partition| partition.number)
+            .collect()
+    }
+
     /// Whether `cleanup.policy` lets old records of a partition go, whatever their keys.
     ///
     /// # Errors

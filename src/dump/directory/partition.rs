@@ -7,7 +7,9 @@ use std::path::Path;
 
 use crate::fs::Fs;
 use crate::storage::data_dir::{append_time_faults, cleaned_end, partition_dir_name};
-use crate::storage::names::{APPEND_TIMES, PRODUCERS, segment_file};
+use crate::storage::names::{
+    APPEND_TIMES, NOT_A_SEGMENT, PRODUCERS, replaces_segment, segment_file,
+};
 use crate::storage::producers_fault;
 
 use super::{Check, Marks, What};
@@ -36,7 +38,7 @@ impl<F: Fs> Check<'_, F> {
             }
             Err(error) => return self.unreadable((topic, partition), &name, &error),
         };
-        self.totals.partitions += 1;
+        self.begin_partition((topic, partition), &dir)?;
         if bases.is_empty() {
             return self.emptied(topic, partition, recovery_point.unwrap_or(0));
         }
@@ -86,6 +88,26 @@ impl<F: Fs> Check<'_, F> {
         Ok(())
     }
 
+    /// Counts a partition, and reports directories in place of its segments.
+    fn begin_partition(
+        &mut self,
+        (topic, partition): (&str, u32),
+        dir: &Path,
+    ) -> Result<(), Error> {
+        self.totals.partitions += 1;
+        // The topic may just have been deleted.
+        let entries = self.fs.read_dir(dir).unwrap_or_default();
+        for entry in entries.iter().filter(|entry| replaces_segment(entry)) {
+            let what = What::File(format!("it {NOT_A_SEGMENT}"));
+            self.found(
+                Some((topic, Some(partition))),
+                &entry.name.to_string_lossy(),
+                what,
+            )?;
+        }
+        Ok(())
+    }
+
     fn producers(&mut self, topic: &str, partition: u32, dir: &Path) -> Result<(), Error> {
         let path = dir.join(PRODUCERS);
         let fault = producers_fault(self.fs, dir).map_err(Error::read(&path))?;
@@ -101,8 +123,9 @@ impl<F: Fs> Check<'_, F> {
         name: &str,
         error: &io::Error,
     ) -> Result<(), Error> {
-        let what =
-            format!("it cannot be read: {error}; its topic is not served until that is repaired");
+        let what = format!(
+            "it cannot be read: {error}; the partition is not served until that is repaired"
+        );
         self.found(Some((topic, Some(partition))), name, What::File(what))
     }
 

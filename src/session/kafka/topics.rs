@@ -71,7 +71,10 @@ impl Client {
                 name: Some(name),
                 topic_id: uuid_of(&context.caller, name),
                 is_internal: is_internal(name),
-                partitions: (0..count).map(led_here).collect(),
+                partitions: describe_partitions(
+                    count,
+                    &context.caller.offline_partitions(name.as_bytes()),
+                ),
                 ..MetadataTopicResult::default()
             });
         }
@@ -251,6 +254,19 @@ fn find_or_create<F: Fs>(
     caller
         .partition_count(topic)
         .ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
+}
+
+/// Offline partitions have no leader, so that producers send records without a key to the others.
+fn describe_partitions(count: i32, offline: &[u32]) -> Vec<MetadataPartition> {
+    let mut partitions: Vec<_> = (0..count).map(led_here).collect();
+    for &number in offline {
+        if let Some(partition) = partitions.get_mut(number as usize) {
+            partition.error_code = ErrorCode::LEADER_NOT_AVAILABLE;
+            partition.leader_id = -1;
+            partition.offline_replicas = std::mem::take(&mut partition.isr_nodes);
+        }
+    }
+    partitions
 }
 
 /// A partition as Metadata names it.

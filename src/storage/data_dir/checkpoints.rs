@@ -274,6 +274,9 @@ impl<F: Fs> Checkpoints<F> {
                     raised.push('\n');
                 }
             }
+            if current < FORMAT_WITH_BATCHES {
+                raised.push_str(super::TIMESTAMPS_CHECKED);
+            }
             self.is_format_doubtful.set(true);
             self.replace_text(&path, &raised)?;
             self.is_format_doubtful.set(false);

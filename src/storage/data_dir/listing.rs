@@ -10,7 +10,9 @@ use crate::fs::{DirEntry, Fs, move_directory_aside};
 
 use super::replace;
 use crate::storage::Error;
-use crate::storage::names::{FileKind, entry_kind, is_in_the_way, txn_index_base};
+use crate::storage::names::{
+    FileKind, NOT_A_SEGMENT, entry_kind, is_in_the_way, replaces_segment, txn_index_base,
+};
 
 /// What a partition's directory holds.
 #[derive(Debug, Default)]
@@ -42,6 +44,7 @@ impl Listing {
         let mut listing = Self::default();
         let mut indexes = Vec::new();
         let mut entries = fs.read_dir(dir)?;
+        check_segments(&entries)?;
         if move_directories_aside(fs, dir, &entries)? {
             entries = fs.read_dir(dir)?;
         }
@@ -94,6 +97,7 @@ impl Listing {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(listing),
             entries => entries?,
         };
+        check_segments(&entries)?;
         replace::check_whole(fs, dir).map_err(|error| as_io(&error))?;
         for entry in entries {
             listing.note(&entry);
@@ -117,6 +121,16 @@ impl Listing {
             FileKind::Kafka => self.has_txn_index |= txn_index_base(entry).is_some(),
             _ => {}
         }
+    }
+}
+
+fn check_segments(entries: &[DirEntry]) -> io::Result<()> {
+    match entries.iter().find(|entry| replaces_segment(entry)) {
+        Some(entry) => Err(io::Error::other(format!(
+            "{} {NOT_A_SEGMENT}",
+            entry.name.display()
+        ))),
+        None => Ok(()),
     }
 }
 

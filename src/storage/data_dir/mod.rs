@@ -67,6 +67,8 @@ pub(super) const TEXT_BYTES_MAX: usize = 64 << 20;
 
 const LOCK: &str = "LOCK";
 pub(super) const PROPERTIES: &str = "broker.properties";
+/// The line of broker.properties that says that no time index relies on an unvalidated batch header. Older versions skip it as a comment.
+pub(super) const TIMESTAMPS_CHECKED: &str = "# batch.timestamps=checked\n";
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 const TOPICS: &str = "topics";
 

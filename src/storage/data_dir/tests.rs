@@ -154,7 +154,8 @@ fn a_format_that_could_not_be_written_is_written_again() {
 fn a_raised_format_is_durable_and_never_lowered() {
     let fs = MemFs::new();
     let (dir, _, _) = start(fs.clone());
-    let raised = text(&fs, "broker.properties").replace("format=1", "format=3");
+    let raised =
+        text(&fs, "broker.properties").replace("format=1", "format=3") + TIMESTAMPS_CHECKED;
     dir.checkpoints().raise_format(FORMAT_3, "a test").unwrap();
     drop(dir);
     let disk = fs.crash(&mut |_| 0);

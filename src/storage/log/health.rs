@@ -35,6 +35,8 @@ pub(in crate::storage) struct Health {
     pub(in crate::storage) is_unwritable: bool,
     /// Damage was met, at the start or by a read.
     pub(in crate::storage) is_damaged: bool,
+    /// Why the partition could not be opened.
+    pub(in crate::storage) offline_cause: Option<Box<str>>,
     /// What keeps the log from being compacted.
     pub(in crate::storage) obstacle: Option<Obstacle>,
     /// Damage that the broker's log names already, by segment and position: the first offset lost, and the one behind the last.

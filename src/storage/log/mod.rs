@@ -288,6 +288,9 @@ impl<F: Fs> Log<F> {
 
     /// Why a read-only log takes no appends.
     pub fn refusal(&self) -> Error {
+        if let Err(error) = self.check_online() {
+            return error;
+        }
         let path = segment_file(&self.dir, self.active.base, "log");
         if self.health.is_unwritable {
             let kind = std::io::ErrorKind::ReadOnlyFilesystem;

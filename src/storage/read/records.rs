@@ -81,6 +81,7 @@ enum Ended {
 
 impl<F: Fs> Log<F> {
     pub(in crate::storage) fn check_range(&self, offset: i64) -> Result<(), Error> {
+        self.check_online()?;
         let (earliest, latest) = (self.earliest, self.marks.published().offset);
         if offset < earliest || offset > latest {
             return Err(Error::OutOfRange {

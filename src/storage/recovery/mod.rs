@@ -13,6 +13,7 @@ pub mod repair;
 pub(super) mod scan;
 mod text_files;
 mod unwritable;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::io;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::fs::{File, Fs, OpenMode};
@@ -39,20 +39,10 @@ impl<F: Fs> Log<F> {
     ) -> Result<(Self, OpenReport), Error> {
         let dir = data_dir.join(format!("{topic}-{partition}"));
         let opening = |is_unwritable| Opening {
-            context,
-            topic,
-            partition,
             is_synced: context.syncs_at_once()
                 && context.fs.is_synced_with(&dir, data_dir).unwrap_or(false),
-            dir: dir.clone(),
-            config,
-            recovery_point: 0,
-            now_ms,
-            written_ms: BTreeMap::new(),
-            appended_ms: BTreeMap::new(),
-            short: Vec::new(),
-            report: OpenReport::default(),
             health: Health::new(is_unwritable),
+            ..Opening::new(context, (topic, partition), dir.clone(), config, now_ms)
         };
         let is_known = context.checkpoints.is_read_only();
         match opening(is_known).run(context, start.is_clean, 0) {
@@ -68,6 +58,45 @@ impl<F: Fs> Log<F> {
             }
             opened => opened,
         }
+    }
+
+    /// A placeholder for a partition that [`Log::open`] failed on with `cause`. It refuses reads and appends, and changes no file or checkpoint.
+    ///
+    /// # Errors
+    /// The data directory itself cannot be read.
+    pub(crate) fn offline(
+        context: &Rc<LogContext<F>>,
+        data_dir: &Path,
+        (topic, partition): (&str, u32),
+        config: LogConfig,
+        cause: &Error,
+    ) -> Result<Self, Error> {
+        let dir = data_dir.join(format!("{topic}-{partition}"));
+        let opening = Opening {
+            health: Health::new(true),
+            ..Opening::new(context, (topic, partition), dir, config, 0)
+        };
+        let start = context.checkpoints.log_start(topic, partition);
+        let end = start.max(opening.believed_recovery_point(None));
+        let last = opening.stand_in(end).map_err(Error::io("open", data_dir))?;
+        let (mut log, _) = opening.finish(context, Listing::default(), last, end)?;
+        log.earliest = start;
+        log.health.is_damaged = true;
+        log.health.offline_cause = Some(cause.to_string().into());
+        Ok(log)
+    }
+
+    /// Whether this is a placeholder from [`Log::offline`], whose offsets are only lower bounds.
+    pub(crate) fn is_offline(&self) -> bool {
+        self.health.offline_cause.is_some()
+    }
+
+    /// Fails with the cause if the partition is offline.
+    pub(crate) fn check_online(&self) -> Result<(), Error> {
+        self.health.offline_cause.as_ref().map_or(Ok(()), |cause| {
+            let message = format!("the partition is offline until a restart: {cause}");
+            Err(Error::io("opening", &self.dir)(io::Error::other(message)))
+        })
     }
 
     /// Lets a log take appends again in which a sync found the disk full ([`Log::is_full`]), if there is room now.
@@ -132,21 +161,8 @@ impl<F: Fs> Log<F> {
         self.active.unmap_indexes();
         self.unsynced.give_up();
         self.context.handles.forget_log(self.id);
-        let opening = Opening {
-            context: &self.context,
-            topic: &self.topic,
-            partition: self.partition,
-            dir: self.dir.clone(),
-            config: self.config,
-            recovery_point: 0,
-            is_synced: false,
-            now_ms,
-            written_ms: BTreeMap::new(),
-            appended_ms: BTreeMap::new(),
-            short: Vec::new(),
-            report: OpenReport::default(),
-            health: Health::default(),
-        };
+        let name = (self.topic.as_str(), self.partition);
+        let opening = Opening::new(&self.context, name, self.dir.clone(), self.config, now_ms);
         let (mut log, _) = opening.run(&self.context, false, end)?;
         if log.health.is_read_only {
             return Err(log.refusal());
@@ -162,7 +178,31 @@ impl<F: Fs> Log<F> {
     }
 }
 
-impl<F: Fs> Opening<'_, F> {
+impl<'o, F: Fs> Opening<'o, F> {
+    fn new(
+        context: &'o LogContext<F>,
+        (topic, partition): (&'o str, u32),
+        dir: PathBuf,
+        config: LogConfig,
+        now_ms: i64,
+    ) -> Self {
+        Self {
+            context,
+            topic,
+            partition,
+            dir,
+            config,
+            recovery_point: 0,
+            is_synced: false,
+            now_ms,
+            written_ms: BTreeMap::new(),
+            appended_ms: BTreeMap::new(),
+            short: Vec::new(),
+            report: OpenReport::default(),
+            health: Health::default(),
+        }
+    }
+
     /// `end` is an offset below which none is given again.
     fn run(
         mut self,
@@ -182,6 +222,10 @@ impl<F: Fs> Opening<'_, F> {
         };
         let floor = floor.max(end);
         let last = self.open_segments(&listing, floor, is_clean)?;
+        if is_clean && self.recovery_point == 0 {
+            // Only the checkpoint is lost. A clean stop synced everything, so missing records are damage, not the work of a power cut.
+            self.short.clear();
+        }
         self.finish(context, listing, last, floor)
     }
 }

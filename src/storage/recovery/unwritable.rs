@@ -9,6 +9,7 @@ use crate::fs::{Fs, OpenMode};
 use crate::storage::data_dir::PROPERTIES;
 use crate::storage::segment::active::{Active, Extent};
 use crate::storage::segment::open_files::{Content, SegmentFile};
+use crate::storage::segment::sparse_index::SparseIndex;
 
 use super::{Last, Opening};
 
@@ -36,16 +37,19 @@ impl<F: Fs> Opening<'_, F> {
         let files = &self.context.files;
         let path = Rc::from(self.dir.with_file_name(PROPERTIES));
         let file = SegmentFile::open(files, &path, OpenMode::Read, Content::Log)?;
-        let active = Active::open(
-            files,
-            &self.dir,
-            floor,
-            file,
-            &self.config,
-            Extent::default(),
-            self.config.record_version,
-            self.now_ms,
-        )?;
+        let active = Active {
+            base: floor,
+            log: file,
+            index: SparseIndex::empty(&path),
+            time: SparseIndex::empty(&path),
+            layout: self.config.record_version,
+            now: Extent::default(),
+            written: Extent::default(),
+            last_append_ms: self.now_ms,
+            must_roll: false,
+            writeback_from: 0,
+            writeback_ms: self.now_ms,
+        };
         Ok(Last {
             active,
             end: floor,

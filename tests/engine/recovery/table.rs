@@ -345,7 +345,7 @@ const CASES: &[(&str, End, Damage)] = &[
         ] {
             put_file(fs, &file(name), b"not ours");
         }
-        fs.create_dir(&file("00000000000000000099.log")).unwrap();
+        fs.create_dir(&file("99.log")).unwrap();
         fs.create_dir(&file("sub")).unwrap();
         Expect::all()
     }),

@@ -158,6 +158,11 @@ fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Resu
         let mut walk = Walk::new(bounds, 0, base);
         loop {
             match walk.step(&mut window, &rows)? {
+                Step::Entry { position, .. }
+                    if segment
+                        .damaged
+                        .binary_search_by_key(&position, |bad| bad.position)
+                        .is_ok() => {}
                 Step::Entry { position, head } => {
                     output.note(0, &head, INTERVAL_BYTES);
                     output.push(window.slice(position, u64::from(head.length))?)?;

@@ -12,6 +12,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
+use crate::format::batch::{self, UNPACKED_BYTES_MAX};
 use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{DirEntry, Fs, OpenMode, move_directory_aside};
 
@@ -21,7 +22,9 @@ use crate::storage::Error;
 use crate::storage::data_dir::replace::Manifests;
 use crate::storage::data_dir::{self, replace};
 use crate::storage::log::snapshots::producers_fault;
-use crate::storage::names::{FileKind, PRODUCERS, entry_kind, is_in_the_way, segment_file};
+use crate::storage::names::{
+    FileKind, PRODUCERS, entry_kind, is_in_the_way, replaces_segment, segment_file,
+};
 use crate::storage::segment::SealedName;
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::offset_index::OffsetRows;
@@ -162,7 +165,9 @@ pub fn finish_interrupted<F: Fs>(fs: &F, dir: &Path) -> Result<PartitionPlan, Er
 
 /// The names of directories that stand in the way.
 fn directories(entries: &[DirEntry]) -> Vec<String> {
-    let in_the_way = entries.iter().filter(|entry| is_in_the_way(entry));
+    let in_the_way = entries
+        .iter()
+        .filter(|entry| is_in_the_way(entry) || replaces_segment(entry));
     in_the_way
         .map(|entry| entry.name.to_string_lossy().into_owned())
         .collect()
@@ -234,6 +239,10 @@ pub fn plan<F: Fs>(
         plan.note(segment, may_have_gaps);
     }
     plan.leave_overlaps();
+    // The offsets of an undecodable last batch were acknowledged, and are not assigned again.
+    let damaged = plan.segments.iter().flat_map(|segment| &segment.damaged);
+    let ends = damaged.map(|stretch| stretch.next_offset);
+    let floor = ends.filter(|end| *end < i64::MAX).fold(floor, i64::max);
     plan.goes_on_at = (log_end < floor).then_some(floor);
     Ok(plan)
 }
@@ -298,9 +307,26 @@ impl SegmentPlan {
             ..bounds
         };
         let mut walk = Walk::new(bounds, 0, base);
+        let mut scratch = Vec::new();
         loop {
             match walk.step(window, rows)? {
-                Step::Entry { head, .. } => self.end = head.last_offset + 1,
+                Step::Entry { position, head } => {
+                    let bytes = window.slice(position, u64::from(head.length))?;
+                    // 0.2.0 stored batches without decoding them, so a valid checksum is not enough.
+                    if bounds.layout == Layout::V3
+                        && let Err(error) = batch::records(bytes, &mut scratch, UNPACKED_BYTES_MAX)
+                    {
+                        self.damaged.push(Stretch {
+                            position,
+                            offset: head.first_offset,
+                            next_offset: head.last_offset + 1,
+                            next_position: position + u64::from(head.length),
+                            error,
+                        });
+                    } else {
+                        self.end = head.last_offset + 1;
+                    }
+                }
                 Step::Damage(bad) => {
                     // What is followed by an entry of this segment is a stray stretch, whatever its bytes say.
                     if bad.next_position == window.limit() && upper < i64::MAX {

@@ -1,0 +1,95 @@
+//! Starting with an unreadable partition, and with batches that 0.2.0 stored unvalidated.
+
+use super::*;
+use crate::format::batch::{BatchHead, set_create_time, set_first_time};
+use crate::fs::{File as _, OpenMode, read_file};
+
+fn restart(mut rig: Rig, meanwhile: impl FnOnce(&MemFs)) -> Rig {
+    rig.broker.close(&rig.clock).unwrap();
+    let mem = rig.mem.kill();
+    meanwhile(&mem);
+    Rig::start(mem, rig.settings.clone()).unwrap()
+}
+
+fn edit(mem: &MemFs, path: &str, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = read_file(mem, Path::new(path), 1 << 20).unwrap();
+    change(&mut bytes);
+    let file = mem.open(Path::new(path), OpenMode::Write).unwrap();
+    file.set_len(0).unwrap();
+    file.write_all_at(&bytes, 0).unwrap();
+}
+
+#[test]
+fn an_unreadable_partition_is_offline_alone_and_loses_nothing() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 2, &[]);
+    rig.put("a/0", "x");
+    let (group, target) = (b"g", target_of("a/0"));
+    let offset = OffsetSpec::Offset(1);
+    drop(rig.handle(
+        ALICE,
+        &Request::Commit {
+            group,
+            target,
+            offset,
+        },
+    ));
+    rig.turn();
+    let log = Path::new("/data/a-0/00000000000000000000.log");
+    let saved = Path::new("/data/a-0/saved");
+    let mut rig = restart(rig, |mem| {
+        mem.rename(log, saved).unwrap();
+        mem.create_dir(log).unwrap();
+        mem.remove_file(Path::new("/data/recovery-point")).unwrap();
+    });
+    for error in [
+        rig.append("a/0", None, "y").unwrap_err(),
+        rig.error(&read("a/0", OffsetSpec::Offset(1), 0)),
+    ] {
+        assert_eq!(error.code, ErrorCode::Storage);
+        assert!(error.message.contains(".log is a directory"), "{error}");
+    }
+    assert_eq!(rig.put("a", "y"), (1, 0));
+    assert_eq!(rig.values("a/1"), ["y"]);
+    let mut rig = restart(rig, |mem| {
+        mem.remove_dir(log).unwrap();
+        mem.rename(saved, log).unwrap();
+    });
+    assert_eq!(rig.values("a/0"), ["x"]);
+    let Response::Committed(rows) = rig.reply(&Request::Committed { group, target }) else {
+        panic!("the group exists");
+    };
+    assert_eq!(rows[0].committed, Some(1));
+}
+
+#[test]
+fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
+    for segment_bytes in ["1024", "1048576"] {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        let configs = [
+            ("record.version", "3"),
+            ("index.interval.bytes", "100"),
+            ("segment.bytes", segment_bytes),
+        ];
+        rig.create("a", 1, &configs);
+        for _ in 0..9 {
+            rig.put("a", &"x".repeat(100));
+        }
+        let later = rig.now().wall_ms + 500;
+        let mut rig = restart(rig, |mem| {
+            edit(mem, "/data/broker.properties", |text| {
+                *text = b"format=2\n".to_vec()
+            });
+            edit(mem, "/data/a-0/00000000000000000000.log", |log| {
+                let len = BatchHead::parse(log).unwrap().length as usize;
+                set_first_time(&mut log[2 * len..3 * len], later);
+                set_create_time(&mut log[2 * len..3 * len], -1);
+            });
+        });
+        let log = &mut rig.broker.partitions.iter_mut().next().unwrap().log;
+        assert_eq!(log.largest_of_all().unwrap(), Some(later));
+        assert_eq!(log.offset_at_time(later).unwrap(), Some((2, later)));
+        let properties = read_file(&rig.mem, Path::new("/data/broker.properties"), 1000);
+        assert!(properties.unwrap().ends_with(b"=checked\n"));
+    }
+}
