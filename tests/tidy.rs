@@ -521,7 +521,7 @@ fn every_config_is_documented() {
     let is_name =
         |word: &&str| word.contains('.') && *word != "no.such.name" && !word.starts_with('.');
     let words = refusal
-        .split(|c: char| !c.is_ascii_lowercase() && c != '.')
+        .split(|c: char| !c.is_ascii_alphanumeric() && c != '.')
         .map(|word| word.trim_end_matches('.'));
     let names: Vec<&str> = words.filter(is_name).collect();
     assert!(names.len() >= 13, "{refusal}");

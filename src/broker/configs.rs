@@ -1,16 +1,17 @@
 //! The one table of config names: what each takes, its range, its default, and where it may be set.
 //!
-//! A value is kept as one `i64` whatever its kind (a word is its place in the list of words), so that overrides, broker
-//! defaults and built-in defaults are found by one rule: topic, then `--config`, then the table. What has no effect here is named as such in the table: Kafka clients may set it.
+//! A topic's own value comes first, then the broker-wide one (`defaults.rs`), then that of the table.
 
 #![forbid(unsafe_code)]
 
+mod defaults;
 mod table;
+mod value;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use crate::api::{ApiError, ConfigSource, ErrorCode, quoted};
@@ -18,16 +19,18 @@ use crate::format::Layout;
 use crate::storage::data_dir::TopicFile;
 use crate::storage::{CleanupPolicy, LogConfig, TimestampType};
 
+pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
 pub use table::Config;
-use table::{Entry, Scope, TABLE};
+use table::{Entry, NO_CLEANUP, Scope, TABLE};
+use value::Value;
 
 /// What ALTER says for a value that goes away.
-const DEFAULT: &str = "default";
+pub(crate) const DEFAULT: &str = "default";
 
 /// Values that were set: the overrides of a topic, or what `--config` said.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Overrides {
-    values: Vec<(Config, i64)>,
+    values: BTreeMap<&'static str, Value>,
     /// Lines of the topic's file that say nothing that is known: kept for the file as they are. While there is one, nothing is deleted by
     /// the rules that it may have meant to set.
     unread: Vec<String>,
@@ -48,10 +51,7 @@ impl Overrides {
     /// such lines, too, each a sentence.
     #[must_use]
     pub fn of_file(file: &TopicFile) -> (Self, Vec<String>) {
-        let mut overrides = Self {
-            values: Vec::new(),
-            unread: Vec::new(),
-        };
+        let mut overrides = Self::default();
         let is_no_config = |line: &String| {
             let shown = quoted(line.trim_end().as_bytes());
             format!("the line {shown} is not name=value, or is incomplete")
@@ -61,8 +61,8 @@ impl Overrides {
             let good = Self::of_topic([(name.as_str(), text.as_str())]).and_then(|good| {
                 let is_new = good
                     .values
-                    .iter()
-                    .all(|&(set, _)| overrides.value(set).is_none());
+                    .keys()
+                    .all(|set| !overrides.values.contains_key(set));
                 is_new
                     .then_some(good)
                     .ok_or_else(|| refuse(format!("{name} is given twice")))
@@ -104,15 +104,19 @@ impl Overrides {
                     entry.allowed()
                 ))
             })?;
-            if overrides.value(entry.config).is_some() {
+            if entry.name == "remote.storage.enable" && value != Value::Number(0) {
+                return Err(refuse(format!(
+                    "{name}=true is not supported: this broker has no tiered storage; omit it to keep all records on the local disk"
+                )));
+            }
+            if overrides.values.insert(entry.name, value).is_some() {
                 return Err(refuse(format!("{name} is given twice; give it once")));
             }
-            overrides.values.push((entry.config, value));
         }
         Ok(overrides)
     }
 
-    /// Takes in others; none is in both.
+    /// Takes in others, which take precedence.
     pub(super) fn add(&mut self, others: Self) {
         self.values.extend(others.values);
     }
@@ -134,15 +138,11 @@ impl Overrides {
             altered.unread.retain(is_other);
             if altered.unread.len() < unread && text == DEFAULT {
                 // It may be a name that this version does not know.
-                altered.values.retain(|(config, _)| {
-                    TABLE
-                        .iter()
-                        .all(|entry| entry.config != *config || entry.name != name)
-                });
+                altered.values.remove(name);
                 continue;
             }
             let entry = find(name, Scope::Topic)?;
-            altered.values.retain(|(config, _)| *config != entry.config);
+            altered.values.remove(entry.name);
             if text != DEFAULT {
                 set.push((name, text));
             }
@@ -157,17 +157,18 @@ impl Overrides {
         &self.unread
     }
 
-    fn value(&self, config: Config) -> Option<i64> {
-        self.values
-            .iter()
-            .find(|(set, _)| *set == config)
-            .map(|&(_, value)| value)
+    /// Whether release 0.2.0 would take a topic file with these for damaged.
+    pub(super) fn needs_format_3(&self) -> bool {
+        let is_new = |entry: &Entry| entry.config.is_none() && self.values.contains_key(entry.name);
+        TABLE.iter().any(is_new)
+            || self.values.get("cleanup.policy") == Some(&Value::Number(NO_CLEANUP))
     }
 
     /// Names and values, as a topic's file holds them.
     pub fn iter(&self) -> impl Iterator<Item = (&'static str, String)> {
         TABLE.iter().filter_map(|entry| {
-            self.value(entry.config)
+            self.values
+                .get(entry.name)
                 .map(|value| (entry.name, entry.kind.show(value)))
         })
     }
@@ -183,23 +184,33 @@ pub struct InForce<'a> {
 }
 
 impl InForce<'_> {
-    fn get(&self, entry: &Entry) -> (i64, ConfigSource) {
-        if let Some(value) = self.topic.and_then(|topic| topic.value(entry.config)) {
-            (value, ConfigSource::Topic)
-        } else if let Some(value) = self.broker.value(entry.config) {
-            (value, ConfigSource::Broker)
+    fn get(&self, entry: &Entry) -> (Value, ConfigSource) {
+        if let Some(value) = self.topic.and_then(|topic| topic.values.get(entry.name)) {
+            (value.clone(), ConfigSource::Topic)
+        } else if let Some(value) = self.broker.values.get(entry.name) {
+            (value.clone(), ConfigSource::Broker)
         } else {
-            (entry.default, ConfigSource::Default)
+            (Value::Number(entry.default), ConfigSource::Default)
         }
     }
 
     /// The value of a config.
     #[must_use]
     pub fn value(&self, config: Config) -> i64 {
-        TABLE
-            .iter()
-            .find(|entry| entry.config == config)
-            .map_or(0, |entry| self.get(entry).0)
+        self.number_of(TABLE.iter().find(|entry| entry.config == Some(config)))
+    }
+
+    /// The value of a setting that [`Config`] lacks.
+    pub(super) fn number(&self, name: &str) -> i64 {
+        self.number_of(TABLE.iter().find(|entry| entry.name == name))
+    }
+
+    fn number_of(&self, entry: Option<&Entry>) -> i64 {
+        debug_assert!(entry.is_some(), "the table lacks a setting");
+        match entry.map(|entry| self.get(entry).0) {
+            Some(Value::Number(number)) => number,
+            Some(Value::Text(_)) | None => 0,
+        }
     }
 
     /// Every config of a topic: name, value, where it comes from; sorted by name.
@@ -210,7 +221,7 @@ impl InForce<'_> {
             .filter(|entry| entry.scope == Scope::Topic)
             .map(|entry| {
                 let (value, source) = self.get(entry);
-                (entry.name, entry.kind.show(value), source)
+                (entry.name, entry.kind.show(&value), source)
             })
             .collect()
     }
@@ -220,7 +231,7 @@ impl InForce<'_> {
     pub fn describe_all(&self) -> Vec<(&'static str, String, ConfigSource)> {
         let all = TABLE.iter().map(|entry| {
             let (value, source) = self.get(entry);
-            (entry.name, entry.kind.show(value), source)
+            (entry.name, entry.kind.show(&value), source)
         });
         all.collect()
     }
@@ -240,6 +251,8 @@ impl InForce<'_> {
     /// What the engine acts on.
     #[must_use]
     pub fn log_config(&self) -> LogConfig {
+        let keeps = self.value(Config::CleanupPolicy) == NO_CLEANUP;
+        let limit = |config| if keeps { -1 } else { self.value(config) };
         LogConfig {
             segment_bytes: self.small(Config::SegmentBytes),
             segment_ms: self.value(Config::SegmentMs),
@@ -258,12 +271,12 @@ impl InForce<'_> {
             },
             timestamp_after_max_ms: self.value(Config::TimestampAfterMaxMs),
             cleanup: match self.value(Config::CleanupPolicy) {
-                0 => CleanupPolicy::Delete,
+                0 | NO_CLEANUP => CleanupPolicy::Delete,
                 1 => CleanupPolicy::Compact,
                 _ => CleanupPolicy::CompactDelete,
             },
-            retention_ms: self.value(Config::RetentionMs),
-            retention_bytes: self.value(Config::RetentionBytes),
+            retention_ms: limit(Config::RetentionMs),
+            retention_bytes: limit(Config::RetentionBytes),
             delete_retention_ms: self.value(Config::DeleteRetentionMs),
             min_cleanable_dirty_ratio: f64::from_bits(
                 self.value(Config::MinCleanableDirtyRatio).cast_unsigned(),
@@ -272,6 +285,12 @@ impl InForce<'_> {
             max_compaction_lag_ms: self.value(Config::MaxCompactionLagMs),
             keeps_all: self.topic.is_some_and(|topic| !topic.unread.is_empty()),
         }
+    }
+
+    /// How old the timestamp of a new record may be; `None` for no limit.
+    pub(super) fn max_age_ms(&self) -> Option<i64> {
+        let is_create_time = self.value(Config::TimestampType) == 0;
+        Some(self.value(Config::TimestampBeforeMaxMs)).filter(|&ms| is_create_time && ms < i64::MAX)
     }
 
     /// A config that counts milliseconds.
@@ -304,11 +323,17 @@ impl InForce<'_> {
 
 fn find(name: &str, place: Scope) -> Result<&'static Entry, ApiError> {
     let shown = quoted(name.as_bytes());
-    let Some(entry) = TABLE.iter().find(|entry| entry.name == name) else {
-        return Err(refuse(format!(
-            "{shown} is not a setting; there are {}",
-            names(place)
-        )));
+    let is_named = |entry: &&Entry| {
+        entry.name == name || place == Scope::Broker && entry.broker_name == Some(name)
+    };
+    let Some(entry) = TABLE.iter().find(is_named) else {
+        return Err(refuse(match similar(name, place) {
+            Some(similar) => format!("unknown setting '{shown}'; did you mean '{similar}'?"),
+            None => format!(
+                "unknown setting '{shown}'; the settings are {}",
+                names(place)
+            ),
+        }));
     };
     match (entry.scope, place) {
         (Scope::Broker, Scope::Topic) => Err(refuse(format!(
@@ -317,6 +342,39 @@ fn find(name: &str, place: Scope) -> Result<&'static Entry, ApiError> {
         ))),
         (Scope::Topic, Scope::Topic | Scope::Broker) | (Scope::Broker, Scope::Broker) => Ok(entry),
     }
+}
+
+/// The setting that an unknown name most likely means.
+fn similar(name: &str, place: Scope) -> Option<&'static str> {
+    const NAME_CHARS_MAX: usize = 64;
+    let name: String = name.chars().take(NAME_CHARS_MAX).collect();
+    let name = name.to_ascii_lowercase().replace(['_', '-'], ".");
+    // Times are set in milliseconds, or with a unit in the value.
+    let name = match name.rsplit_once('.') {
+        Some((stem, "days" | "hours" | "minutes" | "seconds")) => format!("{stem}.ms"),
+        _ => name,
+    };
+    let entries = TABLE
+        .iter()
+        .filter(|entry| entry.scope == Scope::Topic || place == Scope::Broker);
+    let spellings = entries.flat_map(|entry| {
+        let alias = entry.broker_name.unwrap_or(entry.name);
+        [
+            (entry.name, entry.name),
+            (
+                alias,
+                if place == Scope::Broker {
+                    alias
+                } else {
+                    entry.name
+                },
+            ),
+        ]
+    });
+    let (distance, meant) = spellings
+        .map(|(spelling, meant)| (strsim::osa_distance(&name, spelling), meant))
+        .min()?;
+    (distance <= name.len() / 3).then_some(meant)
 }
 
 fn names(place: Scope) -> String {

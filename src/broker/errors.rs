@@ -117,7 +117,7 @@ pub(super) fn of_system(error: &Error) -> ApiError {
             return ApiError::new(
                 ErrorCode::DiskFull,
                 format!(
-                    "{error}; nothing was changed: make room (DELETE of a topic and TRIM of whole segments need none) and send it again"
+                    "{error}; nothing was changed: make room (deleting a topic or trimming whole segments needs none) and send it again"
                 ),
             );
         }

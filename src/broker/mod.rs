@@ -45,7 +45,7 @@ use crate::fs::Fs;
 use crate::storage::data_dir::DataDir;
 use crate::storage::{FsyncPolicy, LogContext};
 
-use configs::Overrides;
+use configs::{Defaults, Overrides};
 use groups::classic::Classic;
 use groups::{Groups, Leave};
 use partition::Partitions;
@@ -127,6 +127,8 @@ pub struct Broker<F: Fs> {
     context: Rc<LogContext<F>>,
     /// The values of `--config`.
     defaults: Overrides,
+    /// What `defaults` was merged from.
+    defaults_by_source: Defaults,
     topics: Topics,
     /// Topics that are there and could not be opened, with the reason.
     unserved: BTreeMap<String, String>,

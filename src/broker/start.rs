@@ -14,7 +14,7 @@ use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
 use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
 
-use super::configs::{Config, InForce, Overrides};
+use super::configs::{Config, Defaults, InForce, Overrides};
 use super::groups::Groups;
 use super::groups::classic::Classic;
 use super::partition::Partitions;
@@ -30,6 +30,21 @@ use super::write::space::Space;
 use super::write::sync_together::TOGETHER_MIN;
 use super::{Broker, Settings, errors, is_internal};
 
+/// The checked values of `--config`.
+fn startup_configs(settings: &Settings) -> Result<Overrides, String> {
+    let configs = settings
+        .configs
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()));
+    let defaults = Overrides::of_broker(configs).map_err(|error| error.message)?;
+    let in_force = InForce {
+        broker: &defaults,
+        topic: None,
+    };
+    in_force.check().map_err(|error| error.message)?;
+    Ok(defaults)
+}
+
 impl<F: Fs> Broker<F> {
     /// Locks the data directory and opens every partition in it. `bind` is called before anything is changed, and where the directory
     /// is not new once the lock is held: where it fails (the port is in use), the start changes nothing.
@@ -42,20 +57,16 @@ impl<F: Fs> Broker<F> {
         clock: &dyn Clock,
         bind: impl FnOnce() -> Result<(), String>,
     ) -> Result<Self, String> {
-        let configs = settings
-            .configs
-            .iter()
-            .map(|(name, value)| (name.as_str(), value.as_str()));
-        let defaults = Overrides::of_broker(configs).map_err(|error| error.message)?;
+        let startup = startup_configs(&settings)?;
+        let started = clock.now();
         let in_force = InForce {
-            broker: &defaults,
+            broker: &startup,
             topic: None,
         };
-        in_force.check().map_err(|error| error.message)?;
-        let started = clock.now();
         let delay = in_force.time(Config::InitialTaskDelayMs);
         let words = |error: Error| error.to_string();
         let mut data_dir = claim(&fs, &settings.data_dir, bind)?;
+        let defaults_by_source = Defaults::load(&fs, &settings.data_dir, startup)?;
         let is_clean = data_dir.begin().map_err(words)?;
         let loaded = data_dir.load_topics().map_err(words)?;
         let is_read_only = data_dir.is_read_only();
@@ -77,7 +88,8 @@ impl<F: Fs> Broker<F> {
             settings,
             data_dir,
             context: Rc::new(context),
-            defaults,
+            defaults: defaults_by_source.merged(),
+            defaults_by_source,
             topics: Topics::default(),
             unserved: BTreeMap::new(),
             last: None,

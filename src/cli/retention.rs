@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::api::counted;
-use crate::broker::configs::{InForce, Overrides};
+use crate::broker::configs::{Defaults, InForce, Overrides};
 use crate::broker::{KEEPS_ALL, is_internal};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{RETENTION_TOTAL_BYTES, parse_config};
@@ -77,7 +77,8 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             args.dir.display()
         )));
     }
-    let broker = overrides(&args.config)?;
+    let defaults = Defaults::load(&DiskFs, &args.dir, overrides(&args.config)?);
+    let broker = defaults.map_err(Failure::Failed)?.merged();
     let checkpoints = Checkpoints::load(DiskFs, &args.dir);
     let now_ms = SystemClock::new().now().wall_ms;
     let mut found = Found::default();

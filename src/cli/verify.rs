@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::broker::KEEPS_ALL;
-use crate::broker::configs::Overrides;
+use crate::broker::configs::{Defaults, Overrides};
 use crate::dump::Error;
 use crate::dump::directory::{self, Totals};
 use crate::dump::print::{self, Style};
@@ -44,6 +44,7 @@ Examples:
 /// It is no data directory, or cannot be read.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
+    Defaults::load(&DiskFs, &args.dir, Overrides::default()).map_err(Failure::Failed)?;
     let mut out = BufWriter::new(super::stdio::stdout());
     let mut damaged = 0;
     let result = check(args, &mut out, &mut damaged);

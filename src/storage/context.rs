@@ -193,6 +193,14 @@ impl<F: Fs> LogContext<F> {
         })
     }
 
+    /// The smallest timestamp in a valid batch. Does not change the error with which an append refuses an invalid one.
+    pub(crate) fn min_timestamp(&self, batch: &[u8]) -> Option<i64> {
+        let was_over_limit = self.is_over_limit.get();
+        let summary = self.validate(batch);
+        self.is_over_limit.set(was_over_limit);
+        summary.ok()?.min_timestamp
+    }
+
     /// Runs `decode` with the shared buffer, and accounts for what it decompressed.
     fn decode<T>(
         &self,

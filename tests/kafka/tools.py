@@ -39,7 +39,7 @@ VARYING = [
     (r'"avg_throughput":[\d.E-]+', '"avg_throughput":<rate>'),
     (r"(?<=1000 records sent, ).*", "<rate>"),
     (r"(?m)^\d+ records sent, \d.*\n", ""),
-    (r"there are cleanup\.policy, .*", "there are <names>"),
+    (r"settings are cleanup\.policy, .*", "settings are <names>"),
     (r"(?<=<time>, <time>, 0.0954, ).*", "<rate>"),
 ]
 

@@ -3,10 +3,9 @@
 use std::iter::from_fn;
 
 use crate::api::{
-    ApiError, ConfigSource, Now, PartitionFigures, RequestError, Response, Target, Times,
-    TopicSummary,
+    ApiError, ConfigSource, Now, PartitionFigures, RequestError, Target, Times, TopicSummary,
 };
-use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, DescribeConfigs};
+use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use crate::auth::Resource::Topic;
 use crate::broker::{Broker, Settings};
 use crate::fs::Fs;
@@ -110,17 +109,22 @@ impl<F: Fs> Caller<'_, F> {
             .is_some_and(|broker| broker.is_being_made(topic))
     }
 
-    pub(crate) fn topic_configs(
-        &self,
-        topic: &[u8],
-    ) -> Result<Vec<(&'static str, String, ConfigSource)>, RequestError> {
-        match self
-            .view(DescribeConfigs, Topic(topic))?
-            .describe_topic(topic)?
-        {
-            Response::Described { configs, .. } => Ok(configs),
-            _ => Ok(Vec::new()),
-        }
+    /// As [`Self::partition_count`], with the reason why there is none.
+    pub(crate) fn find_partition_count(&self, topic: &[u8]) -> Result<u32, RequestError> {
+        let (_, topic) = self.view(Describe, Topic(topic))?.find_topic(topic)?;
+        Ok(topic.partition_count())
+    }
+
+    pub(crate) fn topic_names_from<'s>(&'s self, first: &'s str) -> impl Iterator<Item = &'s str> {
+        self.visible(
+            |broker| {
+                broker
+                    .topics
+                    .from(first.as_bytes())
+                    .map(|topic| &*topic.name)
+            },
+            |name| Topic(name.as_bytes()),
+        )
     }
 
     pub(crate) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {

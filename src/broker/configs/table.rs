@@ -4,6 +4,8 @@
 
 use crate::record::PAYLOAD_BYTES_DEFAULT;
 
+use super::value::{Kind, Value, is_digits};
+
 /// A config that this broker acts on, or that Kafka clients may set without effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Config {
@@ -27,7 +29,7 @@ pub enum Config {
     MaxMessageBytes,
     /// `message.timestamp.after.max.ms`.
     TimestampAfterMaxMs,
-    /// `message.timestamp.before.max.ms`, without effect.
+    /// `message.timestamp.before.max.ms`.
     TimestampBeforeMaxMs,
     /// `message.timestamp.type`.
     TimestampType,
@@ -80,22 +82,14 @@ pub(super) enum Scope {
     Broker,
 }
 
-/// What a config takes.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Kind {
-    /// A plain number in this range; -1, where it is the least, stands for no limit.
-    Number { min: i64, max: i64 },
-    /// A decimal from 0 to 1; the value is the bits of an `f64`.
-    Ratio,
-    /// One of these words; the value is its place in the list.
-    Word(&'static [&'static str]),
-}
-
 /// A line of the table.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Entry {
-    pub(super) config: Config,
+    /// `None` for a setting that release 0.2.0 does not know: [`Config`] is public and cannot grow.
+    pub(super) config: Option<Config>,
     pub(super) name: &'static str,
+    /// Kafka's name for it among the settings of a broker, if it is one.
+    pub(super) broker_name: Option<&'static str>,
     pub(super) scope: Scope,
     pub(super) kind: Kind,
     pub(super) default: i64,
@@ -105,203 +99,100 @@ const INT_MAX: i64 = i32::MAX as i64;
 const DAY_MS: i64 = 24 * 3_600_000;
 const WEEK_MS: i64 = 7 * DAY_MS;
 const TIMESTAMP_TYPES: &[&str] = &["CreateTime", "LogAppendTime"];
-const CLEANUP_POLICIES: &[&str] = &["delete", "compact", "compact,delete", "delete,compact"];
+const CLEANUP_POLICIES: &[&str] = &["delete", "compact", "compact,delete", "delete,compact", ""];
 const COMPRESSION_TYPES: &[&str] = &["producer", "gzip", "snappy", "lz4", "zstd", "uncompressed"];
-const FALSE_TRUE: &[&str] = &["false", "true"];
 
-const fn number(config: Config, name: &'static str, min: i64, max: i64, default: i64) -> Entry {
+/// The value of an empty `cleanup.policy`, which neither deletes nor compacts.
+pub(super) const NO_CLEANUP: i64 = 4;
+
+const fn number(min: i64, max: i64) -> Kind {
+    Kind::Number { min, max }
+}
+
+const fn topic(name: &'static str, kind: Kind, default: i64) -> Entry {
     Entry {
-        config,
+        config: None,
         name,
+        broker_name: Some(name),
         scope: Scope::Topic,
-        kind: Kind::Number { min, max },
+        kind,
         default,
     }
 }
 
-const fn word(
-    config: Config,
-    name: &'static str,
-    words: &'static [&'static str],
-    default: i64,
-) -> Entry {
-    Entry {
-        config,
-        name,
-        scope: Scope::Topic,
-        kind: Kind::Word(words),
-        default,
-    }
-}
-
-const fn of_broker(entry: Entry) -> Entry {
+const fn broker(name: &'static str, kind: Kind, default: i64) -> Entry {
     Entry {
         scope: Scope::Broker,
-        ..entry
+        ..topic(name, kind, default)
     }
 }
 
-/// Every config there is, sorted by name within its scope; the order is that of [`Config`].
-pub(super) const TABLE: [Entry; 31] = [
-    word(Config::CleanupPolicy, "cleanup.policy", CLEANUP_POLICIES, 0),
-    word(
-        Config::CompressionType,
-        "compression.type",
-        COMPRESSION_TYPES,
-        0,
-    ),
-    number(
-        Config::DeleteRetentionMs,
-        "delete.retention.ms",
-        0,
-        i64::MAX,
-        DAY_MS,
-    ),
-    number(
-        Config::FileDeleteDelayMs,
-        "file.delete.delay.ms",
-        0,
-        i64::MAX,
-        60_000,
-    ),
-    number(
-        Config::FlushMessages,
-        "flush.messages",
-        1,
-        i64::MAX,
-        i64::MAX,
-    ),
-    number(Config::FlushMs, "flush.ms", 0, i64::MAX, i64::MAX),
-    number(
-        Config::IndexIntervalBytes,
-        "index.interval.bytes",
-        0,
-        INT_MAX,
-        4096,
-    ),
-    number(
-        Config::MaxCompactionLagMs,
-        "max.compaction.lag.ms",
-        1,
-        i64::MAX,
-        i64::MAX,
-    ),
-    number(
-        Config::MaxMessageBytes,
-        "max.message.bytes",
-        0,
-        INT_MAX,
-        PAYLOAD_BYTES_DEFAULT as i64,
-    ),
-    number(
-        Config::TimestampAfterMaxMs,
-        "message.timestamp.after.max.ms",
-        0,
-        i64::MAX,
-        3_600_000,
-    ),
-    number(
-        Config::TimestampBeforeMaxMs,
-        "message.timestamp.before.max.ms",
-        0,
-        i64::MAX,
-        i64::MAX,
-    ),
-    word(
-        Config::TimestampType,
-        "message.timestamp.type",
-        TIMESTAMP_TYPES,
-        0,
-    ),
-    Entry {
-        config: Config::MinCleanableDirtyRatio,
-        name: "min.cleanable.dirty.ratio",
-        scope: Scope::Topic,
-        kind: Kind::Ratio,
-        default: HALF,
-    },
-    number(
-        Config::MinCompactionLagMs,
-        "min.compaction.lag.ms",
-        0,
-        i64::MAX,
-        0,
-    ),
-    number(
-        Config::MinInsyncReplicas,
-        "min.insync.replicas",
-        1,
-        INT_MAX,
-        1,
-    ),
-    word(Config::Preallocate, "preallocate", FALSE_TRUE, 0),
-    number(Config::RecordVersion, "record.version", 1, 3, 2),
-    number(Config::RetentionBytes, "retention.bytes", -1, i64::MAX, -1),
-    number(Config::RetentionMs, "retention.ms", -1, i64::MAX, WEEK_MS),
-    number(Config::SegmentBytes, "segment.bytes", 14, INT_MAX, 1 << 30),
-    number(
-        Config::SegmentIndexBytes,
-        "segment.index.bytes",
-        24,
-        INT_MAX,
-        10 << 20,
-    ),
-    number(Config::SegmentJitterMs, "segment.jitter.ms", 0, i64::MAX, 0),
-    number(Config::SegmentMs, "segment.ms", 1, i64::MAX, WEEK_MS),
-    word(
-        Config::UncleanLeaderElectionEnable,
-        "unclean.leader.election.enable",
-        FALSE_TRUE,
-        0,
-    ),
-    of_broker(word(
-        Config::AutoCreateTopicsEnable,
-        "auto.create.topics.enable",
-        FALSE_TRUE,
-        1,
-    )),
-    of_broker(number(
-        Config::CleanerBackoffMs,
-        "log.cleaner.backoff.ms",
-        0,
-        i64::MAX,
-        15_000,
-    )),
-    of_broker(number(
-        Config::CleanerDedupeBufferSize,
-        "log.cleaner.dedupe.buffer.size",
-        1024,
-        i64::MAX,
-        128 << 20,
-    )),
-    of_broker(number(
-        Config::InitialTaskDelayMs,
-        "log.initial.task.delay.ms",
-        0,
-        i64::MAX,
-        30_000,
-    )),
-    of_broker(number(
-        Config::RetentionCheckIntervalMs,
-        "log.retention.check.interval.ms",
-        1,
-        i64::MAX,
-        300_000,
-    )),
-    of_broker(number(
-        Config::NumPartitions,
-        "num.partitions",
-        1,
-        INT_MAX,
-        1,
-    )),
-    of_broker(number(
-        Config::OffsetsRetentionMinutes,
-        "offsets.retention.minutes",
-        1,
-        INT_MAX,
-        7 * 24 * 60,
-    )),
+/// Every setting with its kind and default, sorted by name within its scope.
+#[rustfmt::skip]
+pub(super) const TABLE: &[Entry] = &[
+    topic("cleanup.policy", Kind::List(CLEANUP_POLICIES), 0)
+        .is(Config::CleanupPolicy).on_broker(Some("log.cleanup.policy")),
+    topic("compression.gzip.level", number(-1, 9), -1),
+    topic("compression.lz4.level", number(1, 17), 9),
+    topic("compression.type", Kind::Word(COMPRESSION_TYPES), 0).is(Config::CompressionType),
+    topic("compression.zstd.level", number(-131_072, 22), 3),
+    topic("delete.retention.ms", number(0, i64::MAX), DAY_MS)
+        .is(Config::DeleteRetentionMs).on_broker(Some("log.cleaner.delete.retention.ms")),
+    topic("file.delete.delay.ms", number(0, i64::MAX), 60_000)
+        .is(Config::FileDeleteDelayMs).on_broker(Some("log.segment.delete.delay.ms")),
+    topic("flush.messages", number(1, i64::MAX), i64::MAX)
+        .is(Config::FlushMessages).on_broker(Some("log.flush.interval.messages")),
+    topic("flush.ms", number(0, i64::MAX), i64::MAX)
+        .is(Config::FlushMs).on_broker(Some("log.flush.interval.ms")),
+    topic("follower.replication.throttled.replicas", Kind::Replicas, 0).on_broker(None),
+    topic("index.interval.bytes", number(0, INT_MAX), 4096)
+        .is(Config::IndexIntervalBytes).on_broker(Some("log.index.interval.bytes")),
+    topic("leader.replication.throttled.replicas", Kind::Replicas, 0).on_broker(None),
+    topic("local.retention.bytes", number(-2, i64::MAX), -2)
+        .on_broker(Some("log.local.retention.bytes")),
+    topic("local.retention.ms", number(-2, i64::MAX), -2)
+        .on_broker(Some("log.local.retention.ms")),
+    topic("max.compaction.lag.ms", number(1, i64::MAX), i64::MAX)
+        .is(Config::MaxCompactionLagMs).on_broker(Some("log.cleaner.max.compaction.lag.ms")),
+    topic("max.message.bytes", number(0, INT_MAX), PAYLOAD_BYTES_DEFAULT as i64)
+        .is(Config::MaxMessageBytes).on_broker(Some("message.max.bytes")),
+    topic("message.timestamp.after.max.ms", number(0, i64::MAX), 3_600_000)
+        .is(Config::TimestampAfterMaxMs).on_broker(Some("log.message.timestamp.after.max.ms")),
+    topic("message.timestamp.before.max.ms", number(0, i64::MAX), i64::MAX)
+        .is(Config::TimestampBeforeMaxMs).on_broker(Some("log.message.timestamp.before.max.ms")),
+    topic("message.timestamp.type", Kind::Word(TIMESTAMP_TYPES), 0)
+        .is(Config::TimestampType).on_broker(Some("log.message.timestamp.type")),
+    topic("min.cleanable.dirty.ratio", Kind::Ratio, HALF)
+        .is(Config::MinCleanableDirtyRatio).on_broker(Some("log.cleaner.min.cleanable.ratio")),
+    topic("min.compaction.lag.ms", number(0, i64::MAX), 0)
+        .is(Config::MinCompactionLagMs).on_broker(Some("log.cleaner.min.compaction.lag.ms")),
+    topic("min.insync.replicas", number(1, INT_MAX), 1).is(Config::MinInsyncReplicas),
+    topic("preallocate", Kind::Boolean, 0)
+        .is(Config::Preallocate).on_broker(Some("log.preallocate")),
+    topic("record.version", number(1, 3), 2).is(Config::RecordVersion),
+    topic("remote.log.copy.disable", Kind::Boolean, 0).on_broker(None),
+    topic("remote.log.delete.on.disable", Kind::Boolean, 0).on_broker(None),
+    topic("remote.storage.enable", Kind::Boolean, 0).on_broker(None),
+    topic("retention.bytes", number(-1, i64::MAX), -1)
+        .is(Config::RetentionBytes).on_broker(Some("log.retention.bytes")),
+    topic("retention.ms", number(-1, i64::MAX), WEEK_MS)
+        .is(Config::RetentionMs).on_broker(Some("log.retention.ms")),
+    topic("segment.bytes", number(14, INT_MAX), 1 << 30)
+        .is(Config::SegmentBytes).on_broker(Some("log.segment.bytes")),
+    topic("segment.index.bytes", number(24, INT_MAX), 10 << 20)
+        .is(Config::SegmentIndexBytes).on_broker(Some("log.index.size.max.bytes")),
+    topic("segment.jitter.ms", number(0, i64::MAX), 0)
+        .is(Config::SegmentJitterMs).on_broker(Some("log.roll.jitter.ms")),
+    topic("segment.ms", number(1, i64::MAX), WEEK_MS)
+        .is(Config::SegmentMs).on_broker(Some("log.roll.ms")),
+    topic("unclean.leader.election.enable", Kind::Boolean, 0).is(Config::UncleanLeaderElectionEnable),
+    broker("auto.create.topics.enable", Kind::Boolean, 1).is(Config::AutoCreateTopicsEnable),
+    broker("log.cleaner.backoff.ms", number(0, i64::MAX), 15_000).is(Config::CleanerBackoffMs),
+    broker("log.cleaner.dedupe.buffer.size", number(1024, i64::MAX), 128 << 20).is(Config::CleanerDedupeBufferSize),
+    broker("log.initial.task.delay.ms", number(0, i64::MAX), 30_000).is(Config::InitialTaskDelayMs),
+    broker("log.retention.check.interval.ms", number(1, i64::MAX), 300_000).is(Config::RetentionCheckIntervalMs),
+    broker("num.partitions", number(1, INT_MAX), 1).is(Config::NumPartitions),
+    broker("offsets.retention.minutes", number(1, INT_MAX), 7 * 24 * 60).is(Config::OffsetsRetentionMinutes),
 ];
 
 /// 0.5, as a ratio is kept.
@@ -326,8 +217,30 @@ const SIZES: &[(&str, i64)] = &[
 ];
 
 impl Entry {
+    const fn is(self, config: Config) -> Self {
+        Self {
+            config: Some(config),
+            ..self
+        }
+    }
+
+    const fn on_broker(self, broker_name: Option<&'static str>) -> Self {
+        Self {
+            broker_name,
+            ..self
+        }
+    }
+
+    /// Whether its broker-wide value can be changed at runtime.
+    pub(super) fn has_runtime_default(&self) -> bool {
+        self.scope == Scope::Topic
+            && self.broker_name.is_some()
+            && self.config != Some(Config::RecordVersion)
+    }
+
     /// The value that the text means, with or without a unit; `None` where the config does not take it.
-    pub(super) fn parse(&self, text: &str) -> Option<i64> {
+    pub(super) fn parse(&self, text: &str) -> Option<Value> {
+        let text = text.trim();
         let plain = self.kind.parse(text);
         plain.or_else(|| {
             let (digits, factor) = self.units().iter().find_map(|(unit, factor)| {
@@ -359,58 +272,4 @@ impl Entry {
         };
         self.kind.allowed() + &with
     }
-}
-
-impl Kind {
-    /// The value that the text means; `None` where it is none of this kind.
-    fn parse(self, text: &str) -> Option<i64> {
-        match self {
-            Self::Number { min, max } => {
-                let is_plain = is_digits(text) || text == "-1";
-                let value = text.parse().ok().filter(|_| is_plain)?;
-                (min..=max).contains(&value).then_some(value)
-            }
-            Self::Ratio => {
-                let (whole, part) = text.split_once('.').unwrap_or((text, "0"));
-                let is_plain = is_digits(whole) && is_digits(part);
-                let value: f64 = text.parse().ok().filter(|_| is_plain)?;
-                (0.0..=1.0)
-                    .contains(&value)
-                    .then(|| value.to_bits().cast_signed())
-            }
-            Self::Word(words) => {
-                let place = words.iter().position(|&word| word == text)?;
-                i64::try_from(place).ok()
-            }
-        }
-    }
-
-    /// The text that means the value.
-    pub(super) fn show(self, value: i64) -> String {
-        match self {
-            Self::Number { .. } => value.to_string(),
-            Self::Ratio => f64::from_bits(value.cast_unsigned()).to_string(),
-            Self::Word(words) => {
-                let word = usize::try_from(value)
-                    .ok()
-                    .and_then(|place| words.get(place));
-                word.map(ToString::to_string).unwrap_or_default()
-            }
-        }
-    }
-
-    fn allowed(self) -> String {
-        match self {
-            Self::Number { min: -1, max } => {
-                format!("a plain number from -1 to {max}, -1 for no limit")
-            }
-            Self::Number { min, max } => format!("a plain number from {min} to {max}"),
-            Self::Ratio => "a decimal from 0 to 1, as in 0.25".to_owned(),
-            Self::Word(words) => words.join(" or "),
-        }
-    }
-}
-
-fn is_digits(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
 }

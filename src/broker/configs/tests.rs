@@ -6,7 +6,7 @@
     reason = "a test may panic"
 )]
 
-use super::table::Kind;
+use super::value::Kind;
 use super::*;
 
 fn topic(name: &str, value: &str) -> Result<Overrides, ApiError> {
@@ -18,9 +18,10 @@ fn broker(name: &str, value: &str) -> Result<Overrides, ApiError> {
 }
 
 #[test]
-fn the_table_is_in_the_order_of_the_enum_and_of_the_names() {
-    for (place, entry) in TABLE.iter().enumerate() {
-        assert_eq!(entry.config as usize, place, "{}", entry.name);
+fn the_table_is_sorted_and_has_each_public_config() {
+    let configs = TABLE.iter().filter_map(|entry| entry.config);
+    assert!(configs.map(|config| config as usize).eq(0..31));
+    for entry in TABLE {
         if let Kind::Number { min, max } = entry.kind {
             assert!((min..=max).contains(&entry.default), "{}", entry.name);
         }
@@ -36,13 +37,13 @@ fn the_table_is_in_the_order_of_the_enum_and_of_the_names() {
 
 #[test]
 fn each_number_is_taken_at_its_ends_and_refused_beyond_them() {
-    for entry in &TABLE {
+    for entry in TABLE {
         let Kind::Number { min, max } = entry.kind else {
             continue;
         };
         for good in [min, max] {
             let overrides = broker(entry.name, &good.to_string()).expect("in range");
-            assert_eq!(overrides.value(entry.config), Some(good));
+            assert_eq!(overrides.values[entry.name], Value::Number(good));
         }
         for bad in [i128::from(min) - 1, i128::from(max) + 1] {
             let error = broker(entry.name, &bad.to_string()).expect_err("out of range");
@@ -91,28 +92,23 @@ fn a_time_and_a_size_may_have_a_unit() {
 fn values_that_are_none_are_refused_by_name() {
     for (name, value) in [
         ("segment.bytes", ""),
-        ("segment.bytes", "+100"),
         ("segment.bytes", "-1"),
         ("segment.bytes", "1e6"),
-        ("segment.bytes", " 100"),
         ("segment.bytes", "0x10"),
         ("record.version", "4"),
         ("record.version", "0"),
         ("message.timestamp.type", "createtime"),
         ("message.timestamp.type", ""),
-        ("cleanup.policy", "compact, delete"),
-        ("cleanup.policy", "compact,compact"),
-        ("cleanup.policy", ""),
+        ("cleanup.policy", "compact,"),
+        ("remote.storage.enable", "TRUE"),
+        ("leader.replication.throttled.replicas", "0:1\ndeleted=true"),
         ("segment.byte", "100"),
         ("", "1"),
         ("retention.ms", "-2"),
-        ("retention.ms", "-01"),
         ("retention.bytes", "-"),
         ("file.delete.delay.ms", "-1"),
         ("min.cleanable.dirty.ratio", "1.01"),
         ("min.cleanable.dirty.ratio", "-0.1"),
-        ("min.cleanable.dirty.ratio", ".5"),
-        ("min.cleanable.dirty.ratio", "1e-1"),
         ("min.cleanable.dirty.ratio", "NaN"),
         ("max.compaction.lag.ms", "0"),
         ("log.cleaner.backoff.ms", "5"),
@@ -271,4 +267,58 @@ fn the_least_lag_is_not_over_the_most() {
         error.message.contains("max.compaction.lag.ms=10"),
         "{error}"
     );
+}
+
+#[test]
+fn kafkas_spellings_are_stored_in_canonical_form() {
+    for (name, text, stored) in [
+        ("segment.bytes", " +100\n", "100"),
+        ("cleanup.policy", "compact, delete", "compact,delete"),
+        ("cleanup.policy", "compact,compact", "compact"),
+        ("preallocate", "False", "false"),
+        ("min.cleanable.dirty.ratio", "1.0E-4", "0.0001"),
+        ("min.cleanable.dirty.ratio", ".5d", "0.5"),
+        ("local.retention.ms", "-2", "-2"),
+        (
+            "leader.replication.throttled.replicas",
+            "0:1,\n1:1",
+            "0:1,1:1",
+        ),
+        ("follower.replication.throttled.replicas", "", ""),
+    ] {
+        let found: Vec<_> = topic(name, text).unwrap().iter().collect();
+        assert_eq!(found, [(name, stored.to_owned())]);
+    }
+    assert_eq!(broker("log.roll.ms", "5"), topic("segment.ms", "5"));
+}
+
+#[test]
+fn an_empty_cleanup_policy_neither_deletes_nor_compacts() {
+    let own = topic("cleanup.policy", "").unwrap();
+    let broker = broker("retention.bytes", "1").unwrap();
+    let config = InForce {
+        broker: &broker,
+        topic: Some(&own),
+    }
+    .log_config();
+    assert_eq!((config.retention_ms, config.retention_bytes), (-1, -1));
+    assert!(!config.cleanup.compacts());
+    assert!(own.needs_format_3() && !broker.needs_format_3());
+}
+
+#[test]
+fn an_unknown_name_gets_a_suggestion() {
+    for name in [
+        "retension.ms",
+        "RETENTION_MS",
+        "retention",
+        "log.retention.hours",
+    ] {
+        assert_eq!(
+            topic(name, "1").unwrap_err().message,
+            format!("unknown setting '{name}'; did you mean 'retention.ms'?")
+        );
+    }
+    let message = topic("colour", "1").unwrap_err().message;
+    assert!(message.contains("the settings are cleanup.policy, "));
 }

@@ -4,11 +4,11 @@
 
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, Response, Target, counted};
 use crate::fs::Fs;
-use crate::storage::data_dir::{CreateError, TopicFile};
+use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3, TopicFile};
 use crate::storage::{Error, Log, StartFrom};
 
 use super::lifecycle::{Growth, topic_file};
-use crate::broker::configs::Overrides;
+use crate::broker::configs::{Defaults, InForce, Level, Overrides};
 use crate::broker::partition::{Before, Partition};
 use crate::broker::read::tail::Position;
 use crate::broker::registry::{FlushRule, TopicId, check_own_name};
@@ -28,6 +28,7 @@ impl<F: Fs> Broker<F> {
         let (id, topic) = self.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
         self.in_force(Some(&overrides)).check()?;
+        self.allow_settings(&overrides)?;
         let count = topic.partition_count();
         let old = topic_file((&topic.name, topic.uuid), count, &topic.overrides);
         let new = topic_file((&topic.name, topic.uuid), count, &overrides);
@@ -35,21 +36,82 @@ impl<F: Fs> Broker<F> {
             self.take_back_change(id, &old);
             return Err(errors::of_system(&error));
         }
-        self.abort_cleaning(id, now.mono);
+        if let Some(topic) = self.topics.get_mut(id) {
+            topic.is_doubtful = false;
+        }
         self.put_in_force(id, overrides, now);
         log::info!("altered topic={}", new.name);
         Ok(Response::Done)
     }
 
+    /// The broker-wide defaults after these changes, if they suit every topic. Changes nothing.
+    pub(in crate::broker) fn altered_defaults(
+        &self,
+        level: Level,
+        changes: &[(&str, &str)],
+    ) -> Result<Defaults, ApiError> {
+        let altered = self.defaults_by_source.altered(level, changes)?;
+        let broker = &altered.merged();
+        let check = |topic| InForce { broker, topic }.check();
+        check(None)?;
+        for topic in self.topics.iter() {
+            check(Some(&topic.overrides)).map_err(|error| {
+                ApiError::new(error.code, format!("for one topic, {}", error.message))
+            })?;
+        }
+        Ok(altered)
+    }
+
+    /// Stores broker-wide defaults durably, then applies them to all topics.
+    pub(in crate::broker) fn set_defaults(
+        &mut self,
+        new: Defaults,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        // Partitions that are being created have the old defaults.
+        self.complete_makings(now);
+        let (files, text) = (self.data_dir.checkpoints(), new.text());
+        let path = self.data_dir.root().join(DEFAULTS);
+        if !text.is_empty() {
+            files
+                .raise_format(FORMAT_3, "broker-wide defaults")
+                .map_err(|error| errors::of_system(&error))?;
+        }
+        if let Err(error) = files.replace_text(&path, &text) {
+            if let Err(error) = files.replace_text(&path, &self.defaults_by_source.text()) {
+                log::error!("a refused change of defaults may apply after a restart: {error}");
+            }
+            return Err(errors::of_system(&error));
+        }
+        log::info!(
+            "altered defaults: [{}]",
+            text.trim_end().replace('\n', ", ")
+        );
+        self.defaults = new.merged();
+        self.defaults_by_source = new;
+        let topics = self.topics.iter().filter_map(|topic| {
+            Some((
+                self.topics.find(topic.name.as_bytes())?,
+                topic.overrides.clone(),
+            ))
+        });
+        for (id, overrides) in topics.collect::<Vec<_>>() {
+            self.put_in_force(id, overrides, now);
+        }
+        Ok(())
+    }
+
     /// Lets a topic and its logs act on new configs.
     fn put_in_force(&mut self, id: TopicId, overrides: Overrides, now: Now) {
+        self.abort_cleaning(id, now.mono);
         let in_force = self.in_force(Some(&overrides));
         let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
+        let max_age_ms = in_force.max_age_ms();
         let Some(topic) = self.topics.get_mut(id) else {
             return;
         };
         (topic.overrides, topic.flush) = (overrides, flush);
-        topic.is_doubtful = false;
+        topic.max_age_ms = max_age_ms;
         if config.cleanup.compacts() {
             self.cleaner.wake(now.mono);
         }

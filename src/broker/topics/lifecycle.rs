@@ -88,6 +88,7 @@ impl<F: Fs> Broker<F> {
         self.check_owner(now)?;
         self.check_served(name.as_bytes())?;
         self.check_limits(name, partitions, Growth::Topic)?;
+        self.allow_settings(overrides)?;
         self.free_name(name)
             .map_err(|error| errors::of_system(&error))?;
         self.forget_durably(name, now)?;

@@ -210,6 +210,7 @@ impl<F: Fs> Broker<F> {
     ) -> TopicId {
         let in_force = self.in_force(Some(&overrides));
         let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
+        let max_age_ms = in_force.max_age_ms();
         if config.cleanup.compacts() {
             self.cleaner.wake(now.mono);
         }
@@ -224,6 +225,7 @@ impl<F: Fs> Broker<F> {
             partitions: Vec::new(),
             sticky: Sticky::default(),
             flush,
+            max_age_ms,
             is_doubtful: false,
         };
         let id = self.topics.insert(topic);

@@ -12,12 +12,13 @@ use crate::api::{
     TopicSummary, Traffic,
 };
 use crate::fs::Fs;
+use crate::storage::data_dir::FORMAT_3;
 
-use super::Broker;
 use super::configs::Overrides;
 use super::partition::Partition;
 use super::registry::{Topic, TopicId, check_own_name};
 use super::write::append::ensure_spare;
+use super::{Broker, errors};
 
 impl<F: Fs> Broker<F> {
     /// The topic of an append that is not the one of the append before: made where it is missing, and then remembered.
@@ -35,6 +36,9 @@ impl<F: Fs> Broker<F> {
             None if self.in_force(None).creates_topics() => {
                 self.check_served(target.topic)?;
                 self.check_first_append(name, target.partition, payload, now)?;
+                if let Some(max_ms) = self.in_force(None).max_age_ms() {
+                    self.check_max_age(max_ms, payload, now)?;
+                }
                 self.check_owner(now)?;
                 ensure_spare(&self.data_dir)?;
                 let partitions = self.in_force(None).partitions();
@@ -52,6 +56,18 @@ impl<F: Fs> Broker<F> {
         };
         self.topics.set_last(id);
         Ok(id)
+    }
+
+    /// Raises the directory's format if a topic file with these overrides needs it.
+    fn allow_settings(&self, overrides: &Overrides) -> Result<(), ApiError> {
+        if !overrides.needs_format_3() {
+            return Ok(());
+        }
+        let raised = self
+            .data_dir
+            .checkpoints()
+            .raise_format(FORMAT_3, "topic settings of Kafka 4");
+        raised.map_err(|error| errors::of_system(&error))
     }
 
     /// TOPICS.

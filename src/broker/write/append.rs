@@ -39,7 +39,10 @@ impl<F: Fs> Broker<F> {
         more: impl Iterator<Item = PlainRecord<'p>>,
         now: Now,
     ) -> (Option<Run>, Option<ApiError>) {
-        let prepared = self.prepare_append(now, |broker| broker.route(target, first, now));
+        let prepared = self.prepare_append(now, |broker| {
+            let route = broker.route(target, first, now)?;
+            broker.check_age(route.key, first, now).map(|()| route)
+        });
         let (run, error) = match prepared {
             Ok(route) => self.append_run(route, first, more, now),
             Err(error) => (None, Some(error)),

@@ -3,8 +3,8 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    ApiError, AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Run, Target,
-    counted, quoted,
+    ApiError, AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, Run,
+    Target, counted, quoted,
 };
 use crate::broker::{Broker, errors, is_internal};
 use crate::format::batch::{BatchHead, BatchRecords, Refusal, admit};
@@ -71,6 +71,15 @@ impl<F: Fs> Broker<F> {
         head: &BatchHead,
         now: Now,
     ) -> Result<AppendedBatch, BatchRefusal> {
+        let payload = Payload::Encoded {
+            count: head.count.cast_unsigned(),
+            bytes: batch,
+        };
+        self.check_age(key, &payload, now)
+            .map_err(|error| BatchRefusal {
+                fault: BatchFault::Timestamp,
+                ..error.into()
+            })?;
         let must_upgrade = self.must_upgrade(target, key, batch, now)?;
         self.prepare_append(now, |broker| {
             let (id, topic) = broker.find_topic(target.topic)?;
@@ -133,14 +142,16 @@ impl<F: Fs> Broker<F> {
         if partition.log.config().record_version == Layout::V3 || partition.log.is_read_only() {
             return Ok(false);
         }
-        let layout = partition.log.config().record_version;
         let topic = self.topics.get(partition.topic);
         let mut own = topic.iter().flat_map(|topic| topic.overrides.iter());
         if own.any(|(name, _)| name == RECORD_VERSION) {
             let name = quoted(target.topic);
             return Err(BatchRefusal {
                 fault: BatchFault::Layout,
-                ..errors::holds_no(&name, layout, "batches").into()
+                message: format!(
+                    "topic {name} has a record.version that holds no batches; set record.version=3 on the topic"
+                ),
+                records: Vec::new(),
             });
         }
         drop(own);

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+mod age;
 pub(super) mod append;
 mod batches;
 pub(super) mod durability;

@@ -179,9 +179,14 @@ apis! {
     35 DescribeLogDirs 1..=5 flexible from 2, cluster::DescribeLogDirsRequest<'a> => DescribeLogDirsResponse<'a>;
     37 CreatePartitions 0..=3 flexible from 2, topics::CreatePartitionsRequest<'a> => CreatePartitionsResponse<'a>;
     42 DeleteGroups 0..=2 flexible from 2, groups::DeleteGroupsRequest<'a> => DeleteGroupsResponse<'a>;
+    43 ElectLeaders 0..=2 flexible from 2, admin::ElectLeadersRequest<'a> => ElectLeadersResponse<'a>;
     44 IncrementalAlterConfigs 0..=1 flexible from 1, configs::IncrementalAlterConfigsRequest<'a> => IncrementalAlterConfigsResponse<'a>;
+    46 ListPartitionReassignments 0..=0 flexible from 0, admin::ListPartitionReassignmentsRequest<'a> => ListPartitionReassignmentsResponse<'a>;
     47 OffsetDelete 0..=0 flexible from NEVER, offsets::OffsetDeleteRequest<'a> => OffsetDeleteResponse<'a>;
+    55 DescribeQuorum 0..=2 flexible from 0, admin::DescribeQuorumRequest<'a> => DescribeQuorumResponse<'a>;
     60 DescribeCluster 0..=2 flexible from 0, cluster::DescribeClusterRequest => DescribeClusterResponse<'a>;
+    74 ListConfigResources 0..=1 flexible from 0, admin::ListConfigResourcesRequest => ListConfigResourcesResponse<'a>;
+    75 DescribeTopicPartitions 0..=0 flexible from 0, admin::DescribeTopicPartitionsRequest<'a> => DescribeTopicPartitionsResponse<'a>;
 }
 
 impl ApiVersionsResponse<'_> {

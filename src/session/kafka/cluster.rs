@@ -11,8 +11,8 @@ use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::{
     ApiVersionsRequest, ApiVersionsResponse, Coordinator, DescribeClusterBroker,
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
-    DescribeLogDirsResponse, FindCoordinatorRequest, FindCoordinatorResponse, LogDirPartition,
-    LogDirResult, LogDirTopicResult,
+    DescribeLogDirsResponse, FinalizedFeature, FindCoordinatorRequest, FindCoordinatorResponse,
+    LogDirPartition, LogDirResult, LogDirTopicResult, SupportedFeature,
 };
 
 use super::errors::code_of;
@@ -20,6 +20,12 @@ use super::{Client, Context, NODE_ID, Served};
 
 /// Transactions are not served. This is the refusal that clients do not try again after.
 const TRANSACTION: i8 = 1;
+
+/// Kafka's features that the broker has, each at one fixed level.
+const FEATURES: &[(&str, i16)] = &[
+    // 4.3-IV0. Consoles derive Kafka's version from it.
+    ("metadata.version", 30),
+];
 
 impl Client {
     pub(super) fn api_versions<F: Fs>(
@@ -40,7 +46,22 @@ impl Client {
         if !name.is_empty() {
             self.software = format!("{name}-{version}");
         }
-        context.answer(&ApiVersionsResponse::served())
+        let supported = FEATURES.iter().map(|&(name, level)| SupportedFeature {
+            name,
+            min_version: level,
+            max_version: level,
+        });
+        let finalized = FEATURES.iter().map(|&(name, level)| FinalizedFeature {
+            name,
+            min_version_level: level,
+            max_version_level: level,
+        });
+        context.answer(&ApiVersionsResponse {
+            supported_features: supported.collect(),
+            finalized_features_epoch: 0,
+            finalized_features: finalized.collect(),
+            ..ApiVersionsResponse::served()
+        })
     }
 
     pub(super) fn find_coordinator<F: Fs>(

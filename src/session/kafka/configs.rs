@@ -1,14 +1,16 @@
-//! Configs: what a topic or the broker acts on, and what may be changed.
-//!
-//! Most names are Kafka's own. Those that mean nothing on one node are stored and shown, so that programs that set them work.
+//! Describes, lists and alters the settings of topics and of the broker.
 
-#![forbid(unsafe_code)]
+use std::collections::HashSet;
 
-use crate::api::{ConfigSource, ErrorCode as Word, Request as Ask, RequestError};
+use crate::api::{Code, ErrorCode as Word, Request as Ask, RequestError, quoted};
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
+use crate::broker::configs::{DEFAULT, Level, Setting, Source, Type};
 use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::admin::{
+    ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
+};
 use crate::protocol::wire::messages::configs::{
     AlterConfigsRequest, AlterConfigsResponse, AlterConfigsResult, ConfigChange, ConfigSynonym,
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, DescribedConfig,
@@ -16,215 +18,156 @@ use crate::protocol::wire::messages::configs::{
 };
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
 
-use super::errors::code_of;
-use super::{Context, NODE_ID, Served, once};
+use super::errors::{code_of, message_of, refused};
+use super::{Context, NODE_ID, Refused, Served, once, unique};
 
 /// What makes a topic store batches as Kafka's clients send them.
 pub(super) const BATCHES: (&str, &str) = ("record.version", "3");
 
-/// Kinds of resources.
+/// Resource types.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
+const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+const GROUP: i8 = 32;
 
-/// Where a value comes from, in Kafka's numbers.
-const OF_TOPIC: i8 = 1;
-const OF_BROKER: i8 = 4;
-const BUILT_IN: i8 = 5;
-
-/// What an incremental change does.
+/// Operations of an incremental change.
 const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-/// The broker's name for the default of a topic's config, where it is not the same.
-const BROKER_NAMES: &[(&str, &str)] = &[
-    ("cleanup.policy", "log.cleanup.policy"),
-    ("delete.retention.ms", "log.cleaner.delete.retention.ms"),
-    ("file.delete.delay.ms", "log.segment.delete.delay.ms"),
-    ("flush.messages", "log.flush.interval.messages"),
-    ("flush.ms", "log.flush.interval.ms"),
-    ("index.interval.bytes", "log.index.interval.bytes"),
-    ("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms"),
-    ("max.message.bytes", "message.max.bytes"),
-    (
-        "message.timestamp.after.max.ms",
-        "log.message.timestamp.after.max.ms",
-    ),
-    (
-        "message.timestamp.before.max.ms",
-        "log.message.timestamp.before.max.ms",
-    ),
-    ("message.timestamp.type", "log.message.timestamp.type"),
-    (
-        "min.cleanable.dirty.ratio",
-        "log.cleaner.min.cleanable.ratio",
-    ),
-    ("min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms"),
-    ("preallocate", "log.preallocate"),
-    ("retention.bytes", "log.retention.bytes"),
-    ("retention.ms", "log.retention.ms"),
-    ("segment.bytes", "log.segment.bytes"),
-    ("segment.index.bytes", "log.index.size.max.bytes"),
-    ("segment.jitter.ms", "log.roll.jitter.ms"),
-    ("segment.ms", "log.roll.ms"),
-];
+/// Names with their new values; `None` removes an override.
+type Changes<'a> = Vec<(&'a str, Option<String>)>;
 
-/// The kinds of values that are no `long`, in Kafka's numbers.
-const KINDS: &[(&str, i8)] = &[
-    ("auto.create.topics.enable", 1),
-    ("cleanup.policy", 7),
-    ("compression.type", 2),
-    ("default.replication.factor", 3),
-    ("index.interval.bytes", 3),
-    ("max.message.bytes", 3),
-    ("message.timestamp.type", 2),
-    ("min.cleanable.dirty.ratio", 6),
-    ("min.insync.replicas", 3),
-    ("node.id", 3),
-    ("num.partitions", 3),
-    ("offsets.retention.minutes", 3),
-    ("preallocate", 1),
-    ("record.version", 3),
-    ("segment.bytes", 3),
-    ("segment.index.bytes", 3),
-    ("unclean.leader.election.enable", 1),
-];
-const LONG: i8 = 5;
-
-/// A config as the responses need it.
-#[derive(Debug)]
-pub(super) struct Described {
-    /// Kafka's name for it on this kind of resource.
-    name: &'static str,
-    value: String,
-    /// In Kafka's numbers.
-    source: i8,
-    kind: i8,
-    read_only: bool,
-    /// The broker's config that gives topics their default.
-    synonym: Option<&'static str>,
-    /// What a topic would have without its own value, and where that comes from.
-    default: Option<(String, i8)>,
+/// Something that has settings.
+#[derive(Debug, Clone, Copy)]
+enum Entity<'a> {
+    Topic(&'a [u8]),
+    Node(Level),
 }
 
-impl Described {
-    fn new((name, value, source): (&'static str, String, ConfigSource)) -> Self {
-        let is_of_topic = |(topic, _): &&(&str, &str)| *topic == name;
-        let synonym = BROKER_NAMES.iter().find(is_of_topic);
-        Self {
-            name,
-            value,
-            source: number_of(source),
-            kind: KINDS
-                .iter()
-                .find(|(known, _)| *known == name)
-                .map_or(LONG, |(_, kind)| *kind),
-            // Kafka knows no such config: programs that copy a topic to another cluster leave out what is read-only.
-            read_only: name == BATCHES.0,
-            synonym: synonym.map(|(_, broker)| *broker),
-            default: None,
+impl<'a> Entity<'a> {
+    fn new(kind: i8, name: &'a str) -> Result<Self, RequestError> {
+        match kind {
+            TOPIC => Ok(Self::Topic(name.as_bytes())),
+            BROKER if name.is_empty() => Ok(Self::Node(Level::Cluster)),
+            BROKER if name.parse() == Ok(NODE_ID) => Ok(Self::Node(Level::Node)),
+            BROKER => Err(invalid_request(format!(
+                "there is one broker, {NODE_ID}, and no {}",
+                quoted(name.as_bytes())
+            ))),
+            _ => Err(invalid_request(format!(
+                "resources of type {kind} have no settings on this broker"
+            ))),
         }
     }
 
-    /// As the broker's own config: it changes only with a restart.
-    fn of_broker(mut self) -> Self {
-        self.name = self.synonym.take().unwrap_or(self.name);
-        self.read_only = true;
-        self
-    }
-
-    /// As `CreateTopics` shows it.
-    pub(super) fn created(&self) -> CreatableTopicConfigs<'_> {
-        CreatableTopicConfigs {
-            name: self.name,
-            value: Some(&self.value),
-            read_only: self.read_only,
-            config_source: self.source,
-            is_sensitive: false,
+    /// What permissions are checked on, and the source of the values that are set on the entity itself.
+    fn scope(self) -> (Resource<'a>, Source) {
+        match self {
+            Self::Topic(name) => (Resource::Topic(name), Source::Topic),
+            Self::Node(Level::Node) => (Resource::Cluster, Source::Node),
+            Self::Node(Level::Cluster) => (Resource::Cluster, Source::Cluster),
         }
     }
 
-    fn described(&self, with_synonyms: bool) -> DescribedConfig<'_> {
-        let broker_name = self.synonym.unwrap_or(self.name);
-        let is_own = self.source == OF_TOPIC;
-        let name = if is_own { self.name } else { broker_name };
-        let in_force = (name, self.value.as_str(), self.source);
-        let default = self.default.as_ref();
-        let default = default.map(|(value, source)| (broker_name, value.as_str(), *source));
-        let synonyms = std::iter::once(in_force).chain(default);
-        DescribedConfig {
-            name: self.name,
-            value: Some(&self.value),
-            read_only: self.read_only,
-            config_source: self.source,
-            is_sensitive: false,
-            synonyms: synonyms
-                .filter(|_| with_synonyms)
-                .map(|(name, value, source)| ConfigSynonym {
-                    name,
-                    value: Some(value),
-                    source,
-                })
-                .collect(),
-            config_type: self.kind,
-            documentation: None,
+    fn settings<F: Fs>(self, caller: &Caller<'_, F>) -> Result<Vec<Setting>, RequestError> {
+        match self {
+            Self::Topic(name) => caller.topic_settings(name),
+            Self::Node(level) => broker_settings(level, caller),
+        }
+    }
+
+    fn alter<F: Fs>(
+        self,
+        configs: Vec<(&str, &str)>,
+        validate_only: bool,
+        caller: &mut Caller<'_, F>,
+    ) -> Result<(), RequestError> {
+        match self {
+            Self::Topic(topic) if validate_only => caller.check_alter(topic, &configs),
+            Self::Topic(topic) => caller.execute(&Ask::Alter { topic, configs }).map(drop),
+            // Kafka answers INVALID_REQUEST for a bad broker setting.
+            Self::Node(level) => caller
+                .alter_defaults(level, &configs, validate_only)
+                .map_err(|error| match error.code {
+                    Code::Api(Word::InvalidConfig) => invalid_request(error.message),
+                    _ => error,
+                }),
         }
     }
 }
 
-fn number_of(source: ConfigSource) -> i8 {
-    match source {
-        ConfigSource::Topic => OF_TOPIC,
-        ConfigSource::Broker => OF_BROKER,
-        ConfigSource::Default => BUILT_IN,
-    }
-}
-
-/// Every config of a topic.
-pub(super) fn of_topic<F: Fs>(
-    name: &str,
+fn broker_settings<F: Fs>(
+    level: Level,
     caller: &Caller<'_, F>,
-) -> Result<Vec<Described>, RequestError> {
-    let configs = caller.topic_configs(name.as_bytes())?;
-    let defaults = caller.configs();
-    let configs = configs.into_iter().map(|config| {
-        let mut described = Described::new(config);
-        if described.source == OF_TOPIC {
-            let default = defaults.iter().find(|(name, ..)| *name == described.name);
-            described.default =
-                default.map(|(_, value, source)| (value.clone(), number_of(*source)));
+) -> Result<Vec<Setting>, RequestError> {
+    let mut settings = caller.broker_settings()?;
+    if level == Level::Cluster {
+        for setting in &mut settings {
+            setting
+                .values
+                .retain(|(.., source)| *source != Source::Node);
         }
-        described
-    });
-    Ok(configs.collect())
-}
-
-/// Every config of the broker.
-fn of_broker<F: Fs>(name: &str, context: &Context<'_, F>) -> Result<Vec<Described>, RequestError> {
-    context
-        .caller
-        .check(Operation::DescribeConfigs, Resource::Cluster)?;
-    if !name.is_empty() && name != NODE_ID.to_string() {
-        let words = format!(
-            "there is one broker, {NODE_ID}, and no {}",
-            crate::api::quoted(name.as_bytes())
-        );
-        return Err(RequestError::new(Word::BadArgument, words));
     }
     let fixed = [
-        ("default.replication.factor", "1".to_owned()),
+        ("broker.id", Type::Int, NODE_ID.to_string()),
+        ("default.replication.factor", Type::Int, "1".to_owned()),
         (
             "log.dirs",
-            context.caller.settings().data_dir.display().to_string(),
+            Type::List,
+            caller.settings().data_dir.display().to_string(),
         ),
-        ("node.id", NODE_ID.to_string()),
+        ("node.id", Type::Int, NODE_ID.to_string()),
     ];
-    let fixed = fixed.map(|(name, value)| (name, value, ConfigSource::Default));
-    let configs = context.caller.configs().into_iter().chain(fixed);
-    Ok(configs
-        .map(|config| Described::new(config).of_broker())
-        .collect())
+    settings.extend(fixed.map(|(name, kind, value)| Setting {
+        name,
+        kind,
+        is_read_only: true,
+        values: vec![(name, value, Source::BuiltIn)],
+    }));
+    Ok(settings)
+}
+
+/// The value in force and its source.
+fn in_force(setting: &Setting) -> (&str, Source) {
+    setting
+        .values
+        .first()
+        .map_or(("", Source::BuiltIn), |(_, value, source)| (value, *source))
+}
+
+/// A setting as `CreateTopics` shows it.
+pub(super) fn created(setting: &Setting) -> CreatableTopicConfigs<'_> {
+    let (value, source) = in_force(setting);
+    CreatableTopicConfigs {
+        name: setting.name,
+        value: Some(value),
+        read_only: setting.is_read_only,
+        config_source: source as i8,
+        is_sensitive: false,
+    }
+}
+
+fn described(setting: &Setting, with_synonyms: bool) -> DescribedConfig<'_> {
+    let (value, source) = in_force(setting);
+    let synonyms = setting.values.iter().filter(|_| with_synonyms);
+    let synonyms = synonyms.map(|(name, value, source)| ConfigSynonym {
+        name,
+        value: Some(value),
+        source: *source as i8,
+    });
+    DescribedConfig {
+        name: setting.name,
+        value: Some(value),
+        read_only: setting.is_read_only,
+        config_source: source as i8,
+        is_sensitive: false,
+        synonyms: synonyms.collect(),
+        config_type: setting.kind as i8,
+        documentation: None,
+    }
 }
 
 pub(super) fn describe_configs<F: Fs>(
@@ -234,28 +177,33 @@ pub(super) fn describe_configs<F: Fs>(
     let resources = once(&request.resources, |resource| {
         (resource.resource_type, resource.resource_name)
     });
-    let mut found = Vec::new();
-    for resource in &resources {
-        let name = resource.resource_name;
-        found.push(match resource.resource_type {
-            TOPIC => of_topic(name, &context.caller),
-            BROKER => of_broker(name, context),
-            kind => Err(unknown_kind(kind)),
-        });
-    }
-    let results = resources.into_iter().zip(&found).map(|(resource, found)| {
-        // To name none is to ask for all, as null is.
+    let found = resources.iter().map(|resource| {
+        let entity = Entity::new(resource.resource_type, resource.resource_name)?;
+        let mut settings = entity.settings(&context.caller)?;
+        // An empty list asks for all, as null does.
         let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-        let is_asked = |config: &&Described| keys.is_empty() || keys.contains(&config.name);
-        let configs = found.iter().flatten().filter(is_asked);
+        settings.retain(|setting| keys.is_empty() || keys.contains(&setting.name));
+        if matches!(entity, Entity::Node(Level::Cluster)) {
+            // The default entity has only what is set on it.
+            settings.retain_mut(|setting| {
+                setting.values.truncate(1);
+                in_force(setting).1 == Source::Cluster
+            });
+        }
+        Ok(settings)
+    });
+    let found: Vec<Result<_, RequestError>> = found.collect();
+    let results = resources.into_iter().zip(&found).map(|(resource, found)| {
         let error = found.as_ref().err();
         DescribeConfigsResult {
             error_code: error.map_or(ErrorCode::NONE, code_of),
-            error_message: error.map(|error| error.message.as_str()),
+            error_message: error.map(message_of),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
-            configs: configs
-                .map(|config| config.described(request.include_synonyms))
+            configs: found
+                .iter()
+                .flatten()
+                .map(|setting| described(setting, request.include_synonyms))
                 .collect(),
         }
     });
@@ -265,34 +213,80 @@ pub(super) fn describe_configs<F: Fs>(
     })
 }
 
+pub(super) fn list_resources<F: Fs>(
+    request: &ListConfigResourcesRequest,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let types = match &request.resource_types[..] {
+        _ if context.call.version == 0 => &[CLIENT_METRICS][..],
+        [] => &[GROUP, BROKER, TOPIC],
+        types => types,
+    };
+    let found = resources(types, &context.caller);
+    let resources = found.iter().flatten().map(|(kind, name)| ConfigResource {
+        resource_name: name,
+        resource_type: *kind,
+    });
+    context.answer(&ListConfigResourcesResponse {
+        error_code: found.as_ref().err().copied().unwrap_or_default(),
+        config_resources: resources.collect(),
+        ..ListConfigResourcesResponse::default()
+    })
+}
+
+fn resources<F: Fs>(types: &[i8], caller: &Caller<'_, F>) -> Result<Vec<(i8, String)>, ErrorCode> {
+    caller
+        .check(Operation::DescribeConfigs, Resource::Cluster)
+        .map_err(|error| code_of(&error))?;
+    let mut found = Vec::new();
+    for &kind in once(types, |kind| *kind) {
+        match kind {
+            TOPIC => found.extend(
+                caller
+                    .topic_sizes()
+                    .map(|(name, _)| (kind, name.to_owned())),
+            ),
+            BROKER => found.push((kind, NODE_ID.to_string())),
+            BROKER_LOGGER | CLIENT_METRICS | GROUP => {}
+            _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
+        }
+    }
+    Ok(found)
+}
+
 pub(super) fn alter_configs<F: Fs>(
     request: &AlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
     let mut results = Vec::new();
-    for resource in &request.resources {
-        let configs = resource.configs.iter();
-        let wanted: Vec<(&str, String)> = configs
-            .filter_map(|config| Some((config.name, config.value?.to_owned())))
-            .collect();
+    for (resource, once) in unique(&request.resources, |one| {
+        (one.resource_type, one.resource_name)
+    }) {
         let place = (resource.resource_type, resource.resource_name);
-        results.push(change(place, request.validate_only, context, |current| {
-            // What is not named goes back to its default.
-            let others = current.iter().filter(|config| config.source == OF_TOPIC);
-            let others =
-                others.filter(|config| !wanted.iter().any(|(name, _)| *name == config.name));
-            let others = others.filter(|config| config.name != BATCHES.0);
-            let others = others.map(|config| (config.name.to_owned(), None));
-            let set = wanted
-                .iter()
-                .map(|(name, value)| ((*name).to_owned(), Some(value.clone())));
-            Ok(set.chain(others).collect())
-        }));
+        let wanted = |current: &[Setting], own| {
+            let named = resource.configs.iter();
+            let mut changes: Changes<'_> = named
+                .filter_map(|config| Some((config.name, Some(config.value?.to_owned()))))
+                .collect();
+            // Overrides that the request does not name are removed.
+            for setting in current {
+                if in_force(setting).1 == own
+                    && !setting.is_read_only
+                    && changes.iter().all(|(name, _)| *name != setting.name)
+                {
+                    changes.push((setting.name, None));
+                }
+            }
+            Ok(changes)
+        };
+        let result = once.and_then(|()| {
+            change(place, request.validate_only, &mut context.caller, wanted)
+                .map_err(|error| refused(&error))
+        });
+        results.push((place, result));
     }
-    let resources = request.resources.iter();
-    let places = resources.map(|resource| (resource.resource_type, resource.resource_name));
     context.answer(&AlterConfigsResponse {
-        responses: places.zip(&results).map(altered).collect(),
+        responses: results.iter().map(altered).collect(),
         ..AlterConfigsResponse::default()
     })
 }
@@ -302,107 +296,100 @@ pub(super) fn change_configs<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let mut results = Vec::new();
-    for resource in &request.resources {
+    for (resource, once) in unique(&request.resources, |one| {
+        (one.resource_type, one.resource_name)
+    }) {
         let place = (resource.resource_type, resource.resource_name);
-        results.push(change(place, request.validate_only, context, |current| {
-            let changes = resource.configs.iter();
-            changes.map(|change| changed(change, current)).collect()
-        }));
+        let wanted = |current: &[Setting], _| {
+            let changes = unique(&resource.configs, |change| change.name).into_iter();
+            let changes = changes.map(|(change, once)| match once {
+                Ok(()) => Ok((change.name, new_value(change, current)?)),
+                Err(_) => Err(invalid_request(format!(
+                    "{} is given twice; give it once",
+                    quoted(change.name.as_bytes())
+                ))),
+            });
+            changes.collect()
+        };
+        let result = once.and_then(|()| {
+            change(place, request.validate_only, &mut context.caller, wanted)
+                .map_err(|error| refused(&error))
+        });
+        results.push((place, result));
     }
-    let resources = request.resources.iter();
-    let places = resources.map(|resource| (resource.resource_type, resource.resource_name));
     context.answer(&IncrementalAlterConfigsResponse {
-        responses: places.zip(&results).map(altered).collect(),
+        responses: results.iter().map(altered).collect(),
         ..IncrementalAlterConfigsResponse::default()
     })
 }
 
-/// Changes a topic's configs to what `wanted` makes of the current ones; `None` takes a topic's own value away.
-fn change<F: Fs>(
+/// Applies the changes that `wanted` derives from the current settings and the entity's own source.
+fn change<'a, F: Fs>(
     (kind, name): (i8, &str),
-    is_trial: bool,
-    context: &mut Context<'_, F>,
-    wanted: impl FnOnce(&[Described]) -> Result<Vec<(String, Option<String>)>, RequestError>,
+    validate_only: bool,
+    caller: &mut Caller<'_, F>,
+    wanted: impl FnOnce(&[Setting], Source) -> Result<Changes<'a>, RequestError>,
 ) -> Result<(), RequestError> {
-    if kind == BROKER {
-        context
-            .caller
-            .check(Operation::AlterConfigs, Resource::Cluster)?;
-        let words = "the broker's configs are set when it starts, with --config name=value";
-        return Err(RequestError::new(Word::InvalidConfig, words));
-    }
-    if kind != TOPIC {
-        return Err(unknown_kind(kind));
-    }
-    context
-        .caller
-        .check(Operation::AlterConfigs, Resource::Topic(name.as_bytes()))?;
-    let current = of_topic(name, &context.caller)?;
-    let wanted = wanted(&current)?;
-    let configs = wanted.iter().map(|(name, value)| {
-        let value = value.as_deref().unwrap_or("default");
-        (name.as_str(), value)
-    });
-    let configs: Vec<(&str, &str)> = configs.collect();
-    if configs.is_empty() {
+    let entity = Entity::new(kind, name)?;
+    let (resource, own) = entity.scope();
+    caller.check(Operation::AlterConfigs, resource)?;
+    let changes = wanted(&entity.settings(caller)?, own)?;
+    if changes.is_empty() {
         return Ok(());
     }
-    if is_trial {
-        return context.caller.check_alter(name.as_bytes(), &configs);
-    }
-    let topic = name.as_bytes();
-    context.ask(&Ask::Alter { topic, configs }).map(drop)
+    let configs = changes
+        .iter()
+        .map(|(name, value)| (*name, value.as_deref().unwrap_or(DEFAULT)));
+    entity.alter(configs.collect(), validate_only, caller)
 }
 
-/// What an incremental change makes of a config.
-fn changed(
+/// The value of a setting after an incremental change.
+fn new_value(
     change: &ConfigChange<'_>,
-    current: &[Described],
-) -> Result<(String, Option<String>), RequestError> {
-    let refuse = |words: String| Err(RequestError::new(Word::InvalidConfig, words));
-    let name = change.name.to_owned();
-    let Some(value) = change.value else {
-        return match change.config_operation {
-            DELETE => Ok((name, None)),
-            _ => refuse(format!("{name} is to be set to no value")),
-        };
+    current: &[Setting],
+) -> Result<Option<String>, RequestError> {
+    let name = quoted(change.name.as_bytes());
+    let value = match (change.config_operation, change.value) {
+        (DELETE, _) => return Ok(None),
+        (SET, Some(value)) => return Ok(Some(value.to_owned())),
+        (APPEND | SUBTRACT, Some(value)) => value,
+        (_, None) => return Err(invalid_request(format!("{name} needs a value"))),
+        (other, _) => {
+            return Err(invalid_request(format!(
+                "unknown operation {other} on {name}"
+            )));
+        }
     };
-    let before = current.iter().find(|config| config.name == name);
-    let is_list = before.is_some_and(|config| config.kind == 7);
-    let before = before.map_or("", |config| &config.value);
-    let mut words: Vec<&str> = before.split(',').filter(|word| !word.is_empty()).collect();
-    match change.config_operation {
-        SET => return Ok((name, Some(value.to_owned()))),
-        DELETE => return Ok((name, None)),
-        APPEND | SUBTRACT if !is_list => {
-            return refuse(format!("{name} is no list: it can be set or deleted"));
-        }
-        APPEND => {
-            let more = value
-                .split(',')
-                .filter(|word| !before.split(',').any(|known| known == *word));
-            words.extend(more);
-        }
-        SUBTRACT => words.retain(|word| !value.split(',').any(|gone| gone == *word)),
-        other => return refuse(format!("there is no operation {other} on configs")),
+    let list = current
+        .iter()
+        .find(|setting| setting.name == change.name && setting.kind == Type::List);
+    let list = list.ok_or_else(|| {
+        RequestError::new(
+            Word::InvalidConfig,
+            format!("{name} is not a list; set or delete it"),
+        )
+    })?;
+    let mut items: Vec<&str> = in_force(list).0.split_terminator(',').collect();
+    let given = value.split_terminator(',').map(str::trim);
+    if change.config_operation == APPEND {
+        items.extend(given);
+    } else {
+        let given: HashSet<&str> = given.collect();
+        items.retain(|item| !given.contains(item));
     }
-    Ok((name, Some(words.join(","))))
+    Ok(Some(items.join(",")))
 }
 
-fn altered<'a>(
-    ((resource_type, resource_name), result): ((i8, &'a str), &'a Result<(), RequestError>),
-) -> AlterConfigsResult<'a> {
+fn altered<'a>((place, result): &'a ((i8, &str), Result<(), Refused>)) -> AlterConfigsResult<'a> {
     let error = result.as_ref().err();
     AlterConfigsResult {
-        error_code: error.map_or(ErrorCode::NONE, code_of),
-        error_message: error.map(|error| error.message.as_str()),
-        resource_type,
-        resource_name,
+        error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
+        error_message: error.map(|(_, message)| message.as_str()),
+        resource_type: place.0,
+        resource_name: place.1,
     }
 }
 
-fn unknown_kind(kind: i8) -> RequestError {
-    let words =
-        format!("resources of type {kind} have no configs here; topics (2) and the broker (4) do");
-    RequestError::new(Word::BadArgument, words)
+fn invalid_request(message: String) -> RequestError {
+    RequestError::new(Word::BadArgument, message)
 }

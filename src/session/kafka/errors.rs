@@ -87,3 +87,23 @@ fn code_of_batch(fault: BatchFault) -> ErrorCode {
         BatchFault::Other(code) => code_of_word(code),
     }
 }
+
+/// The message of an error, without its advice to send a verb of the line protocol.
+pub(super) fn message_of(error: &RequestError) -> &str {
+    const ADVICE: [&str; 6] = [
+        "; ALTER ",
+        "; CONSUME ",
+        "; CREATE ",
+        "; DESCRIBE ",
+        "; TOPICS ",
+        ": PUT ",
+    ];
+    let cut = ADVICE
+        .iter()
+        .find_map(|advice| error.message.split_once(advice));
+    cut.map_or(&error.message, |(fact, _)| fact)
+}
+
+pub(super) fn refused(error: &RequestError) -> super::Refused {
+    (code_of(error), message_of(error).to_owned())
+}

@@ -16,7 +16,7 @@ use crate::protocol::wire::messages::topics::{
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode};
 
-use super::errors::code_of;
+use super::errors::{code_of, message_of};
 use super::topics::uuid_of;
 use super::{Client, Context, NODE_ID, Refused, Served, Shared, configs, unique};
 
@@ -143,10 +143,13 @@ impl Making {
     }
 
     fn answer_topics<F: Fs>(&self, caller: &Caller<'_, F>, out: &mut Outbox) {
-        let of_topic = |(wanted, result): (&Wanted, &Result<u32, Refused>)| match result {
-            Ok(_) if !self.is_trial => configs::of_topic(&wanted.name, caller).ok(),
-            _ => None,
-        };
+        let of_topic =
+            |(wanted, result): (&Wanted, &Result<u32, Refused>)| match (result, &wanted.growth) {
+                (Ok(_), Ok(Growth::Topic { configs, .. })) => {
+                    caller.new_topic_settings(wanted.name.as_bytes(), configs)
+                }
+                _ => Ok(Vec::new()),
+            };
         let described: Vec<_> = self
             .wanted
             .iter()
@@ -161,12 +164,14 @@ impl Making {
             };
             match result {
                 Ok(partitions) => {
+                    let denied = configs.as_ref().err().map(code_of);
                     let configs = configs.iter().flatten();
                     CreatableTopicResult {
                         topic_id: uuid_of(caller, &wanted.name),
                         num_partitions: partitions.cast_signed(),
                         replication_factor: 1,
-                        configs: Some(configs.map(configs::Described::created).collect()),
+                        topic_config_error_code: denied.unwrap_or_default(),
+                        configs: Some(configs.map(configs::created).collect()),
                         ..answer
                     }
                 }
@@ -261,7 +266,7 @@ impl Wanted {
                 Code::Api(Word::BadArgument) => ErrorCode::INVALID_PARTITIONS,
                 _ => code_of(&error),
             };
-            (code, error.message)
+            (code, message_of(&error).to_owned())
         })?;
         let wanted = match &self.growth {
             Ok(Growth::Topic { partitions, .. }) => *partitions,

@@ -18,7 +18,9 @@ mod groups;
 mod making;
 mod offsets;
 mod produce;
+mod replication;
 mod topic_ids;
+mod topic_pages;
 mod topics;
 
 use std::collections::{HashMap, HashSet};
@@ -271,6 +273,11 @@ impl Client {
             Request::CreatePartitions(request) => self.create_partitions(request, context),
             Request::DeleteRecords(request) => topics::delete_records(request, context),
             Request::DescribeConfigs(request) => configs::describe_configs(request, context),
+            Request::ListConfigResources(request) => configs::list_resources(request, context),
+            Request::DescribeTopicPartitions(request) => topic_pages::describe(request, context),
+            Request::ListPartitionReassignments(_) => replication::list_reassignments(context),
+            Request::ElectLeaders(request) => replication::elect_leaders(request, context),
+            Request::DescribeQuorum(request) => self.describe_quorum(request, context),
             Request::AlterConfigs(request) => configs::alter_configs(request, context),
             Request::IncrementalAlterConfigs(request) => configs::change_configs(request, context),
             Request::Fetch(request) => self.fetch(request, context),

@@ -12,7 +12,7 @@ use crate::protocol::wire::messages::produce_fetch::{
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
 
-use super::errors::{code_of, code_of_word};
+use super::errors::{code_of, code_of_word, message_of};
 use super::offsets::target;
 use super::{Context, Served, topic_ids};
 
@@ -164,7 +164,7 @@ impl Produced {
             Err((code, refusal)) => {
                 let records = refusal.records.iter();
                 ProducePartitionResult {
-                    error_message: Some(&refusal.message),
+                    error_message: Some(message_of(refusal)),
                     record_errors: records
                         .map(|place| RecordError {
                             batch_index: place.cast_signed(),

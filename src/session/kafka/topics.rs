@@ -18,7 +18,7 @@ use crate::protocol::wire::messages::topics::{
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 
-use super::errors::code_of;
+use super::errors::{code_of, refused};
 use super::offsets::target;
 use super::topic_ids::NO_ID;
 use super::{Client, Context, NODE_ID, Refused, Served, configs, once, unique};
@@ -159,9 +159,7 @@ fn delete_topic<F: Fs>(
     })?;
     let id = uuid_of(&context.caller, name);
     let deleted = context.ask(&Ask::Delete(name.as_bytes()));
-    deleted
-        .map(|_| id)
-        .map_err(|error| (code_of(&error), error.message))
+    deleted.map(|_| id).map_err(|error| refused(&error))
 }
 
 pub(super) fn delete_records<F: Fs>(

@@ -70,6 +70,8 @@ pub(super) const PROPERTIES: &str = "broker.properties";
 /// The line of broker.properties that says that no time index relies on an unvalidated batch header. Older versions skip it as a comment.
 pub(super) const TIMESTAMPS_CHECKED: &str = "# batch.timestamps=checked\n";
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
+/// The broker-wide topic defaults that were set at runtime.
+pub(crate) const DEFAULTS: &str = "defaults";
 const TOPICS: &str = "topics";
 
 /// The data directory, locked until this is dropped.

@@ -376,11 +376,12 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 8] = [
+const OURS: [&str; 9] = [
     super::LOCK,
     super::PROPERTIES,
     super::CLEAN_SHUTDOWN,
     super::TOPICS,
+    super::DEFAULTS,
     RECOVERY_POINT,
     LOG_START,
     SPARE,

@@ -4,6 +4,7 @@
 
 #![forbid(unsafe_code)]
 
+pub(crate) mod admin;
 pub(crate) mod cluster;
 pub(crate) mod configs;
 pub(crate) mod groups;

@@ -1,0 +1,218 @@
+//! Broker-wide settings: those of `--config`, and the topic defaults that are changed at runtime and stored in the data directory.
+
+use std::path::Path;
+
+use crate::api::{ApiError, quoted};
+use crate::fs::Fs;
+use crate::storage::data_dir::{DEFAULTS, read_text};
+
+use super::table::{Entry, Scope, TABLE};
+use super::value::{Kind, Value};
+use super::{Config, Overrides, find, refuse};
+
+/// For whom a default is set. Both mean this broker, but Kafka's tools set and show them separately.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Level {
+    /// `--entity-name 0`, which takes precedence.
+    Node,
+    /// `--entity-default`.
+    Cluster,
+}
+
+/// Where a value comes from, with Kafka's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    Topic = 1,
+    Node = 2,
+    Cluster = 3,
+    Startup = 4,
+    BuiltIn = 5,
+}
+
+/// The type of a setting, with Kafka's numbers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Type {
+    Boolean = 1,
+    String = 2,
+    Int = 3,
+    Long = 5,
+    Double = 6,
+    List = 7,
+}
+
+/// A setting as Kafka describes it.
+#[derive(Debug)]
+pub(crate) struct Setting {
+    pub(crate) name: &'static str,
+    pub(crate) kind: Type,
+    pub(crate) is_read_only: bool,
+    /// Name, value and source wherever it has a value. The first is in force.
+    pub(crate) values: Vec<(&'static str, String, Source)>,
+}
+
+/// The broker-wide settings by source.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Defaults {
+    broker: Overrides,
+    cluster: Overrides,
+    startup: Overrides,
+}
+
+impl Defaults {
+    /// Reads those of a data directory. A damaged file is an error: without it, retention could delete records that were to be kept.
+    pub(crate) fn load<F: Fs>(fs: &F, root: &Path, startup: Overrides) -> Result<Self, String> {
+        let path = root.join(DEFAULTS);
+        let damaged = |why: String| {
+            format!(
+                "{}: {why}; correct the file, or remove it to drop the defaults set with kafka-configs",
+                path.display()
+            )
+        };
+        let text = read_text(fs, &path).map_err(|error| damaged(error.to_string()))?;
+        let (mut broker, mut cluster) = (Vec::new(), Vec::new());
+        for line in text.iter().flat_map(|text| text.split_inclusive('\n')) {
+            let parts = line
+                .strip_suffix('\n')
+                .and_then(|line| line.split_once(' '));
+            match parts.map(|(level, pair)| (level, pair.split_once('='))) {
+                Some(("broker", Some(pair))) => broker.push(pair),
+                Some(("cluster", Some(pair))) => cluster.push(pair),
+                _ if line.trim().is_empty() => {}
+                _ => {
+                    return Err(damaged(format!(
+                        "the line {} is malformed or incomplete",
+                        quoted(line.trim_end().as_bytes())
+                    )));
+                }
+            }
+        }
+        let parse = |pairs| Overrides::of_topic(pairs).map_err(|error| damaged(error.message));
+        Ok(Self {
+            broker: parse(broker)?,
+            cluster: parse(cluster)?,
+            startup,
+        })
+    }
+
+    /// The contents of the file.
+    pub(in crate::broker) fn text(&self) -> String {
+        let mut text = String::new();
+        for (level, overrides) in [("broker ", &self.broker), ("cluster ", &self.cluster)] {
+            for (name, value) in overrides.iter() {
+                text.extend([level, name, "=", &value, "\n"]);
+            }
+        }
+        text
+    }
+
+    /// The values in force.
+    pub(crate) fn merged(&self) -> Overrides {
+        let mut merged = self.startup.clone();
+        merged.add(self.cluster.clone());
+        merged.add(self.broker.clone());
+        merged
+    }
+
+    /// These defaults after changes such as ALTER takes.
+    pub(in crate::broker) fn altered(
+        &self,
+        level: Level,
+        changes: &[(&str, &str)],
+    ) -> Result<Self, ApiError> {
+        let mut renamed = Vec::new();
+        for &(name, value) in changes {
+            let entry = find(name, Scope::Broker)?;
+            if !entry.has_runtime_default() {
+                return Err(refuse(format!(
+                    "{name} cannot be changed while the broker runs; restart it with --config {name}=<value>"
+                )));
+            }
+            renamed.push((entry.name, value));
+        }
+        let mut altered = self.clone();
+        let overrides = match level {
+            Level::Node => &mut altered.broker,
+            Level::Cluster => &mut altered.cluster,
+        };
+        *overrides = overrides.altered(&renamed)?;
+        Ok(altered)
+    }
+
+    /// The settings of a topic with these overrides.
+    pub(in crate::broker) fn describe_topic(&self, own: &Overrides) -> Vec<Setting> {
+        let entries = TABLE.iter().filter(|entry| entry.scope == Scope::Topic);
+        let settings = entries.map(|entry| {
+            // Kafka has no such setting, and tools that copy a topic omit read-only ones.
+            let is_version = entry.config == Some(Config::RecordVersion);
+            let mut setting = Setting {
+                name: entry.name,
+                is_read_only: is_version,
+                ..self.describe(entry)
+            };
+            if let Some(value) = own.values.get(entry.name) {
+                // The broker sets version 3 for Kafka clients. Tools that manage topics must not take that for drift.
+                let is_implied = is_version && *value == Value::Number(3);
+                let source = if is_implied {
+                    Source::BuiltIn
+                } else {
+                    Source::Topic
+                };
+                setting
+                    .values
+                    .insert(0, (entry.name, show(entry, value), source));
+            }
+            setting
+        });
+        settings.collect()
+    }
+
+    /// The settings of the broker.
+    pub(in crate::broker) fn describe_broker(&self) -> Vec<Setting> {
+        let entries = TABLE.iter().filter(|entry| entry.broker_name.is_some());
+        entries.map(|entry| self.describe(entry)).collect()
+    }
+
+    fn describe(&self, entry: &Entry) -> Setting {
+        let name = entry.broker_name.unwrap_or(entry.name);
+        let built_in = Value::Number(entry.default);
+        let values = [
+            (self.broker.values.get(entry.name), Source::Node),
+            (self.cluster.values.get(entry.name), Source::Cluster),
+            (self.startup.values.get(entry.name), Source::Startup),
+            (Some(&built_in), Source::BuiltIn),
+        ];
+        Setting {
+            name,
+            kind: match entry.kind {
+                Kind::Number { max: i64::MAX, .. } => Type::Long,
+                Kind::Number { .. } => Type::Int,
+                Kind::Ratio => Type::Double,
+                Kind::Boolean => Type::Boolean,
+                Kind::Word(_) => Type::String,
+                Kind::List(_) | Kind::Replicas => Type::List,
+            },
+            is_read_only: !entry.has_runtime_default(),
+            values: values
+                .into_iter()
+                .filter_map(|(value, source)| Some((name, show(entry, value?), source)))
+                .collect(),
+        }
+    }
+}
+
+/// A value as Kafka prints it: tools compare the text.
+fn show(entry: &Entry, value: &Value) -> String {
+    let (Kind::Ratio, Value::Number(bits)) = (entry.kind, value) else {
+        return entry.kind.show(value);
+    };
+    let ratio = f64::from_bits(bits.cast_unsigned());
+    if *bits == 0 || ratio >= 0.001 {
+        return format!("{ratio:?}");
+    }
+    let text = format!("{ratio:E}");
+    if text.contains('.') {
+        text
+    } else {
+        text.replace('E', ".0E")
+    }
+}
