@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 use std::fmt;
+use std::net::IpAddr;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -58,6 +59,10 @@ impl Pem {
             .trim_start_matches('\u{feff}')
             .to_owned();
         Ok(Self { origin, text })
+    }
+
+    pub(crate) fn read_if_present(path: &Path) -> Result<Option<Self>, String> {
+        (!is_absent(path)).then(|| Self::read(path)).transpose()
     }
 
     /// At least one certificate.
@@ -119,6 +124,24 @@ impl Pem {
         };
         format!("{} has no {what} in PEM format: {cause}", self.origin)
     }
+}
+
+/// An unreadable file or a dangling link is not absent: it must not switch TLS off.
+pub(crate) fn is_absent(path: &Path) -> bool {
+    use std::io::ErrorKind::{NotADirectory, NotFound};
+    path.symlink_metadata()
+        .is_err_and(|error| matches!(error.kind(), NotFound | NotADirectory))
+}
+
+/// Whether a certificate with these names is valid for `host`, which is in lower case.
+pub(crate) fn covers(names: &[String], host: &str) -> bool {
+    let parent = host
+        .split_once('.')
+        .map(|(_, parent)| parent)
+        .filter(|_| host.parse::<IpAddr>().is_err());
+    names
+        .iter()
+        .any(|name| name == host || parent.is_some() && name.strip_prefix("*.") == parent)
 }
 
 /// The cause of a TLS error and, where it is known, the fix.

@@ -19,6 +19,7 @@ pub mod produce;
 pub mod repair;
 pub mod retention;
 mod screen;
+mod secure;
 pub mod serve;
 pub mod shell;
 mod signals;

@@ -1,7 +1,8 @@
 //! How a connection is secured, and what follows from that for its session.
 
-use std::net::IpAddr;
 use std::rc::Rc;
+
+use crate::tls::covers;
 
 /// Whether a connection is encrypted, and what `--plaintext` says if it is not.
 #[derive(Debug)]
@@ -51,17 +52,6 @@ impl TlsInfo {
             .find(|host| covers(&self.names, host))
             .unwrap_or(local)
     }
-}
-
-/// Whether a certificate with these names is valid for `host`, which is in lower case.
-pub(crate) fn covers(names: &[String], host: &str) -> bool {
-    let parent = host
-        .split_once('.')
-        .map(|(_, parent)| parent)
-        .filter(|_| host.parse::<IpAddr>().is_err());
-    names
-        .iter()
-        .any(|name| name == host || parent.is_some() && name.strip_prefix("*.") == parent)
 }
 
 #[cfg(test)]

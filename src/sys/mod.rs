@@ -18,9 +18,12 @@ use rustix::net::SendFlags;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 
 mod deprecated;
+mod interfaces;
 mod map;
 
 pub use deprecated::*;
+#[cfg(feature = "cli")]
+pub(crate) use interfaces::interface_addresses;
 pub use map::RawMap;
 
 /// Sends up to `len` bytes of `file` from `position` to a socket, without a copy through this process; the file's own cursor does not

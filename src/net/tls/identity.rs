@@ -10,7 +10,7 @@ use std::sync::Arc;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{ServerConfig, ServerConnection};
 
-use crate::tls::{Pem, explain, provider};
+use crate::tls::{Pem, explain, is_absent, provider};
 
 use super::certificate::Certificate;
 
@@ -141,11 +141,4 @@ impl IdentityFiles {
         let client_ca = self.client_ca.as_deref().map(Pem::read).transpose()?;
         Ok((Pem::read(&self.chain)?, Pem::read(&self.key)?, client_ca))
     }
-}
-
-/// An unreadable file or a dangling link is not absent: it must not switch TLS off.
-fn is_absent(path: &Path) -> bool {
-    use std::io::ErrorKind::{NotADirectory, NotFound};
-    path.symlink_metadata()
-        .is_err_and(|error| matches!(error.kind(), NotFound | NotADirectory))
 }

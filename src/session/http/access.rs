@@ -9,7 +9,8 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::api::quoted;
 use crate::protocol::http::{Refusal, Status};
-use crate::session::link::{TlsInfo, covers};
+use crate::session::link::TlsInfo;
+use crate::tls::covers;
 
 /// What `serve` says about HTTP.
 #[derive(Debug, Clone)]

@@ -1,0 +1,152 @@
+//! The files of `--out`: everything that a client needs to connect as one user.
+
+use std::fmt::Write;
+use std::path::Path;
+
+use crate::cli::Failure;
+use crate::client::Endpoint;
+use crate::client::endpoint::PemSource;
+use crate::net::tls::certificate::Certificate;
+use crate::net::tls::identity::{SERVER_CHAIN, TLS_DIR};
+use crate::properties::escape_java;
+use crate::tls::Pem;
+
+use super::certificates::CA_CERTIFICATE;
+use super::folder::{Folder, PUBLIC, SECRET};
+
+/// The file in the TLS folder that remembers `secure --port`.
+pub(super) const PORT_FILE: &str = "port";
+const DEFAULT_PORT: u16 = 9092;
+
+/// How clients reach the broker of a data directory.
+pub(in crate::cli) fn endpoint_of(data_dir: &Path) -> Result<Endpoint, Failure> {
+    let dir = data_dir.join(TLS_DIR);
+    let read = |name| Pem::read_if_present(&dir.join(name)).map_err(Failure::Failed);
+    let port = std::fs::read_to_string(dir.join(PORT_FILE))
+        .ok()
+        .and_then(|text| text.trim().parse().ok())
+        .unwrap_or(DEFAULT_PORT);
+    let Some(chain) = read(SERVER_CHAIN)? else {
+        return Ok(Endpoint::new(&format!("127.0.0.1:{port}"))?);
+    };
+    let names = Certificate::first_of(&chain)
+        .map_err(Failure::Failed)?
+        .names;
+    let host = names
+        .iter()
+        .find(|name| !name.starts_with('*'))
+        .map_or("localhost", String::as_str);
+    let address = if host.contains(':') {
+        format!("tls://[{host}]:{port}")
+    } else {
+        format!("tls://{host}:{port}")
+    };
+    let ca = read(CA_CERTIFICATE)?.map(|pem| PemSource::Text(pem.text));
+    Ok(Endpoint {
+        ca,
+        ..Endpoint::new(&address)?
+    })
+}
+
+/// A folder that is ready for client files.
+pub(in crate::cli) struct ClientFiles {
+    folder: Folder,
+    server: String,
+    protocol: &'static str,
+    ca: Option<String>,
+}
+
+impl ClientFiles {
+    /// Call this before the password changes, so that an unusable folder does not lose it.
+    pub(in crate::cli) fn prepare(out: &Path, broker: &Endpoint) -> Result<Self, Failure> {
+        let path = std::path::absolute(out).ok().filter(|path| {
+            path.to_str()
+                .is_some_and(|text| !text.contains(char::is_control))
+        });
+        let path = path.ok_or_else(|| {
+            Failure::Usage("--out needs a UTF-8 path without control characters".to_owned())
+        })?;
+        let ca = broker
+            .ca
+            .as_ref()
+            .filter(|_| broker.is_tls)
+            .map(PemSource::load)
+            .transpose()
+            .map_err(Failure::Failed)?;
+        let protocol = if broker.is_tls {
+            "SASL_SSL"
+        } else {
+            "SASL_PLAINTEXT"
+        };
+        Ok(Self {
+            folder: Folder::create(&path)?,
+            server: broker.address.to_string(),
+            protocol,
+            ca: ca.map(|pem| certificates_only(&pem.text)),
+        })
+    }
+
+    /// Writes the files, and returns lines that show how to use them.
+    pub(in crate::cli) fn write(&self, user: &str, password: &str) -> Result<String, Failure> {
+        let Self {
+            folder,
+            server,
+            protocol,
+            ca,
+        } = self;
+        let common = format!(
+            "bootstrap.servers={server}\nsecurity.protocol={protocol}\nsasl.mechanism=SCRAM-SHA-512\n"
+        );
+        let quote = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
+        let jaas = format!(
+            "org.apache.kafka.common.security.scram.ScramLoginModule required username=\"{}\" password=\"{}\";",
+            quote(user),
+            quote(password)
+        );
+        let mut java = format!("{common}sasl.jaas.config={}\n", escape_java(&jaas));
+        let mut conf = format!("{common}sasl.username={user}\nsasl.password={password}\n");
+        if let Some(ca) = ca {
+            folder.write(CA_CERTIFICATE, ca, PUBLIC)?;
+            let _ = writeln!(
+                conf,
+                "ssl.ca.location={}",
+                folder.path.join(CA_CERTIFICATE).display()
+            );
+            let _ = writeln!(
+                java,
+                "ssl.truststore.type=PEM\nssl.truststore.certificates={}",
+                escape_java(ca)
+            );
+        }
+        folder.write("client.conf", &conf, SECRET)?;
+        folder.write("java.properties", &java, SECRET)?;
+        let (dir, server) = (
+            shell_word(&folder.path.to_string_lossy()),
+            shell_word(server),
+        );
+        Ok(format!(
+            "Wrote the client files of {user}. Use them like this:
+  mini-broker topics list --connect file:{dir}/client.conf
+  kcat -F {dir}/client.conf -L
+  kafka-topics.sh --bootstrap-server {server} --command-config {dir}/java.properties --list"
+        ))
+    }
+}
+
+/// Drops everything else, such as a private key in the same file.
+fn certificates_only(pem: &str) -> String {
+    let sections = pem.split_inclusive("-----END CERTIFICATE-----");
+    let sections =
+        sections.filter_map(|section| section.get(section.rfind("-----BEGIN CERTIFICATE-----")?..));
+    sections.flat_map(|section| [section, "\n"]).collect()
+}
+
+fn shell_word(text: &str) -> String {
+    if text
+        .chars()
+        .all(|c| c.is_alphanumeric() || "/._-:".contains(c))
+    {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
