@@ -21,3 +21,4 @@ mod old_data;
 mod process;
 mod sockets;
 mod tails;
+mod tls;

@@ -5,3 +5,11 @@ pub(crate) mod certificate;
 pub(crate) mod identity;
 mod records;
 pub(super) mod stream;
+
+#[cfg(test)]
+#[expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+mod tests;

@@ -1,0 +1,303 @@
+//! TLS over a transport whose buffers the test controls.
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io::{self, Read, Write};
+use std::net::SocketAddr;
+use std::rc::Rc;
+use std::time::Duration;
+
+use rustls::{ClientConfig, ClientConnection};
+use tempfile::TempDir;
+
+use super::acceptor::{Acceptor, HANDSHAKE_TIMEOUT, Plaintext, STEPS_PER_TURN};
+use super::identity::IdentityFiles;
+use crate::api::Now;
+use crate::broker::{Broker, Settings};
+use crate::clock::ManualClock;
+use crate::fs::mem::MemFs;
+use crate::net::server::{Limits, Server};
+use crate::net::socket::Peer;
+use crate::net::transport::{Readiness, Transport};
+use crate::outbox::Sink;
+use crate::protocol::line;
+use crate::tls::{Pem, provider};
+
+/// Smaller than a TLS record, so that ciphertext queues up in rustls.
+const SEND_BUFFER_BYTES: usize = 10_000;
+
+#[derive(Debug, Clone, Default)]
+struct Wire {
+    input: Rc<RefCell<VecDeque<u8>>>,
+    in_flight: Rc<RefCell<Vec<u8>>>,
+}
+
+impl Read for Wire {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let mut input = self.input.borrow_mut();
+        if input.make_contiguous().is_empty() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        input.read(buffer)
+    }
+}
+
+impl Sink for Wire {
+    fn write(&mut self, bytes: &[u8], _: bool) -> io::Result<usize> {
+        let mut in_flight = self.in_flight.borrow_mut();
+        match bytes.len().min(SEND_BUFFER_BYTES - in_flight.len()) {
+            0 => Err(io::ErrorKind::WouldBlock.into()),
+            len => in_flight.write(&bytes[..len]),
+        }
+    }
+}
+
+impl Transport for Wire {
+    fn in_flight_bytes(&self) -> u64 {
+        self.in_flight.borrow().len() as u64
+    }
+
+    fn shutdown(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn local_addr(&self) -> Option<SocketAddr> {
+        None
+    }
+}
+
+struct Client {
+    wire: Wire,
+    slot: usize,
+    tls: ClientConnection,
+    received: Vec<u8>,
+    has_close_notify: bool,
+}
+
+struct World {
+    server: Server<MemFs, Wire>,
+    dir: TempDir,
+    now: Now,
+}
+
+impl World {
+    fn new(plaintext: Plaintext) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
+        let path = dir.path().join("both.pem");
+        std::fs::write(&path, made.cert.pem() + &made.signing_key.serialize_pem()).unwrap();
+        let files = IdentityFiles::open(dir.path(), Some((path.clone(), path)), None).unwrap();
+        let clock = ManualClock::default();
+        let broker = Broker::open(MemFs::new(), Settings::new("/data"), &clock, || Ok(())).unwrap();
+        let limits = Limits {
+            max_connections: 1000,
+            max_backlog_bytes: 4 << 20,
+            read_budget: 1 << 20,
+            line: line::Limits::new(1 << 20),
+            max_descriptors: 1024,
+        };
+        let mut server = Server::new(broker, Box::new(clock), limits);
+        server.tls = Acceptor::new(files, plaintext);
+        Self {
+            server,
+            dir,
+            now: Now::default(),
+        }
+    }
+
+    fn connect(&mut self, peer: &str) -> Client {
+        let roots = Pem::read(&self.dir.path().join("both.pem"))
+            .unwrap()
+            .roots()
+            .unwrap();
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        let mut tls =
+            ClientConnection::new(config.into(), "localhost".try_into().unwrap()).unwrap();
+        tls.set_buffer_limit(None);
+        let wire = Wire::default();
+        let slot = self
+            .server
+            .connect(wire.clone(), Peer::Tcp(peer.parse().unwrap()), self.now);
+        Client {
+            wire,
+            slot,
+            tls,
+            received: Vec::new(),
+            has_close_notify: false,
+        }
+    }
+
+    /// Makes bytes arrive at the server, with one event.
+    fn arrive(&mut self, client: &Client, bytes: &[u8]) {
+        client.wire.input.borrow_mut().extend(bytes);
+        let readiness = Readiness {
+            readable: !bytes.is_empty(),
+            writable: true,
+            ..Readiness::default()
+        };
+        self.server.notify(client.slot, readiness);
+    }
+
+    fn run(&mut self) {
+        for _ in 0..10 {
+            self.server.turn(self.now);
+        }
+    }
+
+    /// Delivers up to `len` bytes to the client, and all its output to the server in pieces of that length.
+    fn exchange(&mut self, client: &mut Client, len: usize) {
+        let mut in_flight = client.wire.in_flight.take();
+        client
+            .wire
+            .in_flight
+            .replace(in_flight.split_off(len.min(in_flight.len())));
+        let mut rest = &in_flight[..];
+        while !rest.is_empty() {
+            client.tls.read_tls(&mut rest).unwrap();
+            client.tls.process_new_packets().unwrap();
+            client.has_close_notify = client
+                .tls
+                .reader()
+                .read_to_end(&mut client.received)
+                .is_ok();
+        }
+        for piece in client.output().chunks(len).chain([&[][..]]) {
+            self.arrive(client, piece);
+            self.run();
+        }
+    }
+
+    /// The response to a request without TLS.
+    fn plain(&mut self, client: &Client, request: &str) -> String {
+        self.arrive(client, request.as_bytes());
+        self.run();
+        String::from_utf8(client.wire.in_flight.take()).unwrap()
+    }
+}
+
+impl Client {
+    fn output(&mut self) -> Vec<u8> {
+        let mut output = Vec::new();
+        while self.tls.wants_write() {
+            self.tls.write_tls(&mut output).unwrap();
+        }
+        output
+    }
+}
+
+const LOCAL: &str = "127.0.0.1:1";
+
+#[test]
+fn requests_in_pieces_of_any_size_are_served_up_to_close_notify() {
+    for (piece, len) in [
+        (1, 100),
+        (4097, 50_000),
+        (16_400, 100_000),
+        (usize::MAX, 700_000),
+    ] {
+        let mut world = World::new(Plaintext::None);
+        let mut client = world.connect(LOCAL);
+        while client.tls.is_handshaking() {
+            world.exchange(&mut client, piece);
+        }
+        let value: String = ('a'..='w').cycle().take(len).collect();
+        write!(client.tls.writer(), "PUT t {value}\nFETCH t 0\n").unwrap();
+        client.tls.send_close_notify();
+        for _ in 0..1000 {
+            if !client.has_close_notify {
+                world.exchange(&mut client, piece);
+            }
+        }
+        assert!(client.has_close_notify, "{piece}");
+        assert!(
+            String::from_utf8_lossy(&client.received).contains(&value),
+            "{piece}"
+        );
+    }
+}
+
+#[test]
+fn auto_ack_commits_only_records_that_the_peer_can_decrypt() {
+    const RECORDS: usize = 300;
+    let mut world = World::new(Plaintext::Local);
+    let (plain, mut consumer) = (world.connect(LOCAL), world.connect(LOCAL));
+    world.plain(&plain, "CREATE t\n");
+    consumer
+        .tls
+        .writer()
+        .write_all(b"CONSUME g t from=earliest ack=auto\n")
+        .unwrap();
+    let mut committed = 0;
+    for step in 0..3 * RECORDS {
+        if step < RECORDS {
+            world.plain(&plain, &format!("PUT t {}~\n", "x".repeat(step * 3)));
+        }
+        world.exchange(&mut consumer, 300);
+        let response = world.plain(&plain, "COMMITTED g t\n");
+        committed = response
+            .split('\t')
+            .nth(1)
+            .and_then(|offset| offset.parse().ok())
+            .unwrap_or(0);
+        let received = memchr::memchr_iter(b'~', &consumer.received).count();
+        assert!(committed <= received, "{committed} of {received}");
+    }
+    assert_eq!(
+        committed,
+        RECORDS,
+        "{:.200}",
+        String::from_utf8_lossy(&consumer.received)
+    );
+}
+
+#[test]
+fn handshakes_are_spread_over_turns_and_time_out() {
+    let mut world = World::new(Plaintext::Local);
+    let mut clients: Vec<Client> = (0..=STEPS_PER_TURN).map(|_| world.connect(LOCAL)).collect();
+    for client in &mut clients {
+        let hello = client.output();
+        world.arrive(client, &hello);
+    }
+    for expected in [STEPS_PER_TURN, clients.len()] {
+        world.server.turn(world.now);
+        assert_eq!(
+            clients
+                .iter()
+                .filter(|client| client.wire.in_flight_bytes() > 0)
+                .count(),
+            expected
+        );
+    }
+    world.exchange(&mut clients[0], usize::MAX);
+    for (early, connections) in [(1, clients.len()), (0, 1)] {
+        world.now.mono = HANDSHAKE_TIMEOUT.saturating_sub(Duration::from_millis(early));
+        world.run();
+        assert_eq!(world.server.connection_count(), connections);
+    }
+}
+
+#[test]
+fn the_limit_per_address_refuses_only_that_address_until_a_connection_ends() {
+    let mut world = World::new(Plaintext::Any);
+    world.server.max_connections_per_ip = Some(2);
+    let [first, second, third, other] = [
+        "10.0.0.1:1",
+        "10.0.0.1:2",
+        "[::ffff:10.0.0.1]:3",
+        "10.0.0.2:1",
+    ]
+    .map(|peer| world.connect(peer));
+    assert!(
+        world
+            .plain(&third, "PING\n")
+            .contains("--max-connections-per-ip")
+    );
+    world.plain(&first, "QUIT\n");
+    for client in [second, other, world.connect("10.0.0.1:4")] {
+        assert_eq!(world.plain(&client, "PING\n"), "OK PONG\n");
+    }
+}
