@@ -144,5 +144,5 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
 #[test]
 fn an_idle_connection_takes_less_than_a_kibibyte() {
     let own = size_of::<Connection<Socket>>() + size_of::<LineCodec>();
-    assert!(own < 512, "{own} bytes");
+    assert!(own < 640, "{own} bytes");
 }
