@@ -162,7 +162,7 @@ pub(crate) fn explain(error: &Error) -> String {
             format!("the peer rejects our certificate ({alert:?}); check its CA file, and the certificate's names and dates")
         }
         Error::InvalidMessage(_) => format!("the peer does not speak TLS ({text})"),
-        Error::PeerIncompatible(_) => format!("{text}; TLS 1.2 or 1.3 with ECDHE and an AEAD cipher is required"),
+        Error::PeerIncompatible(_) => format!("{text}; TLS 1.2 or 1.3 with X25519 or P-256 and an AEAD cipher is required"),
         // It may quote the peer's certificate.
         _ => text.replace(char::is_control, "?"),
     }

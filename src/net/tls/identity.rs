@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
-use rustls::{ServerConfig, ServerConnection};
+use rustls::{NamedGroup, ServerConfig, ServerConnection};
 
 use crate::tls::{Pem, explain, is_absent, provider};
 
@@ -39,7 +39,12 @@ impl Identity {
                 .map_err(|error| format!("{}: {error}", ca.origin))?,
             None => WebPkiClientVerifier::no_client_auth(),
         };
-        let mut config = ServerConfig::builder_with_provider(provider())
+        // rustls picks P-384 whenever a client lists it, which costs an extra round trip and ten times the CPU of X25519 or P-256.
+        let mut algorithms = Arc::unwrap_or_clone(provider());
+        algorithms
+            .kx_groups
+            .retain(|group| group.name() != NamedGroup::secp384r1);
+        let mut config = ServerConfig::builder_with_provider(algorithms.into())
             .with_safe_default_protocol_versions()
             .map_err(|error| explain(&error))?
             .with_client_cert_verifier(verifier)

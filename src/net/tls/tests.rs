@@ -205,7 +205,11 @@ fn requests_in_pieces_of_any_size_are_served_up_to_close_notify() {
             world.exchange(&mut client, piece);
         }
         let value: String = ('a'..='w').cycle().take(len).collect();
-        write!(client.tls.writer(), "PUT t {value}\nFETCH t 0\n").unwrap();
+        write!(
+            client.tls.writer(),
+            "PRODUCE t -1 {len}\n{value}\nFETCH t 0\n"
+        )
+        .unwrap();
         client.tls.send_close_notify();
         for _ in 0..1000 {
             if !client.has_close_notify {
