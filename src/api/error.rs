@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use super::{ApiError, BatchFault, BatchRefusal, ErrorCode, GroupFault};
+use super::{ApiError, BatchFault, BatchRefusal, ErrorCode, GroupFault, TxnError};
 
 /// Why a request failed. Each protocol translates it in one place.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,6 +12,7 @@ pub(crate) enum Code {
     Api(ErrorCode),
     Batch(BatchFault),
     Group(GroupFault),
+    Txn(TxnError),
     /// The caller lacks a permission on a resource of this type.
     NotAuthorized(ResourceType),
     AuthFailed,
@@ -32,7 +33,9 @@ impl Code {
         match self {
             Self::Api(code) | Self::Batch(BatchFault::Other(code)) => code.word(),
             Self::Batch(_) => "INVALID_RECORD",
-            Self::Group(_) => "BAD_ARGUMENT",
+            Self::Txn(TxnError::Aborted) => "TXN_ABORTED",
+            Self::Txn(TxnError::Unavailable) => "STORAGE",
+            Self::Txn(_) | Self::Group(_) => "BAD_ARGUMENT",
             Self::NotAuthorized(_) => "NOT_AUTHORIZED",
             Self::AuthFailed => "AUTH_FAILED",
         }

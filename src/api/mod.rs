@@ -15,6 +15,7 @@ mod groups;
 mod listings;
 mod members;
 mod text;
+mod transactions;
 pub(crate) mod word;
 
 use std::fmt;
@@ -47,6 +48,9 @@ pub use members::{
     Joined, JoinedMember, MemberAnswer, Membership,
 };
 pub use text::{QUOTED_BYTES_MAX, counted, escape, quoted};
+pub(crate) use transactions::{
+    ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,
+};
 
 /// The time, as the event loop read it once for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]

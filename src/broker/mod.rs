@@ -27,6 +27,7 @@ mod registry;
 mod start;
 mod stats;
 mod topics;
+mod transactions;
 mod upkeep;
 mod write;
 
@@ -42,6 +43,7 @@ use crate::api::{
     ApiError, ConnectionId, ErrorCode, Now, PartitionKey, Request, Response, TailEvent,
 };
 use crate::fs::Fs;
+use crate::record::Isolation;
 use crate::storage::data_dir::DataDir;
 use crate::storage::{FsyncPolicy, LogContext};
 
@@ -146,6 +148,7 @@ pub struct Broker<F: Fs> {
     pub(crate) response_memory: ResponseMemory,
     groups: Groups,
     classic: Classic,
+    transactions: transactions::Transactions,
     retention: Retention,
     cleaner: Cleaner<F>,
     space: Space,
@@ -207,8 +210,8 @@ impl<F: Fs> Broker<F> {
             | Request::Committed { .. }
             | Request::Groups
             | Request::Forget(_) => self.handle_group(connection, request, now),
-            Request::Offsets(target) => self.offsets(*target).map(reply),
-            Request::At(target, time) => self.at(*target, *time, now).map(reply),
+            Request::Offsets(target) => self.offsets(connection, *target).map(reply),
+            Request::At(target, time) => self.at(connection, *target, *time, now).map(reply),
             Request::Explain(target, from) => self.explain(*target, *from, now).map(reply),
             Request::Create {
                 topic,
@@ -271,7 +274,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// A result whose error is counted.
-    fn counted<T>(&mut self, result: Result<T, ApiError>) -> Result<T, ApiError> {
+    fn counted<T, E>(&mut self, result: Result<T, E>) -> Result<T, E> {
         self.stats.errors += u64::from(result.is_err());
         result
     }
@@ -302,6 +305,8 @@ impl<F: Fs> Broker<F> {
         self.waiters.remove(connection);
         self.leave(connection, Leave::Gone);
         self.give_up(connection);
+        self.waiters.set_isolation(connection, Isolation::Committed);
+        self.transactions.disconnect(connection, self.last_heard);
         self.groups.forget_name(connection);
         self.classic.forget(connection, self.last_heard);
     }
@@ -336,6 +341,7 @@ impl<F: Fs> Broker<F> {
             self.waiters.next_deadline(),
             Some(self.retention.next_deadline()),
             self.cleaner.next_deadline(),
+            self.transactions.next_deadline(),
             self.groups.committed.forgotten.due(),
             self.groups.expiry_due(),
             self.classic.next_deadline(),

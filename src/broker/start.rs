@@ -8,7 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{Now, PartitionKey};
+use crate::api::PartitionKey;
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
@@ -21,6 +21,7 @@ use super::partition::Partitions;
 use super::read::waiters::Waiters;
 use super::registry::Topics;
 use super::stats::Stats;
+use super::transactions::Transactions;
 use super::upkeep::compaction::Cleaner;
 use super::upkeep::deletions::Removals;
 use super::upkeep::retention::Retention;
@@ -103,6 +104,7 @@ impl<F: Fs> Broker<F> {
             classic: Classic::new(member_seed),
             retention: Retention::new(started.mono.saturating_add(delay)),
             cleaner: Cleaner::new(),
+            transactions: Transactions::default(),
             removals: Removals::new(loaded.unfinished),
             making: VecDeque::new(),
             makings: 0,
@@ -115,7 +117,7 @@ impl<F: Fs> Broker<F> {
             broker.leave_unserved(&topic, &error)?;
         }
         broker.unserved.extend(loaded.unread);
-        broker.after_open(is_clean, clock.now());
+        broker.after_open(is_clean, clock);
         Ok(broker)
     }
 
@@ -225,7 +227,8 @@ impl<F: Fs> Broker<F> {
         Ok(())
     }
 
-    fn after_open(&mut self, is_clean: bool, now: Now) {
+    fn after_open(&mut self, is_clean: bool, clock: &dyn Clock) {
+        let now = clock.now();
         if self.data_dir.is_read_only() {
             let refusal = errors::read_only(&self.settings.data_dir);
             self.durability.failed = Some(refusal.clone());
@@ -257,6 +260,7 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.load_commits(now);
+        self.load_transactions(clock);
     }
 
     /// Closes all logs. Many are synced by one call: a stop is a kill where it takes more than some seconds. Returns what failed first.

@@ -30,6 +30,7 @@ mod varint;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use admission::admit_with;
 pub use admission::{Refusal, admit};
 pub use build::{
     BatchBuilder, encoded_len, retain, set_append_time, set_create_time, set_first_time, set_place,

@@ -31,6 +31,8 @@ pub(crate) enum Append {
     Produce(Box<Producing>),
     /// Kafka's `OffsetCommit`.
     Offsets(Box<Committing>),
+    /// A request that changes a transaction, or waits for one to end.
+    Transaction(Option<Box<super::settlement::Settlement>>),
 }
 
 impl Append {
@@ -41,6 +43,10 @@ impl Append {
             Self::Run(_) | Self::Refused(_) => (Asked::LineAppend, 1),
             Self::Commit(_) => (Asked::LineCommit, 1),
             Self::Produce(_) => (Asked::KafkaAppend, 1),
+            Self::Transaction(settlement) => settlement
+                .as_ref()
+                .and_then(|settlement| settlement.asked)
+                .map_or((Asked::LineOther, 0), |asked| (asked, 1)),
             Self::Offsets(_) => (Asked::KafkaCommit, 1),
         }
     }
@@ -77,6 +83,16 @@ impl Session {
             done += used;
             Some(record)
         });
+        if self.in_transaction {
+            let mut requests = 1;
+            let more = more.inspect(|_| requests += 1);
+            let mut caller = turn.gate.caller(&self.identity);
+            match caller.append_in_transaction(target, &first, more) {
+                Ok(run) => self.appended(run, turn.undecided),
+                Err(error) => self.refuse_in_transaction(error, requests, turn),
+            }
+            return done;
+        }
         let (run, error) = turn
             .gate
             .caller(&self.identity)
@@ -114,7 +130,7 @@ impl Session {
         });
     }
 
-    fn refused<F: Fs>(&mut self, error: RequestError, turn: &mut Turn<'_, F>) {
+    pub(super) fn refused<F: Fs>(&mut self, error: RequestError, turn: &mut Turn<'_, F>) {
         if self.undecided == 0 {
             turn.gate.count_answers(Asked::LineAppend, 1);
             LineCodec::write_error(&error, &mut self.outbox);

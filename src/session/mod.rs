@@ -14,6 +14,7 @@ pub(crate) mod kafka;
 pub(crate) mod line;
 pub(crate) mod link;
 mod protocol;
+mod settlement;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -109,6 +110,8 @@ pub(crate) struct Session {
     is_full: bool,
     /// Whether the peer will send no more.
     is_ended: bool,
+    /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
+    in_transaction: bool,
     /// Appends and commits of this turn without an answer.
     undecided: u32,
     /// How many answers they get: one for each record or batch.
@@ -141,6 +144,7 @@ impl Session {
             is_starved: true,
             is_full: false,
             is_ended: false,
+            in_transaction: false,
             undecided: 0,
             undecided_records: 0,
             receipts: VecDeque::new(),
@@ -281,6 +285,11 @@ impl Session {
     pub(crate) fn decided<F: Fs>(&mut self, append: &Append, gate: &mut Gate<'_, F>) {
         let (asked, requests) = append.asked();
         gate.count_answers(asked, requests);
+        if self.in_transaction
+            && let Append::Run(run) = append
+        {
+            self.abort_if_lost(run, gate);
+        }
         match append {
             Append::Run(run) => self
                 .codec
@@ -297,6 +306,11 @@ impl Session {
                     self.finish();
                 }
             }
+            Append::Transaction(None) => {}
+            Append::Transaction(Some(settlement)) => self
+                .outbox
+                .tail_mut()
+                .extend_from_slice(settlement.response(gate)),
             Append::Offsets(commit) => commit.answer(gate, &mut self.outbox),
         }
         self.note_owed();

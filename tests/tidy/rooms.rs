@@ -16,11 +16,12 @@ const ROOMS: &[(&str, &str, &[&str])] = &[
     ("broker", ".", &["configs"]),
     ("broker", "configs", &[]),
     ("broker", "groups", &[]),
+    ("broker", "transactions", &["groups"]),
     ("broker", "read", &[]),
     ("broker", "write", &["read"]),
     ("broker", "upkeep", &[]),
     ("broker", "topics", &["read", "upkeep", "write"]),
-    ("broker", "coordinator", &["groups", "read"]),
+    ("broker", "coordinator", &["transactions", "groups", "read"]),
 ];
 
 /// Files that put the parts of a module together, as its `mod.rs` does: they may import every folder.

@@ -19,10 +19,10 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
         spec: OffsetSpec,
     ) -> Result<i64, RequestError> {
-        let now = self.now();
+        let (isolation, now) = (self.isolation(), self.now());
         Ok(self
             .authorize(Read, Topic(target.topic))?
-            .resolve(target, spec, now)?)
+            .resolve_isolated(isolation, target, spec, now)?)
     }
 
     pub(crate) fn browse(
@@ -31,9 +31,10 @@ impl<F: Fs> Caller<'_, F> {
         stretch: Stretch,
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, RequestError> {
+        let isolation = self.isolation();
         Ok(self
             .authorize(Read, Topic(target.topic))?
-            .browse(target, stretch, is_wanted)?)
+            .browse_isolated(isolation, target, stretch, is_wanted)?)
     }
 
     pub(crate) fn await_records(

@@ -65,6 +65,16 @@ impl<F: Fs> Gate<'_, F> {
         self.broker.verdict(run)
     }
 
+    /// Whether the flush stored all changes of a transactional id.
+    pub(crate) fn is_txn_settled(&self, id: &str) -> bool {
+        self.broker.transactions.check_settled(id).is_ok()
+    }
+
+    /// Whether a request for a transactional id must wait for the flush.
+    pub(crate) fn is_txn_completing(&self, id: &str) -> bool {
+        self.broker.transactions.is_completing(id)
+    }
+
     pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
         self.broker.commit_error(ticket)
     }

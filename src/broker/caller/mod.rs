@@ -10,5 +10,6 @@ mod groups;
 mod records;
 mod requests;
 mod topics;
+mod transactions;
 
 pub(crate) use gate::{Caller, Gate, Identity};

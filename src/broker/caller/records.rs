@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use crate::api::{AppendedBatch, FetchPart, Payload, RequestError, Run, Target};
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
-use crate::auth::Resource::{Cluster, Topic};
+use crate::auth::Resource::{Cluster, Topic, TransactionalId};
 use crate::broker::{Broker, FetchOptions, SlotResults};
 use crate::fs::Fs;
 use crate::record::PlainRecord;
@@ -31,7 +31,10 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     #[inline]
-    fn authorize_append(&mut self, topic: &[u8]) -> Result<&mut Broker<F>, RequestError> {
+    pub(super) fn authorize_append(
+        &mut self,
+        topic: &[u8],
+    ) -> Result<&mut Broker<F>, RequestError> {
         if !self.may(Create, Topic(topic)) {
             let broker = self.authorize(Write, Topic(topic))?;
             if broker.partition_count(topic).is_none() && broker.creates_topics() {
@@ -46,11 +49,15 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
         batch: &[u8],
         knows_zstd: bool,
+        transaction: Option<(&str, bool)>,
     ) -> Result<AppendedBatch, RequestError> {
         let now = self.now();
-        Ok(self
-            .authorize_change(Write, Topic(target.topic))?
-            .append_encoded(target, batch, knows_zstd, now)?)
+        if let Some((id, _)) = transaction {
+            self.authorize(Write, TransactionalId(id.as_bytes()))?;
+        }
+        let broker = self.authorize_change(Write, Topic(target.topic))?;
+        let appended = broker.produce(target, batch, knows_zstd, transaction, now);
+        broker.counted(appended)
     }
 
     pub(crate) fn new_producer_id(&self) -> Result<i64, RequestError> {

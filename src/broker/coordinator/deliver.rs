@@ -5,7 +5,7 @@
 use crate::api::{ApiError, ConnectionId, CrcMode, Now, StartAt, TailEvent};
 use crate::fs::Fs;
 use crate::record::Records;
-use crate::storage::{Error, Log};
+use crate::storage::Error;
 
 use crate::broker::groups::{Leave, Member, Next};
 use crate::broker::read::tail_requests::TAIL_BYTES;
@@ -65,15 +65,18 @@ impl<F: Fs> Broker<F> {
                 .partitions
                 .get(held.key)
                 .map(|partition| &partition.log);
-            let end = log.map_or(i64::MIN, Log::high_watermark);
+            let end = log.map_or(i64::MIN, |log| {
+                log.read_end(self.waiters.isolation(connection))
+            });
             !held.is_failed && held.position.is_none_or(|position| position < end)
         })
     }
 
     /// Finds where a consumer begins in a partition that is new to it.
     fn begin(&mut self, connection: ConnectionId, next: Next) -> Result<Step, ApiError> {
+        let isolation = self.waiters.isolation(connection);
         let log = &self.written(next.key)?.log;
-        let (earliest, latest) = (log.log_start_offset(), log.high_watermark());
+        let (earliest, latest) = (log.log_start_offset(), log.read_end(isolation));
         let end = log.written_offset();
         let Some(member) = self.groups.member(connection) else {
             return Ok(Step::Wait);
@@ -138,8 +141,15 @@ impl<F: Fs> Broker<F> {
             return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
         }
         let mut records = Records::new();
+        let isolation = self.waiters.isolation(connection);
         let log = &mut self.written(next.key)?.log;
-        let read = log.read(offset, room, TAIL_BYTES, CrcMode::Check, &mut records);
+        let read = log.read_isolated(
+            isolation,
+            offset,
+            (room, TAIL_BYTES),
+            CrcMode::Check,
+            &mut records,
+        );
         let (position, event) = match read {
             Ok(outcome) if records.is_empty() => (outcome.next_offset, None),
             Ok(outcome) => {

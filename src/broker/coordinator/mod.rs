@@ -11,3 +11,4 @@ pub(super) mod offsets_topic;
 mod overview;
 pub(super) mod requests;
 pub(super) mod state_log;
+mod transactions;

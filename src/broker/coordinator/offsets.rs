@@ -29,12 +29,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Ticket, ApiError> {
         let (_, partition) = self.find_partition(target)?;
         self.groups.set_time(now.wall_ms);
-        let metadata = &*committed.metadata;
-        let commit = Commit {
-            leader_epoch: Some(committed.epoch).filter(|epoch| *epoch >= 0),
-            metadata: (!metadata.is_empty()).then(|| metadata.into()),
-            ..Commit::at(committed.offset)
-        };
+        let commit = as_commit(committed);
         let place = Place {
             group: group.as_bytes(),
             topic: name_of(target)?,
@@ -42,6 +37,7 @@ impl<F: Fs> Broker<F> {
         };
         let pending = self.groups.committed.commit(place, commit)?;
         self.groups.overrule(place, self.turn);
+        self.transactions.note_plain_commit(place, pending);
         Ok(Ticket {
             pending: Some(pending),
             answer: CommitAnswer::Done,
@@ -81,11 +77,13 @@ impl<F: Fs> Broker<F> {
     /// No such partition.
     pub fn delete_offset(&mut self, group: &str, target: Target<'_>) -> Result<(), ApiError> {
         let (_, partition) = self.find_partition(target)?;
-        self.groups.committed.forget(Place {
+        let place = Place {
             group: group.as_bytes(),
             topic: name_of(target)?,
             partition,
-        });
+        };
+        self.groups.committed.forget(place);
+        self.transactions.drop_offsets(|staged| staged == place);
         Ok(())
     }
 
@@ -94,6 +92,7 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// That cannot be written.
     pub fn delete_group(&mut self, group: &[u8], now: Now) -> Result<(), ApiError> {
+        self.transactions.drop_offsets(|place| place.group == group);
         let topics = self.groups.forget(group);
         topics
             .iter()
@@ -129,5 +128,15 @@ fn as_committed(commit: &Commit) -> CommittedOffset {
         offset: commit.offset,
         epoch: commit.leader_epoch.unwrap_or(-1),
         metadata: commit.metadata.as_deref().unwrap_or_default().into(),
+    }
+}
+
+/// A client's offset as it is stored.
+pub(super) fn as_commit(committed: &CommittedOffset) -> Commit {
+    let metadata = &*committed.metadata;
+    Commit {
+        leader_epoch: Some(committed.epoch).filter(|epoch| *epoch >= 0),
+        metadata: (!metadata.is_empty()).then(|| metadata.into()),
+        ..Commit::at(committed.offset)
     }
 }

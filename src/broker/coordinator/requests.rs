@@ -7,7 +7,7 @@ use crate::api::{
     OffsetSpec, Response, StartAt, Target, counted, quoted,
 };
 use crate::fs::Fs;
-use crate::storage::Log;
+use crate::record::Isolation;
 
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{
@@ -108,7 +108,7 @@ impl<F: Fs> Broker<F> {
         }
         for (number, key) in member.unbegun() {
             let log = self.partitions.get(key).map(|partition| &partition.log);
-            if let Some(latest) = log.map(Log::high_watermark) {
+            if let Some(latest) = log.map(|log| log.read_end(self.waiters.isolation(connection))) {
                 let first = self.groups.start_of(subscription, number, latest);
                 if self.groups.latest(subscription, number).is_none() {
                     self.groups.commit_start(subscription, number, first);
@@ -133,6 +133,7 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.groups.committed.forget_topic(topic);
+        self.transactions.drop_offsets(|place| place.topic == topic);
     }
 
     /// ACK.
@@ -220,7 +221,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Ticket, ApiError> {
         check_name(group)?;
         let (key, partition) = self.find_partition(target)?;
-        let offset = self.offset_of(key, offset, now)?;
+        let offset = self.offset_of(key, offset, Isolation::Committed, now)?;
         self.check_range(key, offset)?;
         let topic = self.topic_name(target.topic)?;
         self.groups.set_time(now.wall_ms);
@@ -231,6 +232,7 @@ impl<F: Fs> Broker<F> {
         };
         let pending = self.groups.committed.commit(place, Commit::at(offset))?;
         self.groups.overrule(place, self.turn);
+        self.transactions.note_plain_commit(place, pending);
         let is_contested = self.groups.contest(place) || self.has_kafka_members(group);
         let answer = if is_contested {
             CommitAnswer::Held

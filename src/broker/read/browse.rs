@@ -14,7 +14,7 @@ use crate::api::{
 use crate::broker::{Broker, errors};
 use crate::format::headers;
 use crate::fs::Fs;
-use crate::record::{Record, Records, StoredRecord};
+use crate::record::{Isolation, Record, Records, StoredRecord};
 use crate::storage::{Error, Log};
 
 use super::waiters::Wait;
@@ -39,8 +39,18 @@ impl<F: Fs> Broker<F> {
         spec: OffsetSpec,
         now: Now,
     ) -> Result<i64, ApiError> {
+        self.resolve_isolated(Isolation::Committed, target, spec, now)
+    }
+
+    pub(in crate::broker) fn resolve_isolated(
+        &mut self,
+        isolation: Isolation,
+        target: Target<'_>,
+        spec: OffsetSpec,
+        now: Now,
+    ) -> Result<i64, ApiError> {
         let (key, _) = self.find_partition(target)?;
-        let offset = self.offset_of(key, spec, now)?;
+        let offset = self.offset_of(key, spec, isolation, now)?;
         self.check_range(key, offset)?;
         Ok(offset)
     }
@@ -55,10 +65,20 @@ impl<F: Fs> Broker<F> {
         stretch: Stretch,
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, ApiError> {
+        self.browse_isolated(Isolation::Committed, target, stretch, is_wanted)
+    }
+
+    pub(in crate::broker) fn browse_isolated(
+        &mut self,
+        isolation: Isolation,
+        target: Target<'_>,
+        stretch: Stretch,
+        is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
+    ) -> Result<Browsed, ApiError> {
         let (key, _) = self.find_partition(target)?;
         let log = &mut self.written(key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.high_watermark());
-        let end = stretch.to.min(latest);
+        let end = stretch.to.min(log.read_end(isolation));
         let from = stretch.from.max(earliest);
         let mut browsed = Browsed {
             lost: (stretch.from < from).then_some((stretch.from, from)),
@@ -69,10 +89,10 @@ impl<F: Fs> Broker<F> {
             let mut seen = Records::new();
             // No more are below the end.
             let max_records = stretch.max_seen.min(end.abs_diff(from)).max(1);
-            match log.read(
+            match log.read_isolated(
+                isolation,
                 from,
-                max_records,
-                stretch.max_bytes,
+                (max_records, stretch.max_bytes),
                 CrcMode::Check,
                 &mut seen,
             ) {

@@ -5,6 +5,7 @@
 pub(super) mod batch_fetch;
 pub(super) mod batches;
 pub(super) mod browse;
+mod isolation;
 pub(super) mod memory;
 pub(super) mod requests;
 pub(super) mod tail;

@@ -9,7 +9,7 @@ use crate::api::{
     Target, TimeSpec,
 };
 use crate::fs::Fs;
-use crate::record::Records;
+use crate::record::{Isolation, Records};
 use crate::storage::{Error, Fetched};
 
 use super::tail::Position;
@@ -81,17 +81,18 @@ impl<F: Fs> Broker<F> {
         &mut self,
         key: PartitionKey,
         spec: OffsetSpec,
+        isolation: Isolation,
         now: Now,
     ) -> Result<i64, ApiError> {
         let log = &mut self.written(key)?.log;
-        let (earliest, latest) = (log.log_start_offset(), log.high_watermark());
+        let (earliest, latest) = (log.log_start_offset(), log.read_end(isolation));
         let found = match spec {
             OffsetSpec::Offset(offset) => Ok(offset),
             OffsetSpec::Earliest => Ok(earliest),
             OffsetSpec::Latest => Ok(latest),
             OffsetSpec::Last(n) => Ok(latest.saturating_sub_unsigned(n).max(earliest)),
             OffsetSpec::Time(time) => {
-                let found = log.offset_at_time(timestamp_of(time, now));
+                let found = log.offset_at_time_isolated(isolation, timestamp_of(time, now));
                 found.map(|found| found.map_or(latest, |(offset, _)| offset))
             }
         };
@@ -111,7 +112,7 @@ impl<F: Fs> Broker<F> {
         let at = Position {
             key,
             number,
-            offset: self.offset_of(key, from, now)?,
+            offset: self.offset_of(key, from, self.waiters.isolation(connection), now)?,
         };
         let parked = Parked::Read {
             at,
@@ -134,7 +135,7 @@ impl<F: Fs> Broker<F> {
         let at = Position {
             key,
             number,
-            offset: self.offset_of(key, from, now)?,
+            offset: self.offset_of(key, from, self.waiters.isolation(connection), now)?,
         };
         let portion = Portion {
             max_bytes: portion.max_bytes.min(self.settings.max_fetch_bytes),
@@ -151,7 +152,7 @@ impl<F: Fs> Broker<F> {
         mut parked: Parked,
         (wait, now): (Duration, Now),
     ) -> Result<Outcome, ApiError> {
-        let answer = self.try_answer(&mut parked, wait.is_zero());
+        let answer = self.try_answer(connection, &mut parked, wait.is_zero());
         let waits_for_descriptor = answer.is_err() && self.waiters.is_out_of_descriptors;
         let wait = match answer {
             Ok(Some(response)) => return Ok(Outcome::Reply(response)),
@@ -171,17 +172,19 @@ impl<F: Fs> Broker<F> {
     /// The answer to a parked request; `None` while there is not enough and its time is not over.
     fn try_answer(
         &mut self,
+        connection: ConnectionId,
         parked: &mut Parked,
         is_over: bool,
     ) -> Result<Option<Response>, ApiError> {
         self.waiters.is_out_of_descriptors = false;
+        let isolation = self.waiters.isolation(connection);
         match parked {
             Parked::Read {
                 at,
                 max_records,
                 crc,
-            } => self.try_read(at, *max_records, *crc, is_over),
-            Parked::Fetch { at, portion } => self.try_fetch(*at, *portion, is_over),
+            } => self.try_read(isolation, at, *max_records, *crc, is_over),
+            Parked::Fetch { at, portion } => self.try_fetch(isolation, *at, *portion, is_over),
             Parked::Sync { round } => self.try_sync(*round),
             Parked::Made { number } => Ok(self.is_made(*number).then_some(Response::Done)),
         }
@@ -189,6 +192,7 @@ impl<F: Fs> Broker<F> {
 
     fn try_read(
         &mut self,
+        isolation: Isolation,
         at: &mut Position,
         max_records: u64,
         crc: CrcMode,
@@ -197,8 +201,14 @@ impl<F: Fs> Broker<F> {
         let max_bytes = self.settings.max_fetch_bytes;
         let mut records = Records::new();
         let log = &mut self.written(at.key)?.log;
-        let outcome = log.read(at.offset, max_records, max_bytes, crc, &mut records);
-        let high_watermark = log.high_watermark();
+        let outcome = log.read_isolated(
+            isolation,
+            at.offset,
+            (max_records, max_bytes),
+            crc,
+            &mut records,
+        );
+        let high_watermark = log.read_end(isolation);
         let outcome = outcome.map_err(|error| self.explain_error(at.key, &error))?;
         if records.is_empty() && !is_over {
             // Only removed offsets were there: the request waits for records behind them.
@@ -216,18 +226,23 @@ impl<F: Fs> Broker<F> {
 
     fn try_fetch(
         &mut self,
+        isolation: Isolation,
         at: Position,
         portion: Portion,
         is_over: bool,
     ) -> Result<Option<Response>, ApiError> {
         let partition = self.written(at.key)?;
-        let high_watermark = partition.log.high_watermark();
+        let high_watermark = partition.log.read_end(isolation);
         let Portion {
             max_bytes,
             min_bytes,
             takes_batches,
         } = portion;
-        let mut fetch = |offset| partition.log.fetch(offset, max_bytes, takes_batches);
+        let mut fetch = |offset| {
+            partition
+                .log
+                .fetch_isolated(isolation, offset, max_bytes, takes_batches)
+        };
         let fetched = fetch(at.offset);
         let is_enough = match &fetched {
             Ok(_) | Err(_) if is_over => true,
@@ -309,7 +324,7 @@ impl<F: Fs> Broker<F> {
         mut parked: Parked,
         (is_over, now): (bool, Now),
     ) -> Resumed {
-        let response = match self.try_answer(&mut parked, is_over) {
+        let response = match self.try_answer(connection, &mut parked, is_over) {
             Ok(Some(response)) => response,
             Err(_) if self.waiters.is_out_of_descriptors && !is_over => {
                 self.waiters.retry(connection, now.mono);
@@ -334,29 +349,42 @@ impl<F: Fs> Broker<F> {
     }
 
     /// OFFSETS.
-    pub(in crate::broker) fn offsets(&mut self, target: Target<'_>) -> Result<Response, ApiError> {
+    pub(in crate::broker) fn offsets(
+        &mut self,
+        connection: ConnectionId,
+        target: Target<'_>,
+    ) -> Result<Response, ApiError> {
+        let isolation = self.waiters.isolation(connection);
         let keys = self.find_partitions(target)?;
         if let &[key] = keys.as_slice() {
             // Fails for an offline partition, whose end is unknown.
             self.written(key)?;
         }
         let partitions = keys.into_iter().filter_map(|key| self.partitions.get(key));
-        let line = |p: &Partition<F>| (p.number, p.log.log_start_offset(), p.log.high_watermark());
+        let line = |p: &Partition<F>| {
+            (
+                p.number,
+                p.log.log_start_offset(),
+                p.log.read_end(isolation),
+            )
+        };
         Ok(Response::Offsets(partitions.map(line).collect()))
     }
 
     /// AT.
     pub(in crate::broker) fn at(
         &mut self,
+        connection: ConnectionId,
         target: Target<'_>,
         time: TimeSpec,
         now: Now,
     ) -> Result<Response, ApiError> {
+        let isolation = self.waiters.isolation(connection);
         let (key, _) = self.find_partition(target)?;
         let found = self
             .written(key)?
             .log
-            .offset_at_time(timestamp_of(time, now));
+            .offset_at_time_isolated(isolation, timestamp_of(time, now));
         found
             .map(Response::At)
             .map_err(|error| self.explain_error(key, &error))
@@ -370,7 +398,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<Response, ApiError> {
         let (key, partition) = self.find_partition(target)?;
-        let offset = self.offset_of(key, from, now)?;
+        let offset = self.offset_of(key, from, Isolation::Uncommitted, now)?;
         let found = self.written(key)?.log.explain(offset);
         found
             .map(|explanation| Response::Explained {

@@ -24,12 +24,13 @@ impl<F: Fs> Broker<F> {
         from: TailFrom<'_>,
         now: Now,
     ) -> Result<Outcome, ApiError> {
+        let isolation = self.waiters.isolation(connection);
         let mut positions = Vec::new();
         let is_of_all = matches!(from, TailFrom::All(..));
         let begin = match from {
             TailFrom::One(target, spec) => {
                 let (key, number) = self.find_partition(target)?;
-                let offset = self.offset_of(key, spec, now)?;
+                let offset = self.offset_of(key, spec, isolation, now)?;
                 self.check_range(key, offset)?;
                 positions.push(Position {
                     key,
@@ -41,7 +42,7 @@ impl<F: Fs> Broker<F> {
             TailFrom::All(topic, spec) => {
                 let keys = self.find_topic(topic)?.1.partitions.clone();
                 for (number, key) in (0..).zip(keys) {
-                    let offset = self.offset_of(key, spec, now)?;
+                    let offset = self.offset_of(key, spec, isolation, now)?;
                     self.check_range(key, offset)?;
                     positions.push(Position {
                         key,
@@ -63,6 +64,7 @@ impl<F: Fs> Broker<F> {
     /// The partition, its number and the offset that a tail reads next. Tails at the same place share their encoded records.
     #[must_use]
     pub fn tail_position(&mut self, connection: ConnectionId) -> Option<(PartitionKey, u32, i64)> {
+        let isolation = self.waiters.isolation(connection);
         let partitions = &self.partitions;
         let waiter = self.waiters.get_mut(connection)?;
         let Wait::Tail(tail) = &mut waiter.wait else {
@@ -73,7 +75,7 @@ impl<F: Fs> Broker<F> {
         }
         let has_more = |position: &Position| {
             let partition = partitions.get(position.key);
-            partition.is_some_and(|partition| position.offset < partition.log.high_watermark())
+            partition.is_some_and(|partition| position.offset < partition.log.read_end(isolation))
         };
         let (_, at) = tail.next(has_more)?;
         Some((at.key, at.number, at.offset))
@@ -103,14 +105,17 @@ impl<F: Fs> Broker<F> {
     }
 
     pub(super) fn resume_tail(&mut self, connection: ConnectionId, now: Now) -> Resumed {
+        let isolation = self.waiters.isolation(connection);
         while let Some((key, number, offset)) = self.tail_position(connection) {
             let mut records = Records::new();
             let read = match self.written(key) {
-                Ok(partition) => {
-                    partition
-                        .log
-                        .read(offset, u64::MAX, TAIL_BYTES, CrcMode::Check, &mut records)
-                }
+                Ok(partition) => partition.log.read_isolated(
+                    isolation,
+                    offset,
+                    (u64::MAX, TAIL_BYTES),
+                    CrcMode::Check,
+                    &mut records,
+                ),
                 Err(error) => return self.end_tail(connection, error),
             };
             match read {

@@ -99,6 +99,8 @@ pub(in crate::broker) struct Waiters {
     /// Connections whose read found no file descriptor, and when they try again.
     without_descriptor: Vec<ConnectionId>,
     retry_at: Duration,
+    /// Connections whose current request reads uncommitted records.
+    pub(super) uncommitted: BTreeSet<ConnectionId>,
 }
 
 impl Waiters {

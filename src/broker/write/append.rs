@@ -9,7 +9,7 @@ use crate::storage::Error;
 use crate::storage::data_dir::DataDir;
 
 use super::route::Route;
-use crate::broker::partition::Failure;
+use crate::broker::partition::{Failure, Partition};
 use crate::broker::{Broker, errors};
 
 impl<F: Fs> Broker<F> {
@@ -80,7 +80,15 @@ impl<F: Fs> Broker<F> {
             self.check_appends(now)?;
         }
         let route = resolve(self)?;
-        let key = route.key;
+        self.add_to_flush(route.key).map(|_| route)
+    }
+
+    /// Adds a partition to this turn's flush; fails if one of its writes has failed in this turn.
+    #[inline]
+    pub(in crate::broker) fn add_to_flush(
+        &mut self,
+        key: PartitionKey,
+    ) -> Result<&mut Partition<F>, ApiError> {
         let partition = self
             .partitions
             .get_mut(key)
@@ -91,7 +99,7 @@ impl<F: Fs> Broker<F> {
         }
         match &partition.failure {
             Some(failure) => Err(failure.error.clone()),
-            None => Ok(route),
+            None => Ok(partition),
         }
     }
 
@@ -190,7 +198,11 @@ impl<F: Fs> Broker<F> {
 
     /// The answer to an append that the engine refused. Where the system was at fault, the rest of the turn is refused too.
     #[cold]
-    pub(super) fn refuse_append(&mut self, key: PartitionKey, error: &Error) -> ApiError {
+    pub(in crate::broker) fn refuse_append(
+        &mut self,
+        key: PartitionKey,
+        error: &Error,
+    ) -> ApiError {
         match error {
             Error::Io { .. } => self.fail_turn(key, error),
             _ => self.explain_error(key, error),

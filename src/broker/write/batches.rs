@@ -7,7 +7,7 @@ use crate::api::{
     Target, counted, quoted,
 };
 use crate::broker::{Broker, errors, is_internal};
-use crate::format::batch::{BatchHead, BatchRecords, Refusal, admit};
+use crate::format::batch::{BatchHead, BatchRecords, Refusal, admit, admit_with};
 use crate::format::{Layout, Reason};
 use crate::fs::Fs;
 use crate::record::Record;
@@ -15,7 +15,7 @@ use crate::storage::{Error, LogConfig, TimestampType};
 
 use super::route::Route;
 
-const RECORD_VERSION: &str = "record.version";
+pub(super) const RECORD_VERSION: &str = "record.version";
 
 impl<F: Fs> Broker<F> {
     /// Bytes to which the batches of the last request were unpacked. Those of the next begin anew.
@@ -34,30 +34,44 @@ impl<F: Fs> Broker<F> {
         knows_zstd: bool,
         now: Now,
     ) -> Result<AppendedBatch, BatchRefusal> {
-        let result = self.try_append_encoded(target, batch, knows_zstd, now);
+        let admitted = self.admit_encoded(target, batch, knows_zstd, false);
+        let result =
+            admitted.and_then(|(to, head)| self.append_admitted(target, to, batch, &head, now));
         self.stats.errors += u64::from(result.is_err());
         result
     }
 
-    fn try_append_encoded(
-        &mut self,
+    /// Finds the partition of a batch, and checks the batch's header.
+    pub(super) fn admit_encoded(
+        &self,
         target: Target<'_>,
         batch: &[u8],
         knows_zstd: bool,
-        now: Now,
-    ) -> Result<AppendedBatch, BatchRefusal> {
+        has_transactional_id: bool,
+    ) -> Result<((PartitionKey, u32), BatchHead), BatchRefusal> {
         if std::str::from_utf8(target.topic).is_ok_and(is_internal) {
             let words = "only the broker writes to its own topics";
             return Err(ApiError::new(ErrorCode::InvalidTopic, words).into());
         }
         let (key, number) = self.find_partition(target)?;
-        let head = admit(batch, knows_zstd).map_err(refused)?;
-        let stored = self.store_encoded(target, (key, number), batch, &head, now);
+        let head = admit_with(batch, knows_zstd, has_transactional_id).map_err(refused)?;
+        Ok(((key, number), head))
+    }
+
+    pub(super) fn append_admitted(
+        &mut self,
+        target: Target<'_>,
+        (key, number): (PartitionKey, u32),
+        batch: &[u8],
+        head: &BatchHead,
+        now: Now,
+    ) -> Result<AppendedBatch, BatchRefusal> {
+        let stored = self.store_encoded(target, (key, number), batch, head, now);
         if let Err(refusal) = &stored
             && matches!(refusal.fault, BatchFault::Other(_) | BatchFault::Busy)
             && let Some(partition) = self.partitions.get_mut(key)
         {
-            partition.log.await_batch(&head, now.wall_ms);
+            partition.log.await_batch(head, now.wall_ms);
         }
         stored
     }
@@ -235,7 +249,12 @@ impl<F: Fs> Broker<F> {
 }
 
 /// The head of a sound batch that has as many records as its line says, and that a topic of that layout can store.
-fn announced(topic: &str, layout: Layout, count: u32, batch: &[u8]) -> Result<BatchHead, ApiError> {
+pub(super) fn announced(
+    topic: &str,
+    layout: Layout,
+    count: u32,
+    batch: &[u8],
+) -> Result<BatchHead, ApiError> {
     let invalid = |words| ApiError::new(ErrorCode::InvalidRecord, words);
     let head = admit(batch, true).map_err(|refusal| invalid(refusal.to_string()))?;
     if head.count.cast_unsigned() != count {

@@ -24,6 +24,7 @@ impl<F: Fs> Broker<F> {
 
     /// [`Broker::flush`] that writes so many forgotten commits.
     pub(in crate::broker) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
+        let transactions = self.write_transactions(clock);
         let written = self.write_commits(most_forgotten, clock);
         if !self.durability.dirty.is_empty() {
             let mut dirty = std::mem::take(&mut self.durability.dirty);
@@ -36,6 +37,9 @@ impl<F: Fs> Broker<F> {
         }
         if let Some(written) = written {
             self.decide_commits(written, clock);
+        }
+        if !transactions.is_empty() {
+            self.settle_transactions(transactions, clock);
         }
         if self.durability.rounds.is_wanted() {
             self.sync_slice(clock);
@@ -91,7 +95,7 @@ impl<F: Fs> Broker<F> {
             return false;
         };
         let log = &partition.log;
-        if self.settings.fsync == FsyncPolicy::Always {
+        if self.settings.fsync == FsyncPolicy::Always || self.has_unsynced_transaction(key) {
             return true;
         }
         let unsynced = log.written_offset().saturating_sub(log.durable_offset());

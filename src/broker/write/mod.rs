@@ -13,3 +13,4 @@ pub(super) mod route;
 pub(super) mod space;
 pub(super) mod sync_rounds;
 pub(super) mod sync_together;
+mod transactional;

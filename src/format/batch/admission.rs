@@ -84,7 +84,7 @@ impl fmt::Display for Refusal {
             Self::Attributes(attributes) => {
                 write!(
                     f,
-                    "attributes {attributes:#x} are not taken: transactions are not served"
+                    "attributes {attributes:#x} are not taken: a transactional batch needs a transactional id, and only compaction sets a delete horizon"
                 )
             }
             Self::Sequence(sequence) => {
@@ -105,6 +105,15 @@ impl fmt::Display for Refusal {
 /// # Errors
 /// The first rule that the batch breaks, in Kafka's order.
 pub fn admit(bytes: &[u8], knows_zstd: bool) -> Result<BatchHead, Refusal> {
+    admit_with(bytes, knows_zstd, false)
+}
+
+/// As [`admit`]. A transactional batch is accepted if its request `has_transactional_id`.
+pub(crate) fn admit_with(
+    bytes: &[u8],
+    knows_zstd: bool,
+    has_transactional_id: bool,
+) -> Result<BatchHead, Refusal> {
     if bytes.is_empty() {
         return Err(Refusal::NoBatch);
     }
@@ -146,7 +155,9 @@ pub fn admit(bytes: &[u8], knows_zstd: bool) -> Result<BatchHead, Refusal> {
     if head.attributes.is_control() {
         return Err(Refusal::Control);
     }
-    if head.attributes.is_transactional() || head.attributes.has_delete_horizon() {
+    if head.attributes.is_transactional() && !has_transactional_id
+        || head.attributes.has_delete_horizon()
+    {
         return Err(Refusal::Attributes(head.attributes.0));
     }
     if head.producer_id >= 0 && head.base_sequence < 0 {

@@ -3,6 +3,7 @@
 
 use crate::api::{ApiError, escape, quoted};
 use crate::json::{self, integer};
+use crate::record::Isolation;
 use crate::record::StoredRecord;
 use crate::text::is_plain;
 
@@ -67,6 +68,8 @@ pub(super) struct Remember {
     pub(super) with_partition: bool,
     /// The number that an EXPLAIN asked for.
     pub(super) asked: Option<i64>,
+    /// `isolation=`.
+    pub(super) isolation: Isolation,
 }
 
 fn tsv(partition: Option<u32>, stored: &StoredRecord<'_>, out: &mut Vec<u8>) {
@@ -98,6 +101,17 @@ fn json(partition: u32, stored: &StoredRecord<'_>, out: &mut Vec<u8>) {
     out.push(b'}');
 }
 
+/// The value of `isolation=`.
+pub(crate) fn isolation(value: &[u8]) -> Result<Isolation, ApiError> {
+    match value {
+        b"committed" => Ok(Isolation::Committed),
+        b"uncommitted" => Ok(Isolation::Uncommitted),
+        _ => Err(bad(format!(
+            "isolation '{}' is not committed or uncommitted",
+            quoted(value)
+        ))),
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::api::{AckMode, ApiError, Consume, INFLIGHT_MAX, Request, StartAt, quoted};
 
 use super::command::{Command, alone, broker};
-use super::forms::{Form, Remember, form};
+use super::forms::{Form, Remember, form, isolation};
 use super::lexer::{Args, bad, number, target};
 use super::offsets;
 
@@ -31,6 +31,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             "from" => from = start(value)?,
             "ack" => ack = mode(value)?,
             "max_inflight" => max_inflight = Some(inflight(value)?),
+            "isolation" => remember.isolation = isolation(value)?,
             "as" => remember.form = form(value)?,
             _ => ack_wait = Some(Duration::from_millis(number("ack_wait", value, 1)?)),
         }

@@ -32,7 +32,7 @@ use crate::api::{
     ApiError, CommitAnswer, ErrorCode, Request, Response, Run, TailEvent, Verdict, counted,
 };
 use crate::outbox::Outbox;
-use crate::record::{PAYLOAD_BYTES_DEFAULT, PlainRecord};
+use crate::record::{Isolation, PAYLOAD_BYTES_DEFAULT, PlainRecord};
 
 use self::command::{Command, Then};
 pub use self::forms::Form;
@@ -459,7 +459,8 @@ impl Codec for LineCodec {
             Form::Value => 2,
         };
         let runs = self.is_consuming || matches!(self.mode, Mode::Tail);
-        runs.then_some(form + 3 * u8::from(self.remember.with_partition))
+        let sees_all = self.remember.isolation == Isolation::Uncommitted;
+        runs.then_some(form + 6 * u8::from(sees_all) + 3 * u8::from(self.remember.with_partition))
     }
 
     fn is_consuming(&self) -> bool {

@@ -9,7 +9,7 @@ use crate::api::{
 };
 
 use super::command::{Command, Then, alone, broker, own};
-use super::forms::{Remember, form};
+use super::forms::{Remember, form, isolation};
 use super::group_verbs;
 use super::lexer::{Args, bad, is_batch_version, next_field, number, target};
 use super::offsets;
@@ -86,7 +86,7 @@ pub(super) fn command<'a>(verb: &'static Verb, rest: &'a [u8]) -> Result<Command
         Kind::Committed => group_verbs::committed(args),
         Kind::Groups => alone(args, broker(Request::Groups)),
         Kind::Forget => group_verbs::forget(args),
-        Kind::Offsets => one_target(args, Request::Offsets),
+        Kind::Offsets => offsets(args),
         Kind::Segments => one_target(args, Request::Segments),
         Kind::At => at(args),
         Kind::Explain => explain(args),
@@ -135,6 +135,7 @@ fn read(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         match name {
             "max" => max_records = number("max", value, 1)?,
             "wait" => wait = milliseconds(value)?,
+            "isolation" => remember.isolation = isolation(value)?,
             "as" => remember.form = form(value)?,
             _ => crc = crc_mode(value)?,
         }
@@ -155,25 +156,30 @@ fn fetch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let from = offsets::offset(args.required("the offset")?)?;
     let (mut max_bytes, mut min_bytes) = (FETCH_MAX_BYTES_DEFAULT, FETCH_MIN_BYTES_DEFAULT);
+    let mut remember = Remember::default();
     let (mut wait, mut takes_batches) = (Duration::ZERO, false);
     while let Some((name, value)) = args.option()? {
         match name {
             "max_bytes" => max_bytes = number("max_bytes", value, 1)?,
             "min_bytes" => min_bytes = number("min_bytes", value, 0)?,
+            "isolation" => remember.isolation = isolation(value)?,
             "version" => takes_batches = is_batch_version(value)?,
             _ => wait = milliseconds(value)?,
         }
     }
-    Ok(broker(Request::Fetch {
-        target,
-        from,
-        portion: Portion {
-            max_bytes,
-            min_bytes,
-            takes_batches,
+    Ok(Command::Broker(
+        Request::Fetch {
+            target,
+            from,
+            portion: Portion {
+                max_bytes,
+                min_bytes,
+                takes_batches,
+            },
+            wait,
         },
-        wait,
-    }))
+        remember,
+    ))
 }
 
 fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
@@ -195,8 +201,11 @@ fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         with_partition: all.is_some(),
         ..Remember::default()
     };
-    while let Some((_, value)) = args.option()? {
-        remember.form = form(value)?;
+    while let Some((name, value)) = args.option()? {
+        match name {
+            "isolation" => remember.isolation = isolation(value)?,
+            _ => remember.form = form(value)?,
+        }
     }
     let from = match all {
         Some(topic) => TailFrom::All(topic, from),
@@ -208,7 +217,21 @@ fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 fn at(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let time = offsets::time(args.required("the time")?)?;
-    alone(args, broker(Request::At(target, time)))
+    with_isolation(args, Request::At(target, time))
+}
+
+fn offsets(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let target = target(args.required("the topic")?)?;
+    with_isolation(args, Request::Offsets(target))
+}
+
+/// A request whose only option is `isolation=`.
+fn with_isolation<'a>(mut args: Args<'a>, request: Request<'a>) -> Result<Command<'a>, ApiError> {
+    let mut remember = Remember::default();
+    while let Some((_, value)) = args.option()? {
+        remember.isolation = isolation(value)?;
+    }
+    Ok(Command::Broker(request, remember))
 }
 
 fn explain(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {

@@ -143,10 +143,10 @@ pub const VERBS: &[Verb] = &[
     Verb {
         kind: Kind::Read,
         name: "READ",
-        usage: "READ <topic>[/<partition>] <offset> [max=<n>] [wait=<ms>] [as=tsv|json|value] [crc=check|skip]",
+        usage: "READ <topic>[/<partition>] <offset> [max=<n>] [wait=<ms>] [as=tsv|json|value] [crc=check|skip] [isolation=uncommitted]",
         reply: "OK <n> <next offset> <high watermark>, then n lines",
         shape: Shape::Records,
-        options: &["max", "wait", "as", "crc"],
+        options: &["max", "wait", "as", "crc", "isolation"],
         about: &[
             "Reads records. tsv: offset, timestamp, key, value, separated by tabs; json: one object per line;",
             "value: OK has a fourth number, the bytes that follow: each value unchanged, and an LF.",
@@ -155,10 +155,10 @@ pub const VERBS: &[Verb] = &[
     Verb {
         kind: Kind::Fetch,
         name: "FETCH",
-        usage: "FETCH <topic>[/<partition>] <offset> [max_bytes=<n>] [min_bytes=<n>] [wait=<ms>] [version=3]",
+        usage: "FETCH <topic>[/<partition>] <offset> [max_bytes=<n>] [min_bytes=<n>] [wait=<ms>] [version=3] [isolation=uncommitted]",
         reply: "OK <bytes> <first offset> <next offset> <high watermark>, then that many bytes",
         shape: Shape::Bytes,
-        options: &["max_bytes", "min_bytes", "wait", "version"],
+        options: &["max_bytes", "min_bytes", "wait", "version", "isolation"],
         about: &[
             "Reads records in the stored format, sent from the file by the kernel; at least one record, if there is one.",
             "version=3: record batches come as they are stored, and the first one may begin before the offset.",
@@ -167,10 +167,10 @@ pub const VERBS: &[Verb] = &[
     Verb {
         kind: Kind::Tail,
         name: "TAIL",
-        usage: "TAIL <topic>[/<partition>] [<offset>] [as=tsv|json|value], or TAIL <topic>/* [<offset>] [as=...]",
+        usage: "TAIL <topic>[/<partition>] [<offset>] [as=tsv|json|value] [isolation=uncommitted], or TAIL <topic>/* [<offset>] [as=...]",
         reply: "OK <offset> (OK for all partitions), then a line for each record as it arrives",
         shape: Shape::Stream,
-        options: &["as"],
+        options: &["as", "isolation"],
         about: &[
             "Follows a partition, or all partitions of a topic, from latest if no offset is given, until you send a line (STOP).",
             "For all partitions, the offset is earliest, latest, -<n> or @<time>, and each line begins with the partition.",
@@ -188,10 +188,10 @@ pub const VERBS: &[Verb] = &[
     Verb {
         kind: Kind::Consume,
         name: "CONSUME",
-        usage: "CONSUME <group> <topic> [from=earliest|latest] [ack=manual|auto] [max_inflight=<n>] [as=tsv|json|value] [ack_wait=<ms>]",
+        usage: "CONSUME <group> <topic> [from=earliest|latest] [ack=manual|auto] [max_inflight=<n>] [as=tsv|json|value] [ack_wait=<ms>] [isolation=uncommitted]",
         reply: "OK, then a line for each record as it arrives, and lines that begin with # for events",
         shape: Shape::Stream,
-        options: &["from", "ack", "max_inflight", "as", "ack_wait"],
+        options: &["from", "ack", "max_inflight", "as", "ack_wait", "isolation"],
         about: &[
             "Shares a topic with the other consumers of the group, until STOP. ACK commits records;",
             "records without an ACK are delivered again. ack=auto needs no ACK; as=value needs ack=auto.",
@@ -251,10 +251,10 @@ pub const VERBS: &[Verb] = &[
     Verb {
         kind: Kind::Offsets,
         name: "OFFSETS",
-        usage: "OFFSETS <topic>[/<partition>]",
+        usage: "OFFSETS <topic>[/<partition>] [isolation=uncommitted]",
         reply: "OK <n>, then n lines: partition, earliest, latest",
         shape: Shape::Lines,
-        options: &[],
+        options: &["isolation"],
         about: &[
             "The earliest offset of each partition, and the latest: the offset of the next record.",
         ],
@@ -262,10 +262,10 @@ pub const VERBS: &[Verb] = &[
     Verb {
         kind: Kind::At,
         name: "AT",
-        usage: "AT <topic>[/<partition>] <ms | RFC 3339 time | -<n>s|m|h|d>",
+        usage: "AT <topic>[/<partition>] <ms | RFC 3339 time | -<n>s|m|h|d> [isolation=uncommitted]",
         reply: "OK <offset> <timestamp>, or OK -1 -1 if there is none",
         shape: Shape::Line,
-        options: &[],
+        options: &["isolation"],
         about: &["Finds the first record at or after this time."],
     },
     Verb {

@@ -174,6 +174,10 @@ apis! {
     21 DeleteRecords 0..=2 flexible from 2, produce_fetch::DeleteRecordsRequest<'a> => DeleteRecordsResponse<'a>;
     22 InitProducerId 0..=5 flexible from 2, produce_fetch::InitProducerIdRequest<'a> => InitProducerIdResponse;
     23 OffsetForLeaderEpoch 2..=4 flexible from 4, produce_fetch::OffsetForLeaderEpochRequest<'a> => OffsetForLeaderEpochResponse<'a>;
+    24 AddPartitionsToTxn 0..=3 flexible from 3, transactions::AddPartitionsToTxnRequest<'a> => AddPartitionsToTxnResponse<'a>;
+    25 AddOffsetsToTxn 0..=4 flexible from 3, transactions::AddOffsetsToTxnRequest<'a> => AddOffsetsToTxnResponse;
+    26 EndTxn 0..=5 flexible from 3, transactions::EndTxnRequest<'a> => EndTxnResponse;
+    28 TxnOffsetCommit 0..=5 flexible from 3, transactions::TxnOffsetCommitRequest<'a> => TxnOffsetCommitResponse<'a>;
     32 DescribeConfigs 1..=4 flexible from 4, configs::DescribeConfigsRequest<'a> => DescribeConfigsResponse<'a>;
     33 AlterConfigs 0..=2 flexible from 2, configs::AlterConfigsRequest<'a> => AlterConfigsResponse<'a>;
     35 DescribeLogDirs 1..=5 flexible from 2, cluster::DescribeLogDirsRequest<'a> => DescribeLogDirsResponse<'a>;
@@ -185,6 +189,9 @@ apis! {
     47 OffsetDelete 0..=0 flexible from NEVER, offsets::OffsetDeleteRequest<'a> => OffsetDeleteResponse<'a>;
     55 DescribeQuorum 0..=2 flexible from 0, admin::DescribeQuorumRequest<'a> => DescribeQuorumResponse<'a>;
     60 DescribeCluster 0..=2 flexible from 0, cluster::DescribeClusterRequest => DescribeClusterResponse<'a>;
+    61 DescribeProducers 0..=0 flexible from 0, transactions::DescribeProducersRequest<'a> => DescribeProducersResponse<'a>;
+    65 DescribeTransactions 0..=0 flexible from 0, transactions::DescribeTransactionsRequest<'a> => DescribeTransactionsResponse<'a>;
+    66 ListTransactions 0..=1 flexible from 0, transactions::ListTransactionsRequest<'a> => ListTransactionsResponse<'a>;
     74 ListConfigResources 0..=1 flexible from 0, admin::ListConfigResourcesRequest => ListConfigResourcesResponse<'a>;
     75 DescribeTopicPartitions 0..=0 flexible from 0, admin::DescribeTopicPartitionsRequest<'a> => DescribeTopicPartitionsResponse<'a>;
 }

@@ -18,11 +18,12 @@ use crate::protocol::wire::messages::cluster::{
 use super::errors::code_of;
 use super::{Client, Context, NODE_ID, Served};
 
-/// Transactions are not served. This is the refusal that clients do not try again after.
+/// The key type of transactional ids in `FindCoordinator`.
 const TRANSACTION: i8 = 1;
 
 /// Kafka's features that the broker has, each at one fixed level.
 const FEATURES: &[(&str, i16)] = &[
+    ("transaction.version", 2),
     // 4.3-IV0. Consoles derive Kafka's version from it.
     ("metadata.version", 30),
 ];
@@ -80,8 +81,7 @@ impl Client {
             };
             let found = match request.key_type {
                 0 => check(Resource::Group(key.as_bytes())),
-                TRANSACTION => check(Resource::TransactionalId(key.as_bytes()))
-                    .and(Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)),
+                TRANSACTION => check(Resource::TransactionalId(key.as_bytes())),
                 _ => Err(ErrorCode::INVALID_REQUEST),
             };
             let (node_id, host, port) = if found.is_ok() {

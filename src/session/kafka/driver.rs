@@ -63,6 +63,11 @@ impl Session {
         if let Ok((_, request)) = &mut decoded {
             super::topic_ids::resolve(request, &turn.gate.caller(&self.identity), &mut names);
         }
+        if let Ok((header, request)) = &decoded
+            && let Some(is_done) = self.serve_transactional(header.call, request, turn)
+        {
+            return is_done;
+        }
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
                 let produce =

@@ -2,7 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{BatchFault, Code, ErrorCode as Word, GroupFault, RequestError, ResourceType};
+use crate::api::{
+    BatchFault, Code, ErrorCode as Word, GroupFault, RequestError, ResourceType, TxnError,
+};
 use crate::protocol::wire::ErrorCode;
 
 /// The code for an error of the broker. Clients try again after a storage error, and it never stands for a batch that was written.
@@ -10,6 +12,7 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
     match error.code {
         Code::Api(code) => code_of_word(code),
         Code::Batch(fault) => code_of_batch(fault),
+        Code::Txn(error) => code_of_txn(error),
         Code::Group(fault) => code_of_fault(fault),
         Code::AuthFailed => ErrorCode::SASL_AUTHENTICATION_FAILED,
         Code::NotAuthorized(ResourceType::Topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -106,4 +109,18 @@ pub(super) fn message_of(error: &RequestError) -> &str {
 
 pub(super) fn refused(error: &RequestError) -> super::Refused {
     (code_of(error), message_of(error).to_owned())
+}
+
+/// The code in the newest versions of the coordinator's APIs.
+fn code_of_txn(error: TxnError) -> ErrorCode {
+    match error {
+        TxnError::UnknownProducer => ErrorCode::INVALID_PRODUCER_ID_MAPPING,
+        TxnError::Fenced => ErrorCode::PRODUCER_FENCED,
+        TxnError::InvalidState | TxnError::NotAdded | TxnError::Aborted => {
+            ErrorCode::INVALID_TXN_STATE
+        }
+        TxnError::InvalidTimeout => ErrorCode::INVALID_TRANSACTION_TIMEOUT,
+        TxnError::Limit => ErrorCode::INVALID_REQUEST,
+        TxnError::Unavailable | TxnError::StaleConnection => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+    }
 }

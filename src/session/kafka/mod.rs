@@ -22,6 +22,8 @@ mod replication;
 mod topic_ids;
 mod topic_pages;
 mod topics;
+mod transaction_admin;
+mod transactions;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -261,8 +263,13 @@ impl Client {
         };
         let context = &mut context;
         match request {
-            // These two wait for the flush: the session calls `produce` and `commit`.
-            Request::Produce(_) | Request::OffsetCommit(_) => Served::Close,
+            // These wait for the flush, so the session serves them.
+            Request::Produce(_)
+            | Request::OffsetCommit(_)
+            | Request::AddPartitionsToTxn(_)
+            | Request::AddOffsetsToTxn(_)
+            | Request::TxnOffsetCommit(_)
+            | Request::EndTxn(_) => Served::Close,
             Request::ApiVersions(request) => self.api_versions(request, context),
             Request::Metadata(request) => self.metadata(request, context),
             Request::FindCoordinator(request) => self.find_coordinator(request, context),
@@ -283,6 +290,9 @@ impl Client {
             Request::Fetch(request) => self.fetch(request, context),
             Request::ListOffsets(request) => offsets::list_offsets(request, context),
             Request::OffsetForLeaderEpoch(request) => offsets::leader_epochs(request, context),
+            Request::DescribeProducers(request) => transaction_admin::producers(request, context),
+            Request::DescribeTransactions(request) => transaction_admin::describe(request, context),
+            Request::ListTransactions(request) => transaction_admin::list(request, context),
             Request::InitProducerId(request) => produce::init_producer_id(request, context),
             Request::OffsetFetch(request) => offsets::offset_fetch(request, context),
             Request::OffsetDelete(request) => offsets::offset_delete(request, context),

@@ -24,6 +24,7 @@ use crate::protocol::wire::messages::produce_fetch::{
     OffsetForLeaderTopicResult,
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
+use crate::record::Isolation;
 
 use super::errors::{code_of, code_of_word};
 use super::{Context, Served, once, topic_ids};
@@ -32,7 +33,7 @@ use super::{Context, Served, once, topic_ids};
 const EPOCH: i32 = 0;
 
 /// The longest text that may stand with a committed offset, bytes.
-const METADATA_BYTES_MAX: usize = 4096;
+pub(super) const METADATA_BYTES_MAX: usize = 4096;
 
 /// The kind of groups whose members say which topics they read.
 const CONSUMERS: &str = "consumer";
@@ -59,6 +60,10 @@ pub(super) fn list_offsets<F: Fs>(
     request: &ListOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
+    context.caller.set_isolation(match request.isolation_level {
+        1 => Isolation::Committed,
+        _ => Isolation::Uncommitted,
+    });
     let mut named: HashMap<(&str, i32), u32> = HashMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -149,6 +154,7 @@ pub(super) fn leader_epochs<F: Fs>(
     request: &OffsetForLeaderEpochRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
+    context.caller.set_isolation(Isolation::Uncommitted);
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
@@ -236,11 +242,11 @@ pub(super) fn offset_fetch<F: Fs>(
         .iter()
         .map(|group| {
             context.caller.check_commits(group.group_id)?;
-            Ok::<_, RequestError>(committed(
-                &context.caller,
-                group.group_id,
-                group.topics.as_deref(),
-            ))
+            let mut topics = committed(&context.caller, group.group_id, group.topics.as_deref());
+            if request.require_stable {
+                refuse_unstable(&context.caller, group.group_id, &mut topics);
+            }
+            Ok::<_, RequestError>(topics)
         })
         .collect();
     let results = groups.into_iter().zip(&found).map(|(group, topics)| {
@@ -373,7 +379,7 @@ impl Committing {
 }
 
 /// The code for a commit that failed. Clients do not expect a storage error here, but try again where the coordinator is away.
-fn code_of_commit(code: ErrorCode) -> ErrorCode {
+pub(super) fn code_of_commit(code: ErrorCode) -> ErrorCode {
     match code {
         ErrorCode::KAFKA_STORAGE_ERROR => ErrorCode::COORDINATOR_NOT_AVAILABLE,
         code => code,
@@ -419,6 +425,17 @@ fn committed<F: Fs>(
         found.push((topic.name.to_owned(), topic.topic_id, partitions));
     }
     found
+}
+
+/// Has the client ask again for the offsets that a transaction may still change.
+fn refuse_unstable<F: Fs>(caller: &Caller<'_, F>, group: &str, topics: &mut [CommittedTopic]) {
+    for (topic, .., partitions) in topics {
+        for (index, found) in partitions {
+            if found.is_ok() && caller.is_offset_staged(group, topic, index.cast_unsigned()) {
+                *found = Err(ErrorCode::UNSTABLE_OFFSET_COMMIT);
+            }
+        }
+    }
 }
 
 fn fetched((index, found): &CommittedPartition) -> OffsetFetchPartitionResult<'_> {

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{AppendedBatch, ErrorCode as Word, RequestError};
+use crate::api::{AppendedBatch, Code, ErrorCode as Word, RequestError, TxnError};
 use crate::broker::{Caller, Gate};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -18,6 +18,8 @@ use super::{Context, Served, topic_ids};
 
 /// From this version on clients know zstd.
 const ZSTD_FROM: i16 = 7;
+/// From this version on a batch adds its partition to its transaction.
+const TRANSACTIONS_V2_FROM: i16 = 12;
 
 /// A Produce whose answer waits for the flush.
 #[derive(Debug)]
@@ -25,6 +27,7 @@ pub(crate) struct Producing {
     call: Call,
     /// Whether the client wants no answer.
     is_silent: bool,
+    transactional_id: Option<Box<str>>,
     topics: Vec<(Box<str>, Uuid, Vec<Produced>)>,
 }
 
@@ -42,12 +45,11 @@ pub(crate) fn produce<F: Fs>(
     caller: &mut Caller<'_, F>,
 ) -> Producing {
     let refused = match request.acks {
-        _ if request.transactional_id.is_some_and(|id| !id.is_empty()) => {
-            Some(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED)
-        }
         -1..=1 => None,
         _ => Some(ErrorCode::INVALID_REQUIRED_ACKS),
     };
+    let id = request.transactional_id.filter(|id| !id.is_empty());
+    let transaction = id.map(|id| (id, call.version >= TRANSACTIONS_V2_FROM));
     let knows_zstd = call.version >= ZSTD_FROM;
     let mut topics = Vec::with_capacity(request.topic_data.len());
     for topic in &request.topic_data {
@@ -60,8 +62,8 @@ pub(crate) fn produce<F: Fs>(
             } else {
                 let batch = partition.records.unwrap_or_default();
                 let target = target(topic.name, partition.index);
-                let appended = caller.append_encoded(target, batch, knows_zstd);
-                appended.map_err(|refusal| (code_of(&refusal), refusal))
+                let appended = caller.append_encoded(target, batch, knows_zstd, transaction);
+                appended.map_err(|refusal| (code_of_produce(&refusal, call.version), refusal))
             };
             Produced {
                 index: partition.index,
@@ -74,6 +76,7 @@ pub(crate) fn produce<F: Fs>(
     Producing {
         call,
         is_silent: request.acks == 0,
+        transactional_id: id.map(Into::into),
         topics,
     }
 }
@@ -87,9 +90,8 @@ pub(super) fn init_producer_id<F: Fs>(
             .caller
             .new_producer_id()
             .map_err(|error| code_of(&error)),
-        Some("") => Err(ErrorCode::INVALID_REQUEST),
-        // Transactions are not served.
-        Some(_) => Err(ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED),
+        // The id is empty: any other waits for the flush.
+        Some(_) => Err(ErrorCode::INVALID_REQUEST),
     };
     context.answer(&InitProducerIdResponse {
         error_code: result.err().unwrap_or(ErrorCode::NONE),
@@ -105,9 +107,14 @@ impl Producing {
     #[must_use]
     pub(crate) fn answer<F: Fs>(&self, gate: &Gate<'_, F>, out: &mut Outbox) -> bool {
         let mut is_good = true;
+        // A start must know every partition in which the transaction has acknowledged records.
+        let is_settled = self
+            .transactional_id
+            .as_ref()
+            .is_none_or(|id| gate.is_txn_settled(id));
         let topics = self.topics.iter().map(|(name, topic_id, partitions)| {
             let partitions = partitions.iter().map(|partition| {
-                let result = partition.decided(gate);
+                let result = partition.decided(gate, is_settled);
                 is_good &= result.error_code == ErrorCode::NONE;
                 result
             });
@@ -130,7 +137,7 @@ impl Producing {
 }
 
 impl Produced {
-    fn decided<F: Fs>(&self, gate: &Gate<'_, F>) -> ProducePartitionResult<'_> {
+    fn decided<F: Fs>(&self, gate: &Gate<'_, F>, is_settled: bool) -> ProducePartitionResult<'_> {
         let refused = |error_code| ProducePartitionResult {
             index: self.index,
             error_code,
@@ -142,7 +149,7 @@ impl Produced {
                 let run = &batch.run;
                 let verdict = gate.verdict(run);
                 let end = run.first_offset + i64::from(run.count);
-                if end > verdict.good_below {
+                if end > verdict.good_below || !is_settled {
                     // A storage error: the client sends the batch again.
                     return refused(
                         verdict
@@ -184,8 +191,17 @@ fn refusal(code: ErrorCode) -> RequestError {
         Word::InvalidRecord,
         match code {
             ErrorCode::UNKNOWN_TOPIC_ID => "no topic has this id".to_owned(),
-            ErrorCode::INVALID_REQUIRED_ACKS => "acks is -1, 0 or 1".to_owned(),
-            _ => "transactions are not served".to_owned(),
+            _ => "acks is -1, 0 or 1".to_owned(),
         },
     )
+}
+
+fn code_of_produce(error: &RequestError, version: i16) -> ErrorCode {
+    match error.code {
+        Code::Txn(TxnError::Fenced) => ErrorCode::INVALID_PRODUCER_EPOCH,
+        Code::Txn(TxnError::NotAdded) if version >= 11 => ErrorCode::TRANSACTION_ABORTABLE,
+        // As Kafka does: every client retries after this one.
+        Code::Txn(TxnError::Unavailable) => ErrorCode::NOT_ENOUGH_REPLICAS,
+        _ => code_of(error),
+    }
 }

@@ -3,6 +3,7 @@
 mod auth;
 pub(crate) mod news;
 pub(super) mod stranger;
+mod transactions;
 
 use std::time::Duration;
 
@@ -60,7 +61,13 @@ impl Session {
                             self.state = State::BeforeRequest;
                             break;
                         }
-                        Some(request) => self.execute(&request, turn),
+                        Some(request) => {
+                            self.execute(&request, turn);
+                            // The handler waits for the flush, and gets the line again after it.
+                            if self.state == State::BeforeRequest {
+                                break;
+                            }
+                        }
                     }
                     done += used;
                 }
@@ -79,6 +86,7 @@ impl Session {
         if self.codec.own_is_error() {
             turn.gate.add_errors(1);
             self.acquaintance.refused(line);
+            self.abort_for_bad_line(line, turn);
         } else {
             self.acquaintance.understood();
         }
@@ -94,6 +102,7 @@ impl Session {
         self.acquaintance.understood();
         turn.gate.count_answers(Asked::LineOther, 1);
         let result = match *request {
+            SessionRequest::Txn(ref request) => self.transaction(request, turn),
             SessionRequest::Auth { user, password } => self.auth(user, password, turn),
         };
         if let Err(error) = result {
@@ -103,6 +112,12 @@ impl Session {
     }
 
     fn ask<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) {
+        if self.in_transaction && self.ask_in_transaction(request, turn) {
+            return;
+        }
+        turn.gate
+            .caller(&self.identity)
+            .set_isolation(self.codec.isolation());
         let is_explain = matches!(request, Request::Explain(..));
         let start = if is_explain {
             turn.clock.now().mono

@@ -106,7 +106,11 @@ fn answers_to_come_count_as_owed() {
         .iter()
         .map(|undecided| match &undecided.append {
             Append::Run(run) => run.count,
-            Append::Refused(_) | Append::Commit(_) | Append::Produce(_) | Append::Offsets(_) => 1,
+            Append::Refused(_)
+            | Append::Commit(_)
+            | Append::Produce(_)
+            | Append::Offsets(_)
+            | Append::Transaction(_) => 1,
         })
         .sum();
     assert_eq!(decoded, 5, "one more than fits, as with any reply");

@@ -315,10 +315,11 @@ impl<F: Fs> Checkpoints<F> {
         remove_if_there(&self.fs, &self.root.join(TMP)).map(drop)
     }
 
-    fn remove_spare(&self) -> Result<(), Error> {
+    /// Frees the reserved space. No append is accepted until it can be reserved again.
+    pub(crate) fn remove_spare(&self) -> Result<(), Error> {
         self.has_spare.set(false);
         if remove_if_there(&self.fs, &self.root.join(SPARE))? {
-            log::warn!("the disk is full: spare was removed to make room for a text file");
+            log::warn!("the disk is full: spare was removed to make room");
         }
         Ok(())
     }

@@ -158,19 +158,7 @@ impl Committed {
         place: Place<'_>,
         commit: Commit,
     ) -> Result<usize, ApiError> {
-        let metadata = commit.metadata.as_deref().map_or(0, str::len);
-        if metadata > METADATA_BYTES_MAX {
-            return Err(refusal(format!(
-                "the metadata of a committed offset has {}; at most {METADATA_BYTES_MAX} are kept",
-                counted(metadata, "byte")
-            )));
-        }
-        if self.metadata_bytes + metadata > METADATA_TOTAL_MAX {
-            return Err(refusal(format!(
-                "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
-            )));
-        }
-        self.check_room(place)?;
+        self.check(place, &commit)?;
         let next = self.pending.len();
         let (group, topic, entry) = self.entry_or_new(place);
         let at = *entry.pending.get_or_insert(next);
@@ -183,6 +171,27 @@ impl Committed {
             });
         }
         Ok(at)
+    }
+
+    /// Fails if a commit would exceed a limit.
+    pub(in crate::broker) fn check(
+        &self,
+        place: Place<'_>,
+        commit: &Commit,
+    ) -> Result<(), ApiError> {
+        let metadata = commit.metadata.as_deref().map_or(0, str::len);
+        if metadata > METADATA_BYTES_MAX {
+            return Err(refusal(format!(
+                "the metadata of a committed offset has {}; at most {METADATA_BYTES_MAX} are kept",
+                counted(metadata, "byte")
+            )));
+        }
+        if self.metadata_bytes + metadata > METADATA_TOTAL_MAX {
+            return Err(refusal(format!(
+                "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
+            )));
+        }
+        self.check_room(place)
     }
 
     /// The place of a partition's commit among those that the next flush writes.

@@ -1,9 +1,11 @@
 //! What the text protocol has beyond the public [`Codec`](crate::protocol::Codec), whose enums cannot grow.
 
 mod auth;
+pub(crate) mod transactions;
 
 use crate::api::{ApiError, ErrorCode, RequestError};
 use crate::outbox::Outbox;
+use crate::record::Isolation;
 
 use super::LineCodec;
 use super::lexer::{Args, next_field};
@@ -12,6 +14,7 @@ use super::verbs::{self, Kind, Shape, Verb};
 
 /// A request that the session executes itself, through its `Caller`.
 pub(crate) enum SessionRequest<'a> {
+    Txn(transactions::TxnRequest),
     Auth { user: &'a [u8], password: &'a [u8] },
 }
 
@@ -23,7 +26,7 @@ struct SessionVerb {
 }
 
 /// In the order of HELP.
-const SESSION_VERBS: &[SessionVerb] = &[auth::AUTH];
+const SESSION_VERBS: &[SessionVerb] = &[transactions::TXN, auth::AUTH];
 
 /// Defaults for [`SessionVerb::verb`]. Its `kind` is never read: [`verbs::find`] does not return session verbs.
 const DEFAULTS: Verb = Verb {
@@ -55,6 +58,11 @@ pub(crate) fn find_verb(word: &[u8]) -> Result<&'static Verb, ApiError> {
 }
 
 impl LineCodec {
+    /// `isolation=` of the last request, or of the running CONSUME.
+    pub(crate) fn isolation(&self) -> Isolation {
+        self.remember.isolation
+    }
+
     /// After a `Decoded::Reply` for `line`: the request, if its verb is a session verb. Otherwise, and for wrong arguments, the codec's own reply
     /// stands. Decoding the line again gives the same request.
     pub(crate) fn session_request<'a>(&mut self, line: &'a [u8]) -> Option<SessionRequest<'a>> {

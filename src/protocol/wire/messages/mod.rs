@@ -11,3 +11,4 @@ pub(crate) mod groups;
 pub(crate) mod offsets;
 pub(crate) mod produce_fetch;
 pub(crate) mod topics;
+pub(crate) mod transactions;

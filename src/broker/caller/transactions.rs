@@ -1,0 +1,255 @@
+//! Transactions and isolation levels.
+
+use std::rc::Rc;
+
+use super::Caller;
+use crate::api::{
+    CommittedOffset, Membership, OffsetSpec, Payload, ProducerDescription, RequestError, Run,
+    Target, TxnDescription, TxnMetrics, TxnProducer,
+};
+use crate::auth::Operation::{Describe, Read, Write};
+use crate::auth::Resource::{Group, Topic, TransactionalId};
+use crate::broker::Broker;
+use crate::broker::registry::check_own_name;
+use crate::fs::Fs;
+use crate::record::{Isolation, PlainRecord, ProducerEpoch, TxnOutcome};
+
+/// Kafka's producers.
+impl<F: Fs> Caller<'_, F> {
+    fn authorize_txn(&mut self, id: &str) -> Result<&mut Broker<F>, RequestError> {
+        let broker = self.authorize_change(Write, TransactionalId(id.as_bytes()))?;
+        broker.check_transactions()?;
+        Ok(broker)
+    }
+
+    pub(crate) fn init_transactional(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+        own: Option<ProducerEpoch>,
+    ) -> Result<ProducerEpoch, RequestError> {
+        let now = self.now();
+        self.authorize_txn(id)?
+            .init_transactional(id, timeout_ms, own, now)
+    }
+
+    /// Whether a partition may be added to a transaction.
+    pub(crate) fn check_txn_partition(
+        &self,
+        id: &str,
+        target: Target<'_>,
+    ) -> Result<u32, RequestError> {
+        self.check(Write, TransactionalId(id.as_bytes()))?;
+        let (_, number) = self
+            .view(Write, Topic(target.topic))?
+            .find_partition(target)?;
+        check_own_name(target.topic)?;
+        Ok(number)
+    }
+
+    pub(crate) fn add_txn_partition(
+        &mut self,
+        sender: TxnProducer<'_>,
+        target: Target<'_>,
+    ) -> Result<(), RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        let number = self.check_txn_partition(sender.id, target)?;
+        let transactions = &mut self.authorize_txn(sender.id)?.transactions;
+        transactions.check_producer(sender)?;
+        transactions.add_partition(
+            sender.id,
+            &String::from_utf8_lossy(target.topic),
+            number,
+            now,
+        )?;
+        transactions.note_connection(sender.id, connection);
+        Ok(())
+    }
+
+    pub(crate) fn add_txn_group(
+        &mut self,
+        sender: TxnProducer<'_>,
+        group: &str,
+    ) -> Result<(), RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        self.authorize_txn(sender.id)?;
+        let transactions = &mut self.authorize(Read, Group(group.as_bytes()))?.transactions;
+        transactions.check_producer(sender)?;
+        transactions.add_group(sender.id, group.as_bytes(), now)?;
+        transactions.note_connection(sender.id, connection);
+        Ok(())
+    }
+
+    /// The checks of `TxnOffsetCommit` that concern no partition. A producer need not name a member.
+    pub(crate) fn check_txn_commit(
+        &mut self,
+        sender: TxnProducer<'_>,
+        membership: &Membership<'_>,
+    ) -> Result<(), RequestError> {
+        let (group, now) = (membership.group.as_bytes(), self.now());
+        self.authorize_txn(sender.id)?;
+        self.authorize(Read, Group(group))?
+            .check_txn_group(sender, group, now)?;
+        if membership.generation < 0 && membership.member.is_empty() {
+            return Ok(());
+        }
+        self.check_commit(membership)
+    }
+
+    /// Stages an offset, after [`Self::check_txn_commit`].
+    pub(crate) fn stage_offset(
+        &mut self,
+        id: &str,
+        group: &str,
+        target: Target<'_>,
+        offset: &CommittedOffset,
+    ) -> Result<(), RequestError> {
+        let now = self.now();
+        self.check(Read, Group(group.as_bytes()))?;
+        self.check(Read, Topic(target.topic))?;
+        self.authorize_txn(id)?
+            .stage_offset(id, group.as_bytes(), target, offset, now)
+    }
+
+    pub(crate) fn end_txn(
+        &mut self,
+        sender: TxnProducer<'_>,
+        outcome: TxnOutcome,
+    ) -> Result<ProducerEpoch, RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        self.authorize_txn(sender.id)?
+            .transactions
+            .end(sender, outcome, connection, now)
+    }
+}
+
+/// The transaction of a text connection.
+impl<F: Fs> Caller<'_, F> {
+    /// Returns false if the request must be repeated after the flush. Without an id it needs no permission: each write does.
+    pub(crate) fn begin_transaction(
+        &mut self,
+        id: Option<&str>,
+        timeout_ms: Option<i64>,
+    ) -> Result<bool, RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        let broker = match id {
+            Some(id) => self.authorize_txn(id)?,
+            None => self.own_state(),
+        };
+        broker.begin_transaction(connection, id, timeout_ms, now)
+    }
+
+    pub(crate) fn append_in_transaction<'p>(
+        &mut self,
+        target: Target<'_>,
+        first: &Payload<'p>,
+        more: impl Iterator<Item = PlainRecord<'p>>,
+    ) -> Result<Run, RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        let broker = self.authorize_append(target.topic)?;
+        let appended = broker.append_in_transaction(connection, target, first, more, now);
+        broker.counted(appended)
+    }
+
+    pub(crate) fn commit_in_transaction(
+        &mut self,
+        group: &[u8],
+        target: Target<'_>,
+        offset: OffsetSpec,
+    ) -> Result<(), RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        self.authorize(Read, Group(group))?;
+        self.authorize_change(Read, Topic(target.topic))?
+            .commit_in_transaction(connection, group, target, offset, now)
+    }
+
+    /// The id of the connection's open transaction, or why it has none.
+    pub(crate) fn own_transaction(&mut self) -> Result<Rc<str>, RequestError> {
+        let connection = self.connection();
+        Ok(self.own_state().transactions.of_connection(connection)?.0)
+    }
+
+    pub(crate) fn fail_transaction(&mut self, why: &str) {
+        let (connection, now) = (self.connection(), self.now());
+        self.own_state()
+            .transactions
+            .fail_text(connection, why, now);
+    }
+
+    pub(crate) fn end_transaction(&mut self, outcome: TxnOutcome) -> Result<Rc<str>, RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        self.own_state()
+            .transactions
+            .end_text(connection, outcome, now)
+    }
+}
+
+/// Readers and administrators.
+impl<F: Fs> Caller<'_, F> {
+    /// Sets the isolation level of the connection's next reads.
+    pub(crate) fn set_isolation(&mut self, isolation: Isolation) {
+        let connection = self.connection();
+        self.own_state()
+            .waiters
+            .set_isolation(connection, isolation);
+    }
+
+    pub(crate) fn isolation(&self) -> Isolation {
+        self.general().waiters.isolation(self.connection())
+    }
+
+    pub(crate) fn is_offset_staged(&self, group: &str, topic: &str, partition: u32) -> bool {
+        self.if_visible(Group(group.as_bytes()))
+            .is_some_and(|broker| broker.is_offset_staged(group.as_bytes(), topic, partition))
+    }
+
+    pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), RequestError> {
+        let now = self.now();
+        self.authorize_txn(id)?.abort_transaction(id, now)
+    }
+
+    pub(crate) fn describe_transaction(
+        &self,
+        id: &str,
+    ) -> Result<Option<TxnDescription>, RequestError> {
+        let mut described = self
+            .view(Describe, TransactionalId(id.as_bytes()))?
+            .transactions
+            .describe(id);
+        if let Some(described) = &mut described {
+            described
+                .partitions
+                .retain(|(topic, _)| self.sees(Topic(topic.as_bytes())));
+        }
+        Ok(described)
+    }
+
+    pub(crate) fn all_transactions(&self) -> impl Iterator<Item = TxnDescription> {
+        let ids = self.visible(
+            |broker| broker.transactions.ids(),
+            |id| TransactionalId(id.as_bytes()),
+        );
+        ids.filter_map(|id| self.describe_transaction(id).ok()?)
+    }
+
+    pub(crate) fn open_transactions(&self) -> impl Iterator<Item = TxnDescription> {
+        let ids = self.visible(
+            |broker| broker.transactions.open_ids(),
+            |id| TransactionalId(id.as_bytes()),
+        );
+        ids.filter_map(|id| self.describe_transaction(id).ok()?)
+    }
+
+    pub(crate) fn describe_producers(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Vec<ProducerDescription>, RequestError> {
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .describe_producers(target)?)
+    }
+
+    pub(crate) fn transaction_metrics(&self) -> TxnMetrics {
+        self.general().transactions.metrics(self.now().wall_ms)
+    }
+}

@@ -1,0 +1,307 @@
+//! How a flush stores transactions. All ids of a turn share each step and its sync:
+//!
+//! 1. The data of ending transactions is stored. Usually an earlier turn did that.
+//! 2. The state records are stored. A record with a decision is the commit point: a start completes it.
+//! 3. Markers and offsets are appended, and stored by the ordinary flush.
+//! 4. Records that held offsets are stored again without them, so that no start overwrites a later commit.
+//!
+//! "Stored" means synced, except under `--fsync never`, where the order of the writes covers a killed process.
+
+use std::rc::Rc;
+
+use super::STATE;
+use crate::api::word::escape;
+use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Target, quoted};
+use crate::broker::coordinator::offsets_topic::OFFSETS;
+use crate::broker::coordinator::state_log::StateLog;
+use crate::broker::transactions::Decision;
+use crate::broker::{Broker, errors};
+use crate::clock::Clock;
+use crate::fs::Fs;
+use crate::record::{ProducerEpoch, TxnOutcome};
+use crate::storage::FsyncPolicy;
+
+/// An id on its way through a flush.
+#[derive(Debug)]
+pub(in crate::broker) struct Settling {
+    id: Rc<str>,
+    decision: Option<Decision>,
+    /// The partitions of the decision.
+    keys: Vec<PartitionKey>,
+    /// The first failure.
+    error: Option<ApiError>,
+}
+
+impl Settling {
+    fn note(&mut self, result: Result<(), ApiError>) {
+        self.error = self.error.take().or(result.err());
+    }
+}
+
+impl<F: Fs> Broker<F> {
+    /// Steps 1 and 2, and the appends of step 3.
+    pub(in crate::broker) fn write_transactions(&mut self, clock: &dyn Clock) -> Vec<Settling> {
+        let Some(due) = self.transactions.next_deadline() else {
+            return Vec::new();
+        };
+        let now = clock.now();
+        if due > now.mono {
+            return Vec::new();
+        }
+        self.transactions.expire(now);
+        let owner = self.check_owner(now);
+        let ids = self.transactions.due(now.mono).into_iter();
+        let mut all: Vec<Settling> = ids
+            .map(|id| {
+                let decision = self.transactions.get(&id).and_then(|txn| txn.decision);
+                Settling {
+                    id,
+                    decision,
+                    keys: Vec::new(),
+                    error: owner.clone().err(),
+                }
+            })
+            .collect();
+        if owner.is_err() {
+            return all;
+        }
+        for settling in all
+            .iter_mut()
+            .filter(|settling| settling.decision.is_some())
+        {
+            self.store_data(settling, clock);
+        }
+        self.store_records(&mut all, now);
+        for settling in all.iter_mut().filter(|settling| settling.error.is_none()) {
+            if let Some(decision) = settling.decision {
+                self.apply_decision(settling, decision, now);
+            }
+        }
+        all
+    }
+
+    /// Step 1. A batch that fails here was never acknowledged, so the decision does not depend on it.
+    fn store_data(&mut self, settling: &mut Settling, clock: &dyn Clock) {
+        let unsettled = self.transactions.unsettled.get(&settling.id);
+        let last_error = unsettled.and_then(|unsettled| unsettled.error.as_ref());
+        // An open transaction holds back retention, which would make room.
+        if last_error.is_some_and(|error| error.code == ErrorCode::DiskFull)
+            && let Err(error) = self.context.checkpoints.remove_spare()
+        {
+            log::debug!("{error}");
+        }
+        settling.keys = self.txn_partitions(&settling.id);
+        for &key in &settling.keys {
+            if self.written(key).is_ok() && self.has_unsynced_transaction(key) {
+                self.sync(key, clock);
+            }
+        }
+    }
+
+    /// The partitions of an id's transaction that still exist.
+    pub(super) fn txn_partitions(&self, id: &str) -> Vec<PartitionKey> {
+        let partitions = self
+            .transactions
+            .get(id)
+            .into_iter()
+            .flat_map(|txn| &txn.partitions);
+        let keys = partitions.filter_map(|(topic, number)| {
+            self.find_partition(Target {
+                topic: topic.as_bytes(),
+                partition: Some(*number),
+            })
+            .ok()
+        });
+        keys.map(|(key, _)| key).collect()
+    }
+
+    /// Steps 2 and 4.
+    fn store_records(&mut self, all: &mut [Settling], now: Now) {
+        let is_idle = all.is_empty();
+        let records = all.iter_mut().filter_map(|settling| {
+            Some((self.transactions.unstored_record(&settling.id)?, settling))
+        });
+        let records: Vec<_> = records.collect();
+        if records.is_empty() && !is_idle {
+            return;
+        }
+        let key = self.state_partition(STATE);
+        // Before the records, whose sync they share: an id may be in use again.
+        for id in std::mem::take(&mut self.transactions.tombstones) {
+            if key.is_some() {
+                drop(self.append_state(STATE, &escape(id.as_bytes()), None, now));
+            }
+        }
+        let mut appended = Vec::new();
+        for (value, settling) in records {
+            let id = &settling.id;
+            if let (Some(key), Some(_)) = (key, settling.decision) {
+                // A transaction can end below `--min-free-bytes`. The append reports a failure.
+                drop(self.add_to_flush(key));
+            }
+            match self.append_state(STATE, &escape(id.as_bytes()), Some(&value), now) {
+                Ok(_) => appended.push(settling),
+                Err(error) => settling.note(Err(error)),
+            }
+        }
+        if appended.is_empty() {
+            return;
+        }
+        let stored = self.store_state(STATE, now);
+        for settling in appended {
+            settling.note(stored.clone());
+            if let Some(unsettled) = self.transactions.unsettled.get_mut(&settling.id) {
+                unsettled.is_dirty = stored.is_err();
+            }
+        }
+    }
+
+    /// Writes a state log now, and syncs it unless the policy is `never`.
+    fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), ApiError> {
+        let key = self
+            .state_partition(log)
+            .ok_or_else(errors::topic_is_gone)?;
+        if let Some(failure) = &self.written(key)?.failure {
+            return Err(failure.error.clone());
+        }
+        if self.settings.fsync == FsyncPolicy::Never {
+            return Ok(());
+        }
+        self.sync_state(log, self.state_end_offset(log), now)
+    }
+
+    /// The appends of step 3. One partition that fails does not hold back the others.
+    fn apply_decision(&mut self, settling: &mut Settling, decision: Decision, now: Now) {
+        for &key in &settling.keys {
+            if self.lacks_marker(key, decision)
+                && let Err(error) = self.append_marker(key, decision, now)
+            {
+                settling.error.get_or_insert(error);
+            }
+        }
+        if decision.outcome == TxnOutcome::Abort {
+            return;
+        }
+        self.transactions
+            .retain_offsets(&settling.id, |place, staged| {
+                if staged.pending.is_none() {
+                    match self.groups.committed.commit(place, staged.commit.clone()) {
+                        Ok(pending) => staged.pending = Some(pending),
+                        Err(error) => settling.error = Some(error),
+                    }
+                    self.groups.overrule(place, self.turn);
+                    self.groups.contest(place);
+                }
+                true
+            });
+    }
+
+    /// Nothing is known about an offline partition, so it may lack one.
+    fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
+        self.partitions.get(key).is_some_and(|found| {
+            let open = found.log.open_transaction(decision.producer.id);
+            found.log.is_offline() || open.is_some_and(|open| open.producer == decision.producer)
+        })
+    }
+
+    fn append_marker(
+        &mut self,
+        key: PartitionKey,
+        decision: Decision,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let producer = ProducerEpoch {
+            epoch: decision.marker_epoch,
+            ..decision.producer
+        };
+        let log = &mut self.add_to_flush(key)?.log;
+        let appended = log.append_marker(producer, decision.outcome, now.wall_ms);
+        appended.map_err(|error| self.refuse_append(key, &error))
+    }
+
+    /// After the ordinary flush: checks step 3, takes step 4, and settles the ids that had no failure.
+    pub(in crate::broker) fn settle_transactions(
+        &mut self,
+        mut all: Vec<Settling>,
+        clock: &dyn Clock,
+    ) {
+        let now = clock.now();
+        for settling in &mut all {
+            settling.note(self.check_markers(&settling.id, &settling.keys));
+            self.settle_offsets(settling, now);
+        }
+        self.store_records(&mut all, now);
+        for Settling { id, error, .. } in all {
+            let Some(error) = error else {
+                self.transactions.settle(&id);
+                continue;
+            };
+            let unsettled = self
+                .transactions
+                .unsettled
+                .entry(Rc::clone(&id))
+                .or_default();
+            if unsettled.error.is_none() {
+                log::error!(
+                    "transaction={} is pending and will be retried: {error}",
+                    quoted(id.as_bytes())
+                );
+            }
+            unsettled.error = Some(error);
+        }
+    }
+
+    /// Fails unless every marker of an id's decision is stored.
+    pub(super) fn check_markers(&self, id: &str, keys: &[PartitionKey]) -> Result<(), ApiError> {
+        let Some((txn, decision)) = self
+            .transactions
+            .get(id)
+            .and_then(|txn| Some((txn, txn.decision?)))
+        else {
+            return Ok(());
+        };
+        for (topic, _) in &txn.partitions {
+            self.check_served(topic.as_bytes())?;
+        }
+        let Some(&key) = keys
+            .iter()
+            .find(|&&key| self.lacks_marker(key, decision) || self.has_unsynced_transaction(key))
+        else {
+            return Ok(());
+        };
+        let (topic, number) = self.place(key);
+        let cause = self.partitions.verdict(key).error.as_ref();
+        let code = cause.map_or(ErrorCode::Storage, |error| error.code);
+        Err(ApiError::new(
+            code,
+            format!("its marker in {topic}/{number} is not stored"),
+        ))
+    }
+
+    /// Drops the staged offsets that this flush committed, or replaced by a plain commit.
+    fn settle_offsets(&mut self, settling: &mut Settling, now: Now) {
+        let txn = self.transactions.get(&settling.id);
+        if !txn.is_some_and(|txn| txn.offsets.values().any(|staged| staged.pending.is_some())) {
+            return;
+        }
+        let stored = self.store_state(OFFSETS, now);
+        let mut failure = None;
+        self.transactions.retain_offsets(&settling.id, |_, staged| {
+            let Some(pending) = staged.pending.take() else {
+                return true;
+            };
+            let error = self
+                .groups
+                .committed
+                .error(pending)
+                .or(stored.as_ref().err());
+            failure = failure.or(error);
+            error.is_some()
+        });
+        if settling.decision.is_some()
+            && let Some(error) = failure
+        {
+            settling.note(Err(error.clone()));
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! Startup: reconciles the stored states with the transactions that are open in the logs.
+//!
+//! An open transaction is completed if its id has a decision for it, stays open if its epoch is current, and is aborted otherwise.
+
+use std::collections::{BTreeMap, HashMap};
+use std::rc::Rc;
+
+use super::STATE;
+use crate::api::word::unescape;
+use crate::api::{Now, PartitionKey};
+use crate::broker::Broker;
+
+use crate::broker::transactions::{Transaction, generated_id};
+use crate::clock::Clock;
+use crate::fs::Fs;
+use crate::record::{ProducerEpoch, TxnOutcome};
+
+/// The transactional id of each producer id.
+type Owners = HashMap<i64, Rc<str>>;
+
+impl<F: Fs> Broker<F> {
+    /// Restores all transactions. The committed offsets are loaded already.
+    pub(in crate::broker) fn load_transactions(&mut self, clock: &dyn Clock) {
+        let now = clock.now();
+        self.transactions.max_timeout_ms = 900_000;
+        self.transactions.expiration_ms = 604_800_000;
+        let states = self.replay_transactions();
+        if self.check_state(STATE).is_err() {
+            // Any open transaction may have been committed.
+            return;
+        }
+        let mut owners = Owners::new();
+        for (id, (txn, updated_ms)) in states {
+            owners.insert(txn.producer.id, Rc::clone(&id));
+            let (decision, has_offsets) = (txn.decision, !txn.offsets.is_empty());
+            self.transactions.insert(&id, txn, updated_ms, now);
+            let Some(decision) = decision else { continue };
+            owners.insert(decision.producer.id, Rc::clone(&id));
+            let has_offsets = has_offsets && decision.outcome == TxnOutcome::Commit;
+            if has_offsets || self.check_markers(&id, &self.txn_partitions(&id)).is_err() {
+                // The decision is stored again first: this start may have failed to sync it.
+                self.transactions.update(&id, now, |_| {});
+            } else {
+                self.transactions.settle(&id);
+            }
+        }
+        self.transactions.drop_offsets(|place| {
+            self.topics.find(place.topic.as_bytes()).is_none()
+                && !self.unserved.contains_key(place.topic)
+        });
+        self.raise_epochs(&owners, now);
+        for key in self.partitions.keys() {
+            let open = self
+                .partitions
+                .get(key)
+                .into_iter()
+                .flat_map(|found| found.log.open_transactions());
+            for open in open.collect::<Vec<_>>() {
+                self.adopt(key, open.producer, &owners, now);
+            }
+        }
+        if self
+            .transactions
+            .next_deadline()
+            .is_some_and(|due| due <= now.mono)
+        {
+            self.flush(clock);
+        }
+    }
+
+    /// The last state of each id, with the time of its record.
+    fn replay_transactions(&mut self) -> BTreeMap<Rc<str>, (Transaction, i64)> {
+        let mut states = BTreeMap::new();
+        self.replay_state(STATE, |_, stored| {
+            let key = stored.record.key.and_then(unescape);
+            let id = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
+            match (id, stored.record.value.map(Transaction::decode)) {
+                (Some(id), None) => drop(states.remove(id)),
+                (Some(id), Some(Some(txn))) => {
+                    drop(states.insert(Rc::from(id), (txn, stored.record.timestamp)))
+                }
+                _ => log::warn!(
+                    "{} has an invalid record at offset {}",
+                    STATE.topic,
+                    stored.offset
+                ),
+            }
+        });
+        states
+    }
+
+    /// After a power cut under `--fsync never`, a log may know a later epoch than the state does, and would refuse the id's next producers.
+    fn raise_epochs(&mut self, owners: &Owners, now: Now) {
+        let logs = self.partitions.iter().map(|found| &found.log);
+        for (seen, ..) in logs.flat_map(crate::storage::Log::active_producers) {
+            let Some(id) = owners.get(&seen.id) else {
+                continue;
+            };
+            let current = self.transactions.get(id).map(|txn| txn.producer);
+            if current.is_some_and(|current| current.id == seen.id && current.epoch < seen.epoch) {
+                self.transactions.update(id, now, |txn| {
+                    txn.decide(TxnOutcome::Abort);
+                    txn.producer = seen;
+                    txn.bump_epoch();
+                });
+            }
+        }
+    }
+
+    /// Makes sure that some id will end a transaction that is open in a partition.
+    fn adopt(&mut self, key: PartitionKey, producer: ProducerEpoch, owners: &Owners, now: Now) {
+        let (topic, number) = self.place(key);
+        let partition = (Rc::from(topic), number);
+        let owner = owners.get(&producer.id).filter(|id| {
+            self.transactions
+                .get(id)
+                .is_some_and(|txn| match txn.decision {
+                    Some(decision) => decision.producer == producer,
+                    None => txn.producer == producer && !txn.has_stale_decision,
+                })
+        });
+        let id = owner.cloned().unwrap_or_else(|| generated_id(producer));
+        if self.transactions.get(&id).is_none() {
+            log::info!(
+                "aborting a transaction without an owner: producer={} topic={topic} partition={number}",
+                producer.id
+            );
+            let mut orphan = Transaction::new(producer, 0);
+            orphan.is_transient = true;
+            orphan.begin(now.wall_ms);
+            orphan.decide(TxnOutcome::Abort);
+            self.transactions.insert(&id, orphan, now.wall_ms, now);
+        }
+        self.transactions.update(&id, now, |txn| {
+            if txn.decision.is_none() {
+                txn.begin(now.wall_ms);
+            }
+            txn.partitions.insert(partition);
+        });
+    }
+}

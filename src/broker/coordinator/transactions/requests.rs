@@ -1,0 +1,218 @@
+//! Requests that begin transactions and add to them. Their responses wait for the flush: see `Transactions::check_settled`.
+
+use super::STATE;
+use crate::api::{
+    ApiError, CommittedOffset, ConnectionId, ErrorCode, Now, OffsetSpec, ProducerDescription,
+    RequestError, Target, TxnError, TxnProducer, quoted,
+};
+use crate::broker::coordinator::offsets::as_commit;
+use crate::broker::groups::check_name;
+use crate::broker::groups::committed::offset_record::Place;
+use crate::broker::transactions::{Transaction, generated_id};
+use crate::broker::{Broker, errors};
+use crate::fs::Fs;
+use crate::record::{Isolation, ProducerEpoch};
+use crate::storage::data_dir::FORMAT_3;
+
+/// The timeout of `TXN BEGIN`, unless `transaction.max.timeout.ms` is lower.
+const DEFAULT_TIMEOUT_MS: i64 = 60_000;
+
+impl<F: Fs> Broker<F> {
+    /// Fails if the stored states could not be read, or may not be durable.
+    pub(in crate::broker) fn check_transactions(&self) -> Result<(), ApiError> {
+        self.check_state(STATE)?;
+        match self
+            .state_partition(STATE)
+            .and_then(|key| self.partitions.get(key))
+        {
+            Some(found) if found.log.has_failed() => {
+                Err(errors::of_partition(&found.log.refusal(), STATE.topic, 0))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Older releases would show aborted records.
+    fn allow_transactions(&mut self, now: Now) -> Result<(), ApiError> {
+        self.check_owner(now)?;
+        self.check_transactions()?;
+        let raised = self
+            .context
+            .checkpoints
+            .raise_format(FORMAT_3, "transactions");
+        raised.map_err(|error| errors::of_append(&error))
+    }
+
+    fn unused_producer(&self) -> Result<ProducerEpoch, ApiError> {
+        Ok(ProducerEpoch {
+            id: self.new_producer_id()?,
+            epoch: 0,
+        })
+    }
+
+    /// `InitProducerId` with a transactional id.
+    pub(in crate::broker) fn init_transactional(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+        own: Option<ProducerEpoch>,
+        now: Now,
+    ) -> Result<ProducerEpoch, RequestError> {
+        self.transactions.check_new(id, timeout_ms.into())?;
+        self.allow_transactions(now)?;
+        let unused = self.unused_producer()?;
+        self.transactions.init(id, timeout_ms, own, unused, now)
+    }
+
+    /// `TXN BEGIN`. Returns false if the flush must first end an earlier transaction of the id; then the request is to be repeated.
+    pub(in crate::broker) fn begin_transaction(
+        &mut self,
+        connection: ConnectionId,
+        id: Option<&str>,
+        timeout_ms: Option<i64>,
+        now: Now,
+    ) -> Result<bool, RequestError> {
+        let producer = self.unused_producer()?;
+        let id = id.map_or_else(|| generated_id(producer), Into::into);
+        let max = self.transactions.max_timeout_ms;
+        let timeout_ms = match timeout_ms {
+            None => DEFAULT_TIMEOUT_MS.min(max),
+            Some(i64::MAX) => max,
+            Some(ms) => ms,
+        };
+        let timeout_ms = self.transactions.check_new(&id, timeout_ms)?;
+        self.allow_transactions(now)?;
+        self.transactions
+            .abort(&id, "another connection began one with the same id", now);
+        if self.transactions.is_completing(&id) {
+            return Ok(false);
+        }
+        self.transactions.check_settled(&id)?;
+        self.transactions
+            .begin_text(connection, id, Transaction::new(producer, timeout_ms), now);
+        Ok(true)
+    }
+
+    /// `TXN ABORT` with an id.
+    pub(in crate::broker) fn abort_transaction(
+        &mut self,
+        id: &str,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        if self.transactions.get(id).is_none() {
+            return Err(RequestError::new(
+                ErrorCode::BadArgument,
+                format!(
+                    "there is no transaction {}; TXN LIST shows the open ones",
+                    quoted(id.as_bytes())
+                ),
+            ));
+        }
+        self.transactions.abort(id, "TXN ABORT named its id", now);
+        Ok(())
+    }
+
+    /// Checks that a producer may commit offsets of a group in its transaction.
+    pub(in crate::broker) fn check_txn_group(
+        &mut self,
+        sender: TxnProducer<'_>,
+        group: &[u8],
+        now: Now,
+    ) -> Result<(), RequestError> {
+        if !self
+            .transactions
+            .check_producer(sender)?
+            .groups
+            .contains(group)
+            && !sender.is_v2
+        {
+            return Err(TxnError::NotAdded.with("the group was not added to the transaction"));
+        }
+        self.transactions.add_group(sender.id, group, now)
+    }
+
+    /// Stages an offset in the open transaction of an id.
+    pub(in crate::broker) fn stage_offset(
+        &mut self,
+        id: &str,
+        group: &[u8],
+        target: Target<'_>,
+        offset: &CommittedOffset,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        self.check_commits()?;
+        let (_, partition) = self.find_partition(target)?;
+        let topic = &String::from_utf8_lossy(target.topic);
+        let place = Place {
+            group,
+            topic,
+            partition,
+        };
+        let commit = as_commit(offset);
+        self.groups.committed.check(place, &commit)?;
+        self.transactions.stage(id, place, commit, now)
+    }
+
+    /// Whether a transaction may still change a group's offset.
+    pub(in crate::broker) fn is_offset_staged(
+        &self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+    ) -> bool {
+        self.transactions.is_staged(Place {
+            group,
+            topic,
+            partition,
+        })
+    }
+
+    /// `COMMIT` inside the transaction of a connection.
+    pub(in crate::broker) fn commit_in_transaction(
+        &mut self,
+        connection: ConnectionId,
+        group: &[u8],
+        target: Target<'_>,
+        offset: OffsetSpec,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        let (id, _) = self.transactions.of_connection(connection)?;
+        check_name(group)?;
+        let (key, _) = self.find_partition(target)?;
+        let offset = self.offset_of(key, offset, Isolation::Committed, now)?;
+        self.check_range(key, offset)?;
+        let offset = CommittedOffset {
+            offset,
+            epoch: -1,
+            metadata: "".into(),
+        };
+        self.stage_offset(&id, group, target, &offset, now)
+    }
+
+    /// The producers that a partition knows, and those with an open transaction in it.
+    pub(in crate::broker) fn describe_producers(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Vec<ProducerDescription>, ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        let log = &self.written(key)?.log;
+        let open = log.open_transactions().map(|open| (open.producer, -1, -1));
+        let all =
+            log.active_producers()
+                .chain(open)
+                .map(
+                    |(producer, last_sequence, last_timestamp)| ProducerDescription {
+                        producer,
+                        last_sequence,
+                        last_timestamp,
+                        first_open_offset: log
+                            .open_transaction(producer.id)
+                            .map(|open| open.first_offset),
+                    },
+                );
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|described| described.producer.id);
+        all.dedup_by_key(|described| described.producer.id);
+        Ok(all)
+    }
+}

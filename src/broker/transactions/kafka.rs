@@ -1,0 +1,136 @@
+//! The rules for Kafka's transactional producers, in both protocols of KIP-890.
+
+use super::Transactions;
+use super::transaction::{Transaction, state_after};
+use crate::api::{ConnectionId, Now, RequestError, TxnError, TxnProducer, TxnState, quoted};
+use crate::record::{ProducerEpoch, TxnOutcome};
+
+impl Transactions {
+    /// `InitProducerId`: aborts what is open and fences earlier producers. A client that recovers from an error passes its `own` id and epoch.
+    pub(in crate::broker) fn init(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+        own: Option<ProducerEpoch>,
+        unused: ProducerEpoch,
+        now: Now,
+    ) -> Result<ProducerEpoch, RequestError> {
+        self.check_settled(id)?;
+        let Some(txn) = self.get(id) else {
+            self.insert(
+                &id.into(),
+                Transaction::new(unused, timeout_ms),
+                now.wall_ms,
+                now,
+            );
+            self.update(id, now, |_| {});
+            return Ok(unused);
+        };
+        if own.is_some() && own == txn.previous {
+            return Ok(txn.producer);
+        }
+        // Before the abort: a zombie must not end its successor's transaction.
+        if let Some(own) = own {
+            txn.check(own)
+                .map_err(|error| TxnError::Fenced.with(error.message))?;
+        }
+        let was_ongoing = txn.is_ongoing();
+        self.abort(id, "a Kafka producer took over its id", now);
+        self.update(id, now, |txn| {
+            if !was_ongoing {
+                txn.bump_epoch();
+            }
+            (txn.state, txn.started_ms, txn.is_transient) = (TxnState::Empty, -1, false);
+            (txn.previous, txn.timeout_ms) = (own, timeout_ms);
+        });
+        Ok(self.find(id)?.producer)
+    }
+
+    fn find(&self, id: &str) -> Result<&Transaction, RequestError> {
+        self.get(id).ok_or_else(|| {
+            TxnError::UnknownProducer.with(format!(
+                "transactional id {} is unknown or has expired",
+                quoted(id.as_bytes())
+            ))
+        })
+    }
+
+    /// The id's state, if the sender is its current producer.
+    pub(in crate::broker) fn check_producer(
+        &self,
+        sender: TxnProducer<'_>,
+    ) -> Result<&Transaction, RequestError> {
+        self.check_settled(sender.id)?;
+        let txn = self.find(sender.id)?;
+        txn.check(sender.producer).map(|()| txn)
+    }
+
+    /// Adds a group to the open transaction, or opens one with it.
+    pub(in crate::broker) fn add_group(
+        &mut self,
+        id: &str,
+        group: &[u8],
+        now: Now,
+    ) -> Result<(), RequestError> {
+        if !self.find(id)?.groups.contains(group) {
+            self.reserve(id, group.len())?;
+            self.update(id, now, |txn| {
+                txn.begin(now.wall_ms);
+                txn.groups.insert(group.into());
+            });
+        }
+        Ok(())
+    }
+
+    /// Records the connection on which a producer of protocol 1 added a partition or group.
+    pub(in crate::broker) fn note_connection(&mut self, id: &str, connection: ConnectionId) {
+        if let Some(txn) = self.by_id.get_mut(id) {
+            txn.connection = txn.connection.max(Some(connection));
+        }
+    }
+
+    /// `EndTxn`. Returns the producer id and epoch for the next transaction.
+    pub(in crate::broker) fn end(
+        &mut self,
+        sender: TxnProducer<'_>,
+        outcome: TxnOutcome,
+        connection: ConnectionId,
+        now: Now,
+    ) -> Result<ProducerEpoch, RequestError> {
+        let TxnProducer {
+            id,
+            producer,
+            is_v2,
+        } = sender;
+        self.check_settled(id)?;
+        let txn = self.find(id)?;
+        let invalid = || {
+            TxnError::InvalidState.with(format!("the transaction is in state {}", txn.state.name()))
+        };
+        let is_v2_retry = is_v2 && txn.previous == Some(producer) && txn.state != TxnState::Empty;
+        if !is_v2_retry {
+            txn.check(producer)?;
+        }
+        if is_v2_retry || !is_v2 && !txn.is_ongoing() {
+            return (txn.state == state_after(outcome))
+                .then_some(txn.producer)
+                .ok_or_else(invalid);
+        }
+        if !txn.is_ongoing() && outcome == TxnOutcome::Commit {
+            return Err(invalid());
+        }
+        // Protocol 1 has one epoch for many transactions, so only its connection reveals a delayed request (KAFKA-17754). Connection ids increase.
+        if !is_v2 && Some(connection) < txn.connection {
+            return Err(
+                TxnError::StaleConnection.with("the transaction began on a newer connection")
+            );
+        }
+        self.update(id, now, |txn| {
+            txn.decide(outcome);
+            if is_v2 {
+                txn.bump_epoch();
+            }
+        });
+        Ok(self.find(id)?.producer)
+    }
+}

@@ -1,0 +1,372 @@
+//! The transaction coordinator's state. It reads no log; `coordinator/transactions` stores it and writes the markers.
+//!
+//! State only moves forward. A request changes it at once and marks the id as unsettled. The flush then stores the id's record and completes its
+//! decision, if it has one. The request is answered after that. If the flush fails, the id refuses requests until a retry succeeds.
+
+mod kafka;
+mod offsets;
+mod record;
+mod text;
+mod transaction;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::{
+    ApiError, ConnectionId, Now, RequestError, TxnDescription, TxnError, TxnMetrics, TxnState,
+    counted, quoted,
+};
+use crate::record::TxnOutcome;
+
+pub(in crate::broker) use text::generated_id;
+use transaction::OffsetKey;
+pub(in crate::broker) use transaction::{Decision, Transaction};
+
+/// Transactional ids at most. Flink uses a new one for each checkpoint and subtask.
+const IDS_MAX: usize = 1_000_000;
+/// The longest transactional id.
+const ID_BYTES_MAX: usize = 512;
+/// Names and offset metadata of one transaction, plus [`ENTRY_BYTES`] for each partition, group and offset.
+const TRANSACTION_BYTES_MAX: usize = 8 << 20;
+/// The same for all open transactions together.
+const TOTAL_BYTES_MAX: usize = 256 << 20;
+const ENTRY_BYTES: usize = 64;
+/// The pause before a failed flush of an id is retried.
+const RETRY: Duration = Duration::from_millis(250);
+/// Timeouts and expirations that one turn handles.
+const EXPIRED_PER_TURN: usize = 1000;
+
+/// An id that the flush must attend to.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Unsettled {
+    /// Whether its record must be written.
+    pub(in crate::broker) is_dirty: bool,
+    /// Why the last attempt failed.
+    pub(in crate::broker) error: Option<ApiError>,
+}
+
+/// All transactional ids.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Transactions {
+    /// `transaction.max.timeout.ms`.
+    pub(in crate::broker) max_timeout_ms: i64,
+    /// `transactional.id.expiration.ms`.
+    pub(in crate::broker) expiration_ms: i64,
+    by_id: BTreeMap<Rc<str>, Transaction>,
+    /// The ids for which [`Transaction::is_open`] holds.
+    open: BTreeSet<Rc<str>>,
+    deadlines: BTreeSet<(Duration, Rc<str>)>,
+    pub(in crate::broker) unsettled: BTreeMap<Rc<str>, Unsettled>,
+    /// When failed ids and waiting tombstones are written.
+    retry_at: Duration,
+    /// Removed ids. A lost tombstone is harmless: the next start removes the id again.
+    pub(in crate::broker) tombstones: Vec<Rc<str>>,
+    /// The ids that have staged an offset.
+    staged: BTreeMap<OffsetKey, BTreeSet<Rc<str>>>,
+    /// The transaction of each text connection, or why it was aborted.
+    by_connection: BTreeMap<ConnectionId, Result<Rc<str>, String>>,
+    bytes: usize,
+    counters: TxnMetrics,
+}
+
+impl Transactions {
+    pub(in crate::broker) fn get(&self, id: &str) -> Option<&Transaction> {
+        self.by_id.get(id)
+    }
+
+    /// Adds an id, or replaces one without an open transaction. `updated_ms` is the time of its last change.
+    pub(in crate::broker) fn insert(
+        &mut self,
+        id: &Rc<str>,
+        mut txn: Transaction,
+        updated_ms: i64,
+        now: Now,
+    ) {
+        self.remove(id);
+        txn.deadline = deadline(&txn, self.expiration_ms, updated_ms, now);
+        self.deadlines.insert((txn.deadline, Rc::clone(id)));
+        for key in txn.offsets.keys() {
+            self.staged
+                .entry(key.clone())
+                .or_default()
+                .insert(Rc::clone(id));
+        }
+        if txn.is_open() {
+            self.open.insert(Rc::clone(id));
+        }
+        self.bytes += txn.bytes;
+        self.by_id.insert(Rc::clone(id), txn);
+    }
+
+    fn remove(&mut self, id: &str) {
+        if let Some((id, txn)) = self.by_id.remove_entry(id) {
+            self.deadlines.remove(&(txn.deadline, id));
+        }
+    }
+
+    /// Changes an id, and has the next flush store it.
+    pub(in crate::broker) fn update(
+        &mut self,
+        id: &str,
+        now: Now,
+        change: impl FnOnce(&mut Transaction),
+    ) {
+        let key = self.by_id.get_key_value(id).map(|(id, _)| Rc::clone(id));
+        let (Some(id), Some(txn)) = (key, self.by_id.get_mut(id)) else {
+            return;
+        };
+        let was_ongoing = txn.is_ongoing();
+        change(txn);
+        if !(was_ongoing && txn.is_ongoing()) {
+            self.deadlines.remove(&(txn.deadline, Rc::clone(&id)));
+            txn.deadline = deadline(txn, self.expiration_ms, now.wall_ms, now);
+            self.deadlines.insert((txn.deadline, Rc::clone(&id)));
+        }
+        if txn.is_open() {
+            self.open.insert(Rc::clone(&id));
+        }
+        if was_ongoing && let Some(decision) = txn.decision {
+            match decision.outcome {
+                TxnOutcome::Commit => self.counters.committed += 1,
+                TxnOutcome::Abort => self.counters.aborted += 1,
+            }
+        }
+        self.unsettled.entry(id).or_default().is_dirty = true;
+    }
+
+    /// Aborts the open transaction of an id on behalf of anyone but its owner.
+    pub(in crate::broker) fn abort(&mut self, id: &str, why: &str, now: Now) {
+        let Some(txn) = self.by_id.get(id).filter(|txn| txn.is_ongoing()) else {
+            return;
+        };
+        if txn.is_transient
+            && let Some(owner) = txn.connection
+        {
+            self.by_connection.insert(owner, Err(why.to_owned()));
+        }
+        self.update(id, now, |txn| {
+            txn.decide(TxnOutcome::Abort);
+            txn.bump_epoch();
+        });
+    }
+
+    /// Adds a partition to the open transaction, or opens one with it.
+    pub(in crate::broker) fn add_partition(
+        &mut self,
+        id: &str,
+        topic: &str,
+        number: u32,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        let partition = (topic.into(), number);
+        if !self
+            .get(id)
+            .is_some_and(|txn| txn.partitions.contains(&partition))
+        {
+            self.reserve(id, topic.len())?;
+            self.update(id, now, |txn| {
+                txn.begin(now.wall_ms);
+                txn.partitions.insert(partition);
+            });
+        }
+        Ok(())
+    }
+
+    /// Counts one more entry of a transaction against the limits.
+    fn reserve(&mut self, id: &str, bytes: usize) -> Result<(), RequestError> {
+        let bytes = bytes + ENTRY_BYTES;
+        let has_room = |txn: &&mut Transaction| {
+            txn.bytes + bytes <= TRANSACTION_BYTES_MAX && self.bytes + bytes <= TOTAL_BYTES_MAX
+        };
+        let txn = self.by_id.get_mut(id).filter(has_room).ok_or_else(|| TxnError::Limit.with(format!(
+            "the partitions and offsets of a transaction may take {} MiB, those of all transactions {} MiB; commit sooner", TRANSACTION_BYTES_MAX >> 20, TOTAL_BYTES_MAX >> 20)))?;
+        txn.bytes += bytes;
+        self.bytes += bytes;
+        Ok(())
+    }
+
+    /// Checks the id and timeout of a new producer.
+    pub(in crate::broker) fn check_new(
+        &self,
+        id: &str,
+        timeout_ms: i64,
+    ) -> Result<i32, RequestError> {
+        if id.len() > ID_BYTES_MAX {
+            return Err(TxnError::Limit.with(format!(
+                "the transactional id has {}; the limit is {ID_BYTES_MAX}",
+                counted(id.len(), "byte")
+            )));
+        }
+        if self.by_id.len() >= IDS_MAX && !self.by_id.contains_key(id) {
+            return Err(TxnError::Limit.with(format!("the limit of {IDS_MAX} transactional ids is reached; reuse ids, or lower transactional.id.expiration.ms")));
+        }
+        let max = self.max_timeout_ms;
+        let timeout = i32::try_from(timeout_ms)
+            .ok()
+            .filter(|_| (1..=max).contains(&timeout_ms));
+        timeout.ok_or_else(|| TxnError::InvalidTimeout.with(format!("the timeout of {timeout_ms} ms is not between 1 and transaction.max.timeout.ms={max}")))
+    }
+
+    /// Whether requests for the id must wait for this turn's flush, which completes its decision.
+    pub(in crate::broker) fn is_completing(&self, id: &str) -> bool {
+        self.unsettled
+            .get(id)
+            .is_some_and(|unsettled| unsettled.error.is_none())
+            && self.get(id).is_some_and(|txn| txn.decision.is_some())
+    }
+
+    /// Fails while a change of the id could not be stored, or its decision is incomplete.
+    pub(in crate::broker) fn check_settled(&self, id: &str) -> Result<(), RequestError> {
+        match self
+            .unsettled
+            .get(id)
+            .and_then(|unsettled| unsettled.error.as_ref())
+        {
+            None if !self.is_completing(id) => Ok(()),
+            error => Err(TxnError::Unavailable.with(format!(
+                "transaction {} is pending, and the broker keeps retrying: {}",
+                quoted(id.as_bytes()),
+                error.map_or("it is being stored", |error| error.code.word())
+            ))),
+        }
+    }
+
+    /// When the next flush has something to do; zero for at once.
+    pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
+        if self
+            .unsettled
+            .values()
+            .any(|unsettled| unsettled.error.is_none())
+        {
+            return Some(Duration::ZERO);
+        }
+        let retry =
+            (!self.unsettled.is_empty() || !self.tombstones.is_empty()).then_some(self.retry_at);
+        self.deadlines
+            .first()
+            .map(|(due, _)| *due)
+            .into_iter()
+            .chain(retry)
+            .min()
+    }
+
+    /// Aborts the transactions that timed out and removes expired ids.
+    pub(in crate::broker) fn expire(&mut self, now: Now) {
+        for _ in 0..EXPIRED_PER_TURN {
+            let Some((_, id)) = self
+                .deadlines
+                .first()
+                .filter(|(due, _)| *due <= now.mono)
+                .cloned()
+            else {
+                return;
+            };
+            if let Some(txn) = self.get(&id).filter(|txn| txn.is_ongoing()) {
+                let why = format!("it timed out after {} ms", txn.timeout_ms);
+                log::warn!("aborted transaction={}: {why}", quoted(id.as_bytes()));
+                self.counters.timed_out += 1;
+                self.abort(&id, &why, now);
+            } else if self.unsettled.contains_key(&id) {
+                self.update(&id, now, |_| {});
+            } else {
+                self.remove(&id);
+                self.tombstones.push(id);
+            }
+        }
+    }
+
+    /// The ids that this flush attends to.
+    pub(in crate::broker) fn due(&mut self, mono: Duration) -> Vec<Rc<str>> {
+        let retries = self.retry_at <= mono;
+        if retries {
+            self.retry_at = mono + RETRY;
+        }
+        let due = self
+            .unsettled
+            .iter()
+            .filter(|(_, unsettled)| retries || unsettled.error.is_none());
+        due.map(|(id, _)| Rc::clone(id)).collect()
+    }
+
+    /// The record of an id, if it must be written.
+    pub(in crate::broker) fn unstored_record(&self, id: &str) -> Option<Vec<u8>> {
+        let txn = self
+            .get(id)
+            .filter(|txn| !txn.is_transient || txn.state == TxnState::Committed)?;
+        self.unsettled.get(id)?.is_dirty.then(|| txn.encode())
+    }
+
+    /// Everything about an id is stored: its record, and the markers and offsets of its decision.
+    pub(in crate::broker) fn settle(&mut self, id: &Rc<str>) {
+        if self.get(id).is_some_and(|txn| txn.decision.is_some()) {
+            self.retain_offsets(id, |_, _| false);
+        }
+        self.unsettled.remove(id);
+        let Some(txn) = self.by_id.get_mut(id) else {
+            return;
+        };
+        if txn.decision.take().is_none() {
+            txn.has_stale_decision = false;
+            return;
+        }
+        txn.partitions.clear();
+        txn.groups.clear();
+        self.bytes -= std::mem::take(&mut txn.bytes);
+        self.open.remove(id);
+        if txn.is_transient {
+            self.remove(id);
+            self.tombstones.push(Rc::clone(id));
+        }
+    }
+
+    pub(in crate::broker) fn describe(&self, id: &str) -> Option<TxnDescription> {
+        let (id, txn) = self.by_id.get_key_value(id)?;
+        Some(TxnDescription {
+            id: Rc::clone(id),
+            producer: txn.producer,
+            state: match txn.decision.map(|decision| decision.outcome) {
+                Some(TxnOutcome::Commit) => "PrepareCommit",
+                Some(TxnOutcome::Abort) => "PrepareAbort",
+                None => txn.state.name(),
+            },
+            timeout_ms: txn.timeout_ms,
+            started_ms: txn.started_ms,
+            partitions: txn.partitions.iter().cloned().collect(),
+        })
+    }
+
+    pub(in crate::broker) fn ids(&self) -> impl Iterator<Item = &Rc<str>> {
+        self.by_id.keys()
+    }
+
+    pub(in crate::broker) fn open_ids(&self) -> impl Iterator<Item = &Rc<str>> {
+        self.open.iter()
+    }
+
+    pub(in crate::broker) fn metrics(&self, wall_ms: i64) -> TxnMetrics {
+        let open = self.open.iter().filter_map(|id| self.get(id));
+        let oldest = open
+            .map(|txn| txn.started_ms)
+            .filter(|ms| *ms >= 0)
+            .fold(wall_ms, i64::min);
+        TxnMetrics {
+            ids: self.by_id.len() as u64,
+            open: self.open.len() as u64,
+            oldest_open_ms: wall_ms.abs_diff(oldest),
+            ..self.counters
+        }
+    }
+}
+
+/// When an open transaction times out, or an idle id expires. A wall clock that stepped back extends neither.
+fn deadline(txn: &Transaction, expiration_ms: i64, updated_ms: i64, now: Now) -> Duration {
+    let (since, span) = if txn.is_ongoing() {
+        (txn.started_ms, i64::from(txn.timeout_ms))
+    } else {
+        (updated_ms, expiration_ms)
+    };
+    let elapsed = now.wall_ms.saturating_sub(since).max(0).min(span);
+    now.mono
+        .saturating_add(Duration::from_millis(span.abs_diff(elapsed)))
+}

@@ -1,0 +1,174 @@
+//! The state of one transactional id.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::{ConnectionId, RequestError, TxnError, TxnState};
+use crate::broker::groups::committed::offset_record::{Commit, Place};
+use crate::record::{ProducerEpoch, TxnOutcome};
+
+/// The last epoch that a producer gets. The next one is reserved for the marker that fences it.
+const EPOCH_MAX: i16 = i16::MAX - 1;
+
+/// An owned [`Place`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::broker) struct OffsetKey {
+    group: Rc<[u8]>,
+    topic: Rc<str>,
+    partition: u32,
+}
+
+impl OffsetKey {
+    pub(super) fn new(place: Place<'_>) -> Self {
+        Self {
+            group: place.group.into(),
+            topic: place.topic.into(),
+            partition: place.partition,
+        }
+    }
+
+    pub(in crate::broker) fn place(&self) -> Place<'_> {
+        Place {
+            group: &self.group,
+            topic: &self.topic,
+            partition: self.partition,
+        }
+    }
+}
+
+/// An offset that is committed if its transaction is.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::broker) struct Staged {
+    pub(in crate::broker) commit: Commit,
+    /// The commit of this flush that makes it obsolete: its own, or a later plain one.
+    pub(in crate::broker) pending: Option<usize>,
+}
+
+/// The outcome of a transaction whose markers and offsets may not all be stored yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::broker) struct Decision {
+    pub(in crate::broker) outcome: TxnOutcome,
+    /// The producer of the transaction's batches.
+    pub(in crate::broker) producer: ProducerEpoch,
+    pub(in crate::broker) marker_epoch: i16,
+}
+
+/// A transactional id and its current or last transaction.
+#[derive(Debug, PartialEq, Eq)]
+pub(in crate::broker) struct Transaction {
+    pub(in crate::broker) producer: ProducerEpoch,
+    /// What the same client had before, until its next transaction begins: retries carry it.
+    pub(in crate::broker) previous: Option<ProducerEpoch>,
+    pub(in crate::broker) state: TxnState,
+    pub(in crate::broker) timeout_ms: i32,
+    pub(in crate::broker) started_ms: i64,
+    pub(in crate::broker) partitions: BTreeSet<(Rc<str>, u32)>,
+    pub(in crate::broker) groups: BTreeSet<Rc<[u8]>>,
+    pub(in crate::broker) offsets: BTreeMap<OffsetKey, Staged>,
+    pub(in crate::broker) decision: Option<Decision>,
+    /// The id and its producer exist for this transaction only, as in the text protocol. Only a commit is stored: a start aborts unknown producers.
+    pub(in crate::broker) is_transient: bool,
+    /// The connection that owns a transient transaction; otherwise the newest one that added to it.
+    pub(super) connection: Option<ConnectionId>,
+    /// The stored record may still be a decision for the current epoch, which a start would apply to new batches.
+    pub(in crate::broker) has_stale_decision: bool,
+    /// When the transaction times out or the idle id expires, by the monotonic clock.
+    pub(super) deadline: Duration,
+    /// What partitions, groups and offsets count against the limits.
+    pub(super) bytes: usize,
+}
+
+impl Transaction {
+    pub(in crate::broker) fn new(producer: ProducerEpoch, timeout_ms: i32) -> Self {
+        Self {
+            producer,
+            previous: None,
+            state: TxnState::Empty,
+            timeout_ms,
+            started_ms: -1,
+            partitions: BTreeSet::new(),
+            groups: BTreeSet::new(),
+            offsets: BTreeMap::new(),
+            decision: None,
+            is_transient: false,
+            connection: None,
+            has_stale_decision: false,
+            deadline: Duration::ZERO,
+            bytes: 0,
+        }
+    }
+
+    pub(in crate::broker) fn is_ongoing(&self) -> bool {
+        self.state == TxnState::Ongoing
+    }
+
+    /// Whether it can hold back readers.
+    pub(super) fn is_open(&self) -> bool {
+        self.is_ongoing() || self.decision.is_some()
+    }
+
+    /// Refuses any producer but the current one.
+    pub(super) fn check(&self, producer: ProducerEpoch) -> Result<(), RequestError> {
+        let ProducerEpoch { id, epoch } = producer;
+        if producer == self.producer && !self.is_transient {
+            Ok(())
+        } else if id == self.producer.id || self.previous == Some(producer) || self.is_transient {
+            Err(TxnError::Fenced.with(format!("epoch {epoch} of producer {id} is over: its transaction ended or timed out, or another producer has its transactional id")))
+        } else {
+            Err(TxnError::UnknownProducer
+                .with(format!("producer {id} does not have this transactional id")))
+        }
+    }
+
+    /// Opens a transaction, unless one is open.
+    pub(in crate::broker) fn begin(&mut self, wall_ms: i64) {
+        if !self.is_ongoing() {
+            (self.state, self.started_ms) = (TxnState::Ongoing, wall_ms);
+            (self.previous, self.connection) = (None, None);
+        }
+    }
+
+    /// Decides the open transaction, if there is one.
+    pub(in crate::broker) fn decide(&mut self, outcome: TxnOutcome) {
+        if self.is_ongoing() {
+            let producer = self.producer;
+            self.decision = Some(Decision {
+                outcome,
+                producer,
+                marker_epoch: producer.epoch,
+            });
+            self.has_stale_decision = true;
+        }
+        self.state = state_after(outcome);
+    }
+
+    /// Fences the current epoch.
+    pub(in crate::broker) fn bump_epoch(&mut self) {
+        let ProducerEpoch { id, epoch } = self.producer;
+        if let Some(decision) = &mut self.decision {
+            decision.marker_epoch = epoch.saturating_add(1);
+        }
+        self.has_stale_decision = false;
+        self.previous = Some(self.producer);
+        self.producer = if epoch < EPOCH_MAX {
+            ProducerEpoch {
+                id,
+                epoch: epoch + 1,
+            }
+        } else {
+            // Producer ids are 63 random bits, so the next number is as free as any other.
+            ProducerEpoch {
+                id: id.checked_add(1).unwrap_or(0),
+                epoch: 0,
+            }
+        };
+    }
+}
+
+pub(super) fn state_after(outcome: TxnOutcome) -> TxnState {
+    match outcome {
+        TxnOutcome::Commit => TxnState::Committed,
+        TxnOutcome::Abort => TxnState::Aborted,
+    }
+}

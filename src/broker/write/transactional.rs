@@ -1,0 +1,214 @@
+//! Appends that the transaction coordinator must agree to.
+
+use super::batches::{RECORD_VERSION, announced};
+use crate::api::{
+    ApiError, AppendedBatch, Code, ConnectionId, Now, PartitionKey, Payload, RequestError, Run,
+    Target, TxnError, TxnProducer,
+};
+use crate::broker::{Broker, errors};
+use crate::format::Layout;
+use crate::format::batch::{BatchHead, set_transactional};
+use crate::fs::Fs;
+use crate::record::{PlainRecord, Record};
+use crate::storage::FsyncPolicy;
+
+impl<F: Fs> Broker<F> {
+    /// Whether the partition must be synced before its appends are acknowledged: otherwise a power cut could tear a transaction that commits later.
+    pub(in crate::broker) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
+        self.settings.fsync != FsyncPolicy::Never
+            && self
+                .partitions
+                .get(key)
+                .is_some_and(|found| found.log.has_unsynced_transaction())
+    }
+
+    /// Appends a batch of a Produce request. `transaction` is its transactional id, and whether it uses protocol 2.
+    pub(in crate::broker) fn produce(
+        &mut self,
+        target: Target<'_>,
+        batch: &[u8],
+        knows_zstd: bool,
+        transaction: Option<(&str, bool)>,
+        now: Now,
+    ) -> Result<AppendedBatch, RequestError> {
+        let ((key, number), head) =
+            self.admit_encoded(target, batch, knows_zstd, transaction.is_some())?;
+        let producer = head.producer();
+        if let Some((id, is_v2)) = transaction.filter(|_| head.attributes.is_transactional()) {
+            let joined = self.join_transaction(
+                TxnProducer {
+                    id,
+                    producer,
+                    is_v2,
+                },
+                key,
+                &head,
+                now,
+            );
+            if joined
+                .as_ref()
+                .is_err_and(|error| error.code == Code::Txn(TxnError::Unavailable))
+            {
+                self.expect_batch(key, &head, now);
+            }
+            joined?;
+        } else if self
+            .partitions
+            .get(key)
+            .is_some_and(|found| found.log.open_transaction(producer.id).is_some())
+        {
+            return Err(TxnError::InvalidState
+                .with("the batch is not transactional, but its producer has an open transaction"));
+        }
+        Ok(self.append_admitted(target, (key, number), batch, &head, now)?)
+    }
+
+    /// No later batch of the producer may overtake this one.
+    fn expect_batch(&mut self, key: PartitionKey, head: &BatchHead, now: Now) {
+        if let Some(partition) = self.partitions.get_mut(key) {
+            partition.log.await_batch(head, now.wall_ms);
+        }
+    }
+
+    /// Checks that a partition is part of the sender's transaction; protocol 2 adds it.
+    fn join_transaction(
+        &mut self,
+        sender: TxnProducer<'_>,
+        key: PartitionKey,
+        head: &BatchHead,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        self.check_transactions()
+            .map_err(|error| TxnError::Unavailable.with(error.message))?;
+        let txn = self.transactions.check_producer(sender)?;
+        let has_stale_decision = txn.has_stale_decision;
+        let (topic, number) = self.place(key);
+        let partition = (topic.into(), number);
+        if !txn.partitions.contains(&partition) {
+            if !sender.is_v2 {
+                return Err(
+                    TxnError::NotAdded.with("the partition was not added to the transaction")
+                );
+            }
+            self.transactions
+                .add_partition(sender.id, &partition.0, number, now)?;
+            self.expect_batch(
+                key,
+                &BatchHead {
+                    base_sequence: 0,
+                    ..*head
+                },
+                now,
+            );
+        }
+        let open = self
+            .partitions
+            .get(key)
+            .and_then(|found| found.log.open_transaction(head.producer_id));
+        if has_stale_decision || open.is_some_and(|open| open.producer != sender.producer) {
+            return Err(TxnError::Unavailable.with(
+                "the producer's previous transaction is still being stored; send the batch again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// As [`Broker::append_many`], in the transaction of a text connection. An error stands for every record that was taken from `more`, too, and
+    /// the transaction must be aborted after it.
+    pub(in crate::broker) fn append_in_transaction<'p>(
+        &mut self,
+        connection: ConnectionId,
+        target: Target<'_>,
+        first: &Payload<'p>,
+        more: impl Iterator<Item = PlainRecord<'p>>,
+        now: Now,
+    ) -> Result<Run, RequestError> {
+        let (id, producer) = self.transactions.of_connection(connection)?;
+        let route = self.prepare_append(now, |broker| {
+            let route = broker.route(target, first, now)?;
+            broker
+                .require_batches(target, route.key, now)
+                .map(|()| route)
+        })?;
+        let topic = String::from_utf8_lossy(target.topic);
+        self.transactions
+            .add_partition(&id, &topic, route.number, now)?;
+        let partition = self.add_to_flush(route.key)?;
+        let (first_offset, now_ms) = (partition.log.log_end_offset(), now.wall_ms);
+        let appended = match *first {
+            Payload::Record {
+                timestamp,
+                key,
+                value,
+                headers,
+            } => {
+                let first = Record {
+                    timestamp: timestamp.unwrap_or(now_ms),
+                    key,
+                    value,
+                    headers,
+                };
+                let more = route.is_fixed.then_some(more).into_iter().flatten();
+                let more = more.map(|PlainRecord { key, value }| Record {
+                    timestamp: now_ms,
+                    key,
+                    value,
+                    headers: &[],
+                });
+                partition.log.append_transactional(
+                    producer,
+                    std::iter::once(first).chain(more),
+                    now_ms,
+                )
+            }
+            Payload::Batch(batch) => {
+                partition
+                    .log
+                    .append_transactional(producer, batch.records(now_ms), now_ms)
+            }
+            Payload::Encoded { count, bytes } => {
+                let head = announced(&topic, Layout::V3, count, bytes)?;
+                let mut batch = bytes.to_vec();
+                let head = set_transactional(&mut batch, producer).unwrap_or(head);
+                partition
+                    .log
+                    .append_encoded(&batch, &head, now_ms)
+                    .map(drop)
+            }
+        };
+        let end = partition.log.log_end_offset();
+        partition.turn_end = partition.turn_end.max(end);
+        appended.map_err(|error| self.refuse_append(route.key, &error))?;
+        Ok(Run {
+            key: route.key,
+            partition: route.number,
+            first_offset,
+            count: u32::try_from(end - first_offset).unwrap_or(u32::MAX),
+            is_batch: !matches!(first, Payload::Record { .. }),
+        })
+    }
+
+    /// Changes the topic to record version 3, unless its own config names another.
+    fn require_batches(
+        &mut self,
+        target: Target<'_>,
+        key: PartitionKey,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let layout = partition.log.config().record_version;
+        if layout == Layout::V3 {
+            return Ok(());
+        }
+        let (_, topic) = self.find_topic(target.topic)?;
+        if topic
+            .overrides
+            .iter()
+            .any(|(name, _)| name == RECORD_VERSION)
+        {
+            return Err(errors::holds_no(&topic.name, layout, "transactions"));
+        }
+        self.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)
+            .map(drop)
+    }
+}

@@ -1,0 +1,154 @@
+//! `DescribeProducers`, `DescribeTransactions` and `ListTransactions`.
+
+use std::collections::HashSet;
+
+use super::errors::code_of;
+use super::offsets::target;
+use super::{Context, Served, once};
+use crate::api::{ProducerDescription, TxnDescription};
+use crate::fs::Fs;
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::transactions::{
+    DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
+    DescribeTransactionsResponse, DescribedTransaction, ListTransactionsRequest,
+    ListTransactionsResponse, ListedTransaction, ProducerState, ProducersPartitionResult,
+    ProducersTopicResult, TransactionTopic,
+};
+
+/// The states that a filter may name.
+const STATES: [&str; 8] = [
+    "Empty",
+    "Ongoing",
+    "PrepareCommit",
+    "PrepareAbort",
+    "CompleteCommit",
+    "CompleteAbort",
+    "PrepareEpochFence",
+    "Dead",
+];
+
+pub(super) fn producers<F: Fs>(
+    request: &DescribeProducersRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut seen = HashSet::new();
+    let topics = request.topics.iter().map(|topic| {
+        let indexes = topic
+            .partition_indexes
+            .iter()
+            .filter(|index| seen.insert((topic.name, **index)));
+        let partitions = indexes.map(|&partition_index| {
+            let found = context
+                .caller
+                .describe_producers(target(topic.name, partition_index));
+            ProducersPartitionResult {
+                partition_index,
+                error_code: found.as_ref().err().map_or(ErrorCode::NONE, code_of),
+                error_message: None,
+                active_producers: found.iter().flatten().map(producer_state).collect(),
+            }
+        });
+        ProducersTopicResult {
+            name: topic.name,
+            partitions: partitions.collect(),
+        }
+    });
+    let topics = topics.collect();
+    context.answer(&DescribeProducersResponse {
+        throttle_time_ms: 0,
+        topics,
+    })
+}
+
+fn producer_state(found: &ProducerDescription) -> ProducerState {
+    ProducerState {
+        producer_id: found.producer.id,
+        producer_epoch: found.producer.epoch.into(),
+        last_sequence: found.last_sequence,
+        last_timestamp: found.last_timestamp,
+        coordinator_epoch: -1,
+        current_txn_start_offset: found.first_open_offset.unwrap_or(-1),
+    }
+}
+
+pub(super) fn describe<F: Fs>(
+    request: &DescribeTransactionsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let ids = once(&request.transactional_ids, |id| *id).into_iter();
+    let found: Vec<_> = ids
+        .map(|id| (*id, context.caller.describe_transaction(id)))
+        .collect();
+    let states = found.iter().map(|(transactional_id, found)| {
+        let error_code = match found {
+            Ok(Some(txn)) => return described(txn),
+            Ok(None) => ErrorCode::TRANSACTIONAL_ID_NOT_FOUND,
+            Err(error) => code_of(error),
+        };
+        DescribedTransaction {
+            error_code,
+            transactional_id,
+            ..DescribedTransaction::default()
+        }
+    });
+    context.answer(&DescribeTransactionsResponse {
+        throttle_time_ms: 0,
+        transaction_states: states.collect(),
+    })
+}
+
+fn described(txn: &TxnDescription) -> DescribedTransaction<'_> {
+    let topics = txn
+        .partitions
+        .chunk_by(|a, b| a.0 == b.0)
+        .filter_map(|partitions| {
+            Some(TransactionTopic {
+                topic: &partitions.first()?.0,
+                partitions: partitions
+                    .iter()
+                    .map(|(_, number)| number.cast_signed())
+                    .collect(),
+            })
+        });
+    DescribedTransaction {
+        error_code: ErrorCode::NONE,
+        transactional_id: &txn.id,
+        transaction_state: txn.state,
+        transaction_timeout_ms: txn.timeout_ms,
+        transaction_start_time_ms: txn.started_ms,
+        producer_id: txn.producer.id,
+        producer_epoch: txn.producer.epoch,
+        topics: topics.collect(),
+    }
+}
+
+pub(super) fn list<F: Fs>(
+    request: &ListTransactionsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let states: HashSet<&str> = request.state_filters.iter().copied().collect();
+    let producers: HashSet<i64> = request.producer_id_filters.iter().copied().collect();
+    let now_ms = context.caller.now().wall_ms;
+    let found = context.caller.all_transactions().filter(|txn| {
+        (states.is_empty() || states.contains(txn.state))
+            && (producers.is_empty() || producers.contains(&txn.producer.id))
+            && (request.duration_filter < 0
+                || now_ms.saturating_sub(txn.started_ms) > request.duration_filter)
+    });
+    let found: Vec<_> = found.collect();
+    let listed = found.iter().map(|txn| ListedTransaction {
+        transactional_id: &txn.id,
+        producer_id: txn.producer.id,
+        transaction_state: txn.state,
+    });
+    let unknown = request
+        .state_filters
+        .iter()
+        .copied()
+        .filter(|state| !STATES.contains(state));
+    context.answer(&ListTransactionsResponse {
+        unknown_state_filters: unknown.collect(),
+        transaction_states: listed.collect(),
+        ..ListTransactionsResponse::default()
+    })
+}
