@@ -81,6 +81,16 @@ pub const MAX_BACKLOG_BYTES: Limit = Limit {
     help: "Unsent reply bytes for one connection; above this, the broker stops reading its requests",
 };
 
+/// Memory for the requests and responses of all connections.
+pub const MAX_MEMORY_BYTES: Limit = Limit {
+    flag: "--max-memory-bytes",
+    default: 256 << 20,
+    min: 1 << 20,
+    max: 1 << 40,
+    is_bytes: true,
+    help: "Memory for requests and responses of all connections together; at the limit, large ones wait",
+};
+
 /// Payload bytes of one READ, stored bytes of one FETCH.
 pub const MAX_FETCH_BYTES: Limit = Limit {
     flag: "--max-fetch-bytes",
@@ -88,7 +98,7 @@ pub const MAX_FETCH_BYTES: Limit = Limit {
     min: 1,
     max: 1 << 30,
     is_bytes: true,
-    help: "Maximum bytes of one READ or FETCH; one record is sent whole, however large",
+    help: "Maximum bytes of one READ, FETCH or Kafka Fetch; one record or batch is sent whole, however large",
 };
 
 /// Bytes of the payload of one BATCH.
@@ -291,6 +301,7 @@ mod tests {
         for limit in [
             MAX_CONNECTIONS,
             MAX_BACKLOG_BYTES,
+            MAX_MEMORY_BYTES,
             MAX_FETCH_BYTES,
             MAX_BATCH_BYTES,
             MAX_TOPICS,

@@ -44,6 +44,11 @@ impl Budget {
         }
     }
 
+    /// A budget of the same size, from now on.
+    pub(crate) fn renewed(self) -> Self {
+        Self::new(self.units)
+    }
+
     #[inline]
     pub(crate) fn is_spent(self) -> bool {
         DONE.get().wrapping_sub(self.start) >= self.units

@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("compat", &["api", "broker", "format", "fs", "storage"]),
     ("config", &["broker", "storage"]),
     ("session", &["addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
-    ("net", &["addr", "api", "auth", "broker", "clock", "fs", "outbox", "protocol", "session", "sys", "tls"]),
+    ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
     ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "net", "properties", "protocol", "record", "storage", "sys", "text", "tls"]),

@@ -85,6 +85,8 @@ impl<F: Fs> Partition<F> {
 
     /// Remembers how the log stood before the first append of a turn.
     pub(super) fn begin_turn(&mut self) {
+        // For its part of the flush.
+        crate::work::charge(crate::work::FILE / 2);
         self.is_dirty = true;
         self.turn_start = self.log.log_end_offset();
         self.turn_end = self.turn_start;

@@ -16,6 +16,9 @@ pub(super) struct Stats {
     pub(super) started: Now,
     /// Connections now, as the loop told.
     pub(super) connections: u64,
+    /// The used part of `--max-memory-bytes`, and the connections that wait for more.
+    memory_bytes: usize,
+    memory_waiters: usize,
     /// Records of all partitions, deleted ones included.
     pub(super) traffic: Traffic,
     /// Syncs of a partition that the broker asked for.
@@ -76,6 +79,10 @@ impl<F: Fs> Broker<F> {
         if let Some(partition) = self.partitions.get_mut(key) {
             partition.traffic.add_out(records, bytes);
         }
+    }
+
+    pub(crate) fn set_memory_use(&mut self, bytes: usize, waiters: usize) {
+        (self.stats.memory_bytes, self.stats.memory_waiters) = (bytes, waiters);
     }
 
     /// Counts requests that are answered in this turn.
@@ -155,6 +162,8 @@ impl<F: Fs> Broker<F> {
             ("cleaner_bytes_before_total", stats.cleaner_bytes_before),
             ("cleaner_bytes_after_total", stats.cleaner_bytes_after),
             ("uncleanable_partitions", small(self.cleaner.uncleanable())),
+            ("buffer_bytes", small(stats.memory_bytes)),
+            ("buffer_waiters", small(stats.memory_waiters)),
         ])
     }
 }

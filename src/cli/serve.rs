@@ -18,7 +18,7 @@ use crate::broker::{Broker, Settings};
 use crate::clock::SystemClock;
 use crate::config::{
     self, DATA_DIR, LISTEN, MAX_BACKLOG_BYTES, MAX_BATCH_BYTES, MAX_CONNECTIONS, MAX_FETCH_BYTES,
-    MAX_PARTITIONS, MAX_TOPICS, MIN_FREE_BYTES, RETENTION_TOTAL_BYTES,
+    MAX_MEMORY_BYTES, MAX_PARTITIONS, MAX_TOPICS, MIN_FREE_BYTES, RETENTION_TOTAL_BYTES,
 };
 use crate::fs::disk::DiskFs;
 use crate::net::{self, Bound, EventLoop, HttpSettings, LISTENERS_MAX, Limits};
@@ -96,6 +96,10 @@ pub struct Args {
     #[arg(long, value_name = "BYTES", help = MAX_BACKLOG_BYTES.help,
         default_value_t = MAX_BACKLOG_BYTES.default, value_parser = |text: &str| MAX_BACKLOG_BYTES.parse(text))]
     max_backlog_bytes: u64,
+
+    #[arg(long, value_name = "BYTES", help = MAX_MEMORY_BYTES.help,
+        default_value_t = MAX_MEMORY_BYTES.default, value_parser = |text: &str| MAX_MEMORY_BYTES.parse(text))]
+    max_memory_bytes: u64,
 
     #[arg(long, value_name = "BYTES", help = MAX_FETCH_BYTES.help,
         default_value_t = MAX_FETCH_BYTES.default, value_parser = |text: &str| MAX_FETCH_BYTES.parse(text))]
@@ -193,6 +197,7 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
         .tls(tls)
         .max_connections_per_ip(args.max_connections_per_ip)
         .advertise(advertised)
+        .max_memory_bytes(args.max_memory_bytes)
         .http(&HttpSettings {
             has_page: args.page,
             hosts: args.http_host.clone(),

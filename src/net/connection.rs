@@ -5,10 +5,14 @@
 use std::io;
 use std::time::Duration;
 
+use crate::broker::ResponseMemory;
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
+use crate::work;
 
+use super::memory::{Account, Memory};
 use super::socket::Peer;
+use super::stall::Stall;
 use super::tls::stream::{Received, Stream};
 use super::transport::{Readiness, Transport};
 use crate::session::input::ReadBuffer;
@@ -48,6 +52,10 @@ pub(super) enum Stage {
 pub(super) struct Connection<T> {
     pub(super) session: Session,
     pub(super) stage: Stage,
+    pub(super) account: Account,
+    stall: Stall,
+    /// Whether its last input took much work.
+    pub(super) is_heavy: bool,
     /// Whether it stands in the queue of those to take input from.
     pub(super) is_queued: bool,
     /// Whether it stands in the list of those to send to.
@@ -92,6 +100,9 @@ impl<T: Transport> Connection<T> {
         Self {
             session,
             stage: Stage::Serving,
+            account: Account::default(),
+            stall: Stall::default(),
+            is_heavy: false,
             is_queued: false,
             is_listed: false,
             is_held: false,
@@ -154,12 +165,48 @@ impl<T: Transport> Connection<T> {
     /// Whether [`Connection::input`] has something to do.
     pub(super) fn wants_input(&self) -> bool {
         match self.stage {
-            Stage::Serving => {
-                self.session.can_go_on() || self.is_readable && self.session.wants_input()
-            }
+            Stage::Serving => self.session.can_go_on() || self.is_readable && self.awaits_bytes(),
             Stage::Lingering => self.is_readable,
             Stage::Dead => false,
         }
+    }
+
+    fn awaits_bytes(&self) -> bool {
+        self.session.wants_input() && !self.account.is_reserving
+    }
+
+    /// Limits its responses to the memory that it may use now, and returns that limit for the broker.
+    pub(super) fn limit_responses(&mut self, memory: &Memory) -> ResponseMemory {
+        let room = memory.response_room(&self.account);
+        self.session.set_response_room(room);
+        ResponseMemory::new(room)
+    }
+
+    /// Queues it for memory if the broker or the session held a response back.
+    pub(super) fn queue_if_limited(&mut self, memory: &mut Memory, used: &ResponseMemory) {
+        if used.is_wanted() || self.session.needs_memory() {
+            memory.queue_response(&mut self.account, self.session.id());
+        }
+    }
+
+    /// Counts a periodic check, and returns the reason if the connection must be closed.
+    pub(super) fn check_stall(&mut self, memory: &Memory) -> Option<&'static str> {
+        let awaits_peer = self.awaits_bytes() && !self.is_readable;
+        if self
+            .stall
+            .check_partial(awaits_peer && self.session.has_partial_request())
+        {
+            return Some("it sent part of a request, and then nothing for 30 s");
+        }
+        let contended = if awaits_peer || !self.is_writable {
+            memory.contended(&self.account)
+        } else {
+            0
+        };
+        let delivered = if contended > 0 { self.taken_total() } else { 0 };
+        self.stall.check_contended(contended, delivered).then_some(
+            "it stalled for 5 s while other clients waited for its memory; --max-memory-bytes raises the limit",
+        )
     }
 
     /// Whether [`Connection::output`] has something to do.
@@ -176,7 +223,12 @@ impl<T: Transport> Connection<T> {
 
     /// Takes input: first what is pending, then from the socket, until the socket is empty, the session waits, or the budget is
     /// used up.
-    pub(super) fn input<F: Fs>(&mut self, buffer: &mut ReadBuffer, turn: &mut Turn<'_, F>) {
+    pub(super) fn input<F: Fs>(
+        &mut self,
+        buffer: &mut ReadBuffer,
+        memory: &mut Memory,
+        turn: &mut Turn<'_, F>,
+    ) {
         match self.stage {
             Stage::Dead => return,
             Stage::Lingering => return self.drop_input(buffer),
@@ -186,13 +238,18 @@ impl<T: Transport> Connection<T> {
             self.session.go_on(turn);
         }
         let mut budget = turn.read_budget;
-        while budget > 0 && self.is_readable && self.session.wants_input() {
-            match self.read(buffer) {
+        while budget > 0 && self.is_readable && self.awaits_bytes() && !turn.work.is_spent() {
+            let limit = memory.read_limit(&mut self.account, &mut self.session);
+            if limit == 0 {
+                break;
+            }
+            match self.read(buffer, limit) {
                 Ok(Some(0)) => self.session.end_of_input(&mut turn.gate),
                 Ok(Some(len)) => {
                     self.session.receive(buffer, len, turn);
                     budget = budget.saturating_sub(len);
-                    turn.bytes_read += len;
+                    self.stall.count_received(len);
+                    work::charge(work::CALL + len);
                 }
                 // Input without plaintext, such as a handshake, continues in the next turn.
                 Ok(None) => break,
@@ -319,8 +376,8 @@ impl<T: Transport> Connection<T> {
     }
 
     /// Reads into the buffer: `None` where there is nothing, 0 for the end of input.
-    fn read(&mut self, buffer: &mut ReadBuffer) -> io::Result<Option<usize>> {
-        match self.stream.read(buffer.room()) {
+    fn read(&mut self, buffer: &mut ReadBuffer, limit: usize) -> io::Result<Option<usize>> {
+        match self.stream.read(buffer.room(), limit) {
             Ok(Received { len, is_short }) => {
                 if let Some(info) = self.stream.take_tls_info() {
                     self.session.link = Link::Tls(info.into());
@@ -350,7 +407,7 @@ impl<T: Transport> Connection<T> {
         if !self.is_readable {
             return;
         }
-        match self.read(buffer) {
+        match self.read(buffer, usize::MAX) {
             Ok(Some(0)) if self.is_on_its_way() => {}
             Ok(Some(0)) | Err(_) => self.stage = Stage::Dead,
             Ok(_) => {}

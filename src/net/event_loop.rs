@@ -80,6 +80,18 @@ impl<F: Fs> EventLoop<F> {
         self
     }
 
+    /// Sets `--max-memory-bytes`: the memory for the requests and responses of all connections together.
+    #[must_use]
+    pub fn max_memory_bytes(mut self, bytes: u64) -> Self {
+        let raised = self.server.set_max_memory(bytes);
+        if raised > bytes {
+            log::info!(
+                "--max-memory-bytes is raised from {bytes} to {raised}, to fit --max-batch-bytes and --max-fetch-bytes"
+            );
+        }
+        self
+    }
+
     /// Sets what is served over HTTP. Without this, the page is.
     #[must_use]
     pub fn http(mut self, settings: &HttpSettings) -> Self {

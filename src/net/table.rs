@@ -14,6 +14,7 @@ use slab::Slab;
 use crate::api::ConnectionId;
 
 use super::connection::{Connection, Stage};
+use super::memory::Memory;
 use super::socket::Peer;
 use super::transport::Transport;
 use crate::session::Session;
@@ -34,6 +35,9 @@ pub(super) struct Table<T> {
     owing: Vec<usize>,
     /// Those to remove; a slot may stand here twice.
     dead: Vec<usize>,
+    pub(super) memory: Memory,
+    /// Whether a connection may be waiting for the rest of a request that has a deadline.
+    pub(super) has_partial_requests: bool,
 }
 
 /// An id's low bits are the slot, so that it is found at once; its high bits tell the slot's tenants apart.
@@ -49,6 +53,8 @@ impl<T: Transport> Table<T> {
             ready: VecDeque::new(),
             owing: Vec::new(),
             dead: Vec::new(),
+            memory: Memory::new(),
+            has_partial_requests: false,
         }
     }
 
@@ -84,6 +90,7 @@ impl<T: Transport> Table<T> {
         let slot = self.slots.vacant_key();
         let id = ConnectionId(self.tenants << SLOT_BITS | slot as u64);
         self.tenants += 1;
+        self.memory.connections += 1;
         self.served += 1;
         if let Some(ip) = peer.ip() {
             *self.served_by_ip.entry(ip).or_default() += 1;
@@ -101,6 +108,21 @@ impl<T: Transport> Table<T> {
         let slot = usize::try_from(id.0 & ((1 << SLOT_BITS) - 1)).ok()?;
         let connection = self.slots.get_mut(slot)?;
         (connection.session.id() == id).then_some((slot, connection))
+    }
+
+    pub(super) fn get_with_memory(
+        &mut self,
+        slot: usize,
+    ) -> Option<(&mut Connection<T>, &mut Memory)> {
+        Some((self.slots.get_mut(slot)?, &mut self.memory))
+    }
+
+    pub(super) fn find_with_memory(
+        &mut self,
+        id: ConnectionId,
+    ) -> Option<(usize, &mut Connection<T>, &mut Memory)> {
+        let (slot, _) = self.find(id)?;
+        Some((slot, self.slots.get_mut(slot)?, &mut self.memory))
     }
 
     /// Every slot that is taken.
@@ -129,6 +151,9 @@ impl<T: Transport> Table<T> {
             self.dead.push(slot);
             return;
         }
+        self.memory
+            .update(&mut connection.account, &mut connection.session);
+        self.has_partial_requests |= connection.session.has_partial_request();
         if !connection.is_queued && connection.wants_input() {
             connection.is_queued = true;
             self.ready.push_back(slot);
@@ -141,7 +166,10 @@ impl<T: Transport> Table<T> {
 
     /// Whether some connection has something to do without a further event.
     pub(super) fn has_work(&self) -> bool {
-        !self.ready.is_empty() || !self.owing.is_empty() || !self.dead.is_empty()
+        !self.ready.is_empty()
+            || !self.owing.is_empty()
+            || !self.dead.is_empty()
+            || self.memory.can_grant()
     }
 
     /// How many stand in the queue of those to take input from.
@@ -149,12 +177,21 @@ impl<T: Transport> Table<T> {
         self.ready.len()
     }
 
-    /// The next to take input from.
-    pub(super) fn next_ready(&mut self) -> Option<(usize, &mut Connection<T>)> {
-        let slot = self.ready.pop_front()?;
-        let connection = self.slots.get_mut(slot)?;
-        connection.is_queued = false;
-        Some((slot, connection))
+    /// Removes the connection at that place from the input queue, and returns its slot.
+    pub(super) fn take_ready(&mut self, place: usize) -> Option<usize> {
+        let slot = self.ready.remove(place)?;
+        self.slots.get_mut(slot)?.is_queued = false;
+        Some(slot)
+    }
+
+    /// The last place before `end` in the input queue whose connection needed little work last time.
+    pub(super) fn last_light(&self, end: usize) -> Option<usize> {
+        let is_light = |slot: &usize| {
+            self.slots
+                .get(*slot)
+                .is_some_and(|connection| !connection.is_heavy)
+        };
+        self.ready.range(..end).rposition(is_light)
     }
 
     /// Those to send to; attending one puts it into the next list.
@@ -168,9 +205,13 @@ impl<T: Transport> Table<T> {
         owing
     }
 
-    /// Gives the memory of a list back that [`Table::take_owing`] gave.
+    /// Takes back what is left of the list from [`Table::take_owing`]. Those connections come first in the next turn.
     pub(super) fn recycle_owing(&mut self, mut list: Vec<usize>) {
-        list.clear();
+        for &slot in &list {
+            if let Some(connection) = self.slots.get_mut(slot) {
+                connection.is_listed = true;
+            }
+        }
         list.append(&mut self.owing);
         self.owing = list;
     }
@@ -183,7 +224,10 @@ impl<T: Transport> Table<T> {
                 .get(slot)
                 .is_some_and(|connection| connection.stage == Stage::Dead)
             {
-                each(self.slots.remove(slot));
+                let connection = self.slots.remove(slot);
+                self.memory
+                    .release(&connection.account, connection.session.id());
+                each(connection);
             }
         }
     }

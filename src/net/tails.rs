@@ -12,6 +12,7 @@ use crate::api::{ConnectionId, Now, PartitionKey, TailEvent};
 use crate::broker::{Broker, Resumed};
 use crate::fs::Fs;
 use crate::protocol::Codec;
+use crate::work;
 
 use super::connection::{Connection, Stage};
 use super::table::Table;
@@ -67,6 +68,7 @@ pub(super) struct Tails {
 #[derive(Debug)]
 struct Budget {
     events: usize,
+    work: work::Budget,
     bytes: u64,
 }
 
@@ -74,12 +76,13 @@ impl Budget {
     fn of_turn() -> Self {
         Self {
             events: EVENTS_PER_TURN,
+            work: work::Budget::new(work::PHASE),
             bytes: BYTES_PER_TURN,
         }
     }
 
     fn is_spent(&self) -> bool {
-        self.events == 0 || self.bytes == 0
+        self.events == 0 || self.bytes == 0 || self.work.is_spent()
     }
 
     fn spend(&mut self, bytes: u64) {
@@ -111,6 +114,11 @@ impl Tails {
         self.is_unfinished || !self.pending.is_empty()
     }
 
+    /// Resumes a reader that waited for memory.
+    pub(super) fn retry(&mut self, id: ConnectionId) {
+        self.pending.push_back(id);
+    }
+
     /// Looks at a tail of which some was sent: at half the limit it goes on.
     pub(super) fn note_sent(&mut self, connection: &mut Connection<impl Transport>) {
         if connection.is_held && connection.session.backlog() <= self.backlog_bytes_max / 2 {
@@ -140,7 +148,8 @@ impl Tails {
         }
         let mut budget = Budget::of_turn();
         for _ in 0..behind {
-            let Some(id) = self.pending.pop_front() else {
+            // The rest keep their places, so that each gets its turn.
+            let Some(id) = self.pending.pop_front_if(|_| !budget.is_spent()) else {
                 break;
             };
             self.resume(id, broker, table, underway, now, &mut budget);
@@ -158,15 +167,19 @@ impl Tails {
         now: Now,
         budget: &mut Budget,
     ) {
-        let Some((slot, connection)) = table.find(id) else {
+        let Some((slot, connection, memory)) = table.find_with_memory(id) else {
             return;
         };
+        broker.response_memory = connection.limit_responses(memory);
         while connection.session.is_waiting() && connection.stage == Stage::Serving {
             if connection.session.is_tailing()
                 && connection.session.backlog() > self.backlog_bytes_max
                 && !broker.has_notice(id)
             {
                 connection.is_held = true;
+                break;
+            }
+            if connection.session.needs_memory() && !broker.has_notice(id) {
                 break;
             }
             if budget.is_spent() {
@@ -177,6 +190,8 @@ impl Tails {
                 break;
             }
         }
+        connection.queue_if_limited(memory, &std::mem::take(&mut broker.response_memory));
+        connection.account.end_grant();
         underway.note_owed(connection, now.mono);
         table.attend(slot);
     }
@@ -212,6 +227,9 @@ impl Tails {
             Some(((key, offset, form), partition))
         });
         if let Some(lines) = place.and_then(|(key, _)| self.shared.get(&key)) {
+            if !broker.response_memory.admits(lines.bytes.len() as u64) {
+                return Then::Waits;
+            }
             session.outbox().push_shared(Rc::clone(&lines.bytes));
             let End {
                 partition,

@@ -82,6 +82,8 @@ pub struct Outbox {
     cuts: VecDeque<Cut>,
     /// Bytes still owed of all pieces.
     piece_bytes: u64,
+    /// The size of the shared pieces.
+    shared_bytes: usize,
     /// Bytes that were ever sent.
     sent_total: u64,
 }
@@ -103,6 +105,7 @@ impl Outbox {
         if bytes.len() <= SHARED_COPY_BYTES_MAX {
             self.bytes.extend_from_slice(&bytes);
         } else {
+            self.shared_bytes += bytes.len();
             self.push(bytes.len() as u64, Piece::Shared { bytes, sent: 0 });
         }
     }
@@ -120,6 +123,16 @@ impl Outbox {
     #[must_use]
     pub fn len(&self) -> u64 {
         (self.bytes.len() - self.sent) as u64 + self.piece_bytes
+    }
+
+    /// Queued bytes that are in memory rather than in files.
+    pub(crate) fn buffered(&self) -> u64 {
+        (self.bytes.len() - self.sent + self.shared_bytes) as u64
+    }
+
+    /// The memory that draining it would free.
+    pub(crate) fn memory(&self) -> usize {
+        self.bytes.len() + self.shared_bytes + self.cuts.len() * size_of::<Cut>()
     }
 
     /// Bytes that were sent since it was made.
@@ -320,8 +333,10 @@ impl Outbox {
             }
         };
         self.piece_bytes -= sent as u64;
-        if is_done {
-            self.cuts.pop_front();
+        if is_done
+            && let Some(Piece::Shared { bytes, .. }) = self.cuts.pop_front().map(|cut| cut.piece)
+        {
+            self.shared_bytes -= bytes.len();
         }
         Ok(Some(sent))
     }
@@ -332,6 +347,8 @@ impl Outbox {
             self.bytes.clear();
         } else if self.sent >= COMPACT_BYTES_MIN && self.sent > self.bytes.len() / 2 {
             self.bytes.drain(..self.sent);
+            self.bytes
+                .shrink_to(SPARE_BYTES_MAX.max(2 * self.bytes.len()));
             for cut in &mut self.cuts {
                 cut.at -= self.sent;
             }

@@ -8,7 +8,7 @@ use crate::fs::Fs;
 use crate::protocol::Codec;
 use crate::protocol::line::LineCodec;
 
-use super::{REPLY_BYTES_MAX, Session, TURN_BYTES, Turn};
+use super::{REPLY_BYTES_MAX, Session, Turn};
 use crate::session::kafka::{Committing, Producing};
 
 /// An append of this turn that is not answered yet.
@@ -29,6 +29,8 @@ pub(crate) enum Append {
     Commit(Result<Ticket, RequestError>),
     /// Kafka's Produce.
     Produce(Box<Producing>),
+    /// The first partitions of a Produce that continues in the next turn.
+    ProducePart,
     /// Kafka's `OffsetCommit`.
     Offsets(Box<Committing>),
     /// A request that changes a transaction, or waits for one to end.
@@ -42,6 +44,7 @@ impl Append {
             Self::Run(run) if !run.is_batch => (Asked::LineAppend, run.count),
             Self::Run(_) | Self::Refused(_) => (Asked::LineAppend, 1),
             Self::Commit(_) => (Asked::LineCommit, 1),
+            Self::ProducePart => (Asked::KafkaAppend, 0),
             Self::Produce(_) => (Asked::KafkaAppend, 1),
             Self::Transaction(settlement) => settlement
                 .as_ref()
@@ -49,15 +52,6 @@ impl Append {
                 .map_or((Asked::LineOther, 0), |asked| (asked, 1)),
             Self::Offsets(_) => (Asked::KafkaCommit, 1),
         }
-    }
-}
-
-impl<F: Fs> Turn<'_, F> {
-    /// Counts what was unpacked for the last request as read. Returns whether that is enough for a turn.
-    pub(super) fn note_unpacked(&mut self) -> bool {
-        let unpacked = self.gate.take_unpacked_bytes();
-        self.bytes_read += unpacked;
-        unpacked > 0 && self.bytes_read >= TURN_BYTES
     }
 }
 
@@ -72,12 +66,12 @@ impl Session {
         turn: &mut Turn<'_, F>,
     ) -> usize {
         let may_come = self.outbox.len() + self.undecided_records * REPLY_BYTES_MAX;
-        let mut room = self.backlog_bytes_max.saturating_sub(may_come) / REPLY_BYTES_MAX;
-        let codec = &self.codec;
+        let mut room = self.append_backlog_max().saturating_sub(may_come) / REPLY_BYTES_MAX;
+        let (codec, work) = (&self.codec, turn.work);
         let mut done = 0;
         let mut rest = following;
         let more = std::iter::from_fn(|| {
-            room = room.checked_sub(1)?;
+            room = room.checked_sub(1).filter(|_| !work.is_spent())?;
             let (record, used) = codec.again(before, rest)?;
             rest = rest.get(used..)?;
             done += used;

@@ -52,12 +52,22 @@ pub(crate) struct Input {
     bytes: Vec<u8>,
     /// Bytes at the front that are done with.
     done: usize,
+    has_consumed: bool,
 }
 
 impl Input {
     /// What is pending.
     pub(crate) fn pending(&self) -> &[u8] {
         self.bytes.get(self.done..).unwrap_or_default()
+    }
+
+    pub(crate) fn capacity(&self) -> usize {
+        self.bytes.capacity()
+    }
+
+    /// Whether a request was consumed since the last call.
+    pub(crate) fn take_consumed(&mut self) -> bool {
+        std::mem::take(&mut self.has_consumed)
     }
 
     /// Whether nothing is pending.
@@ -77,6 +87,7 @@ impl Input {
             && let Some(all) = buffer.joined(self.bytes.get(self.done..).unwrap_or_default(), len)
         {
             let used = decode(all);
+            self.has_consumed |= used > 0;
             self.replace(all.get(used..).unwrap_or_default());
         } else {
             self.bytes.drain(..self.done);
@@ -88,7 +99,9 @@ impl Input {
 
     /// Shows `decode` what is pending, and keeps what it does not use.
     pub(crate) fn go_on(&mut self, decode: impl FnOnce(&[u8]) -> usize) {
-        self.done += decode(self.pending());
+        let used = decode(self.pending());
+        self.done += used;
+        self.has_consumed |= used > 0;
         if self.bytes.capacity() > kept_bytes_max(self.pending().len()) {
             self.bytes = self.pending().to_vec();
             self.done = 0;

@@ -13,6 +13,7 @@ pub(crate) mod input;
 pub(crate) mod kafka;
 pub(crate) mod line;
 pub(crate) mod link;
+mod memory;
 mod protocol;
 mod settlement;
 
@@ -26,6 +27,7 @@ use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::Codec;
 use crate::protocol::line::LineCodec;
+use crate::work::Budget;
 
 pub(crate) use self::appends::{Append, Undecided};
 use self::http::Access;
@@ -47,8 +49,8 @@ pub(crate) struct Turn<'a, F: Fs> {
     pub(crate) now: Now,
     /// How many bytes each connection may read, about.
     pub(crate) read_budget: usize,
-    /// Bytes read by now, of all connections.
-    pub(crate) bytes_read: usize,
+    /// When this is spent, the connection continues in a later turn.
+    pub(crate) work: Budget,
     /// Appends and commits of all connections that wait for the flush.
     pub(crate) undecided: &'a mut Vec<Undecided>,
     pub(crate) kafka: &'a mut Shared,
@@ -64,9 +66,6 @@ struct Receipt {
     partition: u32,
     next_offset: i64,
 }
-
-/// After about so many bytes of input, of all connections, a turn goes on to its flush, so that no client waits long for it.
-pub(crate) const TURN_BYTES: usize = 8 * 1024 * 1024;
 
 /// What a session waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,6 +102,7 @@ pub(crate) struct Session {
     outbox: Outbox,
     /// With more bytes owed, nothing is decoded until half of them are sent.
     backlog_bytes_max: u64,
+    room: memory::ResponseRoom,
     state: State,
     /// Whether what is pending is only a part of a request.
     is_starved: bool,
@@ -140,6 +140,7 @@ impl Session {
             input: Input::default(),
             outbox: Outbox::new(),
             backlog_bytes_max,
+            room: memory::ResponseRoom::default(),
             state: State::Open,
             is_starved: true,
             is_full: false,
@@ -234,7 +235,8 @@ impl Session {
         let may_come = self.outbox.len() + self.undecided_records * REPLY_BYTES_MAX;
         matches!(self.state, State::Open | State::Tailing)
             && !self.is_full
-            && (self.undecided_records == 0 || may_come <= self.backlog_bytes_max)
+            && !self.needs_memory()
+            && (self.undecided_records == 0 || may_come <= self.append_backlog_max())
     }
 
     /// After more is owed: stops decoding above the limit.
@@ -300,6 +302,13 @@ impl Session {
             Append::Commit(Ok(ticket)) => {
                 let result = gate.commit_error(*ticket).map_or(Ok(ticket.answer), Err);
                 self.codec.encode_commit(result, &mut self.outbox);
+            }
+            Append::ProducePart => {
+                if let Protocol::Kafka(Some(client)) = &mut self.protocol
+                    && let Some(produce) = &mut client.partial_produce
+                {
+                    produce.keep_flush_results(gate);
+                }
             }
             Append::Produce(produce) => {
                 if !produce.answer(gate, &mut self.outbox) {

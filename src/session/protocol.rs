@@ -54,7 +54,9 @@ impl Session {
             }
             Protocol::Http(client) => {
                 let mut client = client.take()?;
+                let before = self.outbox.buffered();
                 let done = self.decode_http(&mut client, bytes, turn);
+                self.charge_output(before);
                 self.protocol = Protocol::Http(Some(client));
                 Some(done)
             }

@@ -28,6 +28,8 @@ pub(super) struct Machine {
     pub(super) fs: FaultFs<MemFs>,
     /// The longest duration of a step in which something happens.
     pub(super) busy_step_ms: i64,
+    /// Memory and work budgets in place of the defaults.
+    pub(super) budgets: Option<(usize, usize)>,
     tasks: Vec<Task>,
     /// When the server's poll times out.
     deadline: i64,
@@ -41,6 +43,7 @@ impl Machine {
             server: None,
             fs: FaultFs::new(MemFs::new()),
             busy_step_ms: 1,
+            budgets: None,
             tasks: Vec::new(),
             deadline: 0,
             accepted: 0,
@@ -110,7 +113,11 @@ impl Machine {
         match Broker::open(self.fs.clone(), settings, &sim, || Ok(())) {
             _ if !sim.up.get() => {}
             Ok(broker) => {
-                self.server = Some(Server::new(broker, Box::new(sim.clone()), limits));
+                let mut server = Server::new(broker, Box::new(sim.clone()), limits);
+                if let Some((memory, work)) = self.budgets {
+                    server.set_budgets(memory, work);
+                }
+                self.server = Some(server);
                 self.deadline = sim.time();
                 if !sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
                     sim.mark_recovered();
@@ -155,6 +162,7 @@ impl Machine {
         }
         self.fs.inner().set_time(now.wall_ms);
         server.turn(now);
+        sim.sometimes("wait for memory", server.has_memory_waiters());
         let timeout = server
             .timeout()
             .and_then(|timeout| i64::try_from(timeout.as_millis()).ok());

@@ -52,6 +52,13 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
     let faults = Faults::choose(&sim);
     workloads(&sim);
     let mut machine = Machine::new(&sim);
+    if seed % 4 == 3 {
+        // So small that requests wait for memory and take several turns. All clients must still finish.
+        machine.budgets = Some((
+            sim.pick(&[64, 512, 4096]),
+            sim.pick(&[4096, 1 << 16, 1 << 20]),
+        ));
+    }
     for _ in 0..sim.random(200..1500) {
         faults.inject(&mut machine);
         machine.step();

@@ -167,6 +167,11 @@ impl<F: Fs> LogContext<F> {
         self.decompressed_bytes.take()
     }
 
+    /// Saves or restores the state of a request that takes several turns.
+    pub(crate) fn replace_over_limit(&self, is_over_limit: bool) -> bool {
+        self.is_over_limit.replace(is_over_limit)
+    }
+
     /// Shows the records of a batch that is to be appended, which take at most `bytes_max` when they are unpacked.
     ///
     /// # Errors

@@ -99,6 +99,11 @@ impl<F: Fs> Caller<'_, F> {
             .start_fetch(connection, changes, options, now)
     }
 
+    /// Switches between requests: sets whether a batch of the current one exceeded the decompression limit, and returns the previous value.
+    pub(crate) fn replace_over_limit(&mut self, is_over_limit: bool) -> bool {
+        self.general().context.replace_over_limit(is_over_limit)
+    }
+
     pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {
         self.general()
             .waiters

@@ -140,6 +140,9 @@ impl<F: Fs> Broker<F> {
             let told = member.tell_full();
             return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
         }
+        if !self.has_memory_to_read(next.key, offset, room) {
+            return Ok(Step::Wait);
+        }
         let mut records = Records::new();
         let isolation = self.waiters.isolation(connection);
         let log = &mut self.written(next.key)?.log;

@@ -30,7 +30,7 @@ impl ResponseMemory {
         self.is_wanted
     }
 
-    pub(in crate::broker) fn admits(&mut self, bytes: u64) -> bool {
+    pub(crate) fn admits(&mut self, bytes: u64) -> bool {
         let fits = self.room.is_none_or(|room| bytes <= room);
         self.is_wanted |= !fits;
         fits

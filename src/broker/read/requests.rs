@@ -198,6 +198,9 @@ impl<F: Fs> Broker<F> {
         crc: CrcMode,
         is_over: bool,
     ) -> Result<Option<Response>, ApiError> {
+        if !self.has_memory_to_read(at.key, at.offset, max_records) {
+            return Ok(None);
+        }
         let max_bytes = self.settings.max_fetch_bytes;
         let mut records = Records::new();
         let log = &mut self.written(at.key)?.log;
@@ -259,6 +262,11 @@ impl<F: Fs> Broker<F> {
             next_offset,
         } = fetched;
         if let Some(range) = &range {
+            if range.file.as_slice(range.position, range.len).is_some()
+                && !self.response_memory.admits(range.len)
+            {
+                return Ok(None);
+            }
             self.count_out(at.key, next_offset.abs_diff(first_offset), range.len);
         }
         Ok(Some(Response::Fetched {

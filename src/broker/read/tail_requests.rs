@@ -107,6 +107,9 @@ impl<F: Fs> Broker<F> {
     pub(super) fn resume_tail(&mut self, connection: ConnectionId, now: Now) -> Resumed {
         let isolation = self.waiters.isolation(connection);
         while let Some((key, number, offset)) = self.tail_position(connection) {
+            if !self.has_memory_to_read(key, offset, u64::MAX) {
+                break;
+            }
             let mut records = Records::new();
             let read = match self.written(key) {
                 Ok(partition) => partition.log.read_isolated(

@@ -28,6 +28,11 @@ impl<F: Fs> Broker<F> {
         let written = self.write_commits(most_forgotten, clock);
         if !self.durability.dirty.is_empty() {
             let mut dirty = std::mem::take(&mut self.durability.dirty);
+            for &key in dirty.iter().filter(|&&key| self.waiters.has_readers(key)) {
+                if let Some(partition) = self.partitions.get(key) {
+                    partition.log.enable_tail_cache();
+                }
+            }
             self.sync_together(&dirty, clock);
             for key in dirty.drain(..) {
                 self.flush_partition(key, clock);
@@ -209,9 +214,6 @@ impl<F: Fs> Broker<F> {
         let before = partition.log.high_watermark();
         partition.log.publish();
         if partition.log.high_watermark() > before {
-            if self.waiters.has_readers(key) {
-                partition.log.enable_tail_cache();
-            }
             self.waiters.wake(key);
         }
     }

@@ -38,7 +38,7 @@ fn a_socket_found_empty_is_read_again_only_after_an_event() {
     let (mut connection, mut peer) = pair();
     let mut buffer = ReadBuffer::new();
     assert!(connection.wants_input());
-    assert_eq!(connection.read(&mut buffer).unwrap(), None);
+    assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), None);
     assert!(!connection.wants_input(), "it would be asked in every turn");
 
     peer.write_all(
@@ -47,7 +47,7 @@ fn a_socket_found_empty_is_read_again_only_after_an_event() {
     )
     .unwrap();
     connection.is_readable = true;
-    assert_eq!(connection.read(&mut buffer).unwrap(), Some(5));
+    assert_eq!(connection.read(&mut buffer, usize::MAX).unwrap(), Some(5));
     assert!(!connection.wants_input(), "a short read has emptied it");
 }
 
@@ -77,7 +77,10 @@ fn what_stands_behind_urgent_data_is_read_without_another_event() {
             .iter()
             .for_each(|event| connection.note(event.into()));
         while connection.is_readable {
-            bytes += connection.read(&mut buffer).unwrap().unwrap_or(0);
+            bytes += connection
+                .read(&mut buffer, usize::MAX)
+                .unwrap()
+                .unwrap_or(0);
         }
     }
 }
@@ -144,5 +147,5 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
 #[test]
 fn an_idle_connection_takes_less_than_a_kibibyte() {
     let own = size_of::<Connection<Socket>>() + size_of::<LineCodec>();
-    assert!(own < 640, "{own} bytes");
+    assert!(own < 704, "{own} bytes");
 }

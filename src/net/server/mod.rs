@@ -13,6 +13,7 @@
 
 #![forbid(unsafe_code)]
 
+mod budgets;
 mod stop;
 
 use std::time::Duration;
@@ -20,9 +21,11 @@ use std::time::Duration;
 use crate::api::{ConnectionId, Now};
 use crate::broker::Broker;
 use crate::clock::{Clock, Warnings};
+use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
 use crate::protocol::line::{self, LineCodec};
+use crate::work::{self, Budget};
 
 use super::connection::Stage;
 use super::refused::{Limit, Refused};
@@ -35,7 +38,7 @@ use super::underway::{Underway, commit_taken};
 use crate::session::http::Access;
 use crate::session::input::ReadBuffer;
 use crate::session::kafka;
-use crate::session::{Session, TURN_BYTES, Turn, Undecided};
+use crate::session::{Session, Turn, Undecided};
 
 /// What bounds the loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +62,12 @@ const COLD_RETRY: Duration = Duration::from_millis(1);
 /// What is not in memory after so long is read by waiting for it.
 const COLD_WAIT_MAX: Duration = Duration::from_secs(1);
 
+/// A connection is light if its input takes less than this fraction of a phase's work.
+const LIGHT_SHARE: usize = 32;
+
+/// Output up to this size is sent even after the phase's budget is spent.
+const SMALL_OUTPUT_BYTES: u64 = 16 * 1024;
+
 /// The connections, the clock and the broker. Its driver polls, accepts and calls [`Server::turn`].
 #[derive(Debug)]
 pub(crate) struct Server<F: Fs, T> {
@@ -75,6 +84,11 @@ pub(crate) struct Server<F: Fs, T> {
     foreign: Warnings,
     /// Of connections whose lines are no requests.
     strangers: Warnings,
+    /// Of connections that were closed for stalling.
+    stalled: Warnings,
+    stall_check: Option<Duration>,
+    /// The work budget of the input phase, and of the output phase.
+    phase_work: usize,
     /// Once the loop is stopping: since when, and when a peer has last taken something.
     stopping: Option<(Duration, Duration)>,
     table: Table<T>,
@@ -94,7 +108,7 @@ pub(crate) struct Server<F: Fs, T> {
 impl<F: Fs, T: Transport> Server<F, T> {
     pub(crate) fn new(broker: Broker<F>, clock: Box<dyn Clock>, limits: Limits) -> Self {
         let now = clock.now();
-        Self {
+        let mut server = Self {
             clock,
             now,
             turn_end: now.mono,
@@ -105,6 +119,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
             refused: Refused::default(),
             foreign: Warnings::default(),
             strangers: Warnings::default(),
+            stalled: Warnings::default(),
+            stall_check: None,
+            phase_work: work::PHASE,
             stopping: None,
             table: Table::new(),
             buffer: ReadBuffer::new(),
@@ -116,7 +133,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
             cold_retry: Duration::ZERO,
             underway: Underway::new(),
             spares: Vec::new(),
-        }
+        };
+        server.set_max_memory(MAX_MEMORY_BYTES.default);
+        server
     }
 
     /// Reads the clock.
@@ -145,7 +164,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.flush();
         self.complete();
         self.output();
+        self.check_stalls();
         self.close();
+        self.grant_memory();
         self.turn_end = self.clock.now().mono;
         let took = self.turn_end.saturating_sub(self.now.mono);
         self.broker.note_turn(took);
@@ -163,6 +184,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.refused.next_deadline(),
             self.tls.next_deadline(),
             self.stop_deadline(),
+            self.stall_check,
         ];
         let nearest = deadlines.into_iter().flatten().min();
         let wait = nearest.map(|at| at.saturating_sub(self.turn_end));
@@ -222,47 +244,71 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.broker.set_connections(self.table.served() as u64);
         self.underway
             .commit(&mut self.table, &mut self.broker, self.now);
+        // Round robin: a connection with more to do queues up again, after these.
+        let mut waiting = self.table.ready_len();
+        let budget = Budget::new(self.phase_work);
+        while waiting > 0 && !budget.is_spent() {
+            self.serve(0);
+            waiting -= 1;
+        }
+        // Light connections get a second budget, newest first, so that they wait neither for heavy ones nor for an earlier burst.
+        let budget = Budget::new(self.phase_work);
+        while !budget.is_spent()
+            && let Some(place) = self.table.last_light(waiting)
+        {
+            self.serve(place);
+            waiting = place;
+        }
+    }
+
+    /// Takes input from the connection at that place in the queue.
+    fn serve(&mut self, place: usize) {
+        let Some(slot) = self.table.take_ready(place) else {
+            return;
+        };
+        let Some((connection, memory)) = self.table.get_with_memory(slot) else {
+            return;
+        };
+        self.broker.response_memory = connection.limit_responses(memory);
+        let light = Budget::new(self.phase_work / LIGHT_SHARE);
         let mut turn = Turn {
             gate: self.broker.gate(self.now),
             clock: &*self.clock,
             now: self.now,
             read_budget: self.limits.read_budget,
-            bytes_read: 0,
+            work: Budget::new(self.phase_work.div_ceil(2)),
             undecided: &mut self.undecided,
             kafka: &mut self.kafka,
             http: &self.http,
         };
-        // Those that a budget stops queue up again behind these, for the next turn.
-        for _ in 0..self.table.ready_len() {
-            if turn.bytes_read >= TURN_BYTES {
-                break;
-            }
-            let Some((slot, connection)) = self.table.next_ready() else {
-                continue;
-            };
-            connection.session.outbox().adopt(&mut self.spares);
-            self.tls.input(connection, &mut self.buffer, &mut turn);
-            if let Some(byte) = connection.session.take_foreign_byte()
-                && self.foreign.is_due(self.now.mono)
-            {
-                log::warn!(
-                    "peer={} is refused: its first byte is {byte:#04x}, which is not text",
-                    connection.peer
-                );
-            }
-            if let Some(line) = connection.session.take_stranger()
-                && self.strangers.is_due(self.now.mono)
-            {
-                log::warn!(
-                    "peer={} sends no requests, so nothing of it is stored: its first line is '{line}'; `PUT <topic> <value>` would be one",
-                    connection.peer
-                );
-            }
-            if !connection.session.is_undecided() {
-                connection.session.outbox().release(&mut self.spares);
-            }
-            self.table.attend(slot);
+        connection.session.outbox().adopt(&mut self.spares);
+        self.tls
+            .input(connection, &mut self.buffer, memory, &mut turn);
+        connection.is_heavy = light.is_spent();
+        connection.queue_if_limited(memory, &std::mem::take(&mut self.broker.response_memory));
+        if !connection.session.is_waiting() {
+            connection.account.end_grant();
         }
+        if let Some(byte) = connection.session.take_foreign_byte()
+            && self.foreign.is_due(self.now.mono)
+        {
+            log::warn!(
+                "peer={} is refused: its first byte is {byte:#04x}, which is not text",
+                connection.peer
+            );
+        }
+        if let Some(line) = connection.session.take_stranger()
+            && self.strangers.is_due(self.now.mono)
+        {
+            log::warn!(
+                "peer={} sends no requests, so nothing of it is stored: its first line is '{line}'; `PUT <topic> <value>` would be one",
+                connection.peer
+            );
+        }
+        if !connection.session.is_undecided() {
+            connection.session.outbox().release(&mut self.spares);
+        }
+        self.table.attend(slot);
     }
 
     /// The durability point, and the answers to everything that it decided.
@@ -309,10 +355,19 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     fn output(&mut self) {
         self.retry_cold();
-        let owing = self.table.take_owing();
-        for &slot in &owing {
-            self.send(slot);
-        }
+        let mut owing = self.table.take_owing();
+        let budget = Budget::new(self.phase_work);
+        owing.retain(|&slot| {
+            let backlog = self
+                .table
+                .get_mut(slot)
+                .map_or(0, |connection| connection.session.backlog());
+            let must_wait = backlog > SMALL_OUTPUT_BYTES && budget.is_spent();
+            if !must_wait {
+                self.send(slot);
+            }
+            must_wait
+        });
         self.table.recycle_owing(owing);
     }
 
@@ -332,6 +387,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         };
         let owed = connection.session.backlog();
         let progress = connection.output(cold);
+        let sent = owed.saturating_sub(connection.session.backlog());
+        work::charge(work::CALL + usize::try_from(sent).unwrap_or(0));
         self.underway
             .note_sent(connection, &mut self.broker, self.now);
         if let Some((_, last_taken)) = &mut self.stopping
@@ -405,3 +462,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
         });
     }
 }
+
+#[cfg(test)]
+mod tests;

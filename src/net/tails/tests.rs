@@ -110,7 +110,7 @@ fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
             clock: &clock,
             now: clock.now(),
             read_budget: 0,
-            bytes_read: 0,
+            work: crate::work::Budget::new(usize::MAX),
             undecided: &mut undecided,
             kafka: &mut kafka,
             http: &http,

@@ -9,6 +9,7 @@ use crate::api::ConnectionId;
 use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
+use crate::net::memory::Memory;
 use crate::net::table::Table;
 use crate::net::transport::Transport;
 use crate::session::Turn;
@@ -99,13 +100,14 @@ impl Acceptor {
         &mut self,
         connection: &mut Connection<impl Transport>,
         buffer: &mut ReadBuffer,
+        memory: &mut Memory,
         turn: &mut Turn<'_, F>,
     ) {
         let was_handshaking = connection.stream.is_handshaking();
         if self.steps >= STEPS_PER_TURN && (was_handshaking || connection.stream.is_undecided()) {
             return;
         }
-        connection.input(buffer, turn);
+        connection.input(buffer, memory, turn);
         let now = turn.gate.now().mono;
         let has_begun = !was_handshaking && connection.stream.is_handshaking();
         self.steps += usize::from(was_handshaking || has_begun);

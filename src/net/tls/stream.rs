@@ -83,7 +83,7 @@ impl<T: Transport> Stream<T> {
     }
 
     /// Reads from the transport once. `buffer` must be larger than a TLS record.
-    pub(in crate::net) fn read(&mut self, buffer: &mut [u8]) -> io::Result<Received> {
+    pub(in crate::net) fn read(&mut self, buffer: &mut [u8], limit: usize) -> io::Result<Received> {
         let start = match &self.mode {
             Mode::Tls(tls) if tls.is_input_closed => {
                 return Ok(Received {
@@ -94,10 +94,11 @@ impl<T: Transport> Stream<T> {
             Mode::Tls(_) => RECORD_BYTES,
             Mode::Undecided(_) | Mode::Plain => 0,
         };
+        let end = start.saturating_add(limit).min(buffer.len());
         let len = self
             .inner
-            .read(buffer.get_mut(start..).unwrap_or_default())?;
-        let is_short = start + len < buffer.len();
+            .read(buffer.get_mut(start..end).unwrap_or_default())?;
+        let is_short = start + len < end;
         if let Mode::Undecided(files) = &self.mode {
             let is_tls = len > 0 && buffer.first() == Some(&HANDSHAKE);
             let tls = if is_tls {

@@ -14,6 +14,8 @@ pub(super) const STRING_MAX: usize = i16::MAX as usize;
 const MEMORY_PER_BYTE: usize = 4;
 /// ... and so much more: names of a letter or two take more than their share.
 const MEMORY_SPARE: usize = 256 * 1024;
+/// The limit whatever the size of the request: over 100,000 partitions. It also bounds the time of requests that run in one turn.
+const MEMORY_MAX: usize = 8 * 1024 * 1024;
 
 /// Why a field cannot be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,7 +61,7 @@ impl fmt::Display for Fault {
             Self::Elements(count) => {
                 write!(
                     f,
-                    "has {}, too many for so few bytes",
+                    "has {}, too many for one request; split it",
                     counted(count, "element")
                 )
             }
@@ -88,7 +90,7 @@ impl<'a> Reader<'a> {
             version: 0,
             flexible: false,
             field: "header",
-            memory: frame.len() * MEMORY_PER_BYTE + MEMORY_SPARE,
+            memory: (frame.len() * MEMORY_PER_BYTE + MEMORY_SPARE).min(MEMORY_MAX),
         }
     }
 

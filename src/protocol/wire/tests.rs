@@ -352,7 +352,7 @@ fn a_refusal_says_what_is_wrong() {
     frame.resize(frame.len() + (2 << 16), 0);
     assert_eq!(
         text(&frame),
-        "Metadata 1: MetadataRequest.topics has 65536 elements, too many for so few bytes"
+        "Metadata 1: MetadataRequest.topics has 65536 elements, too many for one request; split it"
     );
 }
 

@@ -8,7 +8,7 @@
 use crate::api::Asked;
 use crate::broker::Gate;
 use crate::fs::Fs;
-use crate::protocol::http::{Parsed, parse};
+use crate::protocol::http::{Parsed, Request, Target, parse};
 use crate::session::http::{Around, Client, Context, Served};
 
 use crate::session::protocol::Protocol;
@@ -34,6 +34,10 @@ impl Session {
         match parse(bytes, &mut client.scanned) {
             Parsed::Part => {
                 self.is_starved = true;
+                0
+            }
+            Parsed::Whole(request, _) if reads_records(&request) && self.defer_if_limited() => {
+                client.scanned = 0;
                 0
             }
             Parsed::Whole(request, used) => {
@@ -73,6 +77,9 @@ impl Session {
 
     /// Answers the parked request, if there are records for it or its time is over; returns whether it did.
     pub(in crate::session) fn resume_http<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
+        if self.defer_if_limited() {
+            return false;
+        }
         let Protocol::Http(Some(client)) = &mut self.protocol else {
             return false;
         };
@@ -85,4 +92,14 @@ impl Session {
         self.settle(gate);
         served != Served::Parked
     }
+}
+
+/// Whether the response may be large. All others are short, or are sent in chunks.
+fn reads_records(request: &Request<'_>) -> bool {
+    let target = Target::parse(request.target);
+    target
+        .segments
+        .iter()
+        .skip(3)
+        .any(|segment| **segment == *b"records")
 }

@@ -8,7 +8,7 @@
 use crate::api::{Asked, MemberAnswer};
 use crate::broker::Gate;
 use crate::fs::Fs;
-use crate::protocol::wire::{Request, decode};
+use crate::protocol::wire::{APIS, Api, Request, decode};
 use crate::session::kafka::{self, Client, Frame, Served};
 
 use crate::session::protocol::Protocol;
@@ -25,7 +25,7 @@ impl Session {
         let mut done = 0;
         self.is_starved = false;
         while self.decodes() {
-            let frame = match kafka::frame(bytes.get(done..).unwrap_or_default()) {
+            let frame = match kafka::frame(bytes.get(done..).unwrap_or_default(), turn.kafka) {
                 Frame::Whole(frame) => frame,
                 Frame::Part => {
                     self.is_starved = true;
@@ -37,21 +37,25 @@ impl Session {
                     break;
                 }
             };
-            if !self.serve_frame(client, frame, turn) {
-                // Not done with: it is decoded once more after the flush.
-                self.state = State::BeforeRequest;
+            if done > 0 && turn.work.is_spent() {
+                break;
+            }
+            let before = self.outbox.buffered();
+            let is_consumed = self.serve_frame(client, frame, turn);
+            self.charge_output(before);
+            if !is_consumed {
+                // It is decoded again in a later turn.
+                if self.undecided > 0 {
+                    self.state = State::BeforeRequest;
+                }
                 break;
             }
             done += size_of::<i32>() + frame.len();
-            // A few bytes may be many once they are unpacked: others are served before the next frame then.
-            if turn.note_unpacked() {
-                break;
-            }
         }
         done
     }
 
-    /// Executes one request; returns false where it must wait for the flush of those before it.
+    /// Executes one request; returns false if it is unfinished, or must wait for a flush or for memory.
     fn serve_frame<F: Fs>(
         &mut self,
         client: &mut Client,
@@ -70,9 +74,9 @@ impl Session {
         }
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
-                let produce =
-                    kafka::produce(header.call, request, &mut turn.gate.caller(&self.identity));
-                Some(Append::Produce(Box::new(produce)))
+                let caller = &mut turn.gate.caller(&self.identity);
+                let produce = client.produce(header.call, request, caller, turn.work.renewed());
+                Some(produce.map_or(Append::ProducePart, Append::Produce))
             }
             Ok((header, Request::OffsetCommit(request))) => {
                 let commit =
@@ -82,13 +86,14 @@ impl Session {
             _ => None,
         };
         if let Some(append) = deferred {
+            let is_complete = !matches!(append, Append::ProducePart);
             self.undecided += 1;
             self.undecided_records += 1;
             turn.undecided.push(Undecided {
                 connection: self.id,
                 append,
             });
-            return true;
+            return is_complete;
         }
         if self.undecided > 0 {
             return false;
@@ -96,7 +101,12 @@ impl Session {
         let served = match &decoded {
             Ok((header, request)) => {
                 let with = (turn.gate.caller(&self.identity), &mut *turn.kafka);
-                client.serve(header, request, with, &mut self.outbox)
+                let start = self.outbox.tail_mut().len();
+                let served = client.serve(header, request, with, &mut self.outbox);
+                if is_listing(header.key) && self.defer_if_too_large(start) {
+                    return false;
+                }
+                served
             }
             Err(refusal) => {
                 turn.gate.add_errors(1);
@@ -151,4 +161,13 @@ impl Session {
             self.settle(gate);
         }
     }
+}
+
+/// Whether an API is safe to repeat, and its response grows with the broker's contents rather than with the request.
+fn is_listing(key: i16) -> bool {
+    Api::find(APIS, key).is_some_and(|api| match api.name {
+        "Metadata" | "OffsetFetch" => true,
+        "ListOffsets" => false,
+        name => name.starts_with("List") || name.contains("Describe"),
+    })
 }

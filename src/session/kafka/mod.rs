@@ -39,7 +39,7 @@ use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, Refusal, Req
 use crate::session::link::TlsInfo;
 
 pub(super) use offsets::{Committing, commit};
-pub(super) use produce::{Producing, produce};
+pub(super) use produce::Producing;
 
 /// The number of the only broker, as broker.properties has it.
 const NODE_ID: i32 = 0;
@@ -58,6 +58,8 @@ pub(crate) struct Shared {
     /// What the log has said once.
     named: HashSet<String>,
     last_fetch_session: i32,
+    /// The largest request that fits the memory budget.
+    pub(crate) frame_bytes_max: Option<usize>,
 }
 
 impl Shared {
@@ -133,13 +135,15 @@ pub(super) enum Frame<'a> {
 }
 
 /// Looks at the front of the input.
-pub(super) fn frame(input: &[u8]) -> Frame<'_> {
+pub(super) fn frame<'a>(input: &'a [u8], shared: &Shared) -> Frame<'a> {
     let Some((size, rest)) = input.split_first_chunk::<4>() else {
         return Frame::Part;
     };
     let size = i32::from_be_bytes(*size);
     match usize::try_from(size) {
-        Ok(len @ 1..=FRAME_BYTES_MAX) => rest.get(..len).map_or(Frame::Part, Frame::Whole),
+        Ok(len @ 1..=FRAME_BYTES_MAX) if shared.frame_bytes_max.is_none_or(|max| len <= max) => {
+            rest.get(..len).map_or(Frame::Part, Frame::Whole)
+        }
         _ => Frame::Impossible(size),
     }
 }
@@ -178,6 +182,8 @@ pub(super) struct Client {
     /// What the client is, where it says so.
     software: String,
     waiting: Option<Waiting>,
+    /// A Produce that continues in the next turn.
+    pub(super) partial_produce: Option<Box<Producing>>,
     /// Between its requests.
     fetch_session: Option<Box<fetch_session::FetchSession>>,
 }
@@ -243,6 +249,7 @@ impl Client {
             address,
             software: String::new(),
             waiting: None,
+            partial_produce: None,
             fetch_session: None,
         }
     }
@@ -331,7 +338,7 @@ impl Client {
     /// Says once that a size is none that a frame can have. The connection is to be closed.
     pub(super) fn refuse_size(&self, size: i32, shared: &mut Shared) {
         let words = format!(
-            "software={}: a frame of {}",
+            "software={}: a frame of {}, where the limit is 100 MiB or half of --max-memory-bytes",
             self.software(),
             counted(size, "byte")
         );

@@ -11,10 +11,11 @@ use crate::protocol::wire::messages::produce_fetch::{
     ProduceResponse, ProduceTopicResult, RecordError,
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
+use crate::work::{self, Budget};
 
 use super::errors::{code_of, code_of_word, message_of};
 use super::offsets::target;
-use super::{Context, Served, topic_ids};
+use super::{Client, Context, Served, topic_ids};
 
 /// From this version on clients know zstd.
 const ZSTD_FROM: i16 = 7;
@@ -28,6 +29,8 @@ pub(crate) struct Producing {
     /// Whether the client wants no answer.
     is_silent: bool,
     transactional_id: Option<Box<str>>,
+    /// Whether a batch of an earlier turn exceeded the decompression limit.
+    is_over_limit: bool,
     topics: Vec<(Box<str>, Uuid, Vec<Produced>)>,
 }
 
@@ -35,15 +38,46 @@ pub(crate) struct Producing {
 #[derive(Debug)]
 struct Produced {
     index: i32,
+    /// The result of the flush, if that was in an earlier turn.
+    flushed: Option<ErrorCode>,
     result: Result<AppendedBatch, (ErrorCode, RequestError)>,
 }
 
-/// Appends what a Produce holds. The answer waits for the flush.
-pub(crate) fn produce<F: Fs>(
-    call: Call,
+impl Client {
+    /// Appends the batches of a Produce, whose response then waits for the flush. `None` if the budget ran out: the next call continues.
+    pub(super) fn produce<F: Fs>(
+        &mut self,
+        call: Call,
+        request: &ProduceRequest<'_>,
+        caller: &mut Caller<'_, F>,
+        budget: Budget,
+    ) -> Option<Box<Producing>> {
+        let produce = self.partial_produce.get_or_insert_with(|| {
+            Box::new(Producing {
+                call,
+                is_silent: request.acks == 0,
+                transactional_id: request
+                    .transactional_id
+                    .filter(|id| !id.is_empty())
+                    .map(Into::into),
+                is_over_limit: false,
+                topics: Vec::with_capacity(request.topic_data.len()),
+            })
+        });
+        caller.replace_over_limit(produce.is_over_limit);
+        let is_complete = append_batches(produce, request, caller, budget);
+        produce.is_over_limit = caller.replace_over_limit(false);
+        self.partial_produce.take_if(|_| is_complete)
+    }
+}
+
+/// Appends the batches that have no result yet, until the budget is spent. Returns whether all have one.
+fn append_batches<F: Fs>(
+    Producing { call, topics, .. }: &mut Producing,
     request: &ProduceRequest<'_>,
     caller: &mut Caller<'_, F>,
-) -> Producing {
+    budget: Budget,
+) -> bool {
     let refused = match request.acks {
         -1..=1 => None,
         _ => Some(ErrorCode::INVALID_REQUIRED_ACKS),
@@ -51,12 +85,15 @@ pub(crate) fn produce<F: Fs>(
     let id = request.transactional_id.filter(|id| !id.is_empty());
     let transaction = id.map(|id| (id, call.version >= TRANSACTIONS_V2_FROM));
     let knows_zstd = call.version >= ZSTD_FROM;
-    let mut topics = Vec::with_capacity(request.topic_data.len());
-    for topic in &request.topic_data {
+    let mut unfinished = topics.pop().map(|(_, _, partitions)| partitions);
+    for topic in request.topic_data.iter().skip(topics.len()) {
         let refused = topic_ids::check(topic.name, topic.topic_id)
             .err()
             .or(refused);
-        let partitions = topic.partition_data.iter().map(|partition| {
+        let mut partitions = unfinished.take().unwrap_or_default();
+        let rest = topic.partition_data.iter().skip(partitions.len());
+        let results = rest.take_while(|_| !budget.is_spent()).map(|partition| {
+            work::charge(work::CALL + partition.records.map_or(0, <[u8]>::len) / 2);
             let result = if let Some(code) = refused {
                 Err((code, refusal(code)))
             } else {
@@ -67,18 +104,18 @@ pub(crate) fn produce<F: Fs>(
             };
             Produced {
                 index: partition.index,
+                flushed: None,
                 result,
             }
         });
-        let partitions = partitions.collect();
+        partitions.extend(results);
+        let is_complete = partitions.len() == topic.partition_data.len();
         topics.push((topic.name.into(), topic.topic_id, partitions));
+        if !is_complete {
+            return false;
+        }
     }
-    Producing {
-        call,
-        is_silent: request.acks == 0,
-        transactional_id: id.map(Into::into),
-        topics,
-    }
+    true
 }
 
 pub(super) fn init_producer_id<F: Fs>(
@@ -102,6 +139,20 @@ pub(super) fn init_producer_id<F: Fs>(
 }
 
 impl Producing {
+    /// Saves the results of this turn's flush, which the broker forgets at the end of the turn.
+    pub(crate) fn keep_flush_results<F: Fs>(&mut self, gate: &Gate<'_, F>) {
+        let partitions = self
+            .topics
+            .iter_mut()
+            .flat_map(|(_, _, partitions)| partitions);
+        for partition in partitions
+            .rev()
+            .take_while(|partition| partition.flushed.is_none())
+        {
+            partition.flushed = Some(partition.decided(gate, true).error_code);
+        }
+    }
+
     /// Answers it, now that the flush is over. Returns false where the connection is to be closed: that is how a client that wants no answers
     /// learns that a batch was refused.
     #[must_use]
@@ -149,7 +200,10 @@ impl Produced {
                 let run = &batch.run;
                 let verdict = gate.verdict(run);
                 let end = run.first_offset + i64::from(run.count);
-                if end > verdict.good_below || !is_settled {
+                if let Some(code) = self.flushed.filter(|code| *code != ErrorCode::NONE) {
+                    return refused(code);
+                }
+                if self.flushed.is_none() && end > verdict.good_below || !is_settled {
                     // A storage error: the client sends the batch again.
                     return refused(
                         verdict

@@ -13,6 +13,7 @@ use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
 use crate::protocol::line::extension::SessionRequest;
 use crate::protocol::{Codec, Decoded};
+use crate::work;
 
 use super::{Session, State, Turn};
 
@@ -27,6 +28,10 @@ impl Session {
                 self.is_starved = true;
                 break;
             }
+            if done > 0 && turn.work.is_spent() {
+                break;
+            }
+            work::charge(work::ITEM * 4);
             match self.codec.decode(pending) {
                 Decoded::Request {
                     request: Request::Append(target, payload),
@@ -36,8 +41,8 @@ impl Session {
                     let following = pending.get(used..).unwrap_or_default();
                     let is_encoded = matches!(payload, Payload::Encoded { .. });
                     done += used + self.append(target, payload, (pending, following), turn);
-                    if is_encoded && turn.note_unpacked() {
-                        break;
+                    if is_encoded {
+                        turn.gate.take_unpacked_bytes();
                     }
                 }
                 Decoded::Request { request, used } => {
@@ -49,7 +54,11 @@ impl Session {
                         break;
                     }
                     self.acquaintance.understood();
+                    let start = self.outbox.tail_mut().len();
                     self.ask(&request, turn);
+                    if is_listing(&request) && self.defer_if_too_large(start) {
+                        break;
+                    }
                     done += used;
                 }
                 Decoded::Skip { used } => done += used,
@@ -153,7 +162,9 @@ impl Session {
     }
 
     pub(super) fn answer(&mut self, response: &Response) {
+        let before = self.outbox.buffered();
         self.codec.encode(response, &mut self.outbox);
+        self.charge_output(before);
         self.after_response();
     }
 
@@ -180,4 +191,17 @@ impl Session {
             self.state = State::Closing;
         }
     }
+}
+
+/// Whether a request changes nothing, and its response grows with the broker's contents. The broker itself holds back reads of records.
+fn is_listing(request: &Request<'_>) -> bool {
+    matches!(
+        request,
+        Request::Topics
+            | Request::Describe(_)
+            | Request::Segments(_)
+            | Request::Offsets(_)
+            | Request::Groups
+            | Request::Committed { .. }
+    )
 }

@@ -51,7 +51,7 @@ impl Bench {
             clock: &self.clock,
             now: self.clock.now(),
             read_budget: 0,
-            bytes_read: 0,
+            work: crate::work::Budget::new(usize::MAX),
             undecided: &mut self.undecided,
             kafka: &mut self.kafka,
             http: &self.http,
@@ -109,6 +109,7 @@ fn answers_to_come_count_as_owed() {
             Append::Refused(_)
             | Append::Commit(_)
             | Append::Produce(_)
+            | Append::ProducePart
             | Append::Offsets(_)
             | Append::Transaction(_) => 1,
         })

@@ -63,6 +63,11 @@ impl LineCodec {
         self.remember.isolation
     }
 
+    /// The size of the request at the front of the input, if its line has announced a payload.
+    pub(crate) fn declared_bytes(&self) -> Option<usize> {
+        (self.needed > self.scanned + 1).then_some(self.needed)
+    }
+
     /// After a `Decoded::Reply` for `line`: the request, if its verb is a session verb. Otherwise, and for wrong arguments, the codec's own reply
     /// stands. Decoding the line again gives the same request.
     pub(crate) fn session_request<'a>(&mut self, line: &'a [u8]) -> Option<SessionRequest<'a>> {

@@ -45,6 +45,16 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_connections",
         "Open client connections.",
     ),
+    gauge(
+        "buffer_bytes",
+        "mini_broker_buffer_bytes",
+        "Memory that requests and responses use, of --max-memory-bytes.",
+    ),
+    gauge(
+        "buffer_waiters",
+        "mini_broker_buffer_waiters",
+        "Connections that wait for memory.",
+    ),
     gauge("topics", "mini_broker_topics", "Topics."),
     gauge(
         "partitions",

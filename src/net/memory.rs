@@ -1,0 +1,218 @@
+//! The memory budget of all connections together (`--max-memory-bytes`).
+//!
+//! | Share | For |
+//! |---|---|
+//! | 1/8 | allowances: what each connection may always buffer, so that small requests never wait |
+//! | 1/8 | any input, as it arrives |
+//! | 1/2 | requests that do not fit there; each reserves its whole size, in order of arrival |
+//! | 1/4 | queued output, which also borrows what is not reserved |
+//!
+//! There is no deadlock: a request with a reservation needs no more input memory, and output needs only its peer to drain. A peer that
+//! stalls while others wait for its memory is disconnected.
+
+use std::collections::VecDeque;
+
+use crate::api::ConnectionId;
+use crate::session::Session;
+
+const ALLOWANCE_MIN: usize = 64;
+const ALLOWANCE_MAX: usize = 64 * 1024;
+
+/// One connection's part of the budget.
+#[derive(Debug, Default)]
+pub(super) struct Account {
+    /// Buffered input without a reservation.
+    shared: usize,
+    reserved: usize,
+    output: usize,
+    /// Whether it waits for a reservation, and is not read from.
+    pub(super) is_reserving: bool,
+    response: Response,
+}
+
+/// Where a connection is in the queue for output memory.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
+enum Response {
+    #[default]
+    NotQueued,
+    Queued,
+    /// Its turn has come.
+    Granted,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Memory {
+    pub(super) limit: usize,
+    pub(super) connections: usize,
+    shared: usize,
+    reserved: usize,
+    output: usize,
+    /// Connections that wait for a reservation, with its size.
+    input_queue: VecDeque<(ConnectionId, usize)>,
+    /// Connections that wait for output memory.
+    output_queue: VecDeque<ConnectionId>,
+}
+
+impl Memory {
+    pub(super) fn new() -> Self {
+        Self {
+            limit: usize::MAX,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn used(&self) -> usize {
+        self.shared + self.reserved + self.output
+    }
+
+    pub(super) fn waiting(&self) -> usize {
+        self.input_queue.len() + self.output_queue.len()
+    }
+
+    /// The largest request that fits.
+    pub(super) fn request_bytes_max(&self) -> usize {
+        self.limit / 2
+    }
+
+    /// What a connection may always buffer in each direction.
+    fn allowance(&self) -> usize {
+        (self.limit / 16 / self.connections.max(1)).clamp(ALLOWANCE_MIN, ALLOWANCE_MAX)
+    }
+
+    /// Whether output has used up its own share, and all that `wanted` more reserved bytes would leave of the other.
+    fn is_output_over(&self, wanted: usize) -> bool {
+        self.output > self.limit / 4 && self.output + self.reserved + wanted > self.limit / 4 * 3
+    }
+
+    fn is_output_full(&self) -> bool {
+        self.is_output_over(self.input_queue.front().map_or(0, |&(_, bytes)| bytes))
+    }
+
+    fn can_reserve(&self, bytes: usize) -> bool {
+        (self.reserved == 0 || self.reserved + bytes <= self.request_bytes_max())
+            && !self.is_output_over(bytes)
+    }
+
+    /// Whether a waiting connection can continue.
+    pub(super) fn can_grant(&self) -> bool {
+        self.input_queue
+            .front()
+            .is_some_and(|&(_, bytes)| self.can_reserve(bytes))
+            || !self.output_queue.is_empty() && !self.is_output_full()
+    }
+
+    /// Brings an account up to date with its session's buffers.
+    pub(super) fn update(&mut self, account: &mut Account, session: &mut Session) {
+        if session.input().take_consumed() || session.input().is_empty() {
+            self.set_reserved(account, 0);
+        }
+        let shared = if account.reserved == 0 {
+            session.input().capacity()
+        } else {
+            0
+        };
+        self.shared = self.shared - std::mem::replace(&mut account.shared, shared) + shared;
+        let output = session.outbox().memory();
+        self.output = self.output - std::mem::replace(&mut account.output, output) + output;
+        if session.needs_memory() {
+            self.queue_response(account, session.id());
+        }
+    }
+
+    /// Frees everything of a closed connection.
+    pub(super) fn release(&mut self, account: &Account, id: ConnectionId) {
+        self.connections -= 1;
+        self.shared -= account.shared;
+        self.reserved -= account.reserved;
+        self.output -= account.output;
+        if account.is_reserving {
+            self.input_queue.retain(|(queued, _)| *queued != id);
+        }
+        if account.response == Response::Queued {
+            self.output_queue.retain(|queued| *queued != id);
+        }
+    }
+
+    pub(super) fn set_reserved(&mut self, account: &mut Account, bytes: usize) {
+        self.reserved = self.reserved - std::mem::replace(&mut account.reserved, bytes) + bytes;
+    }
+
+    /// How many bytes the connection may read now. With 0 it is queued for a reservation.
+    pub(super) fn read_limit(&mut self, account: &mut Account, session: &mut Session) -> usize {
+        self.update(account, session);
+        let (pending, allowance) = (session.input().pending().len(), self.allowance());
+        let declared = session.declared_request_bytes();
+        let needed = declared.unwrap_or(Session::UNDECLARED_BYTES_MAX);
+        if account.reserved >= needed {
+            return declared.unwrap_or(0).saturating_sub(pending).max(allowance);
+        }
+        // A line may have announced a payload since. Waiting with a reservation could deadlock.
+        self.set_reserved(account, 0);
+        let pool = self.limit / 8;
+        let free = if declared.unwrap_or(0) <= pool / 2 {
+            pool.saturating_sub(self.shared)
+        } else {
+            0
+        };
+        let limit = free.max(allowance.saturating_sub(pending));
+        if limit == 0 {
+            account.is_reserving = true;
+            self.input_queue.push_back((session.id(), needed));
+        }
+        limit
+    }
+
+    /// The next connection whose reservation fits, and its size.
+    pub(super) fn next_reservation(&mut self) -> Option<(ConnectionId, usize)> {
+        let &(_, bytes) = self.input_queue.front()?;
+        self.can_reserve(bytes)
+            .then(|| self.input_queue.pop_front())?
+    }
+
+    /// How much output the connection may queue now; `None` for a response of any size.
+    pub(super) fn response_room(&self, account: &Account) -> Option<u64> {
+        let is_next = self.output_queue.is_empty() || account.response == Response::Granted;
+        (!is_next || self.is_output_full()).then(|| self.allowance() as u64)
+    }
+
+    pub(super) fn queue_response(&mut self, account: &mut Account, id: ConnectionId) {
+        match std::mem::replace(&mut account.response, Response::Queued) {
+            Response::NotQueued => self.output_queue.push_back(id),
+            // Others took the memory first; it keeps its place.
+            Response::Granted => self.output_queue.push_front(id),
+            Response::Queued => {}
+        }
+    }
+
+    /// The next connection that may try its response again.
+    pub(super) fn next_response(&mut self) -> Option<ConnectionId> {
+        (!self.is_output_full()).then(|| self.output_queue.pop_front())?
+    }
+
+    /// The bytes of an account that other connections are waiting for.
+    pub(super) fn contended(&self, account: &Account) -> usize {
+        let held = [
+            (
+                account.shared + account.reserved,
+                !self.input_queue.is_empty() && !account.is_reserving,
+            ),
+            (account.output, self.waiting() > 0 && self.is_output_full()),
+        ];
+        let held = held
+            .into_iter()
+            .filter(|&(bytes, is_wanted)| is_wanted && bytes > self.allowance());
+        held.map(|(bytes, _)| bytes).sum()
+    }
+}
+
+impl Account {
+    pub(super) fn grant_response(&mut self) {
+        self.response = Response::Granted;
+    }
+
+    pub(super) fn end_grant(&mut self) {
+        if self.response == Response::Granted {
+            self.response = Response::NotQueued;
+        }
+    }
+}

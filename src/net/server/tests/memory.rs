@@ -1,0 +1,138 @@
+//! The memory budget.
+
+use super::*;
+use crate::protocol::wire::messages::topics::MetadataRequest;
+
+const LIMIT: usize = 1 << 20;
+
+fn limited() -> Rig {
+    let mut rig = Rig::new();
+    rig.server.set_budgets(LIMIT, crate::work::PHASE);
+    rig.lines("CREATE t record.version=3\nPUT small x\n");
+    rig.lines(format!("PUT big {}\n", "x".repeat(1000)).repeat(100));
+    rig
+}
+
+fn paused(rig: &mut Rig, input: &[u8], count: usize) -> Vec<Client> {
+    let clients: Vec<_> = (0..count).map(|_| rig.connect(input)).collect();
+    for client in &clients {
+        client.stream.borrow_mut().is_paused = true;
+    }
+    rig.settle();
+    clients
+}
+
+#[test]
+fn half_sent_requests_stay_within_the_budget_and_all_complete() {
+    let line = format!("PUT t {}\n", "x".repeat(60_000));
+    let batch = [
+        b"BATCH t 1 300008\n\xff\xff\xff\xff".as_slice(),
+        &300_000_u32.to_be_bytes(),
+        &vec![0; 300_000],
+        b"\n",
+    ];
+    for request in [produce(1, 300_000), batch.concat(), line.into_bytes()] {
+        let mut rig = limited();
+        let (first, second) = request.split_at(request.len() / 2);
+        let clients: Vec<_> = (0..40).map(|_| rig.connect(first)).collect();
+        rig.settle();
+        assert_eq!(rig.lines("PUT small y\n"), "OK 0 1\n");
+        for client in &clients {
+            rig.send(client, second);
+        }
+        rig.settle();
+        assert_eq!(rig.lines("PUT t last\n"), "OK 0 40\n");
+        assert!(rig.peak <= LIMIT, "{}", rig.peak);
+    }
+}
+
+#[test]
+fn large_responses_wait_for_memory_and_arrive_unchanged() {
+    let metadata = encoded(
+        &MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        },
+        1,
+    )
+    .repeat(10);
+    let topics = "TOPICS\n".repeat(10);
+    for request in [
+        b"READ big 0 max=100\n".as_slice(),
+        b"TAIL big 0\n",
+        b"FETCH t 0\n",
+        b"GET /api/topics/t/partitions/0/records/0/value HTTP/1.0\r\n\r\n",
+        topics.as_bytes(),
+        &metadata,
+    ] {
+        let mut rig = limited();
+        rig.lines(format!("PUT t {}\n", "x".repeat(60_000)));
+        rig.lines(
+            (0..25)
+                .map(|n| format!("CREATE {n:0200}\n"))
+                .collect::<Vec<_>>()
+                .concat(),
+        );
+        let expected = rig.lines(request);
+        let clients = paused(&mut rig, request, 40);
+        assert!(rig.server.table.memory.waiting() > 0, "{expected:.80}");
+        assert!(rig.lines("READ small 0 max=5\n").ends_with("x\n"));
+        for client in &clients {
+            client.stream.borrow_mut().is_paused = false;
+            rig.send(client, "");
+        }
+        rig.settle();
+        assert!(
+            clients.iter().all(|client| client.text() == expected),
+            "{expected:.80}"
+        );
+        assert!(rig.peak <= LIMIT, "{} {expected:.80}", rig.peak);
+    }
+}
+
+#[test]
+fn a_paused_reader_is_closed_only_when_others_wait_for_its_memory() {
+    let mut rig = limited();
+    let first = paused(&mut rig, b"READ big 0 max=100\n", 8);
+    rig.pass_seconds(60);
+    assert!(!first.iter().any(Client::is_closed));
+    let reader = rig.connect("READ big 0 max=100\n");
+    rig.pass_seconds(5);
+    assert_eq!(reader.text(), "");
+    rig.pass_seconds(2);
+    assert!(first.iter().all(Client::is_closed));
+    assert!(reader.text().starts_with("OK 100"));
+}
+
+#[test]
+fn a_stalled_sender_loses_its_reservation() {
+    let mut rig = limited();
+    let request = produce(1, 400_000);
+    let stalled = rig.connect(&request[..200_000]);
+    rig.settle();
+    let producer = rig.connect(&request);
+    rig.pass_seconds(7);
+    assert!(stalled.is_closed() && !producer.is_closed());
+    assert_eq!(rig.lines("PUT t last\n"), "OK 0 1\n");
+}
+
+#[test]
+fn partial_kafka_and_http_requests_have_a_deadline_and_lines_have_none() {
+    let mut rig = Rig::new();
+    let inputs: [&[u8]; 5] = [
+        &[0, 0],
+        b"GET /he",
+        b"GET / HTTP/1.1\r\nHo",
+        b"PUT t ty",
+        &[0, 0, 1, 0],
+    ];
+    let clients = inputs.map(|input| rig.connect(input));
+    rig.pass_seconds(30);
+    assert!(!clients.iter().any(Client::is_closed));
+    rig.send(&clients[4], [0]);
+    rig.pass_seconds(2);
+    assert_eq!(
+        clients.map(|client| client.is_closed()),
+        [true, true, true, false, false]
+    );
+}

@@ -1,0 +1,241 @@
+//! The server, turn by turn, with scripted peers.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+
+mod fetch;
+mod memory;
+mod work;
+
+use std::cell::RefCell;
+use std::collections::VecDeque;
+use std::io::{self, Read};
+use std::net::SocketAddr;
+use std::rc::Rc;
+
+use super::*;
+use crate::broker::Settings;
+use crate::clock::ManualClock;
+use crate::fs::mem::MemFs;
+use crate::outbox::Sink;
+use crate::protocol::wire::Call;
+use crate::protocol::wire::client::{ApiRequest, encode_request, split_frame};
+
+#[derive(Debug, Default)]
+struct Stream {
+    input: VecDeque<u8>,
+    output: Vec<u8>,
+    writes: usize,
+    /// Whether the peer has stopped reading.
+    is_paused: bool,
+}
+
+#[derive(Debug, Clone, Default)]
+struct Client {
+    slot: usize,
+    stream: Rc<RefCell<Stream>>,
+}
+
+impl Client {
+    fn take(&self) -> Vec<u8> {
+        std::mem::take(&mut self.stream.borrow_mut().output)
+    }
+
+    fn text(&self) -> String {
+        String::from_utf8_lossy(&self.take()).into_owned()
+    }
+
+    /// The one response that has arrived.
+    fn frame(&self) -> Vec<u8> {
+        let bytes = self.take();
+        let (frame, rest) = split_frame(&bytes).expect("a response");
+        assert!(rest.is_empty());
+        frame.to_vec()
+    }
+
+    fn is_closed(&self) -> bool {
+        Rc::strong_count(&self.stream) == 1
+    }
+}
+
+impl Read for Client {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        match self.stream.borrow_mut().input.read(buf)? {
+            0 => Err(io::ErrorKind::WouldBlock.into()),
+            len => Ok(len),
+        }
+    }
+}
+
+impl Sink for Client {
+    fn write(&mut self, bytes: &[u8], _: bool) -> io::Result<usize> {
+        let mut stream = self.stream.borrow_mut();
+        if stream.is_paused {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        stream.writes += 1;
+        stream.output.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+}
+
+impl Transport for Client {
+    fn in_flight_bytes(&self) -> u64 {
+        0
+    }
+
+    fn shutdown(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+
+    fn local_addr(&self) -> Option<SocketAddr> {
+        None
+    }
+}
+
+#[derive(Debug)]
+struct SharedClock(Rc<ManualClock>);
+
+impl Clock for SharedClock {
+    fn now(&self) -> Now {
+        self.0.now()
+    }
+}
+
+struct Rig {
+    server: Server<MemFs, Client>,
+    clock: Rc<ManualClock>,
+    /// The most memory in use at the end of a turn.
+    peak: usize,
+}
+
+impl Rig {
+    fn new() -> Self {
+        let clock = Rc::new(ManualClock::new(Now::default()));
+        let broker =
+            Broker::open(MemFs::new(), Settings::new("/data"), &*clock, || Ok(())).unwrap();
+        let limits = Limits {
+            max_connections: 1000,
+            max_backlog_bytes: 4 << 20,
+            read_budget: crate::net::READ_BUDGET,
+            line: line::Limits::new(1 << 20),
+            max_descriptors: 10_000,
+        };
+        let server = Server::new(broker, Box::new(SharedClock(Rc::clone(&clock))), limits);
+        Self {
+            server,
+            clock,
+            peak: 0,
+        }
+    }
+
+    fn connect(&mut self, input: impl AsRef<[u8]>) -> Client {
+        let mut client = Client::default();
+        let peer = Peer::Tcp(([127, 0, 0, 1], 1).into());
+        client.slot = self.server.connect(client.clone(), peer, self.clock.now());
+        self.send(&client, input);
+        client
+    }
+
+    fn send(&mut self, client: &Client, input: impl AsRef<[u8]>) {
+        let mut stream = client.stream.borrow_mut();
+        stream.input.extend(input.as_ref());
+        stream.input.make_contiguous();
+        drop(stream);
+        let readiness = Readiness {
+            readable: true,
+            writable: true,
+            ..Readiness::default()
+        };
+        self.server.notify(client.slot, readiness);
+    }
+
+    fn turn(&mut self) {
+        self.server.turn(self.clock.now());
+        self.peak = self.peak.max(self.server.table.memory.used());
+    }
+
+    /// Runs turns until the event loop would sleep.
+    fn settle(&mut self) {
+        for _ in 0..10_000 {
+            if self.server.timeout() != Some(Duration::ZERO) {
+                return;
+            }
+            self.turn();
+        }
+        panic!("the loop does not become idle");
+    }
+
+    fn pass_seconds(&mut self, seconds: u32) {
+        for _ in 0..seconds {
+            let Now { wall_ms, mono } = self.clock.now();
+            self.clock.set(Now {
+                wall_ms: wall_ms + 1000,
+                mono: mono + Duration::from_secs(1),
+            });
+            self.turn();
+            self.settle();
+        }
+    }
+
+    /// The responses to lines on a new connection.
+    fn lines(&mut self, input: impl AsRef<[u8]>) -> String {
+        let client = self.connect(input);
+        self.settle();
+        let text = client.text();
+        assert!(!text.contains("ERR"), "{text}");
+        text
+    }
+}
+
+const fn call(version: i16) -> Call {
+    Call {
+        version,
+        correlation_id: 1,
+    }
+}
+
+fn encoded(request: &impl ApiRequest, version: i16) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    encode_request(request, call(version), None, &mut bytes);
+    bytes
+}
+
+/// A Produce with one record of that size for each of the first partitions of topic `t`.
+fn produce(partitions: i32, bytes: usize) -> Vec<u8> {
+    use crate::format::{batch::BatchBuilder, compression::Codec};
+    use crate::protocol::wire::messages::produce_fetch::{
+        ProducePartition, ProduceRequest, ProduceTopic,
+    };
+
+    let (value, mut batch) = (vec![b'x'; bytes], Vec::new());
+    let mut builder = BatchBuilder::new(0, 0, &mut batch);
+    let record = crate::record::Record {
+        timestamp: 0,
+        key: None,
+        value: Some(&value),
+        headers: &[],
+    };
+    assert!(builder.push(0, &record, &mut batch));
+    builder.finish(Codec::None, &mut Vec::new(), &mut batch);
+    let partitions = (0..partitions).map(|index| ProducePartition {
+        index,
+        records: Some(&batch),
+    });
+    let topic = ProduceTopic {
+        name: "t",
+        partition_data: partitions.collect(),
+        ..ProduceTopic::default()
+    };
+    encoded(
+        &ProduceRequest {
+            acks: 1,
+            topic_data: vec![topic],
+            ..ProduceRequest::default()
+        },
+        7,
+    )
+}
