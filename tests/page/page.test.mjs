@@ -67,7 +67,7 @@ test('a lookup is drawn, and the address holds it', async () => {
   assert.equal(new URL(page.url()).hash, '#/topic/orders/0?offset=700');
   // The drawing has one dot for each probe, and the words are those of EXPLAIN.
   const [, row, rows, probes] = /entry (\d+) of (\d+):.* found in (\d+) probe/.exec(await broker.say('EXPLAIN orders 700'));
-  await page.getByText(`Row ${row} of ${rows}, found in ${probes} probe`).waitFor();
+  await page.getByText(`Entry ${row} of ${rows}, found in ${probes} probe`).waitFor();
   assert.equal(await page.locator('.drawing circle').count(), Number(probes));
   await page.getByText('value number 700').waitFor();
 
@@ -79,7 +79,7 @@ test('a lookup is drawn, and the address holds it', async () => {
 
   await page.getByLabel('Offset or time').fill('-1h');
   await page.getByRole('button', { name: 'Find' }).click();
-  await steps.getByText(/is offset 0, by row 1 of \d+ in the time index/).waitFor();
+  await steps.getByText(/is offset 0, by entry 1 of \d+ in the time index/).waitFor();
 });
 
 test('what is too long to be shown says so, and comes whole as a file', async () => {
@@ -139,7 +139,7 @@ test('hostile text is text', async () => {
   await broker.produce('orders', EVIL, `${EVIL}\u202Etxt.exe`, [[EVIL, EVIL]]);
   await broker.say(`COMMIT ${group} orders 0`);
   await open('#/topic/orders/records');
-  await page.locator('.entry button').first().click();
+  await page.locator('.rows .entry button').first().click();
   const record = page.getByRole('article');
   assert.equal(await record.getByText(EVIL).count(), 4);
   await record.getByText('U+202E').waitFor();
@@ -288,4 +288,54 @@ test('every view fits a narrow screen, in both themes', async () => {
       assert.ok(await page.evaluate(() => document.scrollingElement.scrollWidth <= innerWidth), `${hash} is too wide`);
     }
   }
+});
+
+/** The text of a column, from the top row down. */
+const column = (n) => page.locator('.rows > .row:visible').evaluateAll((rows, i) => rows.sort((a, b) => a.ariaRowIndex - b.ariaRowIndex).map((row) => row.children[i].textContent), n);
+
+test('records open on the newest of all partitions, and older ones follow in order', async () => {
+  const start = Date.now() - 60000;
+  await broker.say('CREATE orders partitions=12', ...Array.from({ length: 900 }, (_, i) => `PRODUCE orders/${i < 800 ? i % 12 : 3} 0 4 ts=${start + i}\n${1000 + i}`));
+  await open('#/topic/orders/records');
+  await page.getByText('200 records, newest first; about 700 older').waitFor();
+  await page.getByRole('columnheader', { name: 'Value' }).waitFor();
+  assert.deepEqual((await column(3)).slice(0, 3), ['1899', '1898', '1897']);
+  await page.getByRole('button', { name: 'Older' }).click();
+  await page.getByText('400 records, newest first').waitFor();
+  await page.locator('.rows .entry button').first().press('End');
+  assert.deepEqual((await column(3)).slice(-3), ['1502', '1501', '1500']);
+});
+
+test('a tail follows a partition that is added', async () => {
+  await broker.say('PUT orders before');
+  await open('#/topic/orders/records?follow=1');
+  await page.getByText('Following').waitFor();
+  await broker.say('PARTITIONS orders 2', 'PUT orders/1 after');
+  await page.getByText('after').waitFor();
+  assert.deepEqual(await column(3), ['after', 'before']);
+});
+
+test('tables sort by value, in both directions', async () => {
+  await broker.say('CREATE a partitions=10', 'CREATE b partitions=2', 'CREATE c partitions=9', `PUT b/0 ${'x'.repeat(2000)}`, `PUT b/1 ${'x'.repeat(900)}`);
+  await open();
+  for (const expected of [['2', '9', '10'], ['10', '9', '2']]) {
+    await page.getByRole('button', { name: 'Partitions' }).click();
+    assert.deepEqual(await column(6), expected);
+  }
+  await open('#/topic/b');
+  await page.getByText('0 to 1').first().waitFor();
+  await page.getByRole('button', { name: 'Size' }).click();
+  assert.deepEqual(await column(0), ['1', '0']);
+});
+
+test('a lookup counts batches as batches', async () => {
+  await broker.say('CREATE orders record.version=3');
+  for (const from of [0, 5, 10]) await broker.say(...numbered('orders', from, from + 5));
+  await open('#/topic/orders/0?offset=12');
+  await page.getByRole('list', { name: 'Steps of the lookup' }).getByText(/\d batches passed over/).waitFor();
+});
+
+test('the broker view lists the settings', async () => {
+  await open('#/broker');
+  await page.getByRole('row', { name: 'num.partitions 1 default' }).waitFor();
 });

@@ -3,12 +3,14 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{Asked, Request as Ask, Response, Times};
+use crate::auth::{Operation, Resource};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
 
 use super::answer::{Answer, Answered};
 use super::fault::{Fault, object};
+use super::topic::write_config;
 use super::{Context, parameters};
 
 /// `/health`: whether appends are taken.
@@ -56,6 +58,11 @@ pub(super) fn broker<F: Fs>(
                 });
             })
             .value("times", |out| write_times(caller.times(), out));
+        if caller.may(Operation::DescribeConfigs, Resource::Cluster) {
+            answer.value("configs", |out| {
+                json::list(&caller.configs(), out, write_config)
+            });
+        }
     })))
 }
 

@@ -180,7 +180,7 @@ fn sooner(
     })
 }
 
-fn write_config(config: &(&'static str, String, ConfigSource), out: &mut Vec<u8>) {
+pub(super) fn write_config(config: &(&'static str, String, ConfigSource), out: &mut Vec<u8>) {
     let (name, value, source) = config;
     json::object(out, |object| {
         object

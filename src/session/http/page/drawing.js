@@ -162,7 +162,7 @@ export function drawing(signal, pick) {
     const close = width / (to - from);
     const top = y + 44;
     const [begin, x, wide] = [(scan.from - from) * close, (record.position - from) * close, Math.max(2, record.bytes * close)];
-    const passed = `${many(scan.passed_over, 'record')} passed over`;
+    const passed = passedOver(scan, record);
     const found = `offset ${count(record.offset)}, ${many(record.bytes, 'byte')} at ${count(record.position)}`;
     const last = s('g.probe', {}, lens(low * scale, high * scale, y - 8, top), box('sealed', 0, top, width), box('scanned', begin, top, x - begin),
       box(/^(ok|no_crc)$/.test(record.state) ? 'found' : 'damaged', x, top - 4, wide, HIGH + 8), s('path.scan', { d: `M${begin} ${top + HIGH / 2}H${x}` }),
@@ -244,3 +244,6 @@ export function drawing(signal, pick) {
     },
   };
 }
+
+/** What a scan skipped: whole batches where the segment holds batches, else records. */
+export const passedOver = ({ passed_over: n }, record) => `${record?.in_batch ? many(n, 'batch', 'batches') : many(n, 'record')} passed over`;

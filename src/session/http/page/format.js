@@ -6,7 +6,7 @@ const short = new Intl.NumberFormat('en', { notation: 'compact', maximumSignific
 export const count = (n) => numbers.format(n);
 
 /** `1 record`, `2 records`. */
-export const many = (n, thing) => `${count(n)} ${thing}${n === 1 ? '' : 's'}`;
+export const many = (n, thing, plural = `${thing}s`) => `${count(n)} ${n === 1 ? thing : plural}`;
 
 export function size(n) {
   let unit = 0;

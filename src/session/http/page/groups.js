@@ -3,7 +3,7 @@
 import { get, poll } from './api.js';
 import { change, commandLine, facts, h, miniBroker, netcat, notice, renew, search, shown } from './dom.js';
 import { count, many, named, shell, span, toGroup, toTopic } from './format.js';
-import { table } from './list.js';
+import { keyed, table } from './list.js';
 
 const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka' };
 
@@ -15,8 +15,8 @@ export function groups({ main, signal }) {
   const none = h('div', { hidden: true }, h('p', {}, 'No consumer group yet. A group begins with its first consumer:'), commandLine(miniBroker(['consume', 'orders', '--group', 'billing'])));
   const all = table(signal, 'Groups', 'group', {
     Group: ({ group }) => group,
-    Lag: ({ lag }) => behind(lag),
-    Members: ({ members }) => count(members),
+    Lag: keyed(({ lag }) => lag, (lag) => behind(lag)),
+    Members: keyed(({ members }) => members, count),
     State: ({ state }) => state,
     Topics: ({ topics }) => topics.slice(0, 3).join(', ') + (topics.length > 3 ? ` and ${topics.length - 3} more` : ''),
   }, ({ group: name }) => toGroup(name));
@@ -49,9 +49,9 @@ export function group({ main, parts: [, name], signal }) {
   });
   const places = table(signal, 'Partitions of the group', 'lag', {
     Partition: ({ topic, partition }) => `${topic} / ${partition}`,
-    Lag: ({ lag, lag_ms: ms }) => behind(lag, ms),
-    Committed: ({ committed }) => (committed === null ? 'nothing' : count(committed)),
-    End: ({ latest }) => count(latest),
+    Lag: keyed(({ lag }) => lag, (lag, { lag_ms: ms }) => behind(lag, ms)),
+    Committed: keyed(({ committed }) => committed, (committed) => (committed === null ? 'nothing' : count(committed))),
+    End: keyed(({ latest }) => latest, count),
     Member: ({ owner }) => owner ?? 'none',
   }, ({ topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`);
   const changes = h('div');
@@ -74,7 +74,7 @@ function commands(name, topics) {
   if (!name.isWellFormed()) return linesFor(name, topics);
   const reset = (topic, to, place) => miniBroker(['groups', 'reset', `--topic=${topic}`, /earliest|latest/.test(to) ? to : `${to}=${place}`], [name]);
   return [
-    change('Move the group', [{ label: 'Topic', choices: topics }, { label: 'Place', choices: ['--to-earliest', '--to-latest', '--to-offset', '--to-time'] },
+    change('Reset offsets', [{ label: 'Topic', choices: topics }, { label: 'Place', choices: ['--to-earliest', '--to-latest', '--to-offset', '--to-time'] },
       { label: 'Offset or time', value: '-1h' }], reset),
     change('Delete the group', [], () => miniBroker(['groups', 'delete'], [name])),
   ];
@@ -84,7 +84,7 @@ function commands(name, topics) {
 function linesFor(name, topics) {
   const line = (words) => `printf '%s\\n' ${shell([words, 'QUIT'])} | ${netcat()}`;
   return [
-    change('Move the group', [{ label: 'Partition', value: `${topics[0] ?? 'orders'}/0` }, { label: 'Offset or time', value: 'earliest' }],
+    change('Reset offsets', [{ label: 'Partition', value: `${topics[0] ?? 'orders'}/0` }, { label: 'Offset or time', value: 'earliest' }],
       (place, to) => line(`COMMIT ${name} ${place} ${to}`)),
     change('Delete the group', [], () => line(`FORGET ${name}`)),
   ];

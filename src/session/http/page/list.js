@@ -2,20 +2,43 @@
 
 import { h, put, resized } from './dom.js';
 
+const collator = new Intl.Collator('en', { numeric: true });
+const compare = (a, b) => (typeof a === 'string' ? collator.compare(a, b) : (a || 0) - (b || 0));
+
+/** A column of `table` that sorts by `key(item)` and shows `format(key(item), item)`. */
+export const keyed = (key, format) => Object.assign((item) => format(key(item), item), { key });
+
 /**
  * `row()` makes `{ element, fill(item) }`. Rows are `height` pixels high and are used again for other items. The first link or button of
  * a row takes the focus. `heads` are the class of the rows and the names of their columns. With `inner`, the list scrolls by itself;
- * otherwise the page does. It lives until `signal` aborts.
+ * otherwise the page does. `sortKeys` has, for each column that sorts, a function from an item to a number or text.
+ * It lives until `signal` aborts.
  */
-export function list({ signal, label, height, row, heads, inner = false, onactive = () => {} }) {
+export function list({ signal, label, height, row, heads, sortKeys = [], inner = false, onactive = () => {} }) {
   const place = h('i.place');
   const body = h('div.rows', { role: 'rowgroup' }, place);
   const frame = h(inner ? 'div.frame.inner' : 'div.frame', {}, body);
+  const headers = heads.slice(1).map((name, i) => h('span', { role: 'columnheader' }, sortKeys[i] ? h('button', { type: 'button', onclick: () => sortBy(i) }, name) : name));
   const element = h('div.list', { role: 'table', 'aria-label': label },
-    heads && h(`div.row.head.${heads[0]}`, { role: 'row' }, ...heads.slice(1).map((name) => h('span', { role: 'columnheader' }, name))), frame);
+    h(`div.row.head.${heads[0]}`, { role: 'row' }, ...headers), frame);
   const rows = [];
   let items = [];
   let active = 0;
+  let order = null;
+
+  function sorted(some) {
+    if (!order) return some;
+    const pairs = some.map((item) => [sortKeys[order.column](item), item]);
+    return pairs.sort(([a], [b]) => order.sign * compare(a, b)).map(([, item]) => item);
+  }
+
+  function sortBy(column) {
+    order = { column, sign: order?.column === column ? -order.sign : 1 };
+    for (const header of headers) header.removeAttribute('aria-sort');
+    headers[column].setAttribute('aria-sort', order.sign > 0 ? 'ascending' : 'descending');
+    items = sorted(items);
+    draw();
+  }
 
   function draw() {
     const box = frame.getBoundingClientRect();
@@ -80,7 +103,7 @@ export function list({ signal, label, height, row, heads, inner = false, onactiv
     inSight: () => rows.filter((each) => !each.element.hidden).map((each) => items[each.index]),
     /** Shows these items; `shift` items went from the top since the last time. */
     show(next, shift = 0) {
-      items = next;
+      items = sorted(next);
       active = Math.max(0, Math.min(active - shift, items.length - 1));
       body.style.height = `${items.length * height}px`;
       element.setAttribute('aria-rowcount', items.length + 1);
@@ -103,5 +126,5 @@ export function table(signal, label, kind, columns, href) {
       },
     };
   }
-  return list({ signal, label, height: 40, heads: [kind, ...Object.keys(columns)], row });
+  return list({ signal, label, height: 40, heads: [kind, ...Object.keys(columns)], sortKeys: Object.values(columns).map((column) => column.key ?? column), row });
 }

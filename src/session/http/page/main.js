@@ -1,6 +1,7 @@
 // The frame of the page: which view the address names, the connection, the theme, the keys.
 
 import { get, link, poll } from './api.js';
+import { brokerView } from './broker.js';
 import { Rates } from './chart.js';
 import { h, put } from './dom.js';
 import { decode } from './format.js';
@@ -25,7 +26,7 @@ const nowhere = () => main.append(h('h1', {}, 'No such page'), h('p', {}, h('a',
 
 /** The view for a path, by its first part and its length. */
 function choose(parts) {
-  const views = { '/0': topics, 'groups/1': groups, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
+  const views = { '/0': topics, 'broker/1': brokerView, 'groups/1': groups, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
   return views[`${parts[0] ?? ''}/${parts.length}`] ?? nowhere;
 }
 
@@ -43,7 +44,7 @@ function route() {
   shown = { path, end: new AbortController(), update: null };
   main.replaceChildren();
   for (const each of document.querySelectorAll('.top nav a')) {
-    const isHere = each.hash === '#/groups' ? /^groups?$/.test(parts[0]) : !/^groups?$/.test(parts[0]);
+    const isHere = each.hash === `#/${{ topic: '', group: 'groups' }[parts[0]] ?? parts[0] ?? ''}`;
     if (isHere) each.setAttribute('aria-current', 'page');
     else each.removeAttribute('aria-current');
   }

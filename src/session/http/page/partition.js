@@ -2,12 +2,12 @@
 
 import { Refusal, get, insist, poll } from './api.js';
 import { change, facts, h, heading, miniBroker, notice, search, shown } from './dom.js';
-import { drawing } from './drawing.js';
+import { drawing, passedOver } from './drawing.js';
 import { count, fromNow, many, offsetForm, size, time, toTopic } from './format.js';
-import { table } from './list.js';
+import { keyed, table } from './list.js';
 import { card } from './record.js';
 
-const STATES = { ok: 'checksum right', no_crc: 'this record version has no checksum', bad_crc: 'checksum wrong', damaged: 'damaged' };
+const STATES = { ok: 'CRC valid', no_crc: 'this record version has no CRC', bad_crc: 'CRC mismatch', damaged: 'damaged' };
 
 /** The steps of a lookup in words: what EXPLAIN prints. */
 function steps({ asked, time: by, segment, segments, index, scan, record, took_ns: took }, isExample) {
@@ -15,12 +15,12 @@ function steps({ asked, time: by, segment, segments, index, scan, record, took_n
   const batch = record?.in_batch ? `, record ${count(record.in_batch[0])} of ${count(record.in_batch[1])} in its batch` : '';
   return h('ol.steps', { 'aria-label': 'Steps of the lookup' },
     isExample && h('li', {}, h('b', {}, 'Example'), `The way to offset ${count(asked)}. Type another one or a time, or click in the drawing.`),
-    by && step('Time', `The first record at or after ${time(by.timestamp)} is offset ${count(asked)}`, by.entry != null && `, by row ${count(by.entry)} of ${count(by.entries)} in the time index`, '.'),
+    by && step('Time', `The first record at or after ${time(by.timestamp)} is offset ${count(asked)}`, by.entry != null && `, by entry ${count(by.entry)} of ${count(by.entries)} in the time index`, '.'),
     step('Segment', segment > asked ? `The records from ${count(asked)} on are gone. The next one is in segment ${count(segment)}.`
       : `${count(segment)} is the highest base offset not above ${count(asked)}, of ${many(segments, 'segment')}.`),
-    index ? step('Index', `Row ${count(index.entry)} of ${count(index.entries)}, found in ${many(index.probes.length, 'probe')}: offset ${count(segment + index.relative_offset)} is at position ${count(index.position)}.`)
-      : step('Index', 'No row helps. The scan begins at the start of the segment.'),
-    step('Scan', `${many(scan.bytes, 'byte')} from position ${count(scan.from)}, ${many(scan.passed_over, 'record')} passed over.`),
+    index ? step('Index', `Entry ${count(index.entry)} of ${count(index.entries)}, found in ${many(index.probes.length, 'probe')}: offset ${count(segment + index.relative_offset)} is at position ${count(index.position)}.`)
+      : step('Index', 'No entry applies. The scan begins at the start of the segment.'),
+    step('Scan', `${many(scan.bytes, 'byte')} from position ${count(scan.from)}, ${passedOver(scan, record)}.`),
     record && step('Record', `Offset ${count(record.offset)}, ${many(record.bytes, 'byte')} at position ${count(record.position)}${batch}: `,
       h(record.state === 'ok' ? 'span.good' : 'span.bad', {}, STATES[record.state] ?? record.state), '.'),
     h('li.took', {}, `${count(Number((took / 1000).toPrecision(3)))} µs in all.`));
@@ -39,13 +39,13 @@ export function partition({ main, parts: [, topic, number], query, signal }) {
   const picture = drawing(signal, (offset) => go(offset));
   const state = { partition: null, segment: null, index: null, lookup: null };
   const files = table(signal, 'Segments', 'segment', {
-    'Base offset': (segment) => count(segment.base_offset),
-    Records: ({ records }) => count(records),
-    Size: ({ bytes }) => size(bytes),
+    'Base offset': keyed((segment) => segment.base_offset, count),
+    Records: keyed(({ records }) => records, count),
+    Size: keyed(({ bytes }) => bytes, size),
     State: ({ active, compacted, damaged }) => [active && 'active', compacted && 'compacted', damaged.length > 0 && 'damaged'].filter(Boolean).join(', '),
-    'Index rows': (segment) => count(segment.index_entries),
+    'Index entries': keyed((segment) => segment.index_entries, count),
     'First record': ({ records, first_timestamp: first }) => (records ? time(first).slice(0, 16) : ''),
-    Retention: ({ retention_at: at }) => (at === null ? '' : `deletes it ${fromNow(at)}`),
+    Retention: keyed((segment) => segment.retention_at, (at) => (at === null ? '' : `deletes it ${fromNow(at)}`)),
   }, (segment) => `${here}/${number}?offset=${Math.max(segment.base_offset, state.partition.earliest)}`);
 
   main.append(

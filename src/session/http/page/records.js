@@ -4,6 +4,7 @@ import { Refusal, insist, seen, sleep } from './api.js';
 import { field, h, heading, notice, put, search, shown } from './dom.js';
 import { count, many, offsetForm, size, time, toTopic } from './format.js';
 import { list } from './list.js';
+import { Newest } from './newest.js';
 import { card, preview } from './record.js';
 
 /** Records for one request, and for a page of what was asked. */
@@ -13,6 +14,8 @@ const KEPT = 2000;
 const KEPT_LETTERS = 16e6;
 /** Pause between two requests of a tail, in ms. */
 const BREATH = 250;
+/** How often a tail looks for added partitions, in ms. */
+const REFRESH = 5000;
 
 const letters = ({ key, key_base64: keyBytes, value, value_base64: valueBytes, headers = [] }) => [key, keyBytes, value, valueBytes, ...headers.flat()]
   .reduce((sum, text) => sum + (text?.length ?? 0), 200);
@@ -46,7 +49,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   const here = toTopic(topic);
   const says = notice();
   const partition = h('select', {}, h('option', { value: '' }, 'all'));
-  const from = field({ placeholder: '-50', title: '42, earliest, -10, -5m or 2026-01-31 14:00', size: 16 });
+  const from = field({ placeholder: 'newest', title: '42, earliest, -10, -5m or 2026-01-31 14:00', size: 16 });
   const text = search('Search', { placeholder: 'text in key, value or headers' });
   const follow = h('button', { type: 'button', onclick: () => ask({ follow: 1 }) }, 'Follow');
   const stop = h('button', { type: 'button', hidden: true, onclick: () => run.abort() }, 'Stop');
@@ -59,7 +62,7 @@ export function records({ main, parts: [, topic], query, signal }) {
     detail.classList.add('open');
   };
   const close = () => detail.classList.remove('open');
-  const all = list({ signal, label: 'Records', height: 30, row: () => row(open), inner: true, onactive: open });
+  const all = list({ signal, label: 'Records', height: 30, row: () => row(open), heads: ['entry', 'Partition / offset', 'Time', 'Key', 'Value'], inner: true, onactive: open });
   main.append(
     heading([shown(topic)], here, 'Records'),
     h('form.bar-of-tools', { onsubmit: (event) => { event.preventDefault(); ask({}); } },
@@ -82,21 +85,32 @@ export function records({ main, parts: [, topic], query, signal }) {
     from.value = asked.from ?? '';
     text.value = asked.search ?? '';
     partition.value = asked.partition ?? '';
-    Object.assign(state, { items: [], covered: { records: 0, bytes: 0 }, found: 0, skipped: 0 });
+    Object.assign(state, { items: [], covered: { records: 0, bytes: 0 }, found: 0, skipped: 0, newest: null });
     all.show([]);
-    go(asked, asked.from || (asked.search ? 'earliest' : '-50'));
+    go(asked, asked.from || (asked.search ? 'earliest' : null));
+  }
+
+  /** How many of these records, from the first on, the page may keep. */
+  function keepable(items) {
+    let room = KEPT_LETTERS;
+    let kept = 0;
+    for (; kept < Math.min(items.length, KEPT) && room > 0; kept += 1) room -= letters(items[kept]);
+    return kept;
+  }
+
+  /** Puts newer records on top. A reader who has scrolled down keeps their place. */
+  function prepend(found) {
+    const items = found.toReversed().sort((a, b) => b.timestamp - a.timestamp).concat(state.items);
+    state.found += found.length;
+    state.items = items.slice(0, keepable(items));
+    all.show(state.items, all.frame.scrollTop > 0 ? -found.length : 0);
   }
 
   function add(found) {
-    const isAtEnd = all.frame.scrollTop + all.frame.clientHeight > all.frame.scrollHeight - 40;
+    const isAtEnd = !state.newest && all.frame.scrollTop + all.frame.clientHeight > all.frame.scrollHeight - 40;
     state.found += found.length;
     state.items = state.items.concat(found);
-    let room = KEPT_LETTERS;
-    let first = state.items.length;
-    while (first > 0 && state.items.length - first < KEPT && room > 0) {
-      first -= 1;
-      room -= letters(state.items[first]);
-    }
+    const first = state.items.length - keepable(state.items.toReversed());
     state.items = state.items.slice(first);
     all.show(state.items, isAtEnd && state.query.follow ? 0 : first);
     if (isAtEnd && state.query.follow) {
@@ -108,6 +122,14 @@ export function records({ main, parts: [, topic], query, signal }) {
   /** Says how far it is: `left` offsets are still to be looked at. */
   function tell(isRunning, isEnd) {
     const { query: asked, covered, found, skipped } = state;
+    stop.hidden = !isRunning;
+    more.hidden = isRunning || (isEnd && !asked.follow);
+    put(more, state.newest && !asked.follow ? 'Older' : 'Continue');
+    if (state.cursor === null) {
+      done.hidden = true;
+      put(words, `${many(found, 'record')}, newest first${state.newest?.remaining ? `; about ${count(state.newest.remaining)} older` : ''}`);
+      return;
+    }
     const left = isEnd ? 0 : places(state.cursor).reduce((sum, [part, offset]) => sum + Math.max(0, (state.latest.get(part) ?? 0) - offset), 0);
     done.hidden = Boolean(asked.follow);
     done.value = covered.records + left ? covered.records / (covered.records + left) : 1;
@@ -115,8 +137,6 @@ export function records({ main, parts: [, topic], query, signal }) {
       asked.follow && isRunning && 'Following: ', asked.search && `${count(found)} found in `, `${many(covered.records, 'record')} (${size(covered.bytes)})`,
       left > 0 && `, about ${count(left)} left`, skipped > 0 && `, ${count(skipped)} came too fast to show`, isEnd && !asked.follow && ', to the end',
     ].filter(Boolean).join(''));
-    stop.hidden = !isRunning;
-    more.hidden = isRunning || (isEnd && !asked.follow);
   }
 
   async function ends(mine) {
@@ -126,9 +146,16 @@ export function records({ main, parts: [, topic], query, signal }) {
       partition.replaceChildren(h('option', { value: '' }, 'all'), ...partitions.map((each) => h('option', {}, each.partition)));
       partition.value = state.query.partition ?? '';
     }
+    return partitions.filter((each) => !state.query.partition || String(each.partition) === state.query.partition);
   }
 
-  /** Reads from `cursor` on: a page, all that a search covers, or without end. */
+  async function read(parameters, mine) {
+    const answer = await insist(['topics', topic, 'records'], parameters, mine);
+    if (answer.lost) says.say(answer.lost.map((lost) => `Offsets ${count(lost.from)} to ${count(lost.to - 1)} of partition ${lost.partition} are damaged or already deleted.`).join(' '));
+    return answer;
+  }
+
+  /** Reads from `cursor` on: a page, all that a search covers, or without end. Without a cursor it reads backwards from the newest record. */
   async function go(asked, cursor) {
     run.abort();
     run = new AbortController();
@@ -139,26 +166,40 @@ export function records({ main, parts: [, topic], query, signal }) {
     let behind = 0;
     says.say(null);
     try {
-      await ends(mine);
-      while (!mine.aborted) {
+      const partitions = await ends(mine);
+      let refreshed = Date.now();
+      if (cursor === null) {
+        state.newest ??= Object.assign(new Newest(partitions), { end: partitions.map((each) => `${each.partition}:${each.latest}`).join() });
+        while (state.found < target && state.newest.remaining > 0) {
+          tell(true, false);
+          add(await state.newest.next(target - state.found, (range) => read(range, mine)));
+        }
+        isEnd = !asked.follow && state.newest.remaining === 0;
+        if (asked.follow) cursor = state.newest.end;
+      }
+      while (cursor !== null && !mine.aborted) {
         // Who follows sees the newest: after some full answers in a row, the tail jumps to the end.
         const jumps = asked.follow && !asked.search && behind > 3;
-        const answer = await insist(['topics', topic, 'records'], {
-          from: jumps ? '-50' : cursor, partition: asked.partition, search: asked.search, max: BATCH, wait: asked.follow && isEnd ? 30000 : null,
+        const answer = await read({
+          from: jumps ? '-50' : cursor, partition: asked.partition, search: asked.search, max: BATCH, wait: asked.follow && isEnd ? REFRESH : null,
         }, mine);
         if (jumps) state.skipped += total(answer.next) - total(cursor) - answer.covered.records;
         cursor = answer.next;
         isEnd = answer.end;
         behind = isEnd || jumps ? 0 : behind + 1;
         state.cursor = cursor;
-        if (answer.lost) says.say(answer.lost.map((lost) => `Offsets ${count(lost.from)} to ${count(lost.to - 1)} of partition ${lost.partition} are damaged or already deleted.`).join(' '));
         state.covered.records += answer.covered.records;
         state.covered.bytes += answer.covered.bytes;
-        add(answer.records);
+        (state.newest ? prepend : add)(answer.records);
         if (!asked.follow && (isEnd || state.found >= target)) break;
         tell(true, isEnd);
         if (asked.follow) await sleep(BREATH);
         if (asked.follow) await seen(mine);
+        if (asked.follow && Date.now() - refreshed >= REFRESH) {
+          const added = (await ends(mine)).slice(places(cursor).length);
+          cursor = [cursor, ...added.map((each) => `${each.partition}:${each.earliest}`)].join();
+          refreshed = Date.now();
+        }
       }
     } catch (error) {
       if (!mine.aborted && !(error instanceof Refusal)) throw error;

@@ -5,7 +5,7 @@ import { Rates, flow, strip } from './chart.js';
 import { change, facts, h, heading, miniBroker, notice, put, renew, shown } from './dom.js';
 import { count, fromNow, named, rate, size, span, time, toGroup, toTopic } from './format.js';
 import { behind } from './groups.js';
-import { table } from './list.js';
+import { keyed, table } from './list.js';
 
 const REASONS = {
   'retention.ms': 'because its records are then too old',
@@ -20,7 +20,7 @@ function forecast(next) {
   return `Retention deletes segment ${count(next.segment)} of partition ${next.partition} (${size(next.bytes)}) ${when}, ${REASONS[next.reason] ?? next.reason}.`;
 }
 
-function settings(all) {
+export function settings(all) {
   const body = all.map(({ name, value, source }) => h(source === 'topic' ? 'tr.own' : 'tr', {}, h('th', { scope: 'row' }, name),
     h('td', {}, shown(value), readable(name, value)), h('td', {}, source)));
   return h('table', {}, h('thead', {}, h('tr', {}, ...['Setting', 'Value', 'Set by'].map((name) => h('th', { scope: 'col' }, name)))), h('tbody', {}, ...body));
@@ -45,17 +45,17 @@ export function topic({ main, parts: [, name], signal }) {
   const ofPartition = new Map();
   const parts = table(signal, 'Partitions', 'part', {
     Partition: ({ partition }) => partition,
-    Offsets: ({ earliest, latest }) => `${count(earliest)} to ${count(latest)}`,
-    Size: ({ bytes }) => size(bytes),
-    Segments: ({ segments }) => count(segments),
-    'In/s': ({ rates: own }) => rate(own.now(0)),
+    Offsets: keyed(({ latest }) => latest, (latest, { earliest }) => `${count(earliest)} to ${count(latest)}`),
+    Size: keyed(({ bytes }) => bytes, size),
+    Segments: keyed(({ segments }) => segments, count),
+    'In/s': keyed(({ rates: own }) => own.now(0), rate),
     Health: ({ health }) => health.replace('_', '-'),
   }, ({ partition }) => `${here}/${partition}`);
   const groups = table(signal, 'Consumer groups', 'group', {
     'Consumer group': ({ group }) => group,
-    Lag: ({ lag }) => behind(lag),
-    'Oldest unread': ({ late }) => (late ? span(late) : ''),
-    Members: ({ members }) => count(members),
+    Lag: keyed(({ lag }) => lag, (lag) => behind(lag)),
+    'Oldest unread': keyed(({ late }) => late, (late) => (late ? span(late) : '')),
+    Members: keyed(({ members }) => members, count),
   }, ({ group }) => toGroup(group));
   let late = new Map();
   const none = h('p.quiet', {}, 'No consumer group reads this topic.');

@@ -10,9 +10,12 @@ const PAGE = 1000;
 
 const HEALTH = { read_only: 'read-only', damaged: 'damaged' };
 
+const SORT_KEYS = [({ name }) => name, ({ records }) => records, ({ bytes }) => bytes, ({ rates }) => rates.now(0), ({ rates }) => rates.now(1), null,
+  ({ partitions }) => partitions, ({ groups }) => groups];
+
 function row() {
   const name = h('a');
-  const cells = Array.from({ length: 6 }, () => h('span', { role: 'cell' }));
+  const cells = Array.from({ length: 7 }, () => h('span', { role: 'cell' }));
   const line = chart(96, 22);
   const state = h('span.tag');
   cells[4].append(line);
@@ -23,7 +26,7 @@ function row() {
       put(name, item.name);
       put(state, HEALTH[item.health] ?? (item.cleanup_policy.includes('compact') ? 'compacted' : ''));
       state.className = item.health in HEALTH ? 'tag bad' : 'tag';
-      const words = [count(item.records), size(item.bytes), rate(item.rates.now(0)), rate(item.rates.now(1)), null, item.groups || ''];
+      const words = [count(item.records), size(item.bytes), rate(item.rates.now(0)), rate(item.rates.now(1)), null, count(item.partitions), item.groups || ''];
       words.forEach((text, i) => text === null || put(cells[i], text));
       line.draw(item.rates);
     },
@@ -65,7 +68,7 @@ export function topics({ main, broker, signal }) {
   const find = search('Find a topic', { oninput: show });
   const total = h('p.quiet', { role: 'status' });
   const disk = strip();
-  const all = list({ signal, label: 'Topics', height: 44, row, heads: ['topic', 'Topic', 'Records', 'Size', 'In/s', 'Out/s', 'Last 2 min', 'Groups'] });
+  const all = list({ signal, label: 'Topics', height: 44, row, heads: ['topic', 'Topic', 'Records', 'Size', 'In/s', 'Out/s', 'Last 2 min', 'Partitions', 'Groups'], sortKeys: SORT_KEYS });
   const full = h('div', { hidden: true }, ...overview(broker, disk, signal), h('div.bar-of-tools', {}, find, total), all.element,
     change('Create a topic', [{ label: 'Name', value: 'orders' }, { label: 'Partitions', value: '3', size: 4 }],
       (name, partitions) => miniBroker(['topics', 'create', '--partitions', partitions], [name])));

@@ -1,0 +1,23 @@
+// The broker's identity and settings.
+
+import { facts, h, renew } from './dom.js';
+import { span } from './format.js';
+import { settings } from './topic.js';
+
+/** @typedef {{ version: string, cluster_id: string, advertised: string, data_dir: string, fsync: string, uptime_ms: number, configs?: object[] }} Info */
+
+/** @param {{ main: HTMLElement, broker: EventTarget & { info: Info | null }, signal: AbortSignal }} view */
+export function brokerView({ main, broker, signal }) {
+  const identity = facts([]);
+  const configs = h('div.scroll');
+  main.append(h('div.title', {}, h('h1', {}, 'Broker')), identity, h('h2', {}, 'Settings'), configs);
+  function update() {
+    const { info } = broker;
+    if (!info) return;
+    identity.show([['Version', info.version], ['Uptime', span(info.uptime_ms)], ['Advertised address', info.advertised], ['Cluster id', info.cluster_id],
+      ['Data directory', info.data_dir], ['fsync', info.fsync]]);
+    renew(configs, info.configs ?? null, () => (info.configs ? settings(info.configs) : h('p.quiet', {}, 'You need describe-configs on the cluster to see them.')));
+  }
+  broker.addEventListener('news', update, { signal });
+  update();
+}
