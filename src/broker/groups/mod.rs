@@ -5,12 +5,8 @@
 //! the unit is the [`Subscription`], a group's place in a topic. A partition that moves has a gate: its new owner is given nothing before
 //! each one that had it was told so, and then only in a later turn, so that the news is on its way first.
 //!
-//! Kafka's clients share partitions by themselves: their groups are in `classic`, and only the committed offsets are common to both kinds.
-//!
-//! In reading order: `rebalance` (members come and go), `assignment` (which member gets which partition), `member` (one consumer, with `unacked` records), `underway`
-//! (records that a former owner was sent without acknowledgements), `committed` (the
-//! offsets of all groups; it knows no members), `forgotten` (offsets to be forgotten on the disk), `offset_record` (an offset as a record),
-//! `owners` (what a commit means for the partition's owner).
+//! `line` has the members of CONSUME, `classic` the Kafka clients that assign partitions themselves, and `heartbeat` those for which the
+//! broker does. `line` and `heartbeat` move partitions through `ownership`. All kinds share `committed`, `configs` and `metadata`.
 
 #![forbid(unsafe_code)]
 
@@ -33,6 +29,7 @@ use committed::offset_record::Place;
 pub(super) use line::member::{Acknowledged, Held, Member, Next};
 pub use line::underway::ConsumeId;
 use line::underway::Underway;
+use ownership::Ownership;
 
 /// The longest name of a group, bytes.
 const NAME_BYTES_MAX: usize = 249;
@@ -71,10 +68,16 @@ pub(super) struct Subscription {
     pub(super) topic: Rc<str>,
     /// In the order in which they came.
     members: Vec<ConnectionId>,
+    ownership: Ownership<(ConsumeId, ConnectionId), ()>,
     parts: Vec<Part>,
 }
 
 impl Subscription {
+    /// The member that a partition is assigned to.
+    fn owner(&self, partition: u32) -> Option<ConnectionId> {
+        Some(self.ownership.target(((), partition))?.1)
+    }
+
     /// One of its partitions, as committed offsets name it.
     fn place(&self, partition: u32) -> Place<'_> {
         Place {
@@ -88,9 +91,6 @@ impl Subscription {
 /// A partition, as the members of a subscription have it.
 #[derive(Debug, Default)]
 struct Part {
-    owner: Option<ConnectionId>,
-    /// Former owners that were not told yet that they lost it.
-    untold: Vec<ConnectionId>,
     /// Whether records that a former owner was sent are in `Groups::underway`.
     is_underway: bool,
     /// The owner gets records only in later turns than this.
@@ -103,9 +103,7 @@ struct Part {
 
 impl Part {
     fn is_open(&self, turn: u64) -> bool {
-        !self.is_underway
-            && self.untold.is_empty()
-            && self.after_turn.is_none_or(|after| turn > after)
+        !self.is_underway && self.after_turn.is_none_or(|after| turn > after)
     }
 }
 
@@ -230,6 +228,7 @@ impl Groups {
             group: Rc::clone(&name),
             topic: Rc::clone(&topic),
             members: Vec::new(),
+            ownership: Ownership::default(),
             parts: Vec::new(),
         }));
         let group = self.by_name.entry(name).or_default();
@@ -291,8 +290,11 @@ impl Groups {
                 .parts
                 .get(place)
                 .is_some_and(|part| part.is_open(turn))
+                && subscription
+                    .ownership
+                    .is_free_for((member.id, connection), ((), number))
         };
-        member.next(|held| is_open(held.number) && has_more(held))
+        member.next(|held| has_more(held) && is_open(held.number))
     }
 
     /// Where the members of a subscription began in a partition without a commit; the first of them decides.

@@ -129,7 +129,7 @@ impl Groups {
         if let Some(part) = parts.and_then(|parts| parts.get_mut(place)) {
             part.is_underway = false;
             part.after_turn = Some(turn);
-            self.opening.extend(part.owner);
+            self.opening.extend(self.owner(subscription, partition));
         }
     }
 }

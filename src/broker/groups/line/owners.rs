@@ -21,8 +21,7 @@ impl Groups {
         id: SubscriptionId,
         partition: u32,
     ) -> Option<ConnectionId> {
-        let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        self.subscriptions.get(id.0)?.parts.get(place)?.owner
+        self.get(id)?.owner(partition)
     }
 
     /// The offset in force.

@@ -1,13 +1,14 @@
-//! Members of a CONSUME come and go, and partitions move between them. Kafka's clients have `classic`.
+//! Members of a CONSUME come and go, and partitions move between them. A member holds a partition from its assignment
+//! until it is notified of losing it.
 
 #![forbid(unsafe_code)]
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use crate::api::{AckMode, ConnectionId, Consume, PartitionKey, StartAt};
 
-use super::assignment;
 use crate::broker::groups::line::underway::Sent;
+use crate::broker::groups::ownership::{Assignor, Move};
 use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, SubscriptionId};
 
 impl Groups {
@@ -64,22 +65,25 @@ impl Groups {
                     !is_committed && (part.is_owed || has_start || held.sent().is_some());
             }
         }
-        for part in &mut subscription.parts {
-            let count = part.untold.len();
-            part.untold.retain(|other| *other != connection);
-            if part.owner == Some(connection) {
-                part.owner = None;
-                part.after_turn = Some(turn);
-            } else if part.untold.len() < count {
-                part.after_turn = Some(turn);
-                self.opening.extend(part.owner);
-            }
-        }
+        let released = subscription.ownership.leave((member.id, connection));
         let wall_ms = self.wall_ms;
         if let Some(group) = self.by_name.get_mut(&subscription.group) {
             group.used_ms = group.used_ms.max(wall_ms);
         }
+        for ((), number) in released {
+            self.hand_over(id, number, turn);
+        }
         Some(id)
+    }
+
+    /// A member has released a partition. Its owner reads from the next turn on, so that the former owner's notification is sent first.
+    fn hand_over(&mut self, id: SubscriptionId, partition: u32, turn: u64) {
+        if let Some(subscription) = self.subscriptions.get_mut(id.0)
+            && let Some(part) = subscription.parts.get_mut(partition as usize)
+        {
+            part.after_turn = Some(turn);
+            self.opening.extend(subscription.owner(partition));
+        }
     }
 
     /// Assigns the partitions to the members anew. Returns the members whose partitions change.
@@ -93,41 +97,38 @@ impl Groups {
             return Vec::new();
         };
         subscription.parts.resize_with(keys.len(), Part::default);
-        let places: HashMap<ConnectionId, usize> =
-            subscription.members.iter().copied().zip(0..).collect();
-        let owners: Vec<Option<usize>> = subscription
-            .parts
-            .iter()
-            .map(|part| part.owner.and_then(|owner| places.get(&owner).copied()))
-            .collect();
-        let assigned = assignment::assign(&owners, subscription.members.len());
+        let ownership = &mut subscription.ownership;
+        let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
+        for connection in &subscription.members {
+            if let Some(member) = self.members.get(connection) {
+                ownership.subscribe((member.id, *connection), [((), count)].into());
+            }
+        }
         let mut changed = BTreeSet::new();
         let mut sent: Vec<(u32, (ConnectionId, ConsumeId), Sent)> = Vec::new();
-        for (((part, number), key), owner) in subscription
-            .parts
-            .iter_mut()
-            .zip(0_u32..)
-            .zip(keys)
-            .zip(assigned)
+        for Move {
+            partition,
+            from,
+            to,
+        } in ownership.assign(Assignor::Uniform)
         {
-            let owner = owner.and_then(|place| subscription.members.get(place).copied());
-            if part.owner == owner {
+            let ((), number) = partition;
+            let index = number as usize;
+            let Some((part, key)) = subscription.parts.get_mut(index).zip(keys.get(index)) else {
                 continue;
-            }
-            if let Some(before) = part.owner.take()
+            };
+            if let Some((_, before)) = from
                 && let Some(member) = self.members.get_mut(&before)
             {
                 let whose = (before, member.id);
                 sent.extend(member.release(number).map(|sent| (number, whose, sent)));
-                part.untold.push(before);
                 changed.insert(before);
             }
-            if let Some(owner) = owner
+            if let Some((_, owner)) = to
                 && let Some(member) = self.members.get_mut(&owner)
             {
-                if part.untold.contains(&owner) {
+                if !ownership.hold((member.id, owner), partition, 0) {
                     // It goes on with the partition as if it had never lost it.
-                    part.untold.retain(|other| *other != owner);
                     let records = (owner, member.id, number);
                     if self.underway.remove(&records).is_some() {
                         part.is_underway = false;
@@ -136,7 +137,6 @@ impl Groups {
                     }
                 }
                 member.hold(number, *key);
-                part.owner = Some(owner);
                 changed.insert(owner);
                 if part.after_turn.is_some_and(|after| after >= turn) {
                     self.opening.push(owner);
@@ -157,14 +157,13 @@ impl Groups {
     ) -> Option<Vec<u32>> {
         let member = self.members.get_mut(&connection)?;
         let numbers = member.tell()?;
-        let subscription = self.subscriptions.get_mut(member.subscription.0)?;
-        for part in &mut subscription.parts {
-            let count = part.untold.len();
-            part.untold.retain(|other| *other != connection);
-            if part.untold.len() < count {
-                part.after_turn = Some(turn);
-                self.opening.extend(part.owner);
-            }
+        let (id, holder) = (member.subscription, (member.id, connection));
+        for partition in self.get(id)?.ownership.to_revoke(holder) {
+            self.subscriptions
+                .get_mut(id.0)?
+                .ownership
+                .release(holder, partition);
+            self.hand_over(id, partition.1, turn);
         }
         Some(numbers)
     }
