@@ -13,9 +13,30 @@ pub(crate) enum Code {
     Batch(BatchFault),
     Group(GroupFault),
     Txn(TxnError),
+    Heartbeat(HeartbeatFault),
     /// The caller lacks a permission on a resource of this type.
     NotAuthorized(ResourceType),
     AuthFailed,
+}
+
+/// Why a group of heartbeating members refuses a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum HeartbeatFault {
+    InvalidRequest,
+    InvalidRegex,
+    UnsupportedAssignor,
+    UnknownMember,
+    FencedEpoch,
+    /// An offset request with an outdated epoch.
+    StaleEpoch,
+    FencedInstance,
+    UnreleasedInstance,
+    /// The group has members of another kind.
+    OtherKind,
+    /// The memory for members is used up.
+    Full,
+    /// The stored groups could not be read.
+    Unavailable,
 }
 
 /// What permissions are granted on.
@@ -35,7 +56,7 @@ impl Code {
             Self::Batch(_) => "INVALID_RECORD",
             Self::Txn(TxnError::Aborted) => "TXN_ABORTED",
             Self::Txn(TxnError::Unavailable) => "STORAGE",
-            Self::Txn(_) | Self::Group(_) => "BAD_ARGUMENT",
+            Self::Txn(_) | Self::Group(_) | Self::Heartbeat(_) => "BAD_ARGUMENT",
             Self::NotAuthorized(_) => "NOT_AUTHORIZED",
             Self::AuthFailed => "AUTH_FAILED",
         }

@@ -11,6 +11,8 @@ mod browse;
 #[cfg(feature = "broker")]
 mod error;
 mod figures;
+#[cfg(feature = "broker")]
+mod group_kinds;
 mod groups;
 mod listings;
 mod members;
@@ -33,8 +35,13 @@ pub use browse::{
     Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
 };
 #[cfg(feature = "broker")]
-pub(crate) use error::{Code, RequestError, ResourceType};
+pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType};
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
+#[cfg(feature = "broker")]
+pub(crate) use group_kinds::{
+    GroupDetails, GroupKind, GroupSummary, Heartbeat, HeartbeatReply, HeartbeatResult,
+    MemberDetails, MemberProfile, PartitionSet,
+};
 pub use groups::{
     AckMode, CommitAnswer, CommittedInfo, Consume, GroupInfo, GroupMember, GroupOverview,
     GroupProgress, INFLIGHT_MAX, StartAt, TailEvent,

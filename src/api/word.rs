@@ -20,6 +20,7 @@ pub(crate) fn escape(name: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Reverses [`escape`]; `None` if an `=` is not followed by two hexadecimal digits.
+#[cfg(feature = "broker")]
 pub(crate) fn unescape(name: &[u8]) -> Option<Cow<'_, [u8]>> {
     if !name.contains(&b'=') {
         return Some(Cow::Borrowed(name));
@@ -36,4 +37,25 @@ pub(crate) fn unescape(name: &[u8]) -> Option<Cow<'_, [u8]>> {
         whole.extend_from_slice(rest);
     }
     Some(Cow::Owned(whole))
+}
+
+/// The word for the empty group id, under which Kafka clients may commit.
+pub(crate) const EMPTY_GROUP: &[u8] = b"=";
+
+/// The group that a word of the text protocol names.
+#[cfg(feature = "broker")]
+pub(crate) fn group_name(word: &[u8]) -> Result<Cow<'_, [u8]>, super::ApiError> {
+    if word == EMPTY_GROUP {
+        return Ok(Cow::default());
+    }
+    // Only the canonical form: a misplaced option such as `from=earliest` must not pass for a name.
+    unescape(word)
+        .filter(|name| escape(name).eq_ignore_ascii_case(word))
+        .ok_or_else(|| {
+            let message = format!(
+                "group name '{}' has an invalid escape; write = as =3D and a space as =20",
+                super::quoted(word)
+            );
+            super::ApiError::new(super::ErrorCode::BadArgument, message)
+        })
 }

@@ -328,7 +328,7 @@ impl<F: Fs> Broker<F> {
     pub fn next_deadline(&self) -> Option<Duration> {
         if self.ownership.is_refused() {
             let is_urgent = self.groups.is_urgent() || self.classic.has_answers();
-            let times = [self.waiters.next_deadline(), self.classic.next_deadline()];
+            let times = [self.waiters.next_deadline(), self.membership_deadline()];
             let urgent = is_urgent.then_some(Duration::ZERO);
             return times.into_iter().flatten().chain(urgent).min();
         }
@@ -343,8 +343,9 @@ impl<F: Fs> Broker<F> {
             self.cleaner.next_deadline(),
             self.transactions.next_deadline(),
             self.groups.committed.forgotten.due(),
-            self.groups.expiry_due(),
-            self.classic.next_deadline(),
+            self.groups.expiry_due(&self.classic),
+            self.groups.backlog.due(),
+            self.membership_deadline(),
         ]
         .into_iter()
         .flatten()

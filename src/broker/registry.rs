@@ -71,6 +71,8 @@ pub(super) struct Topics {
     by_name: BTreeMap<Box<[u8]>, TopicId>,
     by_uuid: BTreeMap<TopicUuid, TopicId>,
     slots: slab::Slab<Topic>,
+    /// Rises when a topic is created, deleted or given more partitions.
+    version: u64,
     /// The topic last appended to: a producer mostly stays with one.
     last: Option<TopicId>,
 }
@@ -102,6 +104,14 @@ impl Topics {
         let last = self.last?;
         let topic = self.get(last)?;
         (topic.name.as_bytes() == name).then_some(last)
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.version
+    }
+
+    pub(super) fn raise_version(&mut self) {
+        self.version += 1;
     }
 
     pub(super) fn set_last(&mut self, id: TopicId) {
@@ -148,6 +158,7 @@ impl Topics {
         let (name, uuid) = (topic.name.as_bytes().into(), topic.uuid);
         let id = TopicId(self.slots.insert(topic));
         self.by_name.insert(name, id);
+        self.raise_version();
         self.by_uuid.insert(uuid, id);
         id
     }
@@ -156,6 +167,7 @@ impl Topics {
         let topic = self.slots.try_remove(id.0)?;
         self.by_name.remove(topic.name.as_bytes());
         self.by_uuid.remove(&topic.uuid);
+        self.raise_version();
         if self.last == Some(id) {
             self.last = None;
         }

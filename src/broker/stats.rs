@@ -137,7 +137,7 @@ impl<F: Fs> Broker<F> {
             ("connections", stats.connections),
             ("topics", small(self.topics.len())),
             ("partitions", u64::from(self.partitions.len())),
-            ("groups", small(self.groups.len())),
+            ("groups", small(self.group_count())),
             ("records_in_total", stats.traffic.records_in),
             ("bytes_in_total", stats.traffic.bytes_in),
             ("records_out_total", stats.traffic.records_out),

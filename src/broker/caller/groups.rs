@@ -1,12 +1,12 @@
 //! Consumer groups and their offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 use std::rc::Rc;
 
 use crate::api::{
     CommitFigures, CommittedOffset, GroupDescription, GroupFault, GroupMember, GroupOverview,
-    GroupProgress, GroupState, Join, MemberAnswer, Membership, RequestError, Target,
+    GroupProgress, GroupState, GroupSummary, Join, MemberAnswer, Membership, RequestError, Target,
 };
 use crate::auth::Operation::{Delete, Describe, Read};
 use crate::auth::Resource::{Group, Topic};
@@ -49,11 +49,20 @@ impl<F: Fs> Caller<'_, F> {
             .heartbeat(membership, now)?)
     }
 
-    pub(crate) fn check_commit(&mut self, membership: &Membership<'_>) -> Result<(), RequestError> {
+    /// Whether the client may commit offsets of these partitions for the group.
+    pub(crate) fn check_commit<'p>(
+        &mut self,
+        membership: &Membership<'_>,
+        partitions: impl Iterator<Item = (&'p str, u32)>,
+    ) -> Result<(), RequestError> {
         let now = self.now();
-        Ok(self
-            .authorize(Read, Group(membership.group.as_bytes()))?
-            .check_commit(membership, now)?)
+        let broker = self.authorize(Read, Group(membership.group.as_bytes()))?;
+        match broker.check_commit(membership, now) {
+            Err(GroupFault::IllegalGeneration) if broker.has_held_all(membership, partitions) => {
+                Ok(())
+            }
+            result => Ok(result?),
+        }
     }
 
     pub(crate) fn leave_group(
@@ -68,15 +77,27 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn describe_group(&self, group: &str) -> Result<GroupDescription, RequestError> {
-        Ok(self
-            .view(Describe, Group(group.as_bytes()))?
-            .describe_group(group))
+        let broker = self.view(Describe, Group(group.as_bytes()))?;
+        if broker.groups.heartbeat.contains(group) {
+            // As in Kafka, it is not found as a classic group.
+            return Ok(GroupDescription {
+                state: GroupState::Dead,
+                kind: "".into(),
+                protocol: "".into(),
+                members: Vec::new(),
+            });
+        }
+        Ok(broker.describe_group(group))
     }
 
-    pub(crate) fn check_group(&self, group: &str) -> Result<(), RequestError> {
-        Ok(self
-            .view(Delete, Group(group.as_bytes()))?
-            .check_group(group)?)
+    /// The topics whose offsets must not be deleted, because members subscribe to them.
+    pub(crate) fn subscribed_topics(&self, group: &str) -> Result<BTreeSet<String>, RequestError> {
+        let broker = self.view(Delete, Group(group.as_bytes()))?;
+        let topics = match broker.group_view(group.as_bytes()) {
+            Some(view) => view.subscribed().ok_or(GroupFault::NotEmpty)?,
+            None => broker.check_group(group).map(|()| BTreeSet::new())?,
+        };
+        Ok(topics.into_iter().map(Into::into).collect())
     }
 
     pub(crate) fn commit_offset(
@@ -90,12 +111,6 @@ impl<F: Fs> Caller<'_, F> {
         Ok(self
             .authorize_change(Read, Topic(target.topic))?
             .commit_offset(group, target, committed, now)?)
-    }
-
-    pub(crate) fn check_commits(&self, group: &str) -> Result<(), RequestError> {
-        Ok(self
-            .view(Describe, Group(group.as_bytes()))?
-            .check_commits()?)
     }
 
     pub(crate) fn committed_offset(
@@ -121,23 +136,23 @@ impl<F: Fs> Caller<'_, F> {
             .delete_offset(group, target)?)
     }
 
-    pub(crate) fn write_forgotten(&mut self, topic: &str) -> Result<(), RequestError> {
+    /// Makes the deletions of groups and offsets durable that this request was allowed to make.
+    pub(crate) fn sync_deletions(&mut self) -> Result<(), RequestError> {
         let now = self.now();
-        Ok(self
-            .authorize_change(Read, Topic(topic.as_bytes()))?
-            .write_forgotten(topic, now)?)
+        Ok(self.own_state().sync_deletions(now)?)
     }
 
-    pub(crate) fn commit_counts(&self) -> (usize, usize) {
-        self.general().commit_counts()
+    pub(crate) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
+        self.general().lag_counts(groups_max)
     }
 
-    /// Deletes a group without members.
+    /// Deletes a group without members; [`Self::sync_deletions`] must follow.
     pub(crate) fn delete_group(&mut self, group: &str) -> Result<(), RequestError> {
-        let now = self.now();
         let broker = self.authorize_change(Delete, Group(group.as_bytes()))?;
+        broker.check_commits()?;
         broker.check_group(group)?;
-        Ok(broker.delete_group(group.as_bytes(), now)?)
+        broker.drop_group(group.as_bytes());
+        Ok(())
     }
 
     pub(crate) fn committed_offsets(
@@ -152,9 +167,32 @@ impl<F: Fs> Caller<'_, F> {
         topics
     }
 
-    pub(crate) fn list_groups(&self) -> Vec<(String, String, GroupState)> {
-        self.visible(Broker::list_groups, |(name, ..)| Group(name.as_bytes()))
-            .collect()
+    pub(crate) fn list_groups(&self) -> impl Iterator<Item = (&[u8], GroupSummary<'_>)> {
+        self.visible(
+            |broker| {
+                broker
+                    .group_ids(b"")
+                    .map(move |id| (id, broker.group_summary(id)))
+            },
+            |(id, _)| Group(id),
+        )
+    }
+
+    pub(crate) fn group_summary(&self, group: &[u8]) -> Result<GroupSummary<'_>, RequestError> {
+        Ok(self.view_listed(group)?.group_summary(group))
+    }
+
+    /// The lag of a group over all partitions of a topic; 0 if either is hidden.
+    pub(crate) fn lag_in(&self, group: &[u8], topic: &str) -> u64 {
+        let broker = self
+            .if_visible(Group(group))
+            .filter(|_| self.sees(Topic(topic.as_bytes())));
+        broker.map_or(0, |broker| {
+            broker
+                .lags_in(group, topic, 0)
+                .map(|partition| partition.lag)
+                .sum()
+        })
     }
 
     pub(crate) fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
@@ -222,14 +260,22 @@ impl<F: Fs> Caller<'_, F> {
             .group_progress(group, topic, partition)?)
     }
 
+    /// The committed offsets from that place on; `with_uncommitted`, every partition in which a group has a lag.
     pub(crate) fn commits_from<'s>(
         &'s self,
         group: &'s [u8],
         topic: &'s str,
         partition: u32,
+        with_uncommitted: bool,
     ) -> impl Iterator<Item = CommitFigures<'s>> {
         self.visible(
-            move |broker| broker.commits_from(group, topic, partition),
+            move |broker| -> Box<dyn Iterator<Item = CommitFigures<'s>> + 's> {
+                if with_uncommitted {
+                    Box::new(broker.lags_from((group, topic), partition))
+                } else {
+                    Box::new(broker.commits_from(group, topic, partition))
+                }
+            },
             |commit| Group(commit.group),
         )
         .filter(|commit| self.sees(Topic(commit.topic.as_bytes())))

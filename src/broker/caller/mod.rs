@@ -5,6 +5,7 @@
 
 mod browse;
 mod configs;
+mod consumer_groups;
 mod gate;
 mod groups;
 mod records;

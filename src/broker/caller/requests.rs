@@ -1,6 +1,7 @@
 //! The permissions of each [`Request`].
 
-use crate::api::{Request, RequestError, Response, TailFrom, Target};
+use crate::api::word::group_name;
+use crate::api::{Consume, Request, RequestError, Response, TailFrom, Target};
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -13,6 +14,31 @@ use super::Caller;
 impl<F: Fs> Caller<'_, F> {
     /// Executes any request but an append.
     pub(crate) fn handle(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
+        // Permissions apply to the name of a group, not to its escaped form.
+        match *request {
+            Request::Consume(consume) => self.dispatch(&Request::Consume(Consume {
+                group: &group_name(consume.group)?,
+                ..consume
+            })),
+            Request::Commit {
+                group,
+                target,
+                offset,
+            } => self.dispatch(&Request::Commit {
+                group: &group_name(group)?,
+                target,
+                offset,
+            }),
+            Request::Committed { group, target } => self.dispatch(&Request::Committed {
+                group: &group_name(group)?,
+                target,
+            }),
+            Request::Forget(group) => self.dispatch(&Request::Forget(&group_name(group)?)),
+            _ => self.dispatch(request),
+        }
+    }
+
+    fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
         let (connection, now) = (self.connection(), self.now());
         match self
             .authorize_request(request)?

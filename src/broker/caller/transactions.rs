@@ -81,10 +81,11 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// The checks of `TxnOffsetCommit` that concern no partition. A producer need not name a member.
-    pub(crate) fn check_txn_commit(
+    pub(crate) fn check_txn_commit<'p>(
         &mut self,
         sender: TxnProducer<'_>,
         membership: &Membership<'_>,
+        partitions: impl Iterator<Item = (&'p str, u32)>,
     ) -> Result<(), RequestError> {
         let (group, now) = (membership.group.as_bytes(), self.now());
         self.authorize_txn(sender.id)?;
@@ -93,7 +94,7 @@ impl<F: Fs> Caller<'_, F> {
         if membership.generation < 0 && membership.member.is_empty() {
             return Ok(());
         }
-        self.check_commit(membership)
+        self.check_commit(membership, partitions)
     }
 
     /// Stages an offset, after [`Self::check_txn_commit`].

@@ -27,6 +27,7 @@ pub(crate) enum Source {
     Cluster = 3,
     Startup = 4,
     BuiltIn = 5,
+    Group = 8,
 }
 
 /// The type of a setting, with Kafka's numbers.

@@ -2,15 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use super::kind::GroupKind;
 use crate::api::{
-    ConnectionId, GroupDescription, GroupFault, GroupInfo, GroupState, Join, JoinRefusal, Joined,
-    MemberAnswer, Membership, Now,
+    ConnectionId, GroupFault, GroupKind, Join, JoinRefusal, Joined, MemberAnswer, Membership, Now,
 };
 use crate::broker::Broker;
+use crate::broker::groups::NAME_BYTES_MAX;
 use crate::fs::Fs;
 
 impl<F: Fs> Broker<F> {
@@ -23,14 +21,20 @@ impl<F: Fs> Broker<F> {
     ) -> Option<Result<Joined, JoinRefusal>> {
         self.last_heard = now.mono;
         self.note_member(join.group, now);
-        if self.live_kind(join.group.as_bytes()) == Some(GroupKind::Line) {
-            // The broker shares the partitions of a group that CONSUMEs.
+        if self
+            .check_kind(join.group.as_bytes(), GroupKind::Classic)
+            .is_err()
+        {
             return Some(Err(JoinRefusal {
                 fault: GroupFault::InconsistentProtocol,
                 member: join.member.into(),
             }));
         }
-        self.classic.join(connection, join, now.mono)
+        let result = self.classic.join(connection, join, now.mono);
+        if self.classic.has_members(join.group) {
+            self.drop_empty_metadata(join.group.as_bytes());
+        }
+        result
     }
 
     /// A member asks for its share; the leader says what everybody gets. `None` as for [`Broker::join_group`].
@@ -69,6 +73,12 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Vec<Result<(), GroupFault>> {
         self.note_member(group, now);
+        if self.groups.heartbeat.contains(group) {
+            return members
+                .iter()
+                .map(|&member| self.groups.heartbeat.remove_member(group, member, now.mono))
+                .collect();
+        }
         self.classic.leave(group, members, now.mono)
     }
 
@@ -76,83 +86,6 @@ impl<F: Fs> Broker<F> {
     fn note_member(&mut self, group: &str, now: Now) {
         let committed = &mut self.groups.committed;
         committed.note_use(group.as_bytes(), now.wall_ms);
-    }
-
-    /// A group, whether it has members of either kind, offsets alone, or nothing.
-    #[must_use]
-    pub fn describe_group(&self, group: &str) -> GroupDescription {
-        let empty = |state| GroupDescription {
-            state,
-            kind: "".into(),
-            protocol: "".into(),
-            members: Vec::new(),
-        };
-        if let Some(described) = self.classic.describe(group) {
-            return described;
-        }
-        if self.live_kind(group.as_bytes()) == Some(GroupKind::Line) {
-            return empty(GroupState::Stable);
-        }
-        if self.groups.is_unknown(group.as_bytes()) {
-            return empty(GroupState::Dead);
-        }
-        empty(GroupState::Empty)
-    }
-
-    /// GROUPS: those of both kinds.
-    pub(in crate::broker) fn all_groups(&self) -> Vec<GroupInfo> {
-        let mut groups: BTreeMap<Box<[u8]>, GroupInfo> = BTreeMap::new();
-        for info in self.groups.list() {
-            groups.insert(info.group.clone(), info);
-        }
-        for (name, ..) in self.classic.list() {
-            let name: Box<[u8]> = name.as_bytes().into();
-            let info = groups.entry(name.clone()).or_insert(GroupInfo {
-                group: name,
-                members: 0,
-                topics: 0,
-            });
-            let text = std::str::from_utf8(&info.group).unwrap_or_default();
-            let members = self.classic.members_of(text);
-            info.members += u64::try_from(members).unwrap_or(u64::MAX);
-        }
-        groups.into_values().collect()
-    }
-
-    /// Every group whose name is text: name, kind, state.
-    #[must_use]
-    pub fn list_groups(&self) -> Vec<(String, String, GroupState)> {
-        let classic = self.classic.list();
-        let mut listed: Vec<(String, String, GroupState)> = classic
-            .map(|(name, kind, state)| (name.to_string(), kind.to_string(), state))
-            .collect();
-        for group in self.groups.list() {
-            let Ok(name) = std::str::from_utf8(&group.group) else {
-                continue;
-            };
-            if self.classic.describe(name).is_none() {
-                let state = match group.members {
-                    0 => GroupState::Empty,
-                    _ => GroupState::Stable,
-                };
-                listed.push((name.to_owned(), String::new(), state));
-            }
-        }
-        listed
-    }
-
-    /// Whether a group may be changed from outside: it is there, and nobody is in it.
-    ///
-    /// # Errors
-    /// Why not.
-    pub fn check_group(&self, group: &str) -> Result<(), GroupFault> {
-        match self.describe_group(group).state {
-            GroupState::Dead => Err(GroupFault::UnknownGroup),
-            GroupState::Empty => Ok(()),
-            GroupState::Joining | GroupState::Assigning | GroupState::Stable => {
-                Err(GroupFault::NotEmpty)
-            }
-        }
     }
 
     /// Whether a client may commit offsets of the group.
@@ -167,6 +100,13 @@ impl<F: Fs> Broker<F> {
         if self.live_kind(membership.group.as_bytes()) == Some(GroupKind::Line) {
             return Err(GroupFault::UnknownMember);
         }
-        self.classic.check_commit(membership, now.mono)
+        // Earlier releases stored longer names, which stay usable.
+        if membership.group.len() > NAME_BYTES_MAX
+            && self.groups.is_unknown(membership.group.as_bytes())
+        {
+            return Err(GroupFault::InvalidGroup);
+        }
+        let checked = self.groups.heartbeat.check_epoch(membership);
+        checked.unwrap_or_else(|| self.classic.check_commit(membership, now.mono))
     }
 }

@@ -109,7 +109,20 @@ impl<F: Fs> Broker<F> {
             // Otherwise new records would lie below the committed offset, and never be delivered.
             drop(self.groups.commit(subscription, next.number, to));
         }
+        self.commit_gap(connection, next, to);
         Ok(Step::Give(self.reset(next, wanted, to)))
+    }
+
+    /// Commits a skip to the end of the log. No ACK will, so the lag would stay and a loss would be reported to every later consumer.
+    fn commit_gap(&mut self, connection: ConnectionId, next: Next, position: i64) {
+        if self.progress_in(next.key, Some(position)).lag() == 0
+            && let Some(member) = self.groups.member_mut(connection)
+            && member.acknowledge_gap(next.place)
+        {
+            let subscription = member.subscription;
+            // Without room for the commit, the next consumer skips the gap again.
+            drop(self.groups.commit(subscription, next.number, position));
+        }
     }
 
     fn reset(&self, next: Next, from: i64, to: i64) -> TailEvent {
@@ -181,6 +194,9 @@ impl<F: Fs> Broker<F> {
         };
         if let Some(member) = self.groups.member_mut(connection) {
             member.skip(next.place, position);
+        }
+        if position > offset {
+            self.commit_gap(connection, next, position);
         }
         Ok(match event {
             Some(event) => Step::Give(event),

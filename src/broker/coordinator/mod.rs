@@ -3,9 +3,12 @@
 #![forbid(unsafe_code)]
 
 mod classic;
-mod commits;
 mod deliver;
+mod expiry;
+mod group_metadata;
+mod heartbeat;
 mod kind;
+mod lag;
 mod offsets;
 pub(super) mod offsets_topic;
 mod overview;

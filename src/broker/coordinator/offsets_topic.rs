@@ -2,14 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ErrorCode, Now, quoted};
+use crate::api::{ApiError, ErrorCode, Now};
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::record::StoredRecord;
 
 use super::state_log::{Appended, StateLog};
 use crate::broker::Broker;
-use crate::broker::configs::Config;
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::forgotten::ForgottenKey;
 use crate::broker::groups::committed::offset_record::{self, Place, TOPIC};
@@ -56,7 +55,9 @@ impl<F: Fs> Broker<F> {
             let appended = self.append_forgotten(&forgotten, now);
             written.forgotten.push((forgotten, appended));
         }
-        for pending in pending {
+        for mut pending in pending {
+            let end = pending.place().and_then(|place| self.log_end_of(place));
+            pending.commit.is_ahead = end.is_some_and(|end| pending.commit.offset > end);
             let key = pending.place().map(offset_record::key);
             let appended = key.map(|key| {
                 let value = offset_record::value(&pending.commit);
@@ -65,6 +66,13 @@ impl<F: Fs> Broker<F> {
             written.commits.push((pending, appended));
         }
         Some(written)
+    }
+
+    fn log_end_of(&self, place: Place<'_>) -> Option<i64> {
+        let key = self
+            .partition_keys(place.topic)
+            .get(place.partition as usize)?;
+        Some(self.partitions.get(*key)?.log.log_end_offset())
     }
 
     fn append_forgotten(&mut self, (_, key): &ForgottenKey, now: Now) -> Appended {
@@ -98,6 +106,21 @@ impl<F: Fs> Broker<F> {
     /// Why it cannot; it is tried again later.
     pub fn write_forgotten(&mut self, topic: &str, now: Now) -> Result<(), ApiError> {
         let forgotten = self.groups.committed.forgotten.take_topic(topic);
+        self.sync_tombstones(forgotten, now)
+    }
+
+    /// Makes all deletions of groups and offsets durable, with one sync. After a failure they are retried in the background.
+    pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), ApiError> {
+        let metadata = self.append_metadata_for_sync(now);
+        let forgotten = self.groups.committed.forgotten.take_all();
+        let result = self.sync_tombstones(forgotten, now);
+        let error = self.retry_metadata(metadata, now.mono, |_, appended| {
+            appended.err().or(result.clone().err())
+        });
+        error.map_or(result, Err)
+    }
+
+    fn sync_tombstones(&mut self, forgotten: Vec<ForgottenKey>, now: Now) -> Result<(), ApiError> {
         let written = forgotten
             .iter()
             .try_for_each(|key| self.append_forgotten(key, now).map(drop))
@@ -151,7 +174,7 @@ impl<F: Fs> Broker<F> {
         }
         let end = self.state_end_offset(OFFSETS);
         self.groups.committed.forgotten.note_end(end);
-        self.replay_state(OFFSETS, Self::load_record);
+        self.replay_groups(now);
         self.groups.set_time(now.wall_ms);
         let (topics, partitions, unserved) = (&self.topics, &self.partitions, &self.unserved);
         let count = self.groups.committed.compare(|topic, number| {
@@ -169,7 +192,8 @@ impl<F: Fs> Broker<F> {
                 log.written_offset()
             })
         });
-        log::info!("opened groups={} commits={count}", self.groups.len());
+        self.evict_rewound(now);
+        log::info!("opened groups={} commits={count}", self.group_count());
     }
 
     /// Whether the committed offsets are known. A group that is taken for a new one misses records, or gets them again.
@@ -180,7 +204,7 @@ impl<F: Fs> Broker<F> {
         self.check_state(OFFSETS)
     }
 
-    fn load_record(&mut self, stored: &StoredRecord<'_>) {
+    pub(super) fn load_record(&mut self, stored: &StoredRecord<'_>) {
         let record = &stored.record;
         let key = record.key.and_then(offset_record::parse_key);
         let value = record.value.map(offset_record::parse_value);
@@ -205,32 +229,5 @@ impl<F: Fs> Broker<F> {
                 }
             }
         }
-    }
-
-    /// Forgets the groups that nobody uses any more.
-    pub(in crate::broker) fn expire_groups(&mut self, now: Now) {
-        let retention_ms = self.note_members(now);
-        let context = &self.context;
-        let age_ms = |time| context.age_ms(time, now.wall_ms, retention_ms);
-        for name in self.groups.expire(retention_ms, now.mono, age_ms) {
-            log::info!(
-                "forgot group={}, unused for minutes={}",
-                quoted(&name),
-                retention_ms / 60_000
-            );
-        }
-    }
-
-    /// Has the next flush write which groups have members, or had some lately, so that `offsets.retention.minutes` counts from then after a start, too. Returns that
-    /// time in milliseconds; what a start knows is late by a hundredth of it at most.
-    pub(in crate::broker) fn note_members(&mut self, now: Now) -> i64 {
-        let minutes = self.in_force(None).value(Config::OffsetsRetentionMinutes);
-        let retention_ms = minutes.saturating_mul(60_000);
-        self.groups.set_time(now.wall_ms);
-        let classic = &self.classic;
-        self.groups.note_members(retention_ms / 100, |group| {
-            std::str::from_utf8(group).is_ok_and(|name| classic.has_members(name))
-        });
-        retention_ms
     }
 }

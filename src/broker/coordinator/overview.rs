@@ -1,36 +1,113 @@
-//! Groups of both kinds for people who look at them.
-
-#![forbid(unsafe_code)]
+//! The one description of a group, and the shapes in which protocols ask for it.
 
 use std::rc::Rc;
 
-use crate::api::{ApiError, GroupMember, GroupOverview, GroupProgress, GroupState, Target};
+use crate::api::{
+    ApiError, GroupDescription, GroupFault, GroupInfo, GroupKind, GroupMember, GroupOverview,
+    GroupState, GroupSummary,
+};
 use crate::broker::Broker;
-use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
 
 impl<F: Fs> Broker<F> {
+    /// A group of any kind; its state is `Dead` if it does not exist.
+    pub(in crate::broker) fn group_summary(&self, group: &[u8]) -> GroupSummary<'_> {
+        if let Some(view) = self.group_view(group) {
+            return view.summary();
+        }
+        let state = if self.groups.is_unknown(group) {
+            GroupState::Dead
+        } else {
+            GroupState::Empty
+        };
+        GroupSummary {
+            kind: GroupKind::Simple,
+            state,
+            protocol_type: "",
+            assignor: "",
+            members: 0,
+        }
+    }
+
+    /// A group, whether it has members of either kind, offsets alone, or nothing.
+    #[must_use]
+    pub fn describe_group(&self, group: &str) -> GroupDescription {
+        self.classic.describe(group).unwrap_or_else(|| {
+            let summary = self.group_summary(group.as_bytes());
+            GroupDescription {
+                state: summary.state,
+                kind: summary.protocol_type.into(),
+                protocol: summary.assignor.into(),
+                members: self.groups.described_members(group.as_bytes()),
+            }
+        })
+    }
+
+    /// GROUPS.
+    pub(in crate::broker) fn all_groups(&self) -> Vec<GroupInfo> {
+        let info = |group: &[u8]| GroupInfo {
+            group: group.into(),
+            members: self.group_summary(group).members as u64,
+            topics: self.topics_of_group(group).count() as u64,
+        };
+        self.group_ids(b"").map(info).collect()
+    }
+
+    /// Every group whose name is text: name, kind, state.
+    #[must_use]
+    pub fn list_groups(&self) -> Vec<(String, String, GroupState)> {
+        let listed = self.group_ids(b"").filter_map(|group| {
+            let summary = self.group_summary(group);
+            Some((
+                std::str::from_utf8(group).ok()?.to_owned(),
+                summary.protocol_type.to_owned(),
+                summary.state,
+            ))
+        });
+        listed.collect()
+    }
+
+    /// Whether a group may be changed from outside: it is there, and nobody is in it.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn check_group(&self, group: &str) -> Result<(), GroupFault> {
+        match self.group_summary(group.as_bytes()).state {
+            GroupState::Dead => Err(GroupFault::UnknownGroup),
+            GroupState::Empty => Ok(()),
+            GroupState::Joining | GroupState::Assigning | GroupState::Stable => {
+                Err(GroupFault::NotEmpty)
+            }
+        }
+    }
+
     /// The first group whose name comes after that one, or the first of all: a long list is made with it in pieces.
     #[must_use]
     pub fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
-        let known = self.groups.after(name);
-        let classic = self.classic.after(name).map(str::as_bytes);
-        match (known, classic) {
-            (Some(known), Some(classic)) if **known <= *classic => Some(Rc::clone(known)),
-            (_, Some(classic)) => Some(classic.into()),
-            (known, None) => known.cloned(),
-        }
+        self.group_ids(name.unwrap_or_default())
+            .find(|&group| Some(group) != name)
+            .map(Rc::from)
     }
 
     /// Whether a group has consumers or committed offsets in a topic.
     #[must_use]
     pub fn has_group_in(&self, group: &[u8], topic: &str) -> bool {
-        self.groups.committed.has_topic(group, topic) || self.groups.find(group, topic).is_some()
+        self.groups.committed.has_topic(group, topic)
+            || self.groups.find(group, topic).is_some()
+            || self
+                .group_view(group)
+                .is_some_and(|view| view.topics().contains(&topic))
     }
 
     /// The topics in which a group has consumers or committed offsets, in order.
     pub fn topics_of_group(&self, group: &[u8]) -> impl Iterator<Item = &str> {
-        self.groups.topics_of(group).into_iter()
+        let mut topics = self.groups.topics_of(group);
+        let assigned = self
+            .group_view(group)
+            .into_iter()
+            .flat_map(|view| view.topics());
+        topics.extend(assigned.filter(|topic| self.topics.find(topic.as_bytes()).is_some()));
+        topics.into_iter()
     }
 
     /// A group.
@@ -39,25 +116,17 @@ impl<F: Fs> Broker<F> {
     /// Nobody ever used it.
     pub fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, ApiError> {
         self.check_known(group)?;
-        let text = std::str::from_utf8(group).unwrap_or_default();
-        let described = self.describe_group(text);
-        let consumers = self.groups.members_of(group);
-        let members = consumers + self.classic.members_of(text);
-        let word = |word: &Rc<str>| (!word.is_empty()).then(|| Rc::clone(word));
+        let summary = self.group_summary(group);
+        let word = |word: &str| (summary.members > 0 && !word.is_empty()).then(|| word.into());
         Ok(GroupOverview {
-            protocol: if consumers > 0 {
-                Some("line".into())
+            protocol: word(if summary.kind == GroupKind::Line {
+                summary.kind.name()
             } else {
-                word(&described.kind)
-            },
-            assignor: word(&described.protocol),
-            // A name that is no text is one of CONSUME's.
-            state: match described.state {
-                GroupState::Dead if consumers > 0 => GroupState::Stable,
-                GroupState::Dead => GroupState::Empty,
-                state => state,
-            },
-            members: u64::try_from(members).unwrap_or(u64::MAX),
+                summary.protocol_type
+            }),
+            assignor: word(summary.assignor),
+            state: summary.state,
+            members: summary.members as u64,
             topics: self.topics_of_group(group).map(Rc::from).collect(),
         })
     }
@@ -65,41 +134,8 @@ impl<F: Fs> Broker<F> {
     /// The members of a group, each with its partitions.
     #[must_use]
     pub fn group_members(&self, group: &[u8]) -> Vec<GroupMember> {
-        let mut members = self.groups.members(group);
-        if let Ok(text) = std::str::from_utf8(group) {
-            members.extend(self.classic.members(text));
-        }
-        members
-    }
-
-    /// How far a group is in a partition.
-    ///
-    /// # Errors
-    /// No such partition.
-    pub fn group_progress(
-        &self,
-        group: &[u8],
-        topic: &str,
-        number: u32,
-    ) -> Result<GroupProgress, ApiError> {
-        let target = Target {
-            topic: topic.as_bytes(),
-            partition: Some(number),
-        };
-        let (key, partition) = self.find_partition(target)?;
-        let place = Place {
-            group,
-            topic,
-            partition,
-        };
-        let committed = self.groups.committed.get(place).map(|commit| commit.offset);
-        let log = self.partitions.get(key).map(|partition| &partition.log);
-        let (earliest, latest) =
-            log.map_or((0, 0), |log| (log.log_start_offset(), log.high_watermark()));
-        Ok(GroupProgress {
-            committed,
-            next: committed.unwrap_or(earliest).max(earliest),
-            latest,
-        })
+        self.group_view(group)
+            .map(|view| view.members())
+            .unwrap_or_default()
     }
 }

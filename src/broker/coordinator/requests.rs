@@ -3,8 +3,8 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    AckMode, ApiError, CommitAnswer, CommittedInfo, ConnectionId, Consume, ErrorCode, Now,
-    OffsetSpec, Response, StartAt, Target, counted, quoted,
+    AckMode, ApiError, CommitAnswer, CommittedInfo, ConnectionId, Consume, ErrorCode, GroupKind,
+    Now, OffsetSpec, Response, StartAt, Target, counted, quoted,
 };
 use crate::fs::Fs;
 use crate::record::Isolation;
@@ -29,7 +29,7 @@ impl<F: Fs> Broker<F> {
         consume: &Consume<'_>,
         now: Now,
     ) -> Result<Outcome, ApiError> {
-        check_name(consume.group)?;
+        self.check_group_name(consume.group)?;
         self.check_commits()?;
         if consume.topic == TOPIC.as_bytes() {
             return Err(ApiError::new(
@@ -39,22 +39,16 @@ impl<F: Fs> Broker<F> {
                 ),
             ));
         }
-        if self.has_kafka_members(consume.group) {
-            return Err(ApiError::new(
-                ErrorCode::BadArgument,
-                format!(
-                    "group {} has members that share the partitions among themselves, as Kafka clients do; take another group, or stop them first",
-                    quoted(consume.group)
-                ),
-            ));
-        }
+        self.check_kind(consume.group, GroupKind::Line)
+            .map_err(|message| ApiError::new(ErrorCode::BadArgument, message))?;
         let topic = self.topic_name(consume.topic)?;
         self.groups.set_time(now.wall_ms);
         let subscription = self.groups.subscription(consume.group, &topic)?;
         self.waiters
             .park(connection, Wait::Consume(Vec::new()), None);
+        self.drop_empty_metadata(consume.group);
         self.groups.join(connection, subscription, consume);
-        self.rebalance(subscription);
+        self.rebalance(subscription, "a member joined");
         self.waiters.wake_one(connection);
         Ok(Outcome::Streaming(Response::Consuming))
     }
@@ -63,18 +57,27 @@ impl<F: Fs> Broker<F> {
         Ok(self.find_topic(name)?.1.name.to_string())
     }
 
+    /// Any existing group can be named, also one with the empty id that Kafka allows for commits.
+    fn check_group_name(&self, group: &[u8]) -> Result<(), ApiError> {
+        if self.groups.is_unknown(group) {
+            check_name(group)
+        } else {
+            Ok(())
+        }
+    }
+
     /// Takes a consumer out of its group, if it is in one.
     pub(in crate::broker) fn leave(&mut self, connection: ConnectionId, how: Leave) {
         if !self.groups.has_members() {
             return;
         }
         if let Some(subscription) = self.groups.leave(connection, how, self.turn) {
-            self.rebalance(subscription);
+            self.rebalance(subscription, "a member left");
         }
     }
 
     /// Assigns the partitions of a topic anew, after a member joined or left or partitions were added.
-    fn rebalance(&mut self, subscription: SubscriptionId) {
+    fn rebalance(&mut self, subscription: SubscriptionId, reason: &str) {
         let topic = self
             .groups
             .get(subscription)
@@ -83,7 +86,7 @@ impl<F: Fs> Broker<F> {
         let topic = id.and_then(|id| self.topics.get(id));
         let keys = topic.map(|topic| topic.partitions.as_slice());
         let keys = keys.unwrap_or_default();
-        let changed = self.groups.rebalance(subscription, keys, self.turn);
+        let changed = self.groups.rebalance(subscription, keys, reason, self.turn);
         for &connection in &changed {
             self.set_starts(subscription, connection);
         }
@@ -119,8 +122,9 @@ impl<F: Fs> Broker<F> {
 
     /// Assigns the partitions of a topic that has more of them now.
     pub(in crate::broker) fn rebalance_topic(&mut self, topic: &str) {
+        self.topics.raise_version();
         for subscription in self.groups.of_topic(topic) {
-            self.rebalance(subscription);
+            self.rebalance(subscription, "the topic has new partitions");
         }
     }
 
@@ -219,7 +223,7 @@ impl<F: Fs> Broker<F> {
         offset: OffsetSpec,
         now: Now,
     ) -> Result<Ticket, ApiError> {
-        check_name(group)?;
+        self.check_group_name(group)?;
         let (key, partition) = self.find_partition(target)?;
         let offset = self.offset_of(key, offset, Isolation::Committed, now)?;
         self.check_range(key, offset)?;
@@ -253,9 +257,9 @@ impl<F: Fs> Broker<F> {
 
     /// Refuses the name of a group that nobody ever used.
     pub(super) fn check_known(&self, group: &[u8]) -> Result<(), ApiError> {
-        check_name(group)?;
+        self.check_group_name(group)?;
         self.check_commits()?;
-        if !self.groups.is_unknown(group) || self.live_kind(group).is_some() {
+        if !self.groups.is_unknown(group) || self.group_view(group).is_some() {
             return Ok(());
         }
         Err(ApiError::new(
@@ -274,8 +278,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), ApiError> {
         self.check_known(group)?;
-        let name = std::str::from_utf8(group).unwrap_or_default();
-        let members = self.groups.members_of(group) + self.classic.members_of(name);
+        let members = self.group_summary(group).members;
         if members > 0 {
             return Err(ApiError::new(
                 ErrorCode::BadArgument,
@@ -296,33 +299,25 @@ impl<F: Fs> Broker<F> {
         target: Target<'_>,
     ) -> Result<Response, ApiError> {
         self.check_known(group)?;
-        let topic = self.topic_name(target.topic)?;
-        let keys = self.find_partitions(target)?;
-        let id = self.groups.find(group, &topic);
-        let name = std::str::from_utf8(group).unwrap_or_default();
-        let rows = keys.into_iter().filter_map(|key| {
-            let partition = self.partitions.get(key)?;
-            let number = partition.number;
-            let commit = self.groups.committed.get(Place {
+        let (_, topic) = self.find_topic(target.topic)?;
+        let view = self.group_view(group);
+        let rows = self.find_partitions(target)?.into_iter().filter_map(|key| {
+            let partition = self.partitions.get(key)?.number;
+            let committed = self.committed_at(Place {
                 group,
-                topic: &topic,
-                partition: number,
+                topic: &topic.name,
+                partition,
             });
-            let committed = commit.map(|commit| commit.offset);
-            let latest = partition.log.high_watermark();
-            let earliest = partition.log.log_start_offset();
-            let from = committed.unwrap_or(earliest).max(earliest);
-            let consumer = id.and_then(|id| self.groups.owner_name(id, number));
-            let owner = consumer.map_or_else(
-                || self.classic.owner_of(name, &topic, number).map(Into::into),
-                |owner| Some(owner.into()),
-            );
+            let progress = self.progress_in(key, committed);
+            let owner = view
+                .as_ref()
+                .and_then(|view| view.owner((&topic.name, topic.uuid), partition));
             Some(CommittedInfo {
-                partition: number,
+                partition,
                 committed,
-                latest,
-                lag: u64::try_from(latest.saturating_sub(from)).unwrap_or(0),
-                owner,
+                latest: progress.latest,
+                lag: progress.lag(),
+                owner: owner.map(Into::into),
             })
         });
         Ok(Response::Committed(rows.collect()))
@@ -342,7 +337,7 @@ impl<F: Fs> Broker<F> {
             "the CONSUME ended: no ACK came for ack_wait={waited} ms; it had {had}"
         ));
         self.waiters.end_one(connection, error);
-        self.leave(connection, Leave::Gone);
+        self.leave(connection, Leave::TimedOut);
     }
 
     /// The CONSUME of a connection whose records [`Broker::taken`] commits, without an ACK.

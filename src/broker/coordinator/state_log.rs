@@ -37,10 +37,8 @@ impl<F: Fs> Broker<F> {
         value: Option<&[u8]>,
         now: Now,
     ) -> Appended {
-        if self.space.is_watched() && self.durability.dirty.is_empty() {
-            self.check_space(now)?;
-        }
         if self.state_partition(log).is_none() {
+            self.check_appends(now)?;
             let configs = Overrides::of_topic(log.configs.iter().copied())?;
             self.create(log.topic, 1, configs, now)?;
         }

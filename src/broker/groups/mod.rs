@@ -12,17 +12,22 @@
 
 pub(super) mod classic;
 pub(super) mod committed;
+pub(super) mod configs;
+mod events;
 mod expiry;
+pub(super) mod heartbeat;
 mod line;
+pub(super) mod metadata;
 mod ownership;
+pub(super) mod view;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
 use slab::Slab;
 
-use crate::api::{ApiError, CommitAnswer, ConnectionId, ErrorCode, GroupInfo, counted, quoted};
+use crate::api::{ApiError, CommitAnswer, ConnectionId, ErrorCode, counted, quoted};
 
 use committed::Committed;
 use committed::offset_record::Place;
@@ -32,7 +37,13 @@ use line::underway::Underway;
 use ownership::Ownership;
 
 /// The longest name of a group, bytes.
-const NAME_BYTES_MAX: usize = 249;
+pub(super) const NAME_BYTES_MAX: usize = 249;
+
+/// Memory for the members, subscriptions and assignments of all groups of one Kafka protocol.
+const MEMBERSHIP_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// How long a Kafka group without members and offsets is kept.
+pub(super) const EMPTY_GROUP_RETENTION: Duration = Duration::from_mins(10);
 
 /// Pairs of a group and a topic that its members consume, at most: each costs memory for as long as the group is remembered.
 const SUBSCRIPTIONS_MAX: usize = 100_000;
@@ -112,8 +123,10 @@ impl Part {
 pub(super) enum Leave {
     /// It sent STOP, or its CONSUME failed. The connection is open, so records sent before may still reach it.
     Stopped,
-    /// The connection is closed, or the member acknowledged nothing in time. The next owner gets what was not committed.
+    /// The connection is closed. The next owner gets what was not committed.
     Gone,
+    /// It acknowledged nothing in time, with the same effect.
+    TimedOut,
 }
 
 /// All groups.
@@ -130,6 +143,11 @@ pub(super) struct Groups {
     names: HashMap<ConnectionId, Box<str>>,
     /// The committed offsets of all groups, with members or without.
     pub(super) committed: Committed,
+    /// Kafka groups whose partitions the broker assigns.
+    pub(super) heartbeat: heartbeat::HeartbeatGroups,
+    pub(super) configs: configs::GroupConfigs,
+    /// Group metadata that is not stored yet.
+    pub(super) backlog: metadata::Backlog,
     /// Members that can go on from the next turn on.
     opening: Vec<ConnectionId>,
     /// When the next pass over unused groups begins, by the monotonic clock.
@@ -148,6 +166,9 @@ impl Groups {
             underway: BTreeMap::new(),
             names: HashMap::new(),
             committed: Committed::default(),
+            heartbeat: heartbeat::HeartbeatGroups::default(),
+            configs: configs::GroupConfigs::default(),
+            backlog: metadata::Backlog::default(),
             opening: Vec::new(),
             next_expiry: started.saturating_add(EXPIRY_INTERVAL),
             wall_ms: i64::MIN,
@@ -333,21 +354,8 @@ impl Groups {
         subscription.members
     }
 
-    /// How many connections consume in a group.
-    pub(super) fn members_of(&self, group: &[u8]) -> usize {
-        let group = self.by_name.get(group);
-        let subscriptions = group
-            .into_iter()
-            .flat_map(|group| group.subscriptions.values());
-        let subscriptions = subscriptions.filter_map(|id| self.subscriptions.get(id.0));
-        subscriptions
-            .map(|subscription| subscription.members.len())
-            .sum()
-    }
-
-    /// Forgets a group without members and all that it committed. Returns the topics of which there is something to be forgotten on the disk.
-    pub(super) fn forget(&mut self, group: &[u8]) -> Vec<String> {
-        let topics = self.committed.topics(group).map(str::to_owned).collect();
+    /// Forgets a group without members and all that it committed.
+    pub(super) fn forget(&mut self, group: &[u8]) {
         self.committed.forget_group(group);
         let subscriptions = self.by_name.get(group);
         let subscriptions =
@@ -356,57 +364,18 @@ impl Groups {
         for subscription in subscriptions {
             self.drop_subscription(subscription);
         }
-        topics
-    }
-
-    /// GROUPS.
-    pub(super) fn list(&self) -> Vec<GroupInfo> {
-        let small = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
-        let names = self.by_name.keys().chain(self.committed.groups());
-        let names: BTreeSet<&Rc<[u8]>> = names.collect();
-        let info = |name: &Rc<[u8]>| {
-            let subscriptions = self
-                .by_name
-                .get(name)
-                .map(|group| group.subscriptions.values());
-            let subscriptions = subscriptions.into_iter().flatten();
-            let subscriptions: Vec<&Subscription> = subscriptions
-                .filter_map(|id| self.subscriptions.get(id.0))
-                .collect();
-            let consumed = subscriptions
-                .iter()
-                .map(|subscription| &*subscription.topic);
-            let topics: BTreeSet<&str> = consumed.chain(self.committed.topics(name)).collect();
-            GroupInfo {
-                group: name[..].into(),
-                members: subscriptions
-                    .iter()
-                    .map(|subscription| small(subscription.members.len()))
-                    .sum(),
-                topics: small(topics.len()),
-            }
-        };
-        names.into_iter().map(info).collect()
     }
 }
 
-/// Checks the name of a group.
-///
-/// # Errors
-/// `BAD_ARGUMENT` with the name and what is allowed.
+/// Checks the name of a new group.
 pub(super) fn check_name(group: &[u8]) -> Result<(), ApiError> {
-    let is_allowed = |byte: u8| byte > b' ' && byte != 0x7f && byte != b'=';
-    let words = match group.len() {
-        0 => "is empty".to_owned(),
-        bytes if bytes > NAME_BYTES_MAX => format!("has {}", counted(bytes, "byte")),
-        _ if group.iter().copied().all(is_allowed) => return Ok(()),
-        _ => "has other characters".to_owned(),
-    };
-    Err(ApiError::new(
-        ErrorCode::BadArgument,
-        format!(
-            "group name '{}' {words}; allowed are 1 to {NAME_BYTES_MAX} bytes without space, control characters and =",
-            quoted(group)
-        ),
-    ))
+    if (1..=NAME_BYTES_MAX).contains(&group.len()) {
+        return Ok(());
+    }
+    let message = format!(
+        "group name '{}' has {}; use 1 to {NAME_BYTES_MAX} bytes",
+        quoted(group),
+        counted(group.len(), "byte")
+    );
+    Err(ApiError::new(ErrorCode::BadArgument, message))
 }

@@ -54,7 +54,11 @@ impl<F: Fs> Broker<F> {
                 Some(_) | None => break,
             }
         }
-        if self.groups.expiry_due().is_some_and(|due| due <= started) {
+        if self
+            .groups
+            .expiry_due(&self.classic)
+            .is_some_and(|due| due <= started)
+        {
             self.expire_groups(clock.now());
         }
         if self
@@ -85,7 +89,7 @@ impl<F: Fs> Broker<F> {
     /// Goes on without members of Kafka's groups that were not heard of.
     pub(super) fn expire_members(&mut self, mono: Duration) {
         for _ in 0..TICK_SYNCS {
-            if !self.classic.expire(mono) {
+            if !self.classic.expire(mono) && !self.groups.heartbeat.expire(mono) {
                 break;
             }
         }

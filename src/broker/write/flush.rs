@@ -24,6 +24,7 @@ impl<F: Fs> Broker<F> {
 
     /// [`Broker::flush`] that writes so many forgotten commits.
     pub(in crate::broker) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
+        let metadata = self.write_metadata(clock);
         let transactions = self.write_transactions(clock);
         let written = self.write_commits(most_forgotten, clock);
         if !self.durability.dirty.is_empty() {
@@ -40,6 +41,7 @@ impl<F: Fs> Broker<F> {
             // Its memory is used again in the next turn.
             self.durability.dirty = dirty;
         }
+        self.decide_metadata(metadata, clock);
         if let Some(written) = written {
             self.decide_commits(written, clock);
         }

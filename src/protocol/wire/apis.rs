@@ -192,6 +192,8 @@ apis! {
     61 DescribeProducers 0..=0 flexible from 0, transactions::DescribeProducersRequest<'a> => DescribeProducersResponse<'a>;
     65 DescribeTransactions 0..=0 flexible from 0, transactions::DescribeTransactionsRequest<'a> => DescribeTransactionsResponse<'a>;
     66 ListTransactions 0..=1 flexible from 0, transactions::ListTransactionsRequest<'a> => ListTransactionsResponse<'a>;
+    68 ConsumerGroupHeartbeat 0..=1 flexible from 0, consumer_groups::ConsumerGroupHeartbeatRequest<'a> => ConsumerGroupHeartbeatResponse<'a>;
+    69 ConsumerGroupDescribe 0..=1 flexible from 0, consumer_groups::ConsumerGroupDescribeRequest<'a> => ConsumerGroupDescribeResponse<'a>;
     74 ListConfigResources 0..=1 flexible from 0, admin::ListConfigResourcesRequest => ListConfigResourcesResponse<'a>;
     75 DescribeTopicPartitions 0..=0 flexible from 0, admin::DescribeTopicPartitionsRequest<'a> => DescribeTopicPartitionsResponse<'a>;
 }

@@ -73,7 +73,7 @@ fn write_group<F: Fs>(
     let overview = caller.group_overview(group).ok();
     json::object(out, |object| {
         object.bytes("group", Some(group));
-        let Some(overview) = &overview else {
+        let (Some(overview), Ok(summary)) = (&overview, caller.group_summary(group)) else {
             return;
         };
         let lags = overview
@@ -83,12 +83,13 @@ fn write_group<F: Fs>(
         let lag: u64 = lags.sum();
         object
             .some_text("protocol", overview.protocol.as_deref())
-            .text("state", overview.state.word())
+            .text("state", summary.state_name())
             .number("members", overview.members)
             .value("topics", |out| {
                 json::list(&overview.topics, out, |topic, out| json::string(topic, out));
             })
-            .number("lag", lag);
+            .number("lag", lag)
+            .text("type", summary.kind.name());
     });
 }
 
@@ -101,8 +102,7 @@ pub(super) fn lag_in<F: Fs>(
 ) -> u64 {
     let count = caller.partition_count(topic.as_bytes()).unwrap_or(0);
     budget.spend(count);
-    let progress = (0..count).filter_map(|number| caller.group_progress(group, topic, number).ok());
-    progress.map(|progress| progress.lag()).sum()
+    caller.lag_in(group, topic)
 }
 
 impl GroupPage {
@@ -115,6 +115,7 @@ impl GroupPage {
         let [] = parameters::named(query, [])?;
         let overview = caller.group_overview(group)?;
         let members = caller.group_members(group)?;
+        let summary = caller.group_summary(group)?;
         let mut owners = HashMap::new();
         for (at, member) in members.iter().enumerate() {
             for (topic, number) in &member.partitions {
@@ -125,9 +126,10 @@ impl GroupPage {
         json::object(&mut head, |object| {
             object
                 .bytes("group", Some(group))
-                .text("state", overview.state.word())
+                .text("state", summary.state_name())
                 .some_text("protocol", overview.protocol.as_deref())
                 .some_text("assignor", overview.assignor.as_deref())
+                .text("type", summary.kind.name())
                 .value("members", |out| json::list(&members, out, write_member));
         });
         Ok(Self {

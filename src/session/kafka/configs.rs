@@ -1,4 +1,4 @@
-//! Describes, lists and alters the settings of topics and of the broker.
+//! Describes, lists and alters the settings of topics, of groups and of the broker.
 
 use std::collections::HashSet;
 
@@ -44,6 +44,7 @@ type Changes<'a> = Vec<(&'a str, Option<String>)>;
 #[derive(Debug, Clone, Copy)]
 enum Entity<'a> {
     Topic(&'a [u8]),
+    Group(&'a str),
     Node(Level),
 }
 
@@ -51,6 +52,7 @@ impl<'a> Entity<'a> {
     fn new(kind: i8, name: &'a str) -> Result<Self, RequestError> {
         match kind {
             TOPIC => Ok(Self::Topic(name.as_bytes())),
+            GROUP => Ok(Self::Group(name)),
             BROKER if name.is_empty() => Ok(Self::Node(Level::Cluster)),
             BROKER if name.parse() == Ok(NODE_ID) => Ok(Self::Node(Level::Node)),
             BROKER => Err(invalid_request(format!(
@@ -67,6 +69,7 @@ impl<'a> Entity<'a> {
     fn scope(self) -> (Resource<'a>, Source) {
         match self {
             Self::Topic(name) => (Resource::Topic(name), Source::Topic),
+            Self::Group(id) => (Resource::Group(id.as_bytes()), Source::Group),
             Self::Node(Level::Node) => (Resource::Cluster, Source::Node),
             Self::Node(Level::Cluster) => (Resource::Cluster, Source::Cluster),
         }
@@ -75,6 +78,7 @@ impl<'a> Entity<'a> {
     fn settings<F: Fs>(self, caller: &Caller<'_, F>) -> Result<Vec<Setting>, RequestError> {
         match self {
             Self::Topic(name) => caller.topic_settings(name),
+            Self::Group(id) => caller.group_settings(id),
             Self::Node(level) => broker_settings(level, caller),
         }
     }
@@ -88,6 +92,7 @@ impl<'a> Entity<'a> {
         match self {
             Self::Topic(topic) if validate_only => caller.check_alter(topic, &configs),
             Self::Topic(topic) => caller.execute(&Ask::Alter { topic, configs }).map(drop),
+            Self::Group(id) => caller.alter_group_configs(id, &configs, validate_only),
             // Kafka answers INVALID_REQUEST for a bad broker setting.
             Self::Node(level) => caller
                 .alter_defaults(level, &configs, validate_only)
@@ -247,7 +252,8 @@ fn resources<F: Fs>(types: &[i8], caller: &Caller<'_, F>) -> Result<Vec<(i8, Str
                     .map(|(name, _)| (kind, name.to_owned())),
             ),
             BROKER => found.push((kind, NODE_ID.to_string())),
-            BROKER_LOGGER | CLIENT_METRICS | GROUP => {}
+            GROUP => found.extend(caller.configured_groups().map(|id| (kind, id.to_owned()))),
+            BROKER_LOGGER | CLIENT_METRICS => {}
             _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
         }
     }

@@ -3,7 +3,8 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    BatchFault, Code, ErrorCode as Word, GroupFault, RequestError, ResourceType, TxnError,
+    BatchFault, Code, ErrorCode as Word, GroupFault, HeartbeatFault, RequestError, ResourceType,
+    TxnError,
 };
 use crate::protocol::wire::ErrorCode;
 
@@ -13,6 +14,7 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
         Code::Api(code) => code_of_word(code),
         Code::Batch(fault) => code_of_batch(fault),
         Code::Txn(error) => code_of_txn(error),
+        Code::Heartbeat(fault) => code_of_heartbeat(fault),
         Code::Group(fault) => code_of_fault(fault),
         Code::AuthFailed => ErrorCode::SASL_AUTHENTICATION_FAILED,
         Code::NotAuthorized(ResourceType::Topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -62,6 +64,22 @@ pub(super) fn code_of_fault(fault: GroupFault) -> ErrorCode {
         GroupFault::Full => ErrorCode::GROUP_MAX_SIZE_REACHED,
         GroupFault::NotEmpty => ErrorCode::NON_EMPTY_GROUP,
         GroupFault::UnknownGroup => ErrorCode::GROUP_ID_NOT_FOUND,
+    }
+}
+
+fn code_of_heartbeat(fault: HeartbeatFault) -> ErrorCode {
+    match fault {
+        HeartbeatFault::InvalidRequest => ErrorCode::INVALID_REQUEST,
+        HeartbeatFault::InvalidRegex => ErrorCode::INVALID_REGULAR_EXPRESSION,
+        HeartbeatFault::UnsupportedAssignor => ErrorCode::UNSUPPORTED_ASSIGNOR,
+        HeartbeatFault::UnknownMember => ErrorCode::UNKNOWN_MEMBER_ID,
+        HeartbeatFault::FencedEpoch => ErrorCode::FENCED_MEMBER_EPOCH,
+        HeartbeatFault::StaleEpoch => ErrorCode::STALE_MEMBER_EPOCH,
+        HeartbeatFault::FencedInstance => ErrorCode::FENCED_INSTANCE_ID,
+        HeartbeatFault::UnreleasedInstance => ErrorCode::UNRELEASED_INSTANCE_ID,
+        HeartbeatFault::OtherKind => ErrorCode::GROUP_ID_NOT_FOUND,
+        HeartbeatFault::Full => ErrorCode::GROUP_MAX_SIZE_REACHED,
+        HeartbeatFault::Unavailable => ErrorCode::COORDINATOR_NOT_AVAILABLE,
     }
 }
 

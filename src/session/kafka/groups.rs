@@ -2,8 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeMap;
+
 use crate::api::{
-    GroupDescription, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
+    GroupDescription, GroupKind, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
 };
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -17,6 +19,7 @@ use crate::protocol::wire::messages::groups::{
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header};
 
 use super::errors::{code_of, code_of_fault, code_of_result};
+use super::offsets::sync_deletions;
 use super::topics::millis;
 use super::{Client, Context, Served, Waiting, once};
 
@@ -173,9 +176,16 @@ pub(super) fn describe_groups<F: Fs>(
         .map(|group| context.caller.describe_group(group))
         .collect();
     let version = context.call.version;
+    let hosts = Hosts::of(
+        found
+            .iter()
+            .flatten()
+            .flat_map(|group| &group.members)
+            .map(|member| &*member.host),
+    );
     let groups = groups.into_iter().zip(&found);
     let groups = groups.map(|(group_id, group)| match group {
-        Ok(group) => described(group_id, group, version),
+        Ok(group) => described(group_id, group, &hosts, version),
         Err(error) => DescribedGroup {
             group_id,
             error_code: code_of(error),
@@ -192,34 +202,41 @@ pub(super) fn list_groups<F: Fs>(
     request: &ListGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let groups = context.caller.list_groups();
     let is_asked = |wanted: &[&str], word: &str| {
         wanted.is_empty()
             || wanted
                 .iter()
                 .any(|wanted| wanted.eq_ignore_ascii_case(word))
     };
-    let listed = groups.iter().filter(|(_, _, state)| {
-        is_asked(&request.states_filter, word_of(*state))
-            && is_asked(&request.types_filter, "classic")
+    let listed = context.caller.list_groups().filter_map(|(id, group)| {
+        let kind = match group.kind {
+            GroupKind::Simple | GroupKind::Line => GroupKind::Classic,
+            kind => kind,
+        };
+        Some(ListedGroup {
+            group_id: std::str::from_utf8(id).ok()?,
+            protocol_type: group.protocol_type,
+            group_state: state_name(kind, group.state),
+            group_type: kind.name(),
+        })
     });
-    let listed = listed.map(|(group_id, protocol_type, state)| ListedGroup {
-        group_id,
-        protocol_type,
-        group_state: word_of(*state),
-        group_type: "classic",
+    let listed = listed.filter(|group| {
+        is_asked(&request.states_filter, group.group_state)
+            && is_asked(&request.types_filter, group.group_type)
     });
-    context.answer(&ListGroupsResponse {
+    let response = ListGroupsResponse {
         groups: listed.collect(),
         ..ListGroupsResponse::default()
-    })
+    };
+    kafka::encode(&response, context.call, context.out.tail_mut());
+    Served::Answered
 }
 
 pub(super) fn delete_groups<F: Fs>(
     request: &DeleteGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let groups = request.groups_names.iter();
+    let groups = once(&request.groups_names, |group| *group).into_iter();
     let results = groups.map(|group_id| {
         let deleted = context.caller.delete_group(group_id);
         let error_code = deleted.as_ref().err().map_or(ErrorCode::NONE, code_of);
@@ -228,11 +245,33 @@ pub(super) fn delete_groups<F: Fs>(
             error_code,
         }
     });
+    let mut results: Vec<_> = results.collect();
+    sync_deletions(
+        results.iter_mut().map(|result| &mut result.error_code),
+        context,
+    );
     let response = DeleteGroupsResponse {
-        results: results.collect(),
+        results,
         ..DeleteGroupsResponse::default()
     };
     context.answer(&response)
+}
+
+/// Member hosts in Kafka's form, which is Java's: with a leading `/`.
+pub(super) struct Hosts<'a>(BTreeMap<&'a str, String>);
+
+impl<'a> Hosts<'a> {
+    pub(super) fn of(hosts: impl Iterator<Item = &'a str>) -> Self {
+        Self(
+            hosts
+                .map(|host| (host, format!("/{}", host.trim_matches(['[', ']']))))
+                .collect(),
+        )
+    }
+
+    pub(super) fn get(&self, host: &str) -> &str {
+        self.0.get(host).map_or("", String::as_str)
+    }
 }
 
 /// Answers a join or sync.
@@ -285,16 +324,19 @@ fn joined_response(joined: &Joined) -> JoinGroupResponse<'_> {
 fn described<'a>(
     group_id: &'a str,
     group: &'a GroupDescription,
+    hosts: &'a Hosts<'_>,
     version: i16,
 ) -> DescribedGroup<'a> {
+    // During a rebalance the protocol and the assignments are those of the previous generation.
+    let is_stable = group.state == GroupState::Stable;
     let is_missing = group.state == GroupState::Dead && version >= 6;
     let members = group.members.iter().map(|member| DescribedMember {
         member_id: &member.id,
         group_instance_id: member.instance.as_deref(),
         client_id: &member.client,
-        client_host: &member.host,
-        member_metadata: &member.metadata,
-        member_assignment: &member.assignment,
+        client_host: hosts.get(&member.host),
+        member_metadata: if is_stable { &member.metadata } else { &[] },
+        member_assignment: if is_stable { &member.assignment } else { &[] },
     });
     DescribedGroup {
         error_code: if is_missing {
@@ -302,20 +344,22 @@ fn described<'a>(
         } else {
             ErrorCode::NONE
         },
-        error_message: is_missing.then_some("no client has used a group of this name"),
+        error_message: is_missing.then_some("there is no classic group with this id"),
         group_id,
-        group_state: word_of(group.state),
+        group_state: state_name(GroupKind::Classic, group.state),
         protocol_type: &group.kind,
-        protocol_data: &group.protocol,
+        protocol_data: if is_stable { &group.protocol } else { "" },
         members: members.collect(),
         ..DescribedGroup::default()
     }
 }
 
 /// Kafka's word for a group's state.
-fn word_of(state: GroupState) -> &'static str {
+pub(super) fn state_name(kind: GroupKind, state: GroupState) -> &'static str {
     match state {
         GroupState::Empty => "Empty",
+        GroupState::Joining if kind == GroupKind::Consumer => "Assigning",
+        GroupState::Assigning if kind == GroupKind::Consumer => "Reconciling",
         GroupState::Joining => "PreparingRebalance",
         GroupState::Assigning => "CompletingRebalance",
         GroupState::Stable => "Stable",

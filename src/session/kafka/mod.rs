@@ -10,6 +10,7 @@
 
 mod cluster;
 mod configs;
+mod consumer_groups;
 mod driver;
 mod errors;
 mod fetch;
@@ -308,6 +309,10 @@ impl Client {
             Request::Heartbeat(request) => groups::heartbeat(request, context),
             Request::LeaveGroup(request) => groups::leave_group(request, context),
             Request::DescribeGroups(request) => groups::describe_groups(request, context),
+            Request::ConsumerGroupHeartbeat(request) => {
+                self.consumer_heartbeat(header, request, context)
+            }
+            Request::ConsumerGroupDescribe(request) => consumer_groups::describe(request, context),
             Request::ListGroups(request) => groups::list_groups(request, context),
             Request::DeleteGroups(request) => groups::delete_groups(request, context),
         }

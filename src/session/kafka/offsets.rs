@@ -5,8 +5,8 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::api::{
-    Code, CommittedOffset, GroupDescription, GroupFault, Membership, Request as Ask, RequestError,
-    Response as Answer, Target, TimeSpec,
+    Code, CommittedOffset, Membership, Request as Ask, RequestError, Response as Answer, Target,
+    TimeSpec,
 };
 use crate::broker::{Caller, Gate, Ticket};
 use crate::fs::Fs;
@@ -35,8 +35,8 @@ const EPOCH: i32 = 0;
 /// The longest text that may stand with a committed offset, bytes.
 pub(super) const METADATA_BYTES_MAX: usize = 4096;
 
-/// The kind of groups whose members say which topics they read.
-const CONSUMERS: &str = "consumer";
+/// From this version on, `OffsetCommit` carries the epoch of a member of a consumer group.
+const COMMIT_WITH_MEMBER_EPOCH: i16 = 9;
 
 /// What `ListOffsets` asks for instead of a time.
 const LATEST: i64 = -1;
@@ -194,21 +194,23 @@ pub(crate) fn commit<F: Fs>(
     request: &OffsetCommitRequest<'_>,
     caller: &mut Caller<'_, F>,
 ) -> Committing {
-    let membership = Membership {
-        group: request.group_id,
-        member: request.member_id,
-        instance: request.group_instance_id,
-        generation: request.generation_id_or_member_epoch,
-    };
-    let allowed = caller
-        .check_commit(&membership)
-        .map_err(|error| code_of(&error));
+    let allowed = check_committer(call, request, caller);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let metadata = partition.committed_metadata.unwrap_or_default();
+            // As in Kafka, an unknown partition is reported before a wrong membership.
+            let allowed = allowed.map_err(|code| match code {
+                ErrorCode::GROUP_AUTHORIZATION_FAILED => code,
+                _ if Some(index.cast_unsigned())
+                    < caller.partition_count(topic.name.as_bytes()) =>
+                {
+                    code
+                }
+                _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            });
             let ticket = match topic_ids::check(topic.name, topic.topic_id).and(allowed) {
                 Err(code) => Err(code),
                 Ok(()) if metadata.len() > METADATA_BYTES_MAX => {
@@ -232,6 +234,36 @@ pub(crate) fn commit<F: Fs>(
     Committing { call, topics }
 }
 
+fn check_committer<F: Fs>(
+    call: Call,
+    request: &OffsetCommitRequest<'_>,
+    caller: &mut Caller<'_, F>,
+) -> Result<(), ErrorCode> {
+    let membership = Membership {
+        group: request.group_id,
+        member: request.member_id,
+        instance: request.group_instance_id,
+        generation: request.generation_id_or_member_epoch,
+    };
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
+    });
+    let checked = caller
+        .check_commit(&membership, partitions)
+        .map_err(|error| code_of(&error));
+    match checked {
+        _ if membership.member.is_empty() || !caller.is_consumer_group(membership.group) => checked,
+        Ok(()) | Err(ErrorCode::ILLEGAL_GENERATION) if call.version < COMMIT_WITH_MEMBER_EPOCH => {
+            Err(ErrorCode::UNSUPPORTED_VERSION)
+        }
+        Err(ErrorCode::ILLEGAL_GENERATION) => Err(ErrorCode::STALE_MEMBER_EPOCH),
+        _ => checked,
+    }
+}
+
 pub(super) fn offset_fetch<F: Fs>(
     request: &OffsetFetchRequest<'_>,
     context: &mut Context<'_, F>,
@@ -241,7 +273,11 @@ pub(super) fn offset_fetch<F: Fs>(
     let found: Vec<_> = groups
         .iter()
         .map(|group| {
-            context.caller.check_commits(group.group_id)?;
+            context.caller.check_offset_fetch(
+                group.group_id,
+                group.member_id,
+                group.member_epoch,
+            )?;
             let mut topics = committed(&context.caller, group.group_id, group.topics.as_deref());
             if request.require_stable {
                 refuse_unstable(&context.caller, group.group_id, &mut topics);
@@ -282,15 +318,7 @@ pub(super) fn offset_delete<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let group = request.group_id;
-    let described = context.caller.describe_group(group);
-    let subscribed = match context.caller.check_group(group) {
-        Ok(()) => Ok(HashSet::new()),
-        Err(error) if error.code == Code::Group(GroupFault::NotEmpty) => {
-            described.as_ref().ok().and_then(subscribed).ok_or(error)
-        }
-        Err(error) => Err(error),
-    };
-    let subscribed = match subscribed {
+    let subscribed = match context.caller.subscribed_topics(group) {
         Ok(subscribed) => subscribed,
         Err(error) => {
             return context.answer(&OffsetDeleteResponse {
@@ -321,32 +349,30 @@ pub(super) fn offset_delete<F: Fs>(
                 error_code,
             });
         }
-        if let Err(error) = context.caller.write_forgotten(topic.name) {
-            for partition in &mut partitions {
-                partition.error_code = code_of(&error);
-            }
-        }
         topics.push(OffsetDeleteTopicResult {
             name: topic.name,
             partitions,
         });
     }
+    let results = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    sync_deletions(results.map(|result| &mut result.error_code), context);
     context.answer(&OffsetDeleteResponse {
         topics,
         ..OffsetDeleteResponse::default()
     })
 }
 
-/// The topics that the members of a group subscribe to; `None` where they do not say so in the form that consumers have.
-fn subscribed(group: &GroupDescription) -> Option<HashSet<&str>> {
-    if *group.kind != *CONSUMERS {
-        return None;
+/// Makes the deletions of a request durable with one sync. If that fails, so does each of them.
+pub(super) fn sync_deletions<'a, F: Fs>(
+    codes: impl Iterator<Item = &'a mut ErrorCode>,
+    context: &mut Context<'_, F>,
+) {
+    let mut deleted = codes.filter(|code| **code == ErrorCode::NONE).peekable();
+    if deleted.peek().is_some()
+        && let Err(error) = context.caller.sync_deletions()
+    {
+        deleted.for_each(|code| *code = code_of(&error));
     }
-    let mut all = HashSet::new();
-    for member in &group.members {
-        all.extend(kafka::subscribed_topics(&member.metadata).ok()?);
-    }
-    Some(all)
 }
 
 impl Committing {

@@ -219,13 +219,19 @@ fn check_commit<F: Fs>(
     call: Call,
     caller: &mut Caller<'_, F>,
 ) -> Status {
+    let partitions = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
+    });
     let membership = Membership {
         group: request.group_id,
         member: request.member_id,
         instance: request.group_instance_id,
         generation: request.generation_id,
     };
-    match caller.check_txn_commit(sender, &membership) {
+    match caller.check_txn_commit(sender, &membership, partitions) {
         Ok(()) => Ok(()),
         Err(error) if error.code == Code::Txn(TxnError::NotAdded) && call.version >= 4 => {
             Err(ErrorCode::TRANSACTION_ABORTABLE)

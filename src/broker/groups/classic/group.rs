@@ -11,6 +11,9 @@ use crate::api::{
     JoinedMember, MemberAnswer, Membership,
 };
 
+use super::record::Stored;
+use crate::broker::groups::events;
+
 /// Answers to parked requests.
 pub(super) type Answers = Vec<(ConnectionId, MemberAnswer)>;
 
@@ -60,6 +63,7 @@ impl Member {
 /// A group.
 #[derive(Debug)]
 pub(super) struct Group {
+    pub(super) name: Rc<str>,
     pub(super) state: GroupState,
     pub(super) generation: i32,
     pub(super) kind: Rc<str>,
@@ -74,10 +78,16 @@ pub(super) struct Group {
     pub(super) scheduled: Option<Duration>,
     /// How many members [`super::Classic`] counted.
     pub(super) counted: usize,
+    pub(super) counted_bytes: usize,
+    /// When the last member left.
+    pub(super) empty_since: Duration,
+    /// The member ids of the last assignment, by topic and partition.
+    pub(super) owners: BTreeMap<Rc<str>, BTreeMap<u32, Rc<str>>>,
+    pub(super) stored: Stored,
 }
 
 impl Group {
-    pub(super) fn new(kind: &str) -> Self {
+    pub(super) fn new(name: &str, kind: &str, mono: Duration) -> Self {
         Self {
             state: GroupState::Empty,
             generation: 0,
@@ -89,6 +99,11 @@ impl Group {
             joining_until: None,
             scheduled: None,
             counted: 0,
+            counted_bytes: 0,
+            name: name.into(),
+            empty_since: mono,
+            owners: BTreeMap::new(),
+            stored: Stored::default(),
         }
     }
 
@@ -164,10 +179,11 @@ impl Group {
     }
 
     /// Takes a member out; a request of its that is parked is answered.
-    pub(super) fn remove(&mut self, id: &str, answers: &mut Answers) {
+    pub(super) fn remove(&mut self, id: &str, reason: &str, answers: &mut Answers) {
         let Some(member) = self.members.remove(id) else {
             return;
         };
+        events::left(self.name.as_bytes(), id, reason);
         refuse(id, member.parked, GroupFault::UnknownMember, answers);
     }
 
@@ -185,6 +201,11 @@ impl Group {
         if member.is_new || is_joining && member.instance.is_none() {
             let id = Rc::clone(id);
             self.members.remove(&id);
+            events::left(
+                self.name.as_bytes(),
+                &id,
+                "its connection closed while it was joining",
+            );
             return true;
         }
         member.parked = None;
@@ -193,7 +214,8 @@ impl Group {
     }
 
     /// Everybody is to join again.
-    pub(super) fn begin_joining(&mut self, mono: Duration, answers: &mut Answers) {
+    pub(super) fn begin_joining(&mut self, reason: &str, mono: Duration, answers: &mut Answers) {
+        events::rebalancing(self.name.as_bytes(), self.members.len(), reason);
         for (id, member) in &mut self.members {
             if let Some(Parked::Sync(_)) = member.parked {
                 refuse(id, member.parked.take(), GroupFault::Rebalancing, answers);
@@ -224,10 +246,23 @@ impl Group {
             return;
         }
         // One with an instance name keeps its place until its session is over.
-        self.members
-            .retain(|_, member| member.is_joining() || member.instance.is_some());
+        self.members.retain(|id, member| {
+            let stays = member.is_joining() || member.instance.is_some();
+            if !stays {
+                events::left(
+                    self.name.as_bytes(),
+                    id,
+                    "it did not rejoin within the rebalance timeout",
+                );
+            }
+            stays
+        });
         if self.members.is_empty() {
             self.state = GroupState::Empty;
+            self.generation = self.generation.checked_add(1).unwrap_or(1);
+            (self.protocol, self.leader) = ("".into(), "".into());
+            self.empty_since = mono;
+            self.owners.clear();
             self.joining_until = None;
             return;
         }
@@ -312,8 +347,13 @@ impl Group {
             |member: &Member| member.parked.is_none() && (is_late || member.expires <= mono);
         let lost = self.members.iter().filter(|(_, member)| is_lost(member));
         let lost: Vec<Rc<str>> = lost.map(|(id, _)| Rc::clone(id)).collect();
+        let reason = if is_late {
+            "it did not sync within the rebalance timeout"
+        } else {
+            "its session timed out"
+        };
         for id in &lost {
-            self.remove(id, answers);
+            self.remove(id, reason, answers);
         }
         !lost.is_empty()
     }

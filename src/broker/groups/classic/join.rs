@@ -8,7 +8,8 @@ use std::time::Duration;
 use crate::api::{ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined};
 
 use super::group::{Group, Member, Parked, refuse};
-use super::{Classic, MEMBERS_MAX, NAME_BYTES_MAX, SESSION_MAX, SESSION_MIN};
+use super::{Classic, MEMBERS_MAX, SESSION_MAX, SESSION_MIN};
+use crate::broker::groups::{NAME_BYTES_MAX, events};
 
 /// How the join of a member is to go on.
 enum Next {
@@ -26,7 +27,10 @@ impl Classic {
         join: &Join<'_>,
         mono: Duration,
     ) -> Option<Result<Joined, JoinRefusal>> {
-        let result = self.admit(connection, join, mono);
+        let result = match check_join(join).and_then(|()| self.check_join_room(join)) {
+            Ok(()) => self.admit(connection, join, mono),
+            Err(fault) => Err((fault, None)),
+        };
         self.schedule(join.group);
         match result {
             Ok(Some(joined)) => Some(Ok(joined)),
@@ -49,13 +53,12 @@ impl Classic {
         mono: Duration,
     ) -> Result<Option<Joined>, (GroupFault, Option<Rc<str>>)> {
         let refused = |fault| (fault, None);
-        check_join(join).map_err(refused)?;
         if !self.groups.contains_key(join.group) {
             if !join.member.is_empty() {
                 return Err(refused(GroupFault::UnknownMember));
             }
             let name = join.group.into();
-            self.groups.insert(name, Group::new(join.kind));
+            self.groups.insert(name, Group::new(join.group, "", mono));
         }
         let is_full = self.members >= MEMBERS_MAX;
         let new_id = self.new_id(join.instance.unwrap_or(join.client));
@@ -113,7 +116,10 @@ impl Classic {
         }
     }
 
-    fn new_id(&mut self, prefix: &str) -> Rc<str> {
+    /// A member id that was never used before.
+    pub(in crate::broker) fn new_id(&mut self, prefix: &str) -> Rc<str> {
+        // The id must fit a Kafka string, however long the client id is.
+        let prefix: String = prefix.chars().take(NAME_BYTES_MAX).collect();
         self.ids += 1;
         format!("{prefix}-{:016x}-{}", self.seed, self.ids).into()
     }
@@ -158,8 +164,9 @@ impl Group {
         };
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
+        events::joined(self.name.as_bytes(), id, join.host);
         if self.state != GroupState::Joining {
-            self.begin_joining(mono, answers);
+            self.begin_joining("a member joined", mono, answers);
         }
     }
 
@@ -181,7 +188,8 @@ impl Group {
             GroupState::Stable if is_same && !is_leader => return Next::Tell,
             GroupState::Assigning if is_same => return Next::Tell,
             GroupState::Joining => {}
-            _ => self.begin_joining(mono, answers),
+            _ if is_same => self.begin_joining("the leader rejoined", mono, answers),
+            _ => self.begin_joining("a member changed its metadata", mono, answers),
         }
         Next::Park
     }
@@ -200,6 +208,13 @@ impl Group {
         refuse(before, member.parked.take(), GroupFault::Fenced, answers);
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
+        events::left(
+            self.name.as_bytes(),
+            before,
+            "a new member has its instance id",
+        );
+        events::joined(self.name.as_bytes(), id, join.host);
+        self.index_owners();
         let was_leader = self.leader == *before;
         if was_leader {
             self.leader = Rc::clone(id);
@@ -217,7 +232,7 @@ impl Group {
             return Some(joined);
         }
         if self.state != GroupState::Joining {
-            self.begin_joining(mono, answers);
+            self.begin_joining("a static member rejoined", mono, answers);
         }
         None
     }

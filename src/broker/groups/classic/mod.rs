@@ -1,7 +1,7 @@
 //! Groups whose members assign partitions among themselves: those of Kafka's clients.
 //!
 //! The broker brings the members together (`join`), has one of them assign (`sync`), and watches that each is alive. What the members
-//! tell each other is opaque: nothing here parses it. State alone: it reads no log and no clock.
+//! tell each other is parsed only to describe the group. State alone: it reads no log and no clock.
 //!
 //! A group goes from Empty or Stable to Joining (everybody is to join again), to Assigning (the leader assigns), to Stable. Each time
 //! all have joined, the generation rises by one.
@@ -10,9 +10,13 @@
 
 #![forbid(unsafe_code)]
 
+pub(in crate::broker) mod consumer_protocol;
 mod group;
 mod join;
+mod limits;
+mod record;
 mod shown;
+pub(in crate::broker) mod stored;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -26,6 +30,7 @@ use crate::api::{
     ConnectionId, GroupDescription, GroupFault, GroupState, MemberAnswer, Membership,
 };
 
+use super::metadata::Changes;
 use group::Group;
 
 /// Shorter session time-outs are refused: a member could not keep up its heartbeats.
@@ -36,10 +41,7 @@ const SESSION_MAX: Duration = Duration::from_mins(30);
 /// Members of all groups together, at most: each costs memory.
 const MEMBERS_MAX: usize = 20_000;
 
-/// The longest name of a group, bytes.
-const NAME_BYTES_MAX: usize = 249;
-
-/// All groups of this kind that have, or had, members since the start.
+/// All groups of this kind. An empty one keeps its protocol type and generation.
 #[derive(Debug)]
 pub(in crate::broker) struct Classic {
     groups: BTreeMap<Rc<str>, Group>,
@@ -55,6 +57,9 @@ pub(in crate::broker) struct Classic {
     ids: u64,
     /// Members of all groups.
     members: usize,
+    /// Memory of all groups.
+    bytes: usize,
+    pub(in crate::broker) changes: Changes,
 }
 
 impl Classic {
@@ -68,6 +73,8 @@ impl Classic {
             seed,
             ids: 0,
             members: 0,
+            bytes: 0,
+            changes: Changes::default(),
         }
     }
 
@@ -79,13 +86,6 @@ impl Classic {
     /// Whether answers wait for [`Classic::take_answers`].
     pub(in crate::broker) fn has_answers(&self) -> bool {
         !self.answers.is_empty()
-    }
-
-    /// How many members the group has.
-    pub(in crate::broker) fn members_of(&self, group: &str) -> usize {
-        self.groups
-            .get(group)
-            .map_or(0, |group| group.members.len())
     }
 
     /// Answers to parked requests that are known now.
@@ -122,7 +122,6 @@ impl Classic {
         membership: &Membership<'_>,
         mono: Duration,
     ) -> Result<(), GroupFault> {
-        let is_outsider = membership.generation < 0 && membership.member.is_empty();
         let Some(group) = self.groups.get_mut(membership.group) else {
             return if membership.generation < 0 {
                 Ok(())
@@ -130,7 +129,7 @@ impl Classic {
                 Err(GroupFault::IllegalGeneration)
             };
         };
-        if is_outsider && group.is_idle() {
+        if membership.generation < 0 && group.members.is_empty() {
             return Ok(());
         }
         group.check(membership)?.renew(mono);
@@ -155,7 +154,7 @@ impl Classic {
                 .ok_or(GroupFault::UnknownMember)?;
             if group.pending.remove(id).is_none() {
                 let id = group.resolve(id, instance)?;
-                group.remove(&id, &mut self.answers);
+                group.remove(&id, "it sent LeaveGroup", &mut self.answers);
                 has_left = true;
             }
             Ok(())
@@ -181,7 +180,7 @@ impl Classic {
     fn go_on(&mut self, name: &str, has_left: bool, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
             if has_left && matches!(group.state, GroupState::Assigning | GroupState::Stable) {
-                group.begin_joining(mono, &mut self.answers);
+                group.begin_joining("a member left", mono, &mut self.answers);
             }
             let is_over = group.joining_until.is_some_and(|until| until <= mono);
             group.complete_joining(is_over, mono, &mut self.answers);
@@ -210,7 +209,7 @@ impl Classic {
         self.next_deadline().is_some_and(|due| due <= mono)
     }
 
-    /// Notes when the group is to be looked at next, and drops one of which nothing is left.
+    /// Notes when the group is to be looked at next, stores its changes, and drops one that nobody ever joined.
     fn schedule(&mut self, name: &str) {
         let Some((name, group)) = self.groups.get_key_value(name) else {
             return;
@@ -233,32 +232,28 @@ impl Classic {
         let count = group.members.len() + group.pending.len();
         self.members += count;
         self.members -= std::mem::replace(&mut group.counted, count);
-        if group.is_idle() {
-            self.groups.remove(&name);
+        let bytes = group.bytes();
+        self.bytes += bytes;
+        self.bytes -= std::mem::replace(&mut group.counted_bytes, bytes);
+        group.store(&mut self.changes);
+        if group.generation == 0 {
+            self.delete_empty(&name);
         }
     }
 
-    /// The group, described; `None` where it has no members.
+    /// The group, described; `None` if it is not a classic group.
     pub(in crate::broker) fn describe(&self, group: &str) -> Option<GroupDescription> {
         self.groups.get(group).map(Group::describe)
     }
 
-    /// The first group whose name comes after that one, or the first of all.
-    pub(in crate::broker) fn after(&self, name: Option<&[u8]>) -> Option<&str> {
-        let text = name.unwrap_or_default().utf8_chunks().next();
-        // Names are text: none is between this beginning and a name that goes on with other bytes.
-        let begin = text.map_or("", |chunk| chunk.valid());
-        let names = self
+    /// The ids of the groups from `first` on.
+    pub(in crate::broker) fn ids_from<'a>(
+        &'a self,
+        first: &str,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        let groups = self
             .groups
-            .range::<str, _>((Bound::Included(begin), Bound::Unbounded));
-        let mut names = names.map(|(found, _)| &**found);
-        names.find(|found| name.is_none_or(|name| found.as_bytes() > name))
-    }
-
-    /// Groups with members: name, kind, state.
-    pub(in crate::broker) fn list(&self) -> impl Iterator<Item = (&Rc<str>, &Rc<str>, GroupState)> {
-        self.groups
-            .iter()
-            .map(|(name, group)| (name, &group.kind, group.state))
+            .range::<str, _>((Bound::Included(first), Bound::Unbounded));
+        groups.map(|(id, _)| &**id)
     }
 }

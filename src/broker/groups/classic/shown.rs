@@ -1,40 +1,63 @@
-//! Which member has a partition, for people who ask. Nothing is decided by it.
+//! The description of a classic group. Partitions are known only for groups of consumers.
 
-#![forbid(unsafe_code)]
-
-use crate::api::{GroupMember, quoted};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
 
 use super::Classic;
+use super::consumer_protocol::{CONSUMER, for_each_assigned, subscribed};
+use super::group::Group;
+use crate::api::{GroupKind, GroupMember, GroupState, GroupSummary};
+use crate::broker::groups::view::{GroupView, owner_name};
+use crate::storage::data_dir::TopicUuid;
 
 impl Classic {
-    /// The member that was assigned the partition: its client and where that is. Only assignments in the form that Kafka's consumers have are
-    /// understood.
-    pub(in crate::broker) fn owner_of(
-        &self,
+    pub(in crate::broker) fn view<'a>(
+        &'a self,
         group: &str,
-        topic: &str,
-        partition: u32,
-    ) -> Option<String> {
-        let mut members = self.groups.get(group)?.members.values();
-        let owner = members.find(|member| {
-            has_partition(&member.assignment, topic, partition).unwrap_or_default()
-        })?;
-        Some(format!(
-            "{}@{}",
-            quoted(owner.client.as_bytes()),
-            owner.host
-        ))
+    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+        Some(Box::new(self.groups.get(group)?))
+    }
+}
+
+impl Group {
+    /// Rebuilds `owners` from the members' assignments.
+    pub(super) fn index_owners(&mut self) {
+        self.owners.clear();
+        if *self.kind != *CONSUMER {
+            return;
+        }
+        for (id, member) in &self.members {
+            for_each_assigned(&member.assignment, |topic, number| {
+                self.owners
+                    .entry(topic.into())
+                    .or_default()
+                    .insert(number, Rc::clone(id));
+            });
+        }
+    }
+}
+
+impl<'a> GroupView<'a> for &'a Group {
+    fn summary(&self) -> GroupSummary<'a> {
+        GroupSummary {
+            kind: GroupKind::Classic,
+            state: self.state,
+            protocol_type: &self.kind,
+            assignor: &self.protocol,
+            members: self.members.len(),
+        }
     }
 
-    /// The members of a group, each with its partitions.
-    pub(in crate::broker) fn members(&self, group: &str) -> Vec<GroupMember> {
-        let members = self.groups.get(group).into_iter();
-        let members = members.flat_map(|group| &group.members);
-        let shown = members.map(|(id, member)| {
+    fn members(&self) -> Vec<GroupMember> {
+        let members = self.members.iter().map(|(id, member)| {
             let mut partitions = Vec::new();
-            any_partition(&member.assignment, |topic, number| {
-                partitions.push((String::from_utf8_lossy(topic).into(), number));
-                false
+            for_each_assigned(&member.assignment, |topic, number| {
+                partitions.extend(
+                    self.owners
+                        .get_key_value(topic)
+                        .map(|(topic, _)| (Rc::clone(topic), number)),
+                );
             });
             GroupMember {
                 name: id.to_string(),
@@ -43,51 +66,30 @@ impl Classic {
                 partitions,
             }
         });
-        shown.collect()
+        members.collect()
     }
-}
 
-/// Whether an assignment names the partition; `None` where its bytes end too early.
-fn has_partition(assignment: &[u8], topic: &str, partition: u32) -> Option<bool> {
-    any_partition(assignment, |name, number| {
-        number == partition && name == topic.as_bytes()
-    })
-}
+    fn topics(&self) -> Vec<&'a str> {
+        self.owners.keys().map(|topic| &**topic).collect()
+    }
 
-/// Whether `is_wanted` is true of a partition of an assignment; `None` where its bytes end too early. It is a version, then topics, each with its
-/// partitions.
-fn any_partition(assignment: &[u8], mut is_wanted: impl FnMut(&[u8], u32) -> bool) -> Option<bool> {
-    let mut rest = assignment.get(2..)?;
-    for _ in 0..take_number(&mut rest)? {
-        let (len, after) = rest.split_first_chunk::<2>()?;
-        let (name, after) = after.split_at_checked(usize::from(u16::from_be_bytes(*len)))?;
-        rest = after;
-        for _ in 0..take_number(&mut rest)? {
-            if is_wanted(name, take_number(&mut rest)?) {
-                return Some(true);
-            }
+    fn subscribed(&self) -> Option<BTreeSet<&'a str>> {
+        if *self.kind != *CONSUMER && self.state != GroupState::Empty {
+            return None;
         }
+        let mut topics = BTreeSet::new();
+        for (_, metadata) in self.members.values().flat_map(|member| &member.protocols) {
+            topics.extend(subscribed(metadata)?);
+        }
+        Some(topics)
     }
-    Some(false)
-}
 
-fn take_number(rest: &mut &[u8]) -> Option<u32> {
-    let (number, after) = rest.split_first_chunk::<4>()?;
-    *rest = after;
-    Some(u32::from_be_bytes(*number))
-}
+    fn owner(&self, (topic, _): (&str, TopicUuid), partition: u32) -> Option<String> {
+        let member = self.members.get(self.owners.get(topic)?.get(&partition)?)?;
+        Some(owner_name(&member.client, &member.host))
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_assignment_names_its_partitions() {
-        let assignment = b"\0\x01\0\0\0\x01\0\x01t\0\0\0\x02\0\0\0\x03\0\0\0\x05\xff\xff\xff\xff";
-        assert_eq!(has_partition(assignment, "t", 5), Some(true));
-        assert_eq!(has_partition(assignment, "t", 4), Some(false));
-        assert_eq!(has_partition(assignment, "u", 5), Some(false));
-        assert_eq!(has_partition(&assignment[..12], "t", 5), None);
-        assert_eq!(has_partition(b"", "t", 5), None);
+    fn empty_since(&self) -> Option<Duration> {
+        self.is_idle().then_some(self.empty_since)
     }
 }

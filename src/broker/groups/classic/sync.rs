@@ -22,6 +22,9 @@ impl Classic {
         assignments: &[(&str, &[u8])],
         mono: Duration,
     ) -> Option<Result<Rc<[u8]>, GroupFault>> {
+        if let Err(fault) = self.check_sync_room(membership.group, assignments) {
+            return Some(Err(fault));
+        }
         let Some(group) = self.groups.get_mut(membership.group) else {
             return Some(Err(GroupFault::UnknownMember));
         };
@@ -69,6 +72,7 @@ impl Classic {
             }
             group.state = GroupState::Stable;
             group.joining_until = None;
+            group.index_owners();
         }
         self.schedule(membership.group);
         None

@@ -313,8 +313,8 @@ fn a_member_is_shown_with_the_partitions_that_it_was_assigned() {
         host: "127.0.0.1".to_owned(),
         partitions: vec![("t".into(), 3), ("t".into(), 5)],
     };
-    assert_eq!(rig.classic.members("g"), [shown]);
-    assert!(rig.classic.members("h").is_empty());
+    assert_eq!(rig.classic.view("g").unwrap().members(), [shown]);
+    assert!(rig.classic.view("h").is_none());
 }
 
 #[test]

@@ -72,6 +72,11 @@ impl Forgotten {
         keys.collect()
     }
 
+    /// Takes out all keys, due or not.
+    pub(in crate::broker) fn take_all(&mut self) -> Vec<ForgottenKey> {
+        self.take(usize::MAX, Duration::MAX)
+    }
+
     /// Puts a key back whose null value could not be written.
     pub(in crate::broker) fn retry(&mut self, (topic, key): ForgottenKey, mono: Duration) {
         self.insert(&topic, key);

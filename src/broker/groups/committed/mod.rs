@@ -57,6 +57,8 @@ struct Entry {
     commit: Option<Commit>,
     /// Its place among the commits that the next flush writes.
     pending: Option<usize>,
+    /// When `commit` was stored, by the wall clock.
+    committed_ms: i64,
 }
 
 /// The offsets of one group. No topic is without any.
@@ -115,11 +117,6 @@ impl Committed {
                 Some((&**topic, partition, commit))
             })
         })
-    }
-
-    /// The names of all groups with offsets, in their order.
-    pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = &Rc<[u8]>> {
-        self.groups.keys()
     }
 
     /// How many groups have offsets.
@@ -197,6 +194,13 @@ impl Committed {
     /// The place of a partition's commit among those that the next flush writes.
     pub(in crate::broker) fn pending(&self, place: Place<'_>) -> Option<usize> {
         self.entry(place)?.pending
+    }
+
+    /// The groups of the commits that wait for the next flush.
+    pub(in crate::broker) fn pending_groups(&self) -> impl Iterator<Item = &[u8]> {
+        self.pending
+            .iter()
+            .filter_map(|pending| Some(pending.place()?.group))
     }
 
     /// Whether commits wait for the next flush.
@@ -277,6 +281,7 @@ impl Committed {
         let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
         let added = length(&commit);
         let (.., entry) = self.entry_or_new(place);
+        entry.committed_ms = at_ms;
         let before = entry.commit.replace(commit);
         self.metadata_bytes += added;
         self.metadata_bytes -= before.as_ref().map_or(0, length);
@@ -288,7 +293,7 @@ impl Committed {
             .remove(place.topic, || offset_record::key(place));
     }
 
-    /// Compares each offset with the end of its log, which `end_of` tells. An offset beyond the end goes back to it, and the next flush
+    /// Compares each offset with the end of its log, which `end_of` tells. An offset whose log lost its end goes back to it, and the next flush
     /// writes that; one without a log is forgotten. Returns the number of offsets.
     pub(in crate::broker) fn compare(
         &mut self,
@@ -299,7 +304,11 @@ impl Committed {
             for (topic, partitions) in &offsets.topics {
                 for (&partition, entry) in partitions {
                     let end = end_of(topic, partition);
-                    let offset = entry.commit.as_ref().map(|commit| commit.offset);
+                    let offset = entry
+                        .commit
+                        .as_ref()
+                        .filter(|commit| !commit.is_ahead)
+                        .map(|commit| commit.offset);
                     if end.is_none_or(|end| offset.is_some_and(|offset| offset > end)) {
                         wrong.push((Rc::clone(group), Rc::clone(topic), partition, end));
                     }

@@ -36,6 +36,8 @@ pub(in crate::broker) struct Place<'a> {
 pub(in crate::broker) struct Commit {
     /// The next offset to be read.
     pub(in crate::broker) offset: i64,
+    /// Whether it was beyond the end of the log when it was committed, so that this is no sign of a loss. Written as a leading `+`.
+    pub(in crate::broker) is_ahead: bool,
     /// The offset that was committed before the log lost its end, until a consumer is told.
     pub(in crate::broker) lost: Option<i64>,
     /// The epoch of the partition's leader, as the client gave it.
@@ -73,7 +75,11 @@ pub(in crate::broker) fn parse_key(key: &[u8]) -> Option<(Cow<'_, [u8]>, &str, u
 /// The value of an offset.
 pub(in crate::broker) fn value(commit: &Commit) -> String {
     let parts = [
-        Some(commit.offset.to_string()),
+        Some(format!(
+            "{}{}",
+            if commit.is_ahead { "+" } else { "" },
+            commit.offset
+        )),
         commit.lost.map(|lost| format!("lost={lost}")),
         commit.leader_epoch.map(|epoch| format!("epoch={epoch}")),
         commit
@@ -89,6 +95,7 @@ pub(in crate::broker) fn parse_value(value: &[u8]) -> Option<Commit> {
     let text = std::str::from_utf8(value).ok()?;
     let (offset, mut rest) = split_word(text);
     let mut commit = Commit::at(offset.parse().ok()?);
+    commit.is_ahead = offset.starts_with('+');
     while let Some(words) = rest {
         if let Some(metadata) = words.strip_prefix("metadata=") {
             commit.metadata = Some(metadata.into());
@@ -154,6 +161,7 @@ mod tests {
     fn values_are_text_and_read_back() {
         let all = Commit {
             offset: 50,
+            is_ahead: true,
             lost: Some(100),
             leader_epoch: Some(3),
             metadata: Some("from host=a  epoch=9\n".into()),
@@ -165,7 +173,7 @@ mod tests {
         for (commit, written) in [
             (Commit::at(42), "42"),
             (lost, "50 lost=100"),
-            (all, "50 lost=100 epoch=3 metadata=from host=a  epoch=9\n"),
+            (all, "+50 lost=100 epoch=3 metadata=from host=a  epoch=9\n"),
         ] {
             assert_eq!(value(&commit), written);
             assert_eq!(parse_value(written.as_bytes()), Some(commit));

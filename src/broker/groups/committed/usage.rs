@@ -2,18 +2,32 @@
 
 #![forbid(unsafe_code)]
 
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::rc::Rc;
 
 use super::Committed;
 use crate::broker::groups::committed::offset_record::{self, Commit, Place};
 
 impl Committed {
-    /// The first group with offsets whose name comes after that one, or the first of all.
-    pub(in crate::broker) fn after(&self, name: Option<&[u8]>) -> Option<&Rc<[u8]>> {
-        let from = name.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut groups = self.groups.range::<[u8], _>((from, Bound::Unbounded));
-        groups.next().map(|(name, _)| name)
+    /// The group's offsets that were committed at a time for which `is_old` holds.
+    pub(in crate::broker) fn older(
+        &self,
+        group: &[u8],
+        is_old: impl Fn(i64) -> bool,
+    ) -> Vec<(Rc<str>, u32)> {
+        let mut found = Vec::new();
+        for (topic, entries) in self
+            .groups
+            .get(group)
+            .into_iter()
+            .flat_map(|offsets| &offsets.topics)
+        {
+            let old = entries
+                .iter()
+                .filter(|(_, entry)| entry.pending.is_none() && is_old(entry.committed_ms));
+            found.extend(old.map(|(&partition, _)| (Rc::clone(topic), partition)));
+        }
+        found
     }
 
     /// A topic has new partitions. The groups that have offsets in it begin at their first records, whatever their members ask for: those may be away while
@@ -75,14 +89,20 @@ impl Committed {
             if offsets.used_ms.saturating_sub(offsets.noted_ms) <= slack_ms {
                 continue;
             }
-            let first = offsets.topics.iter().find_map(|(topic, partitions)| {
-                let mut entries = partitions.iter();
-                entries.find_map(|(&partition, entry)| {
-                    let commit = entry.commit.clone().filter(|_| entry.pending.is_none())?;
-                    Some((Rc::clone(topic), partition, commit))
-                })
+            // The newest, so that offsets of topics that the group no longer reads still expire.
+            let entries = offsets.topics.iter().flat_map(|(topic, entries)| {
+                entries
+                    .iter()
+                    .map(move |(&number, entry)| (topic, number, entry))
             });
-            behind.extend(first.map(|first| (Rc::clone(group), first)));
+            let newest = entries
+                .filter(|(.., entry)| entry.pending.is_none())
+                .min_by_key(|(.., entry)| std::cmp::Reverse(entry.committed_ms));
+            if let Some((topic, number, entry)) = newest
+                && let Some(commit) = entry.commit.clone()
+            {
+                behind.push((Rc::clone(group), (Rc::clone(topic), number, commit)));
+            }
         }
         for (group, (topic, partition, commit)) in behind {
             let place = Place {

@@ -189,6 +189,21 @@ impl Member {
             .ok()
     }
 
+    /// Its address without the port.
+    pub(super) fn host(&self) -> &str {
+        self.name
+            .rsplit_once(':')
+            .map_or(&self.name, |(host, _)| host)
+    }
+
+    /// Acknowledges what was skipped in the partition at that place, unless records before it await an ACK. Returns whether it did.
+    pub(in crate::broker) fn acknowledge_gap(&mut self, place: usize) -> bool {
+        let held = self.held.get_mut(place);
+        let held = held.filter(|held| held.unacked.len() == 0 && !held.is_contested);
+        held.map(|held| held.acked = held.position.unwrap_or(held.acked))
+            .is_some()
+    }
+
     /// The keys of its partitions.
     pub(in crate::broker) fn keys(&self) -> Vec<PartitionKey> {
         self.held.iter().map(|held| held.key).collect()
@@ -321,8 +336,10 @@ impl Member {
         if below <= held.acked && !is_contested {
             return Acknowledged::Nothing;
         }
-        held.acked = below;
-        Acknowledged::Commit(below)
+        // The last ACK includes the offsets without records that follow it, so that the lag reaches 0.
+        let is_last = done > 0 && held.unacked.len() == 0;
+        held.acked = held.position.filter(|_| is_last).unwrap_or(below);
+        Acknowledged::Commit(held.acked)
     }
 
     /// Something else was committed: the next ACK wins over it.

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use crate::api::{AckMode, ConnectionId, Consume, PartitionKey, StartAt};
 
 use crate::broker::groups::line::underway::Sent;
-use crate::broker::groups::ownership::{Assignor, Move};
-use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, SubscriptionId};
+use crate::broker::groups::ownership::Assignor;
+use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, SubscriptionId, events};
 
 impl Groups {
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.
@@ -31,6 +31,7 @@ impl Groups {
         let name = self.names.get(&connection).cloned().unwrap_or_default();
         self.joined += 1;
         let member = Member::new(ConsumeId(self.joined), id, name, consume);
+        events::joined(&subscription.group, &member.name, member.host());
         self.members.insert(connection, member);
     }
 
@@ -52,6 +53,12 @@ impl Groups {
         }
         let subscription = self.subscriptions.get_mut(id.0)?;
         subscription.members.retain(|other| *other != connection);
+        let reason = match how {
+            Leave::Stopped => "its CONSUME ended",
+            Leave::Gone => "its connection closed",
+            Leave::TimedOut => "it sent no ACK within ack_wait",
+        };
+        events::left(&subscription.group, &member.name, reason);
         // Its start was decided when it came, and may not be committed: the disk was full, say.
         let has_start = member.from == StartAt::Latest;
         for held in &member.held {
@@ -91,12 +98,14 @@ impl Groups {
         &mut self,
         id: SubscriptionId,
         keys: &[PartitionKey],
+        reason: &str,
         turn: u64,
     ) -> Vec<ConnectionId> {
         let Some(subscription) = self.subscriptions.get_mut(id.0) else {
             return Vec::new();
         };
         subscription.parts.resize_with(keys.len(), Part::default);
+        events::rebalancing(&subscription.group, subscription.members.len(), reason);
         let ownership = &mut subscription.ownership;
         let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
         for connection in &subscription.members {
@@ -106,28 +115,23 @@ impl Groups {
         }
         let mut changed = BTreeSet::new();
         let mut sent: Vec<(u32, (ConnectionId, ConsumeId), Sent)> = Vec::new();
-        for Move {
-            partition,
-            from,
-            to,
-        } in ownership.assign(Assignor::Uniform)
-        {
-            let ((), number) = partition;
+        for moved in ownership.assign(Assignor::Uniform) {
+            let ((), number) = moved.partition;
             let index = number as usize;
             let Some((part, key)) = subscription.parts.get_mut(index).zip(keys.get(index)) else {
                 continue;
             };
-            if let Some((_, before)) = from
+            if let Some((_, before)) = moved.from
                 && let Some(member) = self.members.get_mut(&before)
             {
                 let whose = (before, member.id);
                 sent.extend(member.release(number).map(|sent| (number, whose, sent)));
                 changed.insert(before);
             }
-            if let Some((_, owner)) = to
+            if let Some((_, owner)) = moved.to
                 && let Some(member) = self.members.get_mut(&owner)
             {
-                if !ownership.hold((member.id, owner), partition, 0) {
+                if !ownership.hold((member.id, owner), moved.partition, 0) {
                     // It goes on with the partition as if it had never lost it.
                     let records = (owner, member.id, number);
                     if self.underway.remove(&records).is_some() {

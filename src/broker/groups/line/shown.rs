@@ -5,19 +5,63 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;
+use std::time::Duration;
 
-use crate::api::GroupMember;
+use crate::api::{DescribedMember, GroupKind, GroupMember, GroupState, GroupSummary};
 
-use crate::broker::groups::{Groups, Subscription};
+use crate::broker::groups::classic::consumer_protocol::{CONSUMER, encode};
+use crate::broker::groups::view::GroupView;
+use crate::broker::groups::{Groups, Member, Subscription};
+use crate::storage::data_dir::TopicUuid;
 
 impl Groups {
-    /// The first group whose name comes after that one, or the first of all.
-    pub(in crate::broker) fn after(&self, name: Option<&[u8]>) -> Option<&Rc<[u8]>> {
-        let from = name.map_or(Bound::Unbounded, Bound::Excluded);
-        let consuming = self.by_name.range::<[u8], _>((from, Bound::Unbounded));
-        let consuming = consuming.map(|(name, _)| name).next();
-        let committed = self.committed.after(name);
-        consuming.into_iter().chain(committed).min()
+    /// The first id from `first` on of a group that has offsets or was consumed in.
+    pub(in crate::broker) fn first_from(&self, first: &[u8]) -> Option<&[u8]> {
+        let mut consumed = self
+            .by_name
+            .range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
+        let consumed = consumed.next().map(|(name, _)| &**name);
+        consumed
+            .into_iter()
+            .chain(self.committed.groups_from(first).next())
+            .min()
+    }
+
+    /// The group, if connections CONSUME in it.
+    pub(in crate::broker) fn view<'a>(
+        &'a self,
+        group: &[u8],
+    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+        let (name, _) = self
+            .by_name
+            .get_key_value(group)
+            .filter(|_| self.has_consumers(group))?;
+        Some(Box::new(LineView { groups: self, name }))
+    }
+
+    /// The members as Kafka's admin clients expect consumers to look.
+    pub(in crate::broker) fn described_members(&self, group: &[u8]) -> Vec<DescribedMember> {
+        let members = self.members_in(group).map(|(topic, member)| {
+            let partitions: Vec<u32> = member.held.iter().map(|held| held.number).collect();
+            let (metadata, assignment) = encode(topic, &partitions);
+            DescribedMember {
+                id: (*member.name).into(),
+                instance: None,
+                client: "CONSUME".into(),
+                host: member.host().into(),
+                metadata: metadata.into(),
+                assignment: assignment.into(),
+            }
+        });
+        members.collect()
+    }
+
+    /// The members of a group, each with its topic.
+    fn members_in(&self, group: &[u8]) -> impl Iterator<Item = (&Rc<str>, &Member)> {
+        self.subscriptions_of(group).flat_map(|subscription| {
+            let members = subscription.members.iter();
+            members.filter_map(|id| Some((&subscription.topic, self.members.get(id)?)))
+        })
     }
 
     /// The topics in which a group has consumers or committed offsets, in order.
@@ -28,36 +72,64 @@ impl Groups {
         consumed.chain(self.committed.topics(group)).collect()
     }
 
-    /// The members of a group, each with its partitions.
-    pub(in crate::broker) fn members(&self, group: &[u8]) -> Vec<GroupMember> {
-        let mut members = Vec::new();
-        for subscription in self.subscriptions_of(group) {
-            for member in subscription
-                .members
-                .iter()
-                .filter_map(|id| self.members.get(id))
-            {
-                let host = member
-                    .name
-                    .rsplit_once(':')
-                    .map_or(&*member.name, |(host, _)| host);
-                let held = member.held.iter();
-                members.push(GroupMember {
-                    name: member.name.to_string(),
-                    client: None,
-                    host: host.to_owned(),
-                    partitions: held
-                        .map(|held| (Rc::clone(&subscription.topic), held.number))
-                        .collect(),
-                });
-            }
-        }
-        members
-    }
-
     fn subscriptions_of(&self, group: &[u8]) -> impl Iterator<Item = &Subscription> {
         let subscriptions = self.by_name.get(group).into_iter();
         let subscriptions = subscriptions.flat_map(|group| group.subscriptions.values());
         subscriptions.filter_map(|id| self.get(*id))
+    }
+}
+
+struct LineView<'a> {
+    groups: &'a Groups,
+    name: &'a [u8],
+}
+
+impl<'a> GroupView<'a> for LineView<'a> {
+    fn summary(&self) -> GroupSummary<'a> {
+        GroupSummary {
+            kind: GroupKind::Line,
+            state: GroupState::Stable,
+            protocol_type: CONSUMER,
+            assignor: "",
+            members: self.groups.members_in(self.name).count(),
+        }
+    }
+
+    fn members(&self) -> Vec<GroupMember> {
+        let members = self
+            .groups
+            .members_in(self.name)
+            .map(|(topic, member)| GroupMember {
+                name: member.name.to_string(),
+                client: None,
+                host: member.host().to_owned(),
+                partitions: member
+                    .held
+                    .iter()
+                    .map(|held| (Rc::clone(topic), held.number))
+                    .collect(),
+            });
+        members.collect()
+    }
+
+    fn topics(&self) -> Vec<&'a str> {
+        self.groups
+            .members_in(self.name)
+            .map(|(topic, _)| &**topic)
+            .collect()
+    }
+
+    fn subscribed(&self) -> Option<BTreeSet<&'a str>> {
+        Some(self.topics().into_iter().collect())
+    }
+
+    fn owner(&self, (topic, _): (&str, TopicUuid), partition: u32) -> Option<String> {
+        self.groups
+            .owner_name(self.groups.find(self.name, topic)?, partition)
+            .map(Into::into)
+    }
+
+    fn empty_since(&self) -> Option<Duration> {
+        None
     }
 }

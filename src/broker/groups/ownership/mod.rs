@@ -11,6 +11,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use assignor::Assignor;
 
+/// The work of assigning, for each partition and member.
+const ASSIGN_COST: usize = 500;
+
 /// A partition whose target changed.
 #[derive(Debug)]
 pub(super) struct Move<M, T> {
@@ -73,6 +76,7 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
     pub(super) fn assign(&mut self, assignor: Assignor) -> Vec<Move<M, T>> {
         let targets = assignor.assign(&self.members, &self.targets);
         let partitions: BTreeSet<_> = targets.keys().chain(self.targets.keys()).copied().collect();
+        crate::work::charge((partitions.len() + self.members.len()) * ASSIGN_COST);
         let mut moves = Vec::new();
         for partition in partitions {
             let (from, to) = (self.target(partition), targets.get(&partition).copied());

@@ -7,6 +7,7 @@
 pub(crate) mod admin;
 pub(crate) mod cluster;
 pub(crate) mod configs;
+pub(crate) mod consumer_groups;
 pub(crate) mod groups;
 pub(crate) mod offsets;
 pub(crate) mod produce_fetch;

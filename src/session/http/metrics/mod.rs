@@ -104,7 +104,12 @@ impl Scrape {
         write_stats(stats, &mut begun);
         write_times(caller.times(), &mut begun);
         let partitions = stats.get("partitions").copied().unwrap_or_default();
-        write_omitted(limits, partitions, caller.commit_counts(), &mut begun);
+        write_omitted(
+            limits,
+            partitions,
+            caller.lag_counts(limits.commits),
+            &mut begun,
+        );
         process::write(caller.started().wall_ms, &mut begun);
         Self {
             begun,
@@ -204,7 +209,8 @@ impl Place {
             std::mem::take(&mut self.topic),
         );
         let mut written = 0;
-        let commits = caller.commits_from(&group, &topic, self.partition);
+        let commits =
+            caller.commits_from(&group, &topic, self.partition, metric.name == names::LAG);
         for commit in commits.take(wanted) {
             let mut digits = itoa::Buffer::new();
             let labels = [

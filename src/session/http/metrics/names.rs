@@ -226,6 +226,9 @@ pub(super) const PARTITIONS: &[Metric<OfPartition>] = &[
     ),
 ];
 
+/// This one of [`COMMITS`] also has series for partitions without a committed offset.
+pub(super) const LAG: &str = "mini_broker_group_lag_records";
+
 /// What a metric shows of an offset that a group has committed.
 pub(super) type OfCommit = fn(&CommitFigures<'_>) -> i128;
 
@@ -233,8 +236,8 @@ pub(super) type OfCommit = fn(&CommitFigures<'_>) -> i128;
 pub(super) const COMMITS: &[Metric<OfCommit>] = &[
     gauge(
         |commit| commit.lag.into(),
-        "mini_broker_group_lag_records",
-        "Offsets between the group's committed offset and the end of the partition.",
+        LAG,
+        "Offsets between the group's committed offset, or else the log start, and the end of the partition.",
     ),
     gauge(
         |commit| commit.offset.into(),
@@ -243,7 +246,7 @@ pub(super) const COMMITS: &[Metric<OfCommit>] = &[
     ),
 ];
 
-/// The metric that has a series for each group with committed offsets, labelled with `group`.
+/// The metric that has a series for each group, labelled with `group`.
 pub(super) const MEMBERS: Metric<()> =
     gauge((), "mini_broker_group_members", "Consumers in the group.");
 

@@ -1,0 +1,134 @@
+//! The kinds of groups, and the requests of members whose partitions the broker assigns.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::{GroupState, HeartbeatFault};
+
+/// The protocol that the members of a group use. Kinds do not mix, and all share one namespace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum GroupKind {
+    /// No membership: clients only commit offsets, or the last CONSUME has ended.
+    Simple,
+    /// CONSUME.
+    Line,
+    /// Kafka's `JoinGroup` and `SyncGroup`.
+    Classic,
+    /// Kafka's `ConsumerGroupHeartbeat` (KIP-848).
+    Consumer,
+}
+
+impl GroupKind {
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Simple => "simple",
+            Self::Line => "line",
+            Self::Classic => "classic",
+            Self::Consumer => "consumer",
+        }
+    }
+}
+
+/// A group of any kind.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct GroupSummary<'a> {
+    pub(crate) kind: GroupKind,
+    /// In a consumer group, `Joining` means that no target assignment is computed yet, and `Assigning` that members are reconciling.
+    pub(crate) state: GroupState,
+    /// Kafka's protocol type, such as `consumer` or `connect`; empty for a simple group.
+    pub(crate) protocol_type: &'a str,
+    /// Empty if none is chosen.
+    pub(crate) assignor: &'a str,
+    pub(crate) members: usize,
+}
+
+impl GroupSummary<'_> {
+    /// The state in the text protocol and on the page.
+    pub(crate) fn state_name(&self) -> &'static str {
+        match (self.kind, self.state) {
+            (GroupKind::Consumer, GroupState::Joining) => "assigning",
+            (GroupKind::Consumer, GroupState::Assigning) => "reconciling",
+            (_, state) => state.word(),
+        }
+    }
+}
+
+/// Partitions, by topic id and number.
+pub(crate) type PartitionSet = BTreeSet<([u8; 16], u32)>;
+
+/// A heartbeat. `None` means unchanged.
+#[derive(Debug, Default)]
+pub(crate) struct Heartbeat<'a> {
+    pub(crate) group: &'a str,
+    /// Empty if the broker is to choose the id of a joining member.
+    pub(crate) member: &'a str,
+    pub(crate) epoch: i32,
+    pub(crate) instance: Option<&'a str>,
+    pub(crate) rack: Option<&'a str>,
+    pub(crate) client: &'a str,
+    pub(crate) host: &'a str,
+    pub(crate) rebalance_timeout_ms: Option<u32>,
+    pub(crate) topics: Option<&'a [&'a str]>,
+    /// An empty one removes the regex.
+    pub(crate) regex: Option<&'a str>,
+    pub(crate) assignor: Option<&'a str>,
+    pub(crate) owned: Option<PartitionSet>,
+}
+
+impl Heartbeat<'_> {
+    /// The epoch with which a member joins or rejoins.
+    pub(crate) const JOIN: i32 = 0;
+    /// The epoch with which a member leaves.
+    pub(crate) const LEAVE: i32 = -1;
+    /// The epoch with which a static member leaves its partitions to a successor.
+    pub(crate) const LEAVE_STATIC: i32 = -2;
+}
+
+/// The response to a heartbeat.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct HeartbeatReply {
+    pub(crate) member: Rc<str>,
+    pub(crate) epoch: i32,
+    pub(crate) interval: Duration,
+    /// `None` if the member knows it.
+    pub(crate) assignment: Option<PartitionSet>,
+}
+
+/// A result whose error has a message for the client.
+pub(crate) type HeartbeatResult<T> = Result<T, (HeartbeatFault, String)>;
+
+/// What a member has said about itself in its heartbeats.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub(crate) struct MemberProfile {
+    pub(crate) instance: Option<String>,
+    pub(crate) rack: Option<String>,
+    pub(crate) client: String,
+    pub(crate) host: String,
+    pub(crate) rebalance_timeout_ms: u32,
+    pub(crate) topics: BTreeSet<String>,
+    /// Empty for none.
+    pub(crate) regex: String,
+    pub(crate) assignor: Option<String>,
+}
+
+/// A group of heartbeating members in full.
+#[derive(Debug)]
+pub(crate) struct GroupDetails<'a> {
+    pub(crate) summary: GroupSummary<'a>,
+    pub(crate) epoch: i32,
+    pub(crate) assignment_epoch: i32,
+    /// The names of the assigned topics, by id.
+    pub(crate) topics: &'a std::collections::BTreeMap<[u8; 16], Rc<str>>,
+    pub(crate) members: Vec<MemberDetails<'a>>,
+}
+
+/// A member in [`GroupDetails`].
+#[derive(Debug)]
+pub(crate) struct MemberDetails<'a> {
+    pub(crate) id: &'a str,
+    pub(crate) epoch: i32,
+    pub(crate) profile: &'a MemberProfile,
+    pub(crate) assignment: PartitionSet,
+    pub(crate) target: PartitionSet,
+}

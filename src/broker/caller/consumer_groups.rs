@@ -1,0 +1,128 @@
+//! Groups of Kafka's consumer protocol, and group configs.
+
+use std::collections::BTreeSet;
+
+use super::Caller;
+use crate::api::{
+    Code, GroupDetails, GroupFault, Heartbeat, HeartbeatFault, HeartbeatReply, Membership,
+    RequestError, ResourceType, quoted,
+};
+use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
+use crate::auth::Resource::{Group, Topic};
+use crate::broker::configs::Setting;
+use crate::broker::groups::check_name;
+use crate::fs::Fs;
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn consumer_heartbeat(
+        &mut self,
+        request: Heartbeat<'_>,
+    ) -> Result<HeartbeatReply, RequestError> {
+        let (now, group) = (self.now(), Group(request.group.as_bytes()));
+        let broker = self.view(Read, group)?;
+        for topic in request.topics.unwrap_or_default() {
+            self.check(Describe, Topic(topic.as_bytes()))?;
+        }
+        let mut hidden = BTreeSet::new();
+        if broker
+            .groups
+            .heartbeat
+            .may_match_regex(&request, &broker.topics, now.mono)
+        {
+            let names = broker.topics.iter().map(|topic| &topic.name);
+            hidden.extend(
+                names
+                    .filter(|name| !self.sees(Topic(name.as_bytes())))
+                    .cloned(),
+            );
+        }
+        let reply = self
+            .authorize(Read, group)?
+            .consumer_heartbeat(request, &hidden, now);
+        reply.map_err(|(fault, message)| RequestError::new(Code::Heartbeat(fault), message))
+    }
+
+    pub(crate) fn describe_consumer_group(
+        &self,
+        group: &str,
+    ) -> Result<GroupDetails<'_>, RequestError> {
+        let broker = self.view(Describe, Group(group.as_bytes()))?;
+        let details = broker.groups.heartbeat.details(group).ok_or_else(|| {
+            let message = format!(
+                "there is no group {} of type consumer",
+                quoted(group.as_bytes())
+            );
+            RequestError::new(Code::Group(GroupFault::UnknownGroup), message)
+        })?;
+        if !details
+            .topics
+            .values()
+            .all(|topic| self.sees(Topic(topic.as_bytes())))
+        {
+            let message = "the group reads topics that you may not describe";
+            return Err(RequestError::new(
+                Code::NotAuthorized(ResourceType::Topic),
+                message,
+            ));
+        }
+        Ok(details)
+    }
+
+    pub(crate) fn is_consumer_group(&self, group: &str) -> bool {
+        self.if_visible(Group(group.as_bytes()))
+            .is_some_and(|broker| broker.groups.heartbeat.contains(group))
+    }
+
+    /// A member of a consumer group needs its current epoch to fetch offsets. Other clients need none.
+    pub(crate) fn check_offset_fetch(
+        &self,
+        group: &str,
+        member: Option<&str>,
+        epoch: i32,
+    ) -> Result<(), RequestError> {
+        let broker = self.view(Describe, Group(group.as_bytes()))?;
+        broker.check_commits()?;
+        let membership = Membership {
+            group,
+            member: member.unwrap_or_default(),
+            instance: None,
+            generation: epoch,
+        };
+        match broker.groups.heartbeat.check_epoch(&membership) {
+            _ if membership.member.is_empty() && epoch < 0 => Ok(()),
+            Some(Err(GroupFault::IllegalGeneration)) => Err(RequestError::new(
+                Code::Heartbeat(HeartbeatFault::StaleEpoch),
+                "",
+            )),
+            checked => Ok(checked.unwrap_or(Ok(()))?),
+        }
+    }
+
+    pub(crate) fn group_settings(&self, group: &str) -> Result<Vec<Setting>, RequestError> {
+        let broker = self.view(DescribeConfigs, Group(group.as_bytes()))?;
+        broker.check_commits()?;
+        check_name(group.as_bytes())?;
+        Ok(broker.groups.configs.settings(group))
+    }
+
+    /// The groups that have configs of their own.
+    pub(crate) fn configured_groups(&self) -> impl Iterator<Item = &str> {
+        self.visible(
+            |broker| broker.groups.configs.groups(),
+            |id| Group(id.as_bytes()),
+        )
+    }
+
+    /// A value of `default` removes an override.
+    pub(crate) fn alter_group_configs(
+        &mut self,
+        group: &str,
+        changes: &[(&str, &str)],
+        validate_only: bool,
+    ) -> Result<(), RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize_change(AlterConfigs, Group(group.as_bytes()))?
+            .alter_group_configs(group, changes, validate_only, now)?)
+    }
+}

@@ -1,0 +1,74 @@
+//! When groups and their offsets expire.
+
+use crate::api::{GroupState, Now, quoted};
+use crate::broker::Broker;
+use crate::broker::configs::Config;
+use crate::broker::groups::EMPTY_GROUP_RETENTION;
+use crate::broker::groups::committed::offset_record::Place;
+use crate::fs::Fs;
+
+impl<F: Fs> Broker<F> {
+    /// Deletes the groups and offsets that nobody uses any more.
+    pub(in crate::broker) fn expire_groups(&mut self, now: Now) {
+        let retention_ms = self.note_members(now);
+        let context = std::rc::Rc::clone(&self.context);
+        let age_ms = |time| context.age_ms(time, now.wall_ms, retention_ms);
+        for name in self.groups.expire(retention_ms, now.mono, age_ms) {
+            log::info!(
+                "forgot group={}, unused for minutes={}",
+                quoted(&name),
+                retention_ms / 60_000
+            );
+            self.drop_empty_metadata(&name);
+        }
+        let ids: Vec<Box<[u8]>> = self.kafka_group_ids().map(Into::into).collect();
+        for group in &ids {
+            match self.group_view(group).and_then(|view| view.empty_since()) {
+                None => self.expire_unsubscribed(group, |time| age_ms(time) >= retention_ms),
+                Some(since)
+                    if since + EMPTY_GROUP_RETENTION <= now.mono
+                        && self.groups.is_unknown(group) =>
+                {
+                    self.drop_empty_metadata(group);
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    /// Deletes the old offsets of topics that a stable Kafka group does not subscribe to.
+    fn expire_unsubscribed(&mut self, group: &[u8], is_old: impl Fn(i64) -> bool) {
+        let mut old = self.groups.committed.older(group, is_old);
+        let stable = self
+            .group_view(group)
+            .filter(|view| !old.is_empty() && view.summary().state == GroupState::Stable);
+        let Some(subscribed) = stable.and_then(|view| view.subscribed()) else {
+            return;
+        };
+        old.retain(|(topic, _)| !subscribed.contains(&**topic));
+        if !old.is_empty() {
+            log::info!(
+                "group={} offsets={} expired in topics that it no longer reads",
+                quoted(group),
+                old.len()
+            );
+        }
+        for (topic, partition) in old {
+            self.groups.committed.forget(Place {
+                group,
+                topic: &topic,
+                partition,
+            });
+        }
+    }
+
+    /// Has the next flush write which groups have members, or had some lately, so that `offsets.retention.minutes` counts from then after a start, too. Returns that
+    /// time in milliseconds; what a start knows is late by a hundredth of it at most.
+    pub(in crate::broker) fn note_members(&mut self, now: Now) -> i64 {
+        let minutes = self.in_force(None).value(Config::OffsetsRetentionMinutes);
+        let retention_ms = minutes.saturating_mul(60_000);
+        self.groups.set_time(now.wall_ms);
+        self.groups.note_members(retention_ms / 100, &self.classic);
+        retention_ms
+    }
+}

@@ -1,0 +1,63 @@
+//! The requests of Kafka clients whose partitions the broker assigns.
+
+use std::collections::BTreeSet;
+
+use crate::api::{
+    GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult, Membership, Now,
+};
+use crate::broker::Broker;
+use crate::broker::groups::heartbeat::{Catalog, validate};
+use crate::fs::Fs;
+
+impl<F: Fs> Broker<F> {
+    /// `ConsumerGroupHeartbeat`. No regex matches a `hidden` topic.
+    pub(in crate::broker) fn consumer_heartbeat(
+        &mut self,
+        request: Heartbeat<'_>,
+        hidden: &BTreeSet<Box<str>>,
+        now: Now,
+    ) -> HeartbeatResult<HeartbeatReply> {
+        validate(&request)?;
+        self.check_commits()
+            .map_err(|error| (HeartbeatFault::Unavailable, error.message))?;
+        let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
+        self.check_kind(group, GroupKind::Consumer)
+            .map_err(|message| (HeartbeatFault::OtherKind, message))?;
+        let new_id = request
+            .member
+            .is_empty()
+            .then(|| self.classic.new_id(request.client));
+        let request = Heartbeat {
+            member: new_id.as_deref().unwrap_or(request.member),
+            ..request
+        };
+        let catalog = Catalog {
+            topics: &self.topics,
+            hidden,
+        };
+        let groups = &mut self.groups;
+        let reply = groups
+            .heartbeat
+            .heartbeat(&request, &catalog, &groups.configs, now.mono)?;
+        groups.committed.note_use(group, now.wall_ms);
+        if is_join {
+            self.drop_empty_metadata(group);
+        }
+        Ok(reply)
+    }
+
+    /// Whether a member of a consumer group may commit with an older epoch: it has held these partitions since then.
+    pub(in crate::broker) fn has_held_all<'p>(
+        &self,
+        membership: &Membership<'_>,
+        mut partitions: impl Iterator<Item = (&'p str, u32)>,
+    ) -> bool {
+        let groups = &self.groups.heartbeat;
+        groups.contains(membership.group)
+            && partitions.all(|(topic, number)| {
+                // A deleted topic gets its own error.
+                let topic = self.find_topic(topic.as_bytes()).ok();
+                topic.is_none_or(|(_, topic)| groups.has_held(membership, (topic.uuid, number)))
+            })
+    }
+}

@@ -1,0 +1,155 @@
+//! The one definition of lag: the offsets between a group's position and the end of what consumers can read.
+//!
+//! The position is the committed offset, or the log start if that is later or nothing is committed. A group has a lag in every partition
+//! of each topic in which it has members or offsets. Each list can be read in pieces.
+
+use crate::api::{ApiError, CommitFigures, GroupProgress, PartitionKey, Target};
+use crate::broker::Broker;
+use crate::broker::groups::committed::offset_record::Place;
+use crate::fs::Fs;
+
+impl<F: Fs> Broker<F> {
+    /// The committed offsets from that place on, in the order of groups, topics and partitions.
+    pub fn commits_from<'a>(
+        &'a self,
+        group: &'a [u8],
+        topic: &'a str,
+        partition: u32,
+    ) -> impl Iterator<Item = CommitFigures<'a>> {
+        let from = Place {
+            group,
+            topic,
+            partition,
+        };
+        let commits = self.groups.committed.from(from);
+        commits.map(|(place, offset)| CommitFigures {
+            group: place.group,
+            topic: place.topic,
+            partition: place.partition,
+            offset,
+            lag: self.lag_of(place, offset),
+        })
+    }
+
+    /// How many groups have committed offsets, and how many offsets those are.
+    #[must_use]
+    pub fn commit_counts(&self) -> (usize, usize) {
+        let committed = &self.groups.committed;
+        (committed.len(), committed.count())
+    }
+
+    /// How far a group is in a partition.
+    ///
+    /// # Errors
+    /// No such partition.
+    pub fn group_progress(
+        &self,
+        group: &[u8],
+        topic: &str,
+        number: u32,
+    ) -> Result<GroupProgress, ApiError> {
+        let target = Target {
+            topic: topic.as_bytes(),
+            partition: Some(number),
+        };
+        let (key, partition) = self.find_partition(target)?;
+        let place = Place {
+            group,
+            topic,
+            partition,
+        };
+        Ok(self.progress_in(key, self.committed_at(place)))
+    }
+
+    pub(super) fn progress_in(&self, key: PartitionKey, committed: Option<i64>) -> GroupProgress {
+        let log = self.partitions.get(key).map(|partition| &partition.log);
+        let (earliest, latest) = log.map_or((0, 0), |log| {
+            (log.log_start_offset(), log.last_stable_offset())
+        });
+        GroupProgress {
+            committed,
+            next: committed.unwrap_or(earliest).max(earliest),
+            latest,
+        }
+    }
+
+    pub(super) fn committed_at(&self, place: Place<'_>) -> Option<i64> {
+        self.groups.committed.get(place).map(|commit| commit.offset)
+    }
+
+    /// A topic's partitions; none if it does not exist.
+    pub(super) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
+        let topic = self
+            .topics
+            .find(topic.as_bytes())
+            .and_then(|id| self.topics.get(id));
+        topic.map_or(&[], |topic| &topic.partitions)
+    }
+
+    fn lag_of(&self, place: Place<'_>, committed: i64) -> u64 {
+        let key = self
+            .partition_keys(place.topic)
+            .get(place.partition as usize);
+        key.map_or(0, |&key| self.progress_in(key, Some(committed)).lag())
+    }
+
+    /// The lag of a group in each partition of a topic from `first` on. The offset is -1 where nothing is committed.
+    pub(in crate::broker) fn lags_in<'a>(
+        &'a self,
+        group: &'a [u8],
+        topic: &'a str,
+        first: u32,
+    ) -> impl Iterator<Item = CommitFigures<'a>> {
+        let keys = self.partition_keys(topic).iter().skip(first as usize);
+        keys.zip(first..).map(move |(&key, partition)| {
+            let committed = self.committed_at(Place {
+                group,
+                topic,
+                partition,
+            });
+            CommitFigures {
+                group,
+                topic,
+                partition,
+                offset: committed.unwrap_or(-1),
+                lag: self.progress_in(key, committed).lag(),
+            }
+        })
+    }
+
+    /// As [`Broker::commits_from`], with the partitions that have a lag but no committed offset.
+    pub(in crate::broker) fn lags_from<'a>(
+        &'a self,
+        from: (&'a [u8], &'a str),
+        partition: u32,
+    ) -> impl Iterator<Item = CommitFigures<'a>> {
+        self.group_ids(from.0).flat_map(move |group| {
+            let topics = self
+                .topics_of_group(group)
+                .filter(move |&topic| (group, topic) >= from);
+            topics.flat_map(move |topic| {
+                self.lags_in(
+                    group,
+                    topic,
+                    if (group, topic) == from { partition } else { 0 },
+                )
+            })
+        })
+    }
+
+    /// How many groups there are, and how many lags. Beyond `groups_max` groups, the latter is a lower bound.
+    pub(in crate::broker) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
+        let topics = self
+            .group_ids(b"")
+            .take(groups_max)
+            .flat_map(|group| self.topics_of_group(group));
+        let lags: usize = topics.map(|topic| self.partition_keys(topic).len()).sum();
+        (self.group_count(), lags.max(self.groups.committed.count()))
+    }
+
+    /// The groups from that name on, each with the number of its members.
+    pub fn members_from<'a>(&'a self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], usize)> {
+        self.group_ids(group)
+            .map(|group| (group, self.group_summary(group).members))
+    }
+}

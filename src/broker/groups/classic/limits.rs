@@ -1,0 +1,103 @@
+//! The memory that clients make classic groups keep.
+
+use super::Classic;
+use super::consumer_protocol::for_each_assigned;
+use super::group::{Group, Member};
+use crate::api::{GroupFault, Join};
+use crate::broker::groups::{MEMBERSHIP_BYTES_MAX, events};
+
+/// Estimated overhead of a group, a member or an assigned topic.
+const STRUCT_BYTES: usize = 384;
+/// Estimated overhead of a protocol or an assigned partition.
+const ENTRY_BYTES: usize = 64;
+
+impl Member {
+    /// The memory for what the member sent with its join.
+    fn join_bytes(&self) -> usize {
+        let protocols = self
+            .protocols
+            .iter()
+            .map(|(name, metadata)| (&**name, &**metadata));
+        join_bytes(&self.client, self.instance.as_deref(), protocols)
+    }
+}
+
+fn join_bytes<'a>(
+    client: &str,
+    instance: Option<&str>,
+    protocols: impl Iterator<Item = (&'a str, &'a [u8])>,
+) -> usize {
+    let protocols = protocols.map(|(name, metadata)| ENTRY_BYTES + name.len() + metadata.len());
+    STRUCT_BYTES + client.len() + instance.map_or(0, str::len) + protocols.sum::<usize>()
+}
+
+impl Group {
+    pub(super) fn bytes(&self) -> usize {
+        let ids = self
+            .members
+            .keys()
+            .chain(self.pending.keys())
+            .map(|id| id.len());
+        let members: usize = self
+            .members
+            .values()
+            .map(Member::join_bytes)
+            .chain(ids)
+            .sum();
+        STRUCT_BYTES + self.name.len() + 2 * self.kind.len() + members + self.assignment_bytes()
+    }
+
+    fn assignment_bytes(&self) -> usize {
+        let index = self
+            .owners
+            .values()
+            .map(|owners| STRUCT_BYTES + owners.len() * ENTRY_BYTES);
+        self.members
+            .values()
+            .map(|member| member.assignment.len())
+            .chain(index)
+            .sum()
+    }
+}
+
+impl Classic {
+    pub(super) fn check_join_room(&self, join: &Join<'_>) -> Result<(), GroupFault> {
+        let group = self.groups.get(join.group);
+        let member = group.and_then(|group| {
+            group
+                .members
+                .get(&group.resolve(join.member, join.instance).ok()?)
+        });
+        let new = join_bytes(join.client, join.instance, join.protocols.iter().copied());
+        self.check_room(join.group, member.map_or(0, Member::join_bytes), new)
+    }
+
+    pub(super) fn check_sync_room(
+        &self,
+        name: &str,
+        assignments: &[(&str, &[u8])],
+    ) -> Result<(), GroupFault> {
+        let mut new = 0;
+        for (_, assignment) in assignments {
+            new += assignment.len();
+            let mut last = None;
+            for_each_assigned(assignment, |topic, _| {
+                new += ENTRY_BYTES + STRUCT_BYTES * usize::from(last.replace(topic) != Some(topic));
+            });
+        }
+        self.check_room(
+            name,
+            self.groups.get(name).map_or(0, Group::assignment_bytes),
+            new,
+        )
+    }
+
+    /// Whether `old` bytes may be replaced with `new` bytes. What does not grow is always accepted.
+    fn check_room(&self, name: &str, old: usize, new: usize) -> Result<(), GroupFault> {
+        if new > old && self.bytes + (new - old) > MEMBERSHIP_BYTES_MAX {
+            events::out_of_memory(name.as_bytes());
+            return Err(GroupFault::Full);
+        }
+        Ok(())
+    }
+}

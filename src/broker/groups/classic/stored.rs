@@ -1,0 +1,154 @@
+//! Classic groups across a restart: one record for each group and one for each member.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_STANDARD, Engine};
+
+use super::Classic;
+use super::group::{Group, Member};
+use super::record::{GroupRecord, MemberRecord};
+use crate::api::GroupState;
+use crate::broker::groups::metadata::{Changes, Replayed};
+
+pub(in crate::broker) const MEMBER_TAG: &str = "classic";
+/// Sorts after [`MEMBER_TAG`], so a group is written as stable only after its assignments.
+pub(in crate::broker) const GROUP_TAG: &str = "classic-group";
+
+impl MemberRecord {
+    fn of(member: &Member) -> Self {
+        let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+        let protocols = member.protocols.iter();
+        Self {
+            instance: member.instance.as_deref().map(Into::into),
+            client: member.client.to_string(),
+            host: member.host.to_string(),
+            session_timeout_ms: millis(member.session),
+            rebalance_timeout_ms: millis(member.rebalance),
+            protocols: protocols
+                .map(|(name, metadata)| (name.to_string(), BASE64_STANDARD.encode(metadata)))
+                .collect(),
+            assignment: BASE64_STANDARD.encode(&member.assignment),
+        }
+    }
+
+    fn into_member(self, mono: Duration) -> Option<Member> {
+        let decode = |text: String| BASE64_STANDARD.decode(text).ok().map(Rc::from);
+        let session = Duration::from_millis(self.session_timeout_ms);
+        let protocols = self.protocols.into_iter();
+        Some(Member {
+            number: 0,
+            instance: self.instance.map(Into::into),
+            client: self.client.into(),
+            host: self.host.into(),
+            session,
+            rebalance: Duration::from_millis(self.rebalance_timeout_ms),
+            protocols: protocols
+                .map(|(name, metadata)| Some((name.into(), decode(metadata)?)))
+                .collect::<Option<_>>()?,
+            assignment: decode(self.assignment)?,
+            expires: mono.saturating_add(session),
+            parked: None,
+            is_new: false,
+        })
+    }
+}
+
+impl Group {
+    /// Adds what changed since the last call to `changes`.
+    pub(super) fn store(&mut self, changes: &mut Changes) {
+        if self.generation == 0 {
+            return;
+        }
+        let stable = self.state == GroupState::Stable;
+        let is_reassigned = stable && !self.stored.record.stable;
+        self.stored.members.retain(|id| {
+            let is_member = self.members.contains_key(id);
+            if !is_member {
+                changes.delete(&[MEMBER_TAG, &self.name, id]);
+            }
+            is_member
+        });
+        for (id, member) in self.members.iter().filter(|(_, member)| !member.is_new) {
+            if self.stored.members.insert(Rc::clone(id)) || is_reassigned {
+                changes.put(&[MEMBER_TAG, &self.name, id], &MemberRecord::of(member));
+            }
+        }
+        let record = GroupRecord {
+            protocol_type: self.kind.to_string(),
+            protocol: self.protocol.to_string(),
+            generation: self.generation,
+            leader: self.leader.to_string(),
+            members: self.stored.members.len(),
+            stable,
+        };
+        if record != self.stored.record {
+            changes.put(&[GROUP_TAG, &self.name], &record);
+            self.stored.record = record;
+        }
+    }
+}
+
+impl Classic {
+    /// Restores the groups at startup. Every member gets a full session timeout, and an interrupted rebalance starts again.
+    pub(in crate::broker) fn restore(
+        &mut self,
+        replayed: Replayed<GroupRecord, MemberRecord>,
+        mono: Duration,
+    ) {
+        for (name, (record, members)) in replayed.0 {
+            let Some(record) = record else {
+                for id in members.keys() {
+                    self.changes.delete(&[MEMBER_TAG, &name, id]);
+                }
+                continue;
+            };
+            let mut group = Group::new(&name, &record.protocol_type, mono);
+            group.generation = record.generation;
+            group.protocol = record.protocol.as_str().into();
+            group.leader = record.leader.as_str().into();
+            for (id, member) in members {
+                let id: Rc<str> = id.into();
+                group.stored.members.insert(Rc::clone(&id));
+                group
+                    .members
+                    .extend(member.into_member(mono).map(|member| (id, member)));
+            }
+            if record.stable && record.members == group.members.len() {
+                group.state = GroupState::Stable;
+            } else if !group.members.is_empty() {
+                group.begin_joining(
+                    "the broker restarted during a rebalance",
+                    mono,
+                    &mut self.answers,
+                );
+            }
+            group.stored.record = record;
+            group.index_owners();
+            self.groups.insert(Rc::clone(&group.name), group);
+            self.schedule(&name);
+        }
+    }
+
+    /// Deletes a group unless it has members.
+    pub(in crate::broker) fn delete_empty(&mut self, name: &str) {
+        if !self.has_members(name)
+            && let Some(group) = self.groups.remove(name)
+        {
+            self.bytes -= group.counted_bytes;
+            if group.generation != 0 {
+                self.changes.delete(&[GROUP_TAG, name]);
+            }
+        }
+    }
+
+    /// Removes all members of a group.
+    pub(in crate::broker) fn evict(&mut self, name: &str, reason: &str, mono: Duration) {
+        if let Some(group) = self.groups.get_mut(name) {
+            while let Some(id) = group.members.keys().next().cloned() {
+                group.remove(&id, reason, &mut self.answers);
+            }
+            self.go_on(name, true, mono);
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! The members of one group: joining, fencing and leaving.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::{MEMBER_TAG, Shared, request};
+use crate::api::{
+    GroupFault, Heartbeat, HeartbeatFault, HeartbeatResult, MemberProfile, PartitionSet, quoted,
+};
+use crate::broker::groups::events;
+use crate::broker::groups::ownership::Ownership;
+use crate::storage::data_dir::TopicUuid;
+
+/// Orders the members by joining. The successor of a static member inherits it.
+pub(super) type MemberKey = u64;
+
+#[derive(Debug, Default)]
+pub(super) struct Member {
+    pub(super) id: Rc<str>,
+    pub(super) epoch: i32,
+    pub(super) previous_epoch: i32,
+    pub(super) profile: MemberProfile,
+    /// Held partitions that the member was asked to give up.
+    pub(super) revoking: PartitionSet,
+    pub(super) revoke_by: Option<Duration>,
+    /// Its entry in [`Shared::deadlines`].
+    pub(super) deadline: Duration,
+    /// Its part of [`Shared::bytes`].
+    pub(super) bytes: usize,
+    /// Whether its current assignment was sent.
+    pub(super) is_notified: bool,
+    pub(super) is_stored: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Group {
+    pub(super) name: Rc<str>,
+    /// Rises with each change that needs a new assignment.
+    pub(super) epoch: i32,
+    /// The epoch for which the targets were computed.
+    pub(super) assignment_epoch: i32,
+    pub(super) members: BTreeMap<MemberKey, Member>,
+    by_id: BTreeMap<Rc<str>, MemberKey>,
+    by_instance: BTreeMap<String, MemberKey>,
+    pub(super) ownership: Ownership<MemberKey, TopicUuid>,
+    /// The names of the subscribed topics that exist.
+    pub(super) topics: BTreeMap<TopicUuid, Rc<str>>,
+    /// The catalog version for which all subscriptions were resolved, and when. `None` until the first heartbeat after startup.
+    pub(super) resolved: Option<(u64, Duration)>,
+    pub(super) empty_since: Duration,
+    /// Its part of [`Shared::bytes`], without the members.
+    pub(super) bytes: usize,
+    pub(super) is_stored: bool,
+}
+
+impl Group {
+    pub(super) fn new(name: &str, mono: Duration) -> Self {
+        // As in Kafka, epoch 1 is the empty assignment of a new group.
+        Self {
+            name: name.into(),
+            epoch: 1,
+            assignment_epoch: 1,
+            empty_since: mono,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn member(&self, id: &str) -> Option<&Member> {
+        self.members.get(self.by_id.get(id)?)
+    }
+
+    /// The member with this id, instance id or both.
+    pub(super) fn find(&self, id: &str, instance: Option<&str>) -> Result<MemberKey, GroupFault> {
+        let by_id = self.by_id.get(id);
+        let key = instance.map_or(by_id, |instance| self.by_instance.get(instance));
+        match key {
+            None => Err(GroupFault::UnknownMember),
+            Some(_) if !id.is_empty() && key != by_id => Err(GroupFault::Fenced),
+            Some(key) => Ok(*key),
+        }
+    }
+
+    /// Finds or adds the member that sent a heartbeat, and checks its epoch.
+    pub(super) fn admit(
+        &mut self,
+        request: &Heartbeat<'_>,
+        shared: &mut Shared,
+    ) -> HeartbeatResult<MemberKey> {
+        let key = match self.find(request.member, request.instance) {
+            Ok(key) => key,
+            Err(_) if request.epoch == Heartbeat::JOIN => return self.join(request, shared),
+            Err(GroupFault::Fenced) => {
+                return Err((HeartbeatFault::FencedInstance, instance_in_use(request)));
+            }
+            Err(_) => return Err(unknown_member(request.member)),
+        };
+        if let Some(member) = self.members.get(&key)
+            && request.epoch > 0
+            && request.epoch != member.epoch
+        {
+            // The response that had the new epoch may have been lost.
+            let is_retry = request.epoch == member.previous_epoch
+                && request.epoch < member.epoch
+                && request
+                    .owned
+                    .as_ref()
+                    .is_some_and(|owned| owned.is_subset(&self.assignment(key)));
+            if !is_retry {
+                let message = format!(
+                    "the member's epoch is {}, not {}; it must give up its partitions and rejoin",
+                    member.epoch, request.epoch
+                );
+                return Err((HeartbeatFault::FencedEpoch, message));
+            }
+        }
+        Ok(key)
+    }
+
+    fn join(&mut self, request: &Heartbeat<'_>, shared: &mut Shared) -> HeartbeatResult<MemberKey> {
+        let inherited = request
+            .instance
+            .and_then(|instance| self.by_instance.get(instance))
+            .copied();
+        let predecessor = inherited.and_then(|key| self.members.get(&key));
+        if predecessor.is_some_and(|member| member.epoch != Heartbeat::LEAVE_STATIC) {
+            return Err((HeartbeatFault::UnreleasedInstance, instance_in_use(request)));
+        }
+        if self.by_id.contains_key(request.member) {
+            let message = "a member cannot change its instance id; join with a new member id";
+            return Err((HeartbeatFault::InvalidRequest, message.to_owned()));
+        }
+        let key =
+            inherited.unwrap_or_else(|| self.members.keys().next_back().map_or(0, |last| last + 1));
+        let mut profile = self
+            .take(key, shared)
+            .map(|member| member.profile)
+            .unwrap_or_default();
+        profile.instance = request.instance.map(Into::into);
+        self.insert(
+            key,
+            Member {
+                id: request.member.into(),
+                profile,
+                ..Member::default()
+            },
+        );
+        events::joined(self.name.as_bytes(), request.member, request.host);
+        if inherited.is_none() {
+            self.raise_epoch("a member joined");
+        }
+        Ok(key)
+    }
+
+    pub(super) fn insert(&mut self, key: MemberKey, member: Member) {
+        self.by_id.insert(Rc::clone(&member.id), key);
+        self.by_instance.extend(
+            member
+                .profile
+                .instance
+                .clone()
+                .map(|instance| (instance, key)),
+        );
+        self.members.insert(key, member);
+    }
+
+    /// Deletes a member, but not its ownership.
+    fn take(&mut self, key: MemberKey, shared: &mut Shared) -> Option<Member> {
+        let member = self.members.remove(&key)?;
+        self.by_id.remove(&member.id);
+        if let Some(instance) = &member.profile.instance {
+            self.by_instance.remove(instance);
+        }
+        shared
+            .deadlines
+            .remove(&(member.deadline, Rc::clone(&self.name), key));
+        shared.changes.delete(&[MEMBER_TAG, &self.name, &member.id]);
+        shared.bytes -= member.bytes;
+        Some(member)
+    }
+
+    pub(super) fn remove(
+        &mut self,
+        key: MemberKey,
+        reason: &str,
+        shared: &mut Shared,
+        mono: Duration,
+    ) {
+        let Some(member) = self.take(key, shared) else {
+            return;
+        };
+        events::left(self.name.as_bytes(), &member.id, reason);
+        self.ownership.leave(key);
+        self.raise_epoch("a member left");
+        if self.members.is_empty() {
+            // This frees the memory of the emptied maps.
+            *self = Self {
+                epoch: self.epoch,
+                assignment_epoch: self.epoch,
+                bytes: self.bytes,
+                ..Self::new(&self.name, mono)
+            };
+        }
+        self.store(key, shared);
+    }
+
+    /// A static member leaves. Its assignment waits for a successor until the session times out.
+    pub(super) fn suspend(&mut self, key: MemberKey) {
+        self.confirm_revocation(key, Some(&PartitionSet::new()));
+        if let Some(member) = self.members.get_mut(&key) {
+            events::left(
+                self.name.as_bytes(),
+                &member.id,
+                "it is static, and keeps its partitions for the session timeout",
+            );
+            member.epoch = Heartbeat::LEAVE_STATIC;
+            member.is_stored = false;
+        }
+    }
+
+    /// Applies a heartbeat to the member's profile. Returns whether its subscription changed.
+    pub(super) fn update(&mut self, key: MemberKey, request: &Heartbeat<'_>) -> bool {
+        let Some(member) = self.members.get_mut(&key) else {
+            return false;
+        };
+        let Some(new) = request::updated(&member.profile, request) else {
+            return false;
+        };
+        let old = &member.profile;
+        let is_changed =
+            (&new.topics, &new.regex, &new.assignor) != (&old.topics, &old.regex, &old.assignor);
+        member.profile = new;
+        member.is_stored = false;
+        if is_changed {
+            self.raise_epoch("a member changed its subscription");
+        }
+        is_changed
+    }
+
+    /// Asks for a new assignment. All changes that one request causes share an epoch.
+    pub(super) fn raise_epoch(&mut self, reason: &str) {
+        if self.is_stored || self.epoch == self.assignment_epoch {
+            self.epoch = self.epoch.checked_add(1).unwrap_or(1);
+            self.is_stored = false;
+            events::rebalancing(self.name.as_bytes(), self.members.len(), reason);
+        }
+    }
+
+    /// Extends the member's session, but not the time that it has for revoking.
+    pub(super) fn renew(&mut self, key: MemberKey, session_end: Duration, shared: &mut Shared) {
+        if let Some(member) = self.members.get_mut(&key) {
+            shared
+                .deadlines
+                .remove(&(member.deadline, Rc::clone(&self.name), key));
+            member.deadline = member
+                .revoke_by
+                .map_or(session_end, |due| due.min(session_end));
+            shared
+                .deadlines
+                .insert((member.deadline, Rc::clone(&self.name), key));
+        }
+    }
+}
+
+pub(super) fn unknown_member(id: &str) -> (HeartbeatFault, String) {
+    let message = format!(
+        "member '{}' is not in the group; it must rejoin",
+        quoted(id.as_bytes())
+    );
+    (HeartbeatFault::UnknownMember, message)
+}
+
+fn instance_in_use(request: &Heartbeat<'_>) -> String {
+    let instance = quoted(request.instance.unwrap_or_default().as_bytes());
+    format!(
+        "another member has the instance id '{instance}'; give each consumer its own group.instance.id"
+    )
+}

@@ -1,0 +1,194 @@
+//! Groups whose members only send heartbeats, while the broker assigns partitions: Kafka's consumer protocol (KIP-848).
+//!
+//! A heartbeat passes through `request` (validation), `group` (joining, fencing, leaving), `topics` (subscriptions become partitions) and
+//! `reconcile` (the member moves toward its target assignment). This file has the timers and the memory limit.
+
+mod describe;
+mod group;
+mod reconcile;
+mod request;
+mod stored;
+mod topics;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::configs::GroupConfigs;
+use super::metadata::Changes;
+use super::{MEMBERSHIP_BYTES_MAX, events};
+use crate::api::{GroupFault, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult};
+use group::{Group, MemberKey};
+pub(in crate::broker) use request::validate;
+pub(in crate::broker) use topics::Catalog;
+
+/// The tags of their metadata records.
+pub(in crate::broker) const MEMBER_TAG: &str = "consumer";
+pub(in crate::broker) const GROUP_TAG: &str = "consumer-group";
+
+/// All such groups.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct HeartbeatGroups {
+    groups: BTreeMap<Rc<str>, Group>,
+    shared: Shared,
+}
+
+/// What the groups have in common.
+#[derive(Debug, Default)]
+struct Shared {
+    /// When each member times out.
+    deadlines: BTreeSet<(Duration, Rc<str>, MemberKey)>,
+    changes: Changes,
+    bytes: usize,
+}
+
+impl HeartbeatGroups {
+    /// Handles a heartbeat that passed [`validate`] and has a member id.
+    pub(in crate::broker) fn heartbeat(
+        &mut self,
+        request: &Heartbeat<'_>,
+        catalog: &Catalog<'_>,
+        configs: &GroupConfigs,
+        mono: Duration,
+    ) -> HeartbeatResult<HeartbeatReply> {
+        self.check_room(request)?;
+        if request.epoch == Heartbeat::JOIN && !self.groups.contains_key(request.group) {
+            let group = Group::new(request.group, mono);
+            self.groups.insert(Rc::clone(&group.name), group);
+        }
+        // Kafka answers GROUP_ID_NOT_FOUND, which is fatal to clients. A power cut can lose a group here, so they must rejoin.
+        let group = self
+            .groups
+            .get_mut(request.group)
+            .ok_or_else(|| group::unknown_member(request.member))?;
+        let shared = &mut self.shared;
+        let timing = configs.timing(request.group, shared.deadlines.len());
+        let key = group.admit(request, shared)?;
+        let mut reply = HeartbeatReply {
+            member: request.member.into(),
+            epoch: request.epoch,
+            interval: Duration::ZERO,
+            assignment: None,
+        };
+        match request.epoch {
+            Heartbeat::LEAVE => group.remove(key, "it sent its last heartbeat", shared, mono),
+            Heartbeat::LEAVE_STATIC => group.suspend(key),
+            _ => {
+                let is_resubscribed = group.update(key, request);
+                if is_resubscribed
+                    || shared.bytes < MEMBERSHIP_BYTES_MAX
+                    || group.resolved.is_none()
+                {
+                    group.resolve_topics(is_resubscribed.then_some(key), catalog, mono);
+                }
+                group.assign();
+                group.reconcile(key, request.owned.as_ref(), mono);
+                reply.interval = timing.heartbeat_interval;
+                group.fill_reply(key, request, &mut reply);
+            }
+        }
+        group.renew(key, mono.saturating_add(timing.session_timeout), shared);
+        group.store(key, shared);
+        Ok(reply)
+    }
+
+    /// Refuses a heartbeat that needs more memory than is left.
+    fn check_room(&self, request: &Heartbeat<'_>) -> HeartbeatResult<()> {
+        if request.epoch < 0 || self.shared.bytes + request::bytes(request) <= MEMBERSHIP_BYTES_MAX
+        {
+            return Ok(());
+        }
+        let member = self
+            .groups
+            .get(request.group)
+            .and_then(|group| group.member(request.member));
+        if member.map_or(request.epoch != Heartbeat::JOIN, |member| {
+            request::updated(&member.profile, request).is_none()
+        }) {
+            return Ok(());
+        }
+        events::out_of_memory(request.group.as_bytes());
+        let message = format!(
+            "consumer groups are limited to {} MiB; stop unused consumers or subscribe to fewer topics",
+            MEMBERSHIP_BYTES_MAX >> 20
+        );
+        Err((HeartbeatFault::Full, message))
+    }
+
+    pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
+        if !self.shared.changes.0.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        self.shared.deadlines.first().map(|(due, ..)| *due)
+    }
+
+    /// Removes one member that has timed out. Returns whether there was one.
+    pub(in crate::broker) fn expire(&mut self, mono: Duration) -> bool {
+        let first = self
+            .shared
+            .deadlines
+            .first()
+            .filter(|(due, ..)| *due <= mono);
+        let Some((_, name, key)) = first.cloned() else {
+            return false;
+        };
+        if let Some(group) = self.groups.get_mut(&name) {
+            let reason = match group.members.get(&key).and_then(|member| member.revoke_by) {
+                Some(due) if due <= mono => {
+                    "it did not revoke its partitions within the rebalance timeout"
+                }
+                _ => "its session timed out",
+            };
+            group.remove(key, reason, &mut self.shared, mono);
+        }
+        true
+    }
+
+    /// An administrator removes a member, named by its id, its instance id or both.
+    pub(in crate::broker) fn remove_member(
+        &mut self,
+        name: &str,
+        (id, instance): (&str, Option<&str>),
+        mono: Duration,
+    ) -> Result<(), GroupFault> {
+        let group = self.groups.get_mut(name).ok_or(GroupFault::UnknownMember)?;
+        let key = group.find(id, instance)?;
+        group.remove(key, "an administrator removed it", &mut self.shared, mono);
+        Ok(())
+    }
+
+    /// Removes all members of a group.
+    pub(in crate::broker) fn evict(&mut self, name: &str, reason: &str, mono: Duration) {
+        while let Some(group) = self.groups.get_mut(name)
+            && let Some(&key) = group.members.keys().next()
+        {
+            group.remove(key, reason, &mut self.shared, mono);
+        }
+    }
+
+    pub(in crate::broker) fn contains(&self, name: &str) -> bool {
+        self.groups.contains_key(name)
+    }
+
+    pub(in crate::broker) fn has_members(&self, name: &str) -> bool {
+        self.groups
+            .get(name)
+            .is_some_and(|group| !group.members.is_empty())
+    }
+
+    /// The ids of the groups from `first` on.
+    pub(in crate::broker) fn ids_from<'a>(
+        &'a self,
+        first: &str,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        let groups = self
+            .groups
+            .range::<str, _>((Bound::Included(first), Bound::Unbounded));
+        groups.map(|(id, _)| &**id)
+    }
+
+    pub(in crate::broker) fn changes(&mut self) -> &mut Changes {
+        &mut self.shared.changes
+    }
+}

@@ -1,0 +1,175 @@
+//! Moves a member toward its target assignment: first it revokes, then it gets the new epoch and each partition that is free.
+
+use std::time::Duration;
+
+use super::HeartbeatGroups;
+use super::group::{Group, MemberKey};
+use crate::api::{GroupFault, Heartbeat, HeartbeatReply, Membership, PartitionSet};
+use crate::broker::groups::ownership::Assignor;
+use crate::storage::data_dir::TopicUuid;
+
+impl Group {
+    /// The assignor that most members ask for.
+    pub(super) fn assignor(&self) -> Assignor {
+        let votes = |assignor: Assignor| {
+            let members = self.members.values();
+            members
+                .filter(|member| member.profile.assignor.as_deref() == Some(assignor.name()))
+                .count()
+        };
+        if votes(Assignor::Range) > votes(Assignor::Uniform) {
+            Assignor::Range
+        } else {
+            Assignor::Uniform
+        }
+    }
+
+    /// Computes the targets for the current epoch, unless that is done.
+    pub(super) fn assign(&mut self) {
+        if self.assignment_epoch != self.epoch {
+            self.ownership.assign(self.assignor());
+            self.topics
+                .retain(|&id, _| self.ownership.target((id, 0)).is_some());
+            self.assignment_epoch = self.epoch;
+            self.is_stored = false;
+        }
+    }
+
+    /// Whether the member holds exactly its target. Once it has the target's epoch, it holds nothing else.
+    pub(super) fn is_reconciled(&self, key: MemberKey) -> bool {
+        self.members.get(&key).is_some_and(|member| {
+            member.epoch == self.assignment_epoch && member.revoking.is_empty()
+        }) && self
+            .ownership
+            .stake(key)
+            .is_none_or(|stake| stake.held.len() == stake.target.len())
+    }
+
+    pub(super) fn reconcile(
+        &mut self,
+        key: MemberKey,
+        owned: Option<&PartitionSet>,
+        mono: Duration,
+    ) {
+        if self.is_reconciled(key) || !self.confirm_revocation(key, owned) {
+            return;
+        }
+        let revoking = self.ownership.to_revoke(key);
+        if !revoking.is_empty()
+            && let Some(member) = self.members.get_mut(&key)
+        {
+            member.revoking = revoking;
+            member.revoke_by =
+                Some(mono + Duration::from_millis(member.profile.rebalance_timeout_ms.into()));
+            (member.is_notified, member.is_stored) = (false, false);
+        }
+        if self.confirm_revocation(key, owned) {
+            self.grant(key);
+        }
+    }
+
+    /// Releases what the member is revoking if it no longer owns any of it. Returns whether nothing is left to revoke.
+    pub(super) fn confirm_revocation(
+        &mut self,
+        key: MemberKey,
+        owned: Option<&PartitionSet>,
+    ) -> bool {
+        let Some(member) = self.members.get_mut(&key) else {
+            return false;
+        };
+        if owned.is_some_and(|owned| owned.is_disjoint(&member.revoking)) {
+            member.revoke_by = None;
+            for partition in std::mem::take(&mut member.revoking) {
+                self.ownership.release(key, partition);
+                member.is_stored = false;
+            }
+        }
+        member.revoking.is_empty()
+    }
+
+    fn grant(&mut self, key: MemberKey) {
+        let target = self.target(key);
+        let Some(member) = self.members.get_mut(&key) else {
+            return;
+        };
+        if member.epoch != self.assignment_epoch {
+            member.previous_epoch = std::mem::replace(&mut member.epoch, self.assignment_epoch);
+            member.is_stored = false;
+        }
+        for partition in target {
+            if self.ownership.is_free_for(key, partition)
+                && self.ownership.hold(key, partition, member.epoch)
+            {
+                (member.is_notified, member.is_stored) = (false, false);
+            }
+        }
+    }
+
+    pub(super) fn target(&self, key: MemberKey) -> PartitionSet {
+        self.ownership
+            .stake(key)
+            .map(|stake| stake.target.clone())
+            .unwrap_or_default()
+    }
+
+    /// The partitions that the member may read.
+    pub(super) fn assignment(&self, key: MemberKey) -> PartitionSet {
+        let Some((member, stake)) = self.members.get(&key).zip(self.ownership.stake(key)) else {
+            return PartitionSet::new();
+        };
+        stake
+            .held
+            .keys()
+            .filter(|partition| !member.revoking.contains(partition))
+            .copied()
+            .collect()
+    }
+
+    pub(super) fn fill_reply(
+        &mut self,
+        key: MemberKey,
+        request: &Heartbeat<'_>,
+        reply: &mut HeartbeatReply,
+    ) {
+        // Clients send every field when they join and after an error, when they may have missed a response.
+        let is_full = request.rebalance_timeout_ms.is_some()
+            && (request.topics.is_some() || request.regex.is_some())
+            && request.owned.is_some();
+        if let Some(member) = self.members.get_mut(&key) {
+            reply.epoch = member.epoch;
+            if !std::mem::replace(&mut member.is_notified, true) || is_full {
+                reply.assignment = Some(self.assignment(key));
+            }
+        }
+    }
+}
+
+impl HeartbeatGroups {
+    /// Whether the client is a member with the current epoch, or an outsider of an empty group. `None` if there is no such group.
+    pub(in crate::broker) fn check_epoch(
+        &self,
+        membership: &Membership<'_>,
+    ) -> Option<Result<(), GroupFault>> {
+        let group = self.groups.get(membership.group)?;
+        Some(match group.member(membership.member) {
+            None if membership.generation < 0 && group.members.is_empty() => Ok(()),
+            None => Err(GroupFault::UnknownMember),
+            Some(member) if member.epoch == membership.generation => Ok(()),
+            Some(_) => Err(GroupFault::IllegalGeneration),
+        })
+    }
+
+    /// Whether the member has held the partition without a break since the epoch that it names.
+    pub(in crate::broker) fn has_held(
+        &self,
+        membership: &Membership<'_>,
+        partition: (TopicUuid, u32),
+    ) -> bool {
+        let epochs = self.groups.get(membership.group).and_then(|group| {
+            let key = group.find(membership.member, None).ok()?;
+            let since = group.ownership.stake(key)?.held.get(&partition)?;
+            Some(*since..=group.members.get(&key)?.epoch)
+        });
+        epochs.is_some_and(|epochs| epochs.contains(&membership.generation))
+    }
+}

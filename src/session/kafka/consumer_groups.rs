@@ -1,0 +1,164 @@
+//! `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe` (KIP-848).
+
+use super::errors::code_of;
+use super::groups::{Hosts, state_name};
+use super::{Client, Context, Served, once};
+use crate::api::{Code, GroupDetails, Heartbeat, HeartbeatFault, PartitionSet, RequestError};
+use crate::fs::Fs;
+use crate::protocol::wire::messages::consumer_groups::{
+    Assignment, ConsumerGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerGroupMember,
+    NamedAssignment, NamedTopicPartitions, TopicPartitions,
+};
+use crate::protocol::wire::{Header, encode};
+
+/// The `member_type` of a member that uses the consumer protocol.
+const CONSUMER_MEMBER: i8 = 1;
+
+impl Client {
+    pub(super) fn consumer_heartbeat<F: Fs>(
+        &self,
+        header: &Header<'_>,
+        request: &ConsumerGroupHeartbeatRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
+        let heartbeat = Heartbeat {
+            group: request.group_id,
+            member: request.member_id,
+            epoch: request.member_epoch,
+            instance: request.instance_id,
+            rack: request.rack_id,
+            client: header.client_id.unwrap_or_default(),
+            host: &self.host,
+            rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms).ok(),
+            topics: request.subscribed_topic_names.as_deref(),
+            regex: request.subscribed_topic_regex,
+            assignor: request.server_assignor,
+            owned: request.topic_partitions.as_deref().map(partition_set),
+        };
+        let result = if request.member_id.is_empty() && context.call.version >= 1 {
+            Err(RequestError::new(
+                Code::Heartbeat(HeartbeatFault::InvalidRequest),
+                "from version 1 on, the client chooses its member id",
+            ))
+        } else {
+            context.caller.consumer_heartbeat(heartbeat)
+        };
+        context.answer(&match &result {
+            Ok(reply) => ConsumerGroupHeartbeatResponse {
+                member_id: Some(&reply.member),
+                member_epoch: reply.epoch,
+                heartbeat_interval_ms: i32::try_from(reply.interval.as_millis())
+                    .unwrap_or(i32::MAX),
+                assignment: reply.assignment.as_ref().map(|partitions| Assignment {
+                    topic_partitions: by_topic(partitions),
+                }),
+                ..Default::default()
+            },
+            Err(error) => ConsumerGroupHeartbeatResponse {
+                error_code: code_of(error),
+                error_message: Some(&error.message),
+                ..Default::default()
+            },
+        })
+    }
+}
+
+fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
+    let partitions = topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|number| (topic.topic_id, number.cast_unsigned()))
+    });
+    partitions.collect()
+}
+
+fn by_topic(partitions: &PartitionSet) -> Vec<TopicPartitions> {
+    let mut topics: Vec<TopicPartitions> = Vec::new();
+    for &(topic_id, number) in partitions {
+        match topics.last_mut() {
+            Some(last) if last.topic_id == topic_id => last.partitions.push(number.cast_signed()),
+            _ => topics.push(TopicPartitions {
+                topic_id,
+                partitions: vec![number.cast_signed()],
+            }),
+        }
+    }
+    topics
+}
+
+pub(super) fn describe<F: Fs>(
+    request: &ConsumerGroupDescribeRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let ids = once(&request.group_ids, |id| *id);
+    let found: Vec<_> = ids
+        .iter()
+        .map(|id| context.caller.describe_consumer_group(id))
+        .collect();
+    let hosts = Hosts::of(
+        found
+            .iter()
+            .flatten()
+            .flat_map(|group| &group.members)
+            .map(|member| &*member.profile.host),
+    );
+    let groups = ids
+        .into_iter()
+        .zip(&found)
+        .map(|(group_id, result)| match result {
+            Ok(details) => ConsumerGroup {
+                group_id,
+                ..described(details, &hosts)
+            },
+            Err(error) => ConsumerGroup {
+                group_id,
+                error_code: code_of(error),
+                error_message: Some(&error.message),
+                ..Default::default()
+            },
+        });
+    let response = ConsumerGroupDescribeResponse {
+        throttle_time_ms: 0,
+        groups: groups.collect(),
+    };
+    encode(&response, context.call, context.out.tail_mut());
+    Served::Answered
+}
+
+fn described<'a>(group: &'a GroupDetails<'_>, hosts: &'a Hosts<'_>) -> ConsumerGroup<'a> {
+    let named = |partitions| {
+        let topics = by_topic(partitions).into_iter().filter_map(|topic| {
+            Some(NamedTopicPartitions {
+                topic_id: topic.topic_id,
+                topic_name: group.topics.get(&topic.topic_id)?,
+                partitions: topic.partitions,
+            })
+        });
+        NamedAssignment {
+            topic_partitions: topics.collect(),
+        }
+    };
+    let members = group.members.iter().map(|member| ConsumerGroupMember {
+        member_id: member.id,
+        instance_id: member.profile.instance.as_deref(),
+        rack_id: member.profile.rack.as_deref(),
+        member_epoch: member.epoch,
+        client_id: &member.profile.client,
+        client_host: hosts.get(&member.profile.host),
+        subscribed_topic_names: member.profile.topics.iter().map(String::as_str).collect(),
+        subscribed_topic_regex: Some(&member.profile.regex),
+        assignment: named(&member.assignment),
+        target_assignment: named(&member.target),
+        member_type: CONSUMER_MEMBER,
+    });
+    ConsumerGroup {
+        group_state: state_name(group.summary.kind, group.summary.state),
+        group_epoch: group.epoch,
+        assignment_epoch: group.assignment_epoch,
+        assignor_name: group.summary.assignor,
+        members: members.collect(),
+        ..Default::default()
+    }
+}
