@@ -36,7 +36,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("json", &["format", "record", "text"]),
     ("api", &["fs", "record"]),
     ("clock", &["api"]),
-    ("auth", &["api"]),
+    ("auth", &["api", "entropy"]),
     ("outbox", &["api", "sys"]),
     ("storage", &["api", "entropy", "format", "fs", "record"]),
     ("broker", &["api", "auth", "clock", "format", "fs", "murmur2", "record", "storage"]),

@@ -16,7 +16,17 @@ pub(crate) enum Code {
     Heartbeat(HeartbeatFault),
     /// The caller lacks a permission on a resource of this type.
     NotAuthorized(ResourceType),
+    /// The same for a caller that has not logged in.
+    AuthRequired(ResourceType),
     AuthFailed,
+    IllegalSaslState,
+    UnsupportedMechanism,
+    /// The request needs a broker with users.
+    SecurityDisabled,
+    /// No such user or credential.
+    NotFound,
+    /// The request names something twice.
+    Duplicate,
 }
 
 /// Why a group of heartbeating members refuses a request.
@@ -56,9 +66,15 @@ impl Code {
             Self::Batch(_) => "INVALID_RECORD",
             Self::Txn(TxnError::Aborted) => "TXN_ABORTED",
             Self::Txn(TxnError::Unavailable) => "STORAGE",
-            Self::Txn(_) | Self::Group(_) | Self::Heartbeat(_) => "BAD_ARGUMENT",
+            Self::Txn(_)
+            | Self::Group(_)
+            | Self::Heartbeat(_)
+            | Self::SecurityDisabled
+            | Self::Duplicate => "BAD_ARGUMENT",
             Self::NotAuthorized(_) => "NOT_AUTHORIZED",
-            Self::AuthFailed => "AUTH_FAILED",
+            Self::AuthRequired(_) => "AUTH_REQUIRED",
+            Self::AuthFailed | Self::IllegalSaslState | Self::UnsupportedMechanism => "AUTH_FAILED",
+            Self::NotFound => "NOT_FOUND",
         }
     }
 }

@@ -1,7 +1,20 @@
-//! Users and their permissions. No I/O happens here.
+//! Users, their credentials, ACLs and quotas. No I/O happens here.
 
 #![forbid(unsafe_code)]
 
+mod acl;
+mod credential;
+mod policy;
+pub(crate) mod quota;
 mod rights;
+pub(crate) mod sasl;
+pub(crate) mod text;
 
-pub(crate) use rights::{Operation, Resource};
+pub(crate) use acl::{ANONYMOUS, Acl, Permission, WILDCARD};
+pub(crate) use credential::{Credential, Mechanism, random_text, secrets_equal};
+pub(crate) use policy::{Change, Policy, Principal};
+pub(crate) use rights::{Named, Operation, Resource};
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests;

@@ -1,19 +1,141 @@
 //! Operations and resources, as Kafka's ACLs name them.
 
-use crate::api::ResourceType;
+use std::fmt;
 
-/// What a request does to a resource.
+use crate::api::{ResourceType, quoted};
+
+/// The name of the cluster resource in Kafka's ACLs.
+pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
+
+/// An enum with a name in text and a code in Kafka's protocol.
+pub(crate) trait Named: Copy + PartialEq + 'static {
+    const TABLE: &'static [(Self, &'static str, i8)];
+
+    fn all() -> impl Iterator<Item = Self> {
+        Self::TABLE.iter().map(|row| row.0)
+    }
+
+    fn name(self) -> &'static str {
+        Self::TABLE
+            .iter()
+            .find(|row| row.0 == self)
+            .map_or("", |row| row.1)
+    }
+
+    fn code(self) -> i8 {
+        Self::TABLE
+            .iter()
+            .find(|row| row.0 == self)
+            .map_or(0, |row| row.2)
+    }
+
+    fn from_code(code: i8) -> Option<Self> {
+        Self::all().find(|value| value.code() == code)
+    }
+
+    fn from_name(name: &str) -> Result<Self, String> {
+        Self::all()
+            .find(|value| value.name() == name)
+            .ok_or_else(|| {
+                let names: Vec<_> = Self::all().map(Self::name).collect();
+                format!(
+                    "'{}' is not one of {}",
+                    quoted(name.as_bytes()),
+                    names.join(", ")
+                )
+            })
+    }
+}
+
+/// What a request does to a resource. Some exist only so that ACLs written for Kafka can be stored.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Operation {
+    All,
     Read,
     Write,
     Create,
     Delete,
     Alter,
     Describe,
+    ClusterAction,
     DescribeConfigs,
     AlterConfigs,
     IdempotentWrite,
+    CreateTokens,
+    DescribeTokens,
+    TwoPhaseCommit,
+}
+
+impl Named for Operation {
+    const TABLE: &'static [(Self, &'static str, i8)] = &[
+        (Self::All, "all", 2),
+        (Self::Read, "read", 3),
+        (Self::Write, "write", 4),
+        (Self::Create, "create", 5),
+        (Self::Delete, "delete", 6),
+        (Self::Alter, "alter", 7),
+        (Self::Describe, "describe", 8),
+        (Self::ClusterAction, "cluster-action", 9),
+        (Self::DescribeConfigs, "describe-configs", 10),
+        (Self::AlterConfigs, "alter-configs", 11),
+        (Self::IdempotentWrite, "idempotent-write", 12),
+        (Self::CreateTokens, "create-tokens", 13),
+        (Self::DescribeTokens, "describe-tokens", 14),
+        (Self::TwoPhaseCommit, "two-phase-commit", 15),
+    ];
+}
+
+impl Operation {
+    /// Whether allowing this also allows `other`.
+    pub(super) fn implies(self, other: Self) -> bool {
+        matches!(
+            (self, other),
+            (
+                Self::Read | Self::Write | Self::Delete | Self::Alter,
+                Self::Describe
+            ) | (Self::AlterConfigs, Self::DescribeConfigs)
+        )
+    }
+
+    /// The operations that Kafka reports for a type of resource.
+    pub(crate) fn of(kind: ResourceType) -> &'static [Self] {
+        use Operation::{
+            Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs,
+            IdempotentWrite, Read, Write,
+        };
+        match kind {
+            ResourceType::Topic => &[
+                Read,
+                Write,
+                Create,
+                Delete,
+                Alter,
+                Describe,
+                DescribeConfigs,
+                AlterConfigs,
+            ],
+            ResourceType::Group => &[Read, Delete, Describe, DescribeConfigs, AlterConfigs],
+            ResourceType::Cluster => &[
+                Create,
+                Alter,
+                Describe,
+                ClusterAction,
+                DescribeConfigs,
+                AlterConfigs,
+                IdempotentWrite,
+            ],
+            ResourceType::TransactionalId => &[Write, Describe],
+        }
+    }
+}
+
+impl Named for ResourceType {
+    const TABLE: &'static [(Self, &'static str, i8)] = &[
+        (Self::Topic, "topic", 2),
+        (Self::Group, "group", 3),
+        (Self::Cluster, "cluster", 4),
+        (Self::TransactionalId, "transactional-id", 5),
+    ];
 }
 
 /// What a request acts on. The name is the client's, and need not exist.
@@ -25,13 +147,29 @@ pub(crate) enum Resource<'a> {
     TransactionalId(&'a [u8]),
 }
 
-impl Resource<'_> {
+impl<'a> Resource<'a> {
     pub(crate) fn kind(self) -> ResourceType {
         match self {
             Self::Topic(_) => ResourceType::Topic,
             Self::Group(_) => ResourceType::Group,
             Self::Cluster => ResourceType::Cluster,
             Self::TransactionalId(_) => ResourceType::TransactionalId,
+        }
+    }
+
+    pub(crate) fn name(self) -> &'a [u8] {
+        match self {
+            Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name) => name,
+            Self::Cluster => CLUSTER_NAME.as_bytes(),
+        }
+    }
+}
+
+impl fmt::Display for Resource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Cluster => f.write_str("cluster"),
+            _ => write!(f, "{} {}", self.kind().name(), quoted(self.name())),
         }
     }
 }

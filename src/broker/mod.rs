@@ -24,6 +24,7 @@ mod partition;
 mod partitioner;
 mod read;
 mod registry;
+mod security;
 mod start;
 mod stats;
 mod topics;
@@ -70,6 +71,7 @@ pub(crate) use read::batches::{PartitionData, SlotResults};
 pub use read::browse::contents;
 pub(crate) use read::memory::ResponseMemory;
 pub use registry::is_internal;
+pub(crate) use security::store as policy_store;
 pub use start::KEEPS_ALL;
 
 /// What a broker is started with.
@@ -153,6 +155,7 @@ pub struct Broker<F: Fs> {
     cleaner: Cleaner<F>,
     space: Space,
     ownership: Ownership,
+    security: security::Security,
     /// Files on their way out.
     removals: Removals<F>,
     /// Topics whose partitions are being made, and how many there were so far.
@@ -305,6 +308,7 @@ impl<F: Fs> Broker<F> {
         self.waiters.remove(connection);
         self.leave(connection, Leave::Gone);
         self.give_up(connection);
+        self.security.forget(connection);
         self.waiters.set_isolation(connection, Isolation::Committed);
         self.transactions.disconnect(connection, self.last_heard);
         self.groups.forget_name(connection);

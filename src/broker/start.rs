@@ -20,6 +20,7 @@ use super::groups::classic::Classic;
 use super::partition::Partitions;
 use super::read::waiters::Waiters;
 use super::registry::Topics;
+use super::security::Security;
 use super::stats::Stats;
 use super::transactions::Transactions;
 use super::upkeep::compaction::Cleaner;
@@ -68,6 +69,7 @@ impl<F: Fs> Broker<F> {
         let words = |error: Error| error.to_string();
         let mut data_dir = claim(&fs, &settings.data_dir, bind)?;
         let defaults_by_source = Defaults::load(&fs, &settings.data_dir, startup)?;
+        let security = Security::load(&fs, &settings.data_dir)?;
         let is_clean = data_dir.begin().map_err(words)?;
         let loaded = data_dir.load_topics().map_err(words)?;
         let is_read_only = data_dir.is_read_only();
@@ -76,7 +78,7 @@ impl<F: Fs> Broker<F> {
         if !is_read_only && let Err(error) = data_dir.ensure_spare() {
             log::error!("appends are refused until there is space: {error}");
         }
-        let member_seed = random_id().map_err(words)?;
+
         let checkpoints = Rc::clone(data_dir.checkpoints());
         let context = LogContext::new(fs.clone(), settings.fsync, checkpoints);
         context.note_time(clock.now());
@@ -86,6 +88,7 @@ impl<F: Fs> Broker<F> {
             fs,
             space: Space::new(settings.min_free_bytes),
             ownership: Ownership::default(),
+            security,
             settings,
             data_dir,
             context: Rc::new(context),
@@ -101,7 +104,7 @@ impl<F: Fs> Broker<F> {
             waiters: Waiters::default(),
             response_memory: super::ResponseMemory::default(),
             groups: Groups::new(started.mono),
-            classic: Classic::new(member_seed),
+            classic: Classic::new(random_id().map_err(words)?),
             retention: Retention::new(started.mono.saturating_add(delay)),
             cleaner: Cleaner::new(),
             transactions: Transactions::default(),

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod acls;
 mod client;
 pub mod completions;
 pub mod consume;
@@ -20,6 +21,7 @@ pub mod repair;
 pub mod retention;
 mod screen;
 mod secure;
+mod security;
 pub mod serve;
 pub mod shell;
 mod signals;
@@ -31,6 +33,7 @@ mod tail;
 mod target;
 mod tls_flags;
 pub mod topics;
+mod users;
 pub mod verify;
 
 use std::ffi::OsString;
@@ -77,6 +80,8 @@ enum Command {
     Consume(consume::Args),
     Topics(topics::Args),
     Groups(groups::Args),
+    Users(users::Args),
+    Acls(acls::Args),
     Shell(shell::Args),
     Completions(completions::CompletionsArgs),
     Man(completions::ManArgs),
@@ -112,6 +117,8 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Consume(args)) => consume::run(&args),
         Some(Command::Topics(args)) => topics::run(&args),
         Some(Command::Groups(args)) => groups::run(&args),
+        Some(Command::Users(args)) => users::run(&args),
+        Some(Command::Acls(args)) => acls::run(&args),
         Some(Command::Shell(args)) => shell::run(&args),
         Some(Command::Completions(args)) => completions::completions(&args),
         Some(Command::Man(args)) => completions::man(&args),

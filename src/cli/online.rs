@@ -152,6 +152,7 @@ pub(super) enum Cell<'a> {
     /// Text that may be none.
     Bytes(&'a [u8]),
     Number(i128),
+    Flag(bool),
     /// `-`, or null.
     None,
 }
@@ -192,6 +193,7 @@ impl Cell<'_> {
             Cell::Text(text) => json::text_member(name, text, out),
             Cell::Bytes(bytes) => json::bytes_member(name, Some(bytes), out),
             Cell::Number(number) => json::number_member(name, *number, out),
+            Cell::Flag(flag) => out.extend(format!("\"{name}\":{flag}").bytes()),
             Cell::None => json::bytes_member(name, None, out),
         }
     }
@@ -202,6 +204,7 @@ impl Cell<'_> {
             Cell::Text(text) => escape(text.as_bytes(), out),
             Cell::Bytes(bytes) => escape(bytes, out),
             Cell::Number(number) => json::integer(*number, out),
+            Cell::Flag(flag) => out.extend(flag.to_string().bytes()),
             Cell::None => out.push(b'-'),
         }
     }

@@ -14,7 +14,7 @@ use log::LevelFilter;
 
 use crate::addr::Address;
 use crate::api::counted;
-use crate::broker::{Broker, Settings};
+use crate::broker::{Broker, Settings, policy_store};
 use crate::clock::SystemClock;
 use crate::config::{
     self, DATA_DIR, LISTEN, MAX_BACKLOG_BYTES, MAX_BATCH_BYTES, MAX_CONNECTIONS, MAX_FETCH_BYTES,
@@ -92,6 +92,14 @@ pub struct Args {
 
     #[command(flatten)]
     tls: TlsFlags,
+
+    /// Refuse to start if the data directory has no users
+    #[arg(long)]
+    require_auth: bool,
+
+    /// Serve /metrics without a login; it shows the names of all topics and groups
+    #[arg(long)]
+    public_metrics: bool,
 
     #[arg(long, value_name = "BYTES", help = MAX_BACKLOG_BYTES.help,
         default_value_t = MAX_BACKLOG_BYTES.default, value_parser = |text: &str| MAX_BACKLOG_BYTES.parse(text))]
@@ -184,6 +192,9 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
     let clock = Box::new(SystemClock::new());
     let mut listeners = Vec::new();
     let broker = Broker::open(DiskFs, args.settings(), &*clock, || {
+        if args.require_auth {
+            check_has_users(&args.data_dir)?;
+        }
         listeners = net::bind_all(&args.listen)?;
         Ok(())
     });
@@ -197,6 +208,8 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
         .tls(tls)
         .max_connections_per_ip(args.max_connections_per_ip)
         .advertise(advertised)
+        .control_socket()
+        .public_metrics(args.public_metrics)
         .max_memory_bytes(args.max_memory_bytes)
         .http(&HttpSettings {
             has_page: args.page,
@@ -207,6 +220,16 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
     serving.run().map_err(Failure::Failed)?;
     log::info!("stopped");
     Ok(ExitCode::SUCCESS)
+}
+
+fn check_has_users(data_dir: &Path) -> Result<(), String> {
+    if policy_store::load(&DiskFs, data_dir)?.is_protected() {
+        return Ok(());
+    }
+    Err(format!(
+        "--require-auth: {} has no users; add the first with `mini-broker secure`",
+        data_dir.display()
+    ))
 }
 
 fn on_or_off(text: &str) -> Result<bool, String> {

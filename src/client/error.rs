@@ -126,7 +126,7 @@ impl Error {
     }
 
     /// The refusal in a line that begins with `ERR `.
-    pub(super) fn refused(line: &[u8]) -> Self {
+    pub(crate) fn refused(line: &[u8]) -> Self {
         let text = String::from_utf8_lossy(line);
         let words = text.strip_prefix("ERR ").unwrap_or(&text);
         let (word, message) = words.split_once(' ').unwrap_or((words, ""));

@@ -8,7 +8,7 @@ use std::cell::{Cell, RefCell};
 use std::fs::{self, OpenOptions, TryLockError};
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use crate::sys::{self, Advice, RawMap};
@@ -94,6 +94,19 @@ impl Fs for DiskFs {
         };
         Ok(DiskFile {
             file: options.open(path)?,
+            coming: Cell::default(),
+        })
+    }
+
+    fn create_private(&self, path: &Path) -> io::Result<DiskFile> {
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)?;
+        Ok(DiskFile {
+            file,
             coming: Cell::default(),
         })
     }

@@ -248,6 +248,14 @@ pub trait Fs: Clone + Debug + 'static {
     /// What the system says.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Self::File>;
 
+    /// Creates a new file that only its owner can read.
+    ///
+    /// # Errors
+    /// As for [`OpenMode::CreateNew`].
+    fn create_private(&self, path: &Path) -> io::Result<Self::File> {
+        self.open(path, OpenMode::CreateNew)
+    }
+
     /// What is in a directory, in no order.
     ///
     /// # Errors

@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream as StdUnixStream;
 
-use mio::net::UnixStream;
+use mio::net::{UnixListener, UnixStream};
 use mio::{Events, Interest, Poll, Token};
 
 use crate::api::Now;
@@ -14,6 +14,7 @@ use crate::fs::Fs;
 use crate::session::http::HttpSettings;
 
 use super::bind::Bound;
+use super::control;
 use super::listener::{Accepted, LISTENERS_MAX, Listener};
 use super::server::{Limits, Server};
 use super::socket::Socket;
@@ -25,6 +26,7 @@ const EVENTS_PER_POLL: usize = 1024;
 const STOP: Token = Token(usize::MAX - 1);
 /// The first listening socket; the next ones count on from it. Slots of connections stay far below.
 const LISTENER: usize = usize::MAX - 1 - LISTENERS_MAX;
+const CONTROL: Token = Token(LISTENER - 1);
 
 /// The event loop: every socket, the clock and the broker.
 #[derive(Debug)]
@@ -35,6 +37,7 @@ pub struct EventLoop<F: Fs> {
     listener: Option<Listener>,
     /// A byte on it, or its end, stops the loop.
     stop: UnixStream,
+    control: Option<UnixListener>,
     server: Server<F, Socket>,
 }
 
@@ -66,6 +69,7 @@ impl<F: Fs> EventLoop<F> {
             events: Events::with_capacity(EVENTS_PER_POLL),
             listener: Some(Listener::new(listeners, limits.max_descriptors)),
             stop,
+            control: None,
             server: Server::new(broker, clock, limits),
         })
     }
@@ -89,6 +93,24 @@ impl<F: Fs> EventLoop<F> {
                 "--max-memory-bytes is raised from {bytes} to {raised}, to fit --max-batch-bytes and --max-fetch-bytes"
             );
         }
+        self
+    }
+
+    /// Opens the control socket, for commands with `--data-dir`.
+    pub(crate) fn control_socket(mut self) -> Self {
+        let opened =
+            control::listen(&self.server.broker.settings().data_dir).and_then(|mut listener| {
+                self.poll
+                    .registry()
+                    .register(&mut listener, CONTROL, Interest::READABLE)?;
+                Ok(listener)
+            });
+        self.control = opened.inspect_err(|error| log::warn!("no control socket: {error}; `users` and `acls` need --connect while this broker runs")).ok();
+        self
+    }
+
+    pub(crate) fn public_metrics(mut self, is_public: bool) -> Self {
+        self.server.http.has_public_metrics = is_public;
         self
     }
 
@@ -150,9 +172,11 @@ impl<F: Fs> EventLoop<F> {
 
     fn note_events(&mut self, now: Now) {
         let mut is_stopped = false;
+        let mut has_control = false;
         for event in &self.events {
             match event.token() {
                 STOP => is_stopped = true,
+                CONTROL => has_control = true,
                 Token(at @ LISTENER..) => {
                     if let Some(listener) = &mut self.listener {
                         listener.note(at - LISTENER);
@@ -161,8 +185,12 @@ impl<F: Fs> EventLoop<F> {
                 Token(slot) => self.server.notify(slot, event.into()),
             }
         }
+        if has_control {
+            self.accept_control(now);
+        }
         if is_stopped && self.stop_was_asked() {
             self.listener = None;
+            self.control = None;
             self.server.begin_stop(now);
         }
     }
@@ -170,6 +198,27 @@ impl<F: Fs> EventLoop<F> {
     /// Reads what stands on the stop socket, so that it makes events again.
     fn stop_was_asked(&mut self) -> bool {
         !matches!(self.stop.read(&mut [0; 16]), Err(e) if e.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    /// Accepts one connection a turn. Registering again raises a new event if more are waiting.
+    fn accept_control(&mut self, now: Now) {
+        let Some(listener) = &mut self.control else {
+            return;
+        };
+        let registry = self.poll.registry();
+        let accepted = listener.accept().and_then(|(stream, _)| {
+            registry.reregister(listener, CONTROL, Interest::READABLE)?;
+            if !control::is_trusted(&stream) {
+                return Err(io::ErrorKind::PermissionDenied.into());
+            }
+            let mut socket = Socket::Unix(stream);
+            socket.register(registry, Token(self.server.next_slot()))?;
+            Ok(socket)
+        });
+        match accepted {
+            Ok(socket) => self.server.connect_control(socket, now),
+            Err(error) => log::debug!("control socket: {error}"),
+        }
     }
 
     fn accept(&mut self, now: Now) {

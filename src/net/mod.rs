@@ -8,6 +8,7 @@
 
 mod bind;
 mod connection;
+pub(crate) mod control;
 mod event_loop;
 mod listener;
 mod memory;

@@ -173,7 +173,8 @@ impl Tails {
         broker.response_memory = connection.limit_responses(memory);
         while connection.session.is_waiting() && connection.stage == Stage::Serving {
             if connection.session.is_tailing()
-                && connection.session.backlog() > self.backlog_bytes_max
+                && (connection.session.backlog() > self.backlog_bytes_max
+                    || connection.session.is_paused())
                 && !broker.has_notice(id)
             {
                 connection.is_held = true;
@@ -186,7 +187,12 @@ impl Tails {
                 self.pending.push_back(id);
                 break;
             }
-            if self.give(connection, broker, now, budget) == Then::Waits {
+            let before = connection.session.backlog();
+            let then = self.give(connection, broker, now, budget);
+            connection
+                .session
+                .throttle_output(before, &mut broker.gate(now));
+            if then == Then::Waits {
                 break;
             }
         }

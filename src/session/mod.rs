@@ -13,6 +13,7 @@ pub(crate) mod input;
 pub(crate) mod kafka;
 pub(crate) mod line;
 pub(crate) mod link;
+mod login;
 mod memory;
 mod protocol;
 mod settlement;
@@ -88,6 +89,7 @@ enum State {
 
 /// One connection's protocol state.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Session {
     id: ConnectionId,
     identity: Box<Identity>,
@@ -110,6 +112,9 @@ pub(crate) struct Session {
     is_full: bool,
     /// Whether the peer will send no more.
     is_ended: bool,
+    /// Whether it waits for a password check or for its quota. The broker says when it continues.
+    is_paused: bool,
+    reading: Option<Box<login::Reading>>,
     /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
     in_transaction: bool,
     /// Appends and commits of this turn without an answer.
@@ -145,6 +150,8 @@ impl Session {
             is_starved: true,
             is_full: false,
             is_ended: false,
+            is_paused: false,
+            reading: None,
             in_transaction: false,
             undecided: 0,
             undecided_records: 0,
@@ -235,6 +242,8 @@ impl Session {
         let may_come = self.outbox.len() + self.undecided_records * REPLY_BYTES_MAX;
         matches!(self.state, State::Open | State::Tailing)
             && !self.is_full
+// A throttled consumer gets no records, but may still acknowledge.
+&& (!self.is_paused || self.state == State::Tailing)
             && !self.needs_memory()
             && (self.undecided_records == 0 || may_come <= self.append_backlog_max())
     }
@@ -259,6 +268,7 @@ impl Session {
         let mut input = std::mem::take(&mut self.input);
         input.take_in(buffer, len, |bytes| self.decode(bytes, turn));
         self.input = input;
+        self.limit_before_login(&mut turn.gate);
         self.settle(&mut turn.gate);
     }
 
@@ -267,6 +277,7 @@ impl Session {
         let mut input = std::mem::take(&mut self.input);
         input.go_on(|bytes| self.decode(bytes, turn));
         self.input = input;
+        self.limit_before_login(&mut turn.gate);
         self.settle(&mut turn.gate);
     }
 

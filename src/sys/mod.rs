@@ -17,10 +17,12 @@ use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
 use rustix::net::SendFlags;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
 
+mod credentials;
 mod deprecated;
 mod interfaces;
 mod map;
 
+pub(crate) use credentials::{peer_credentials, with_file_owner};
 pub use deprecated::*;
 #[cfg(feature = "cli")]
 pub(crate) use interfaces::interface_addresses;

@@ -1,27 +1,11 @@
 //! The checks that precede every operation: permissions, and for changes that the data directory is ours and writable.
 
-use crate::api::{ApiError, Asked, Code, ConnectionId, Now, RequestError, Run, Verdict};
+use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, Run, Verdict};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
 
-/// Who is at the other end of a connection.
-#[derive(Debug, Clone)]
-pub(crate) struct Identity {
-    connection: ConnectionId,
-    peer: Box<str>,
-}
-
-impl Identity {
-    /// `peer` is `address:port`, or the name of a Unix socket.
-    pub(crate) fn new(connection: ConnectionId, peer: Box<str>) -> Self {
-        Self { connection, peer }
-    }
-
-    pub(crate) fn peer(&self) -> &str {
-        &self.peer
-    }
-}
+use super::Identity;
 
 /// The broker as the event loop lends it to sessions. Its own methods name no resource.
 #[derive(Debug)]
@@ -47,6 +31,23 @@ impl<F: Fs> Gate<'_, F> {
 
     pub(crate) fn now(&self) -> Now {
         self.now
+    }
+
+    pub(crate) fn is_protected(&self) -> bool {
+        self.broker.is_protected()
+    }
+
+    /// Logs in the user that a verified client certificate names, if there is one.
+    pub(crate) fn log_in_by_certificate(&self, identity: &mut Identity, common_name: &str) {
+        if let Some(principal) = self
+            .broker
+            .security
+            .policy
+            .principal(common_name.as_bytes())
+        {
+            identity.initial = principal.clone();
+            identity.principal = principal;
+        }
     }
 
     pub(crate) fn count_answers(&mut self, asked: Asked, requests: u32) {
@@ -102,12 +103,16 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// Whether the caller has a permission. For omitting parts of a response; use [`Self::check`] to refuse.
-    #[expect(
-        clippy::unused_self,
-        reason = "a broker without users allows everything"
-    )]
-    pub(crate) fn may(&self, _: Operation, _: Resource<'_>) -> bool {
-        true
+    #[inline]
+    pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        let policy = &self.broker.security.policy;
+        !policy.is_protected()
+            || policy.allows(
+                &self.identity.principal,
+                self.identity.address,
+                operation,
+                resource,
+            )
     }
 
     /// Refuses a caller that lacks a permission. Operations do this themselves; a handler calls it to get Kafka's order of errors.
@@ -120,10 +125,7 @@ impl<F: Fs> Caller<'_, F> {
         if self.may(operation, resource) {
             return Ok(());
         }
-        Err(RequestError::new(
-            Code::NotAuthorized(resource.kind()),
-            "permission denied",
-        ))
+        Err(self.refusal(operation, resource))
     }
 
     /// The broker, for an operation that writes nothing to the data directory.

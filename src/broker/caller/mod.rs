@@ -8,9 +8,13 @@ mod configs;
 mod consumer_groups;
 mod gate;
 mod groups;
+mod identity;
+mod logins;
 mod records;
 mod requests;
+mod security;
 mod topics;
 mod transactions;
 
-pub(crate) use gate::{Caller, Gate, Identity};
+pub(crate) use gate::{Caller, Gate};
+pub(crate) use identity::Identity;

@@ -115,7 +115,10 @@ impl<F: Fs> Caller<'_, F> {
             | Request::Stop
             | Request::Sync
             | Request::Topics
-            | Request::Groups => Ok(self.own_state()),
+            | Request::Groups => {
+                self.check_admitted()?;
+                Ok(self.own_state())
+            }
         }
     }
 

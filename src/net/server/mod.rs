@@ -14,6 +14,7 @@
 #![forbid(unsafe_code)]
 
 mod budgets;
+mod logins;
 mod stop;
 
 use std::time::Duration;
@@ -80,6 +81,7 @@ pub(crate) struct Server<F: Fs, T> {
     pub(crate) tls: Acceptor,
     pub(super) max_connections_per_ip: Option<u32>,
     refused: Refused,
+    unauthenticated: logins::Unauthenticated,
     /// Of connections that speak something else.
     foreign: Warnings,
     /// Of connections whose lines are no requests.
@@ -117,6 +119,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             tls: Acceptor::default(),
             max_connections_per_ip: None,
             refused: Refused::default(),
+            unauthenticated: logins::Unauthenticated::default(),
             foreign: Warnings::default(),
             strangers: Warnings::default(),
             stalled: Warnings::default(),
@@ -162,6 +165,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.now = now;
         self.input();
         self.flush();
+        self.enforce_security();
         self.complete();
         self.output();
         self.check_stalls();
@@ -182,6 +186,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             (!self.cold.is_empty()).then_some(self.cold_retry),
             self.underway.next_deadline(),
             self.refused.next_deadline(),
+            self.unauthenticated.next_deadline(),
+            self.broker.security_deadline(),
             self.tls.next_deadline(),
             self.stop_deadline(),
             self.stall_check,
@@ -229,6 +235,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.refused.add(&mut connection.session, limit, now);
         }
         let id = connection.session.id();
+        if self.broker.is_protected() {
+            self.unauthenticated.add(id, now);
+        }
         log::debug!(
             "connection={} peer={} refused={is_full}",
             id.0,

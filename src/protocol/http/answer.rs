@@ -25,6 +25,8 @@ impl Status {
     pub const OK: Self = Self(200, "OK");
     /// The request makes no sense.
     pub const BAD_REQUEST: Self = Self(400, "Bad Request");
+    /// A login is missing or wrong.
+    pub(crate) const UNAUTHORIZED: Self = Self(401, "Unauthorized");
     /// The user lacks a permission.
     pub(crate) const FORBIDDEN: Self = Self(403, "Forbidden");
     /// Nothing has that name.
@@ -122,6 +124,9 @@ impl Call {
             text(&format!(
                 "Content-Disposition: attachment; filename=\"{name}\"\r\n"
             ));
+        }
+        if head.status == Status::UNAUTHORIZED {
+            text("WWW-Authenticate: Basic realm=\"mini-broker\", charset=\"UTF-8\"\r\n");
         }
         if head.status == Status::METHOD_NOT_ALLOWED {
             text("Allow: GET, HEAD\r\n");

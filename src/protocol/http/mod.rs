@@ -89,6 +89,16 @@ pub fn parse<'a>(input: &'a [u8], scanned: &mut usize) -> Parsed<'a> {
     }
 }
 
+/// The value of the Authorization field of a request that [`parse`] has accepted.
+pub(crate) fn authorization(head: &[u8]) -> Option<&[u8]> {
+    let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
+    httparse::Request::new(&mut fields).parse(head).ok()?;
+    fields
+        .iter()
+        .find(|field| field.name.eq_ignore_ascii_case("authorization"))
+        .map(|field| field.value)
+}
+
 fn too_long() -> Refusal {
     Refusal::new(
         Status::FIELDS_TOO_LARGE,

@@ -34,6 +34,7 @@ impl Default for HttpSettings {
 #[derive(Debug)]
 pub(crate) struct Access {
     pub(super) has_page: bool,
+    pub(crate) has_public_metrics: bool,
     names: Vec<String>,
 }
 
@@ -43,6 +44,7 @@ impl Access {
         let name = crate::sys::host_name();
         let mut access = Self {
             has_page: true,
+            has_public_metrics: false,
             names: Vec::new(),
         };
         access.add_names([name.trim()]);
@@ -106,6 +108,7 @@ mod tests {
     fn numbers_loopback_names_and_own_names_are_served() {
         let mut access = Access {
             has_page: true,
+            has_public_metrics: false,
             names: Vec::new(),
         };
         access.add_names(["Broker.example.com.", "", "web1"]);

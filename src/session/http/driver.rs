@@ -5,10 +5,13 @@
 
 #![forbid(unsafe_code)]
 
+use std::task::Poll;
+
 use crate::api::Asked;
 use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::http::{Parsed, Request, Target, parse};
+use crate::session::http::basic::authenticate;
 use crate::session::http::{Around, Client, Context, Served};
 
 use crate::session::protocol::Protocol;
@@ -40,7 +43,16 @@ impl Session {
                 client.scanned = 0;
                 0
             }
-            Parsed::Whole(request, used) => {
+            Parsed::Whole(mut request, used) => {
+                let Poll::Ready(login) = authenticate(
+                    (&mut request, bytes),
+                    turn.http,
+                    &mut self.identity,
+                    &mut turn.gate,
+                ) else {
+                    self.is_paused = true;
+                    return 0;
+                };
                 let mut context = Context {
                     caller: turn.gate.caller(&self.identity),
                     now: turn.now,
@@ -50,7 +62,9 @@ impl Session {
                     kafka: turn.kafka,
                     clock: turn.clock,
                 };
-                let served = client.serve(&request, &mut context, around, &mut self.outbox);
+                let before = self.outbox.len();
+                let served = client.serve(&request, login, &mut context, around, &mut self.outbox);
+                self.throttle_output(before, &mut turn.gate);
                 self.served_http(served, &mut turn.gate);
                 used
             }

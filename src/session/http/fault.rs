@@ -52,6 +52,7 @@ impl From<RequestError> for Fault {
         Self {
             status: match error.code {
                 Code::Api(code) => status_of(code),
+                Code::AuthRequired(_) | Code::AuthFailed => Status::UNAUTHORIZED,
                 Code::NotAuthorized(_) => Status::FORBIDDEN,
                 _ => Status::BAD_REQUEST,
             },

@@ -10,6 +10,7 @@
 
 mod access;
 mod answer;
+mod basic;
 mod budget;
 mod driver;
 mod fault;
@@ -29,6 +30,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::api::{Now, Request as Ask, RequestError, Response};
+use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::clock::Clock;
 use crate::fs::Fs;
@@ -111,6 +113,7 @@ impl Client {
     pub(super) fn serve<F: Fs>(
         &mut self,
         request: &Request<'_>,
+        login: Result<(), RequestError>,
         context: &mut Context<'_, F>,
         around: Around<'_>,
         out: &mut Outbox,
@@ -121,7 +124,9 @@ impl Client {
             (Some(host), Some(_)) => around.access.check(host, self.tls.as_deref()),
         };
         let answered = match answered {
-            Ok(()) => self.answer(&Target::parse(request.target), context, around),
+            Ok(()) => login
+                .map_err(Fault::from)
+                .and_then(|()| self.answer(&Target::parse(request.target), context, around)),
             Err(refusal) => Err(refusal.into()),
         };
         self.give(request.call, answered, context, out)
@@ -156,7 +161,13 @@ impl Client {
         let Some((call, mut asked)) = self.waiting.take() else {
             return Served::Parked;
         };
-        match asked.answer(context) {
+        let allowed = context
+            .caller
+            .check(Operation::Read, Resource::Topic(&asked.topic));
+        match allowed
+            .map_err(Fault::from)
+            .and_then(|()| asked.answer(context))
+        {
             Ok(None) => {
                 self.waiting = Some((call, asked));
                 return Served::Parked;
@@ -237,6 +248,9 @@ impl Client {
         let found = match segments.as_slice() {
             [b"health"] => return Ok(overview::health(context)),
             [b"metrics"] => {
+                context
+                    .caller
+                    .check(Operation::Describe, Resource::Cluster)?;
                 let scrape = Scrape::new(context);
                 return Ok(Answer::Pieces(Pieces::Metrics(scrape)));
             }
@@ -273,11 +287,19 @@ impl Client {
             [b"topics"] => Pieces::Topics(topics::list(query)?),
             [b"topics", topic] => Pieces::Topic(TopicPage::new(topic, query, context)?),
             [b"topics", topic, b"records"] => {
+                context
+                    .caller
+                    .check(Operation::Read, Resource::Topic(topic))?;
                 let asked = Asked::parse(topic, query, context)?;
                 return Ok(Answer::Records(Box::new(asked)));
             }
             [b"topics", topic, b"partitions", number, ref rest @ ..] => {
                 let target = partition::target(topic, number)?;
+                if !rest.is_empty() {
+                    context
+                        .caller
+                        .check(Operation::Read, Resource::Topic(topic))?;
+                }
                 match *rest {
                     [] => Pieces::Partition(PartitionPage::new(target, query, &context.caller)?),
                     [b"index"] => {

@@ -9,7 +9,7 @@ use crate::json;
 use crate::protocol::http::Query;
 
 use super::answer::{Answer, Answered};
-use super::fault::{Fault, object};
+use super::fault::object;
 use super::topic::write_config;
 use super::{Context, parameters};
 
@@ -33,12 +33,13 @@ pub(super) fn broker<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Answered {
     let [] = parameters::named(query, [])?;
-    let Response::Stats(stats) = context.ask(&Ask::Stats)? else {
-        return Err(Fault::no_path("the broker has no figures"));
-    };
-    let uptime = stats.iter().find(|(name, _)| *name == "uptime_ms");
-    let uptime = uptime.map_or(0, |(_, value)| *value);
+    let may_see_stats = context.caller.may(Operation::Describe, Resource::Cluster);
+    let stats = may_see_stats
+        .then(|| context.ask(&Ask::Stats))
+        .transpose()?;
     let (caller, now) = (&context.caller, context.now);
+    let uptime = now.mono.saturating_sub(caller.started().mono).as_millis();
+    let uptime = u64::try_from(uptime).unwrap_or(u64::MAX);
     let settings = caller.settings();
     Ok(Answer::Json(object(|answer| {
         answer
@@ -49,7 +50,11 @@ pub(super) fn broker<F: Fs>(
             .number("started", caller.started().wall_ms)
             .number("now", now.wall_ms)
             .number("uptime_ms", uptime)
-            .text("advertised", advertised)
+            .text("advertised", advertised);
+        let Some(Response::Stats(stats)) = stats else {
+            return;
+        };
+        answer
             .value("stats", |out| {
                 json::object(out, |all| {
                     for (name, value) in &stats {

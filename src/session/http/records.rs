@@ -53,7 +53,7 @@ struct Place {
 /// What was asked for. It is asked again where it waits.
 #[derive(Debug)]
 pub(super) struct Asked {
-    topic: Vec<u8>,
+    pub(super) topic: Vec<u8>,
     places: Vec<Place>,
     max: u64,
     /// Only records that hold these bytes.

@@ -5,11 +5,16 @@
 
 #![forbid(unsafe_code)]
 
+use std::task::Poll;
+
 use crate::api::{Asked, MemberAnswer};
+use crate::auth::quota::Direction;
 use crate::broker::Gate;
 use crate::fs::Fs;
-use crate::protocol::wire::{APIS, Api, Request, decode};
+use crate::protocol::wire::messages::produce_fetch::FetchResponse;
+use crate::protocol::wire::{APIS, Api, Header, Refusal, Request, decode, encode};
 use crate::session::kafka::{self, Client, Frame, Served};
+use crate::session::login::LOGIN_BYTES_MAX;
 
 use crate::session::protocol::Protocol;
 use crate::session::{Append, Session, State, Turn, Undecided};
@@ -28,6 +33,10 @@ impl Session {
             let frame = match kafka::frame(bytes.get(done..).unwrap_or_default(), turn.kafka) {
                 Frame::Whole(frame) => frame,
                 Frame::Part => {
+                    self.limit_frame_before_login(
+                        bytes.get(done..).unwrap_or_default(),
+                        &mut turn.gate,
+                    );
                     self.is_starved = true;
                     break;
                 }
@@ -41,7 +50,15 @@ impl Session {
                 break;
             }
             let before = self.outbox.buffered();
-            let is_consumed = self.serve_frame(client, frame, turn);
+            let is_consumed = if client.partial_produce.is_none()
+                && client
+                    .sasl
+                    .intercepts(frame, &turn.gate.caller(&self.identity))
+            {
+                self.serve_sasl(client, frame, &mut turn.gate)
+            } else {
+                self.serve_frame(client, frame, turn)
+            };
             self.charge_output(before);
             if !is_consumed {
                 // It is decoded again in a later turn.
@@ -75,7 +92,15 @@ impl Session {
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
                 let caller = &mut turn.gate.caller(&self.identity);
-                let produce = client.produce(header.call, request, caller, turn.work.renewed());
+                let mut produce = client.produce(header.call, request, caller, turn.work.renewed());
+                if let Some(produce) = &mut produce {
+                    produce.throttle_time_ms = self.throttle(
+                        Direction::Produce,
+                        header.client_id.unwrap_or_default(),
+                        frame.len() as u64,
+                        &mut turn.gate,
+                    );
+                }
                 Some(produce.map_or(Append::ProducePart, Append::Produce))
             }
             Ok((header, Request::OffsetCommit(request))) => {
@@ -98,7 +123,22 @@ impl Session {
         if self.undecided > 0 {
             return false;
         }
-        let served = match &decoded {
+        self.respond(client, &decoded, turn)
+    }
+
+    /// Serves a request that does not wait for the flush; returns false if it must wait for memory.
+    fn respond<F: Fs>(
+        &mut self,
+        client: &mut Client,
+        decoded: &Result<(Header<'_>, Request<'_>), Refusal<'_>>,
+        turn: &mut Turn<'_, F>,
+    ) -> bool {
+        let served = match decoded {
+            Ok((header, Request::Fetch(_)))
+                if self.throttle_fetch(client, header, &mut turn.gate) =>
+            {
+                Served::Answered
+            }
             Ok((header, request)) => {
                 let with = (turn.gate.caller(&self.identity), &mut *turn.kafka);
                 let start = self.outbox.tail_mut().len();
@@ -124,6 +164,66 @@ impl Session {
         }
         self.served(&served);
         true
+    }
+
+    /// Returns false if the frame must be decoded again later.
+    fn serve_sasl<F: Fs>(
+        &mut self,
+        client: &mut Client,
+        frame: &[u8],
+        gate: &mut Gate<'_, F>,
+    ) -> bool {
+        if self.undecided > 0 {
+            return false;
+        }
+        let Poll::Ready(served) =
+            client
+                .sasl
+                .serve(frame, &mut self.identity, gate, self.outbox.tail_mut())
+        else {
+            self.is_paused = true;
+            return false;
+        };
+        gate.count_answers(Asked::KafkaOther, 1);
+        self.served(&served);
+        true
+    }
+
+    /// Closes the connection as soon as the size of an incomplete frame shows that it is too large for a login.
+    fn limit_frame_before_login<F: Fs>(&mut self, input: &[u8], gate: &mut Gate<'_, F>) {
+        let size = input
+            .first_chunk()
+            .map_or(0, |size| u32::from_be_bytes(*size));
+        if size as usize > LOGIN_BYTES_MAX && self.needs_login(gate) {
+            self.finish();
+        }
+    }
+
+    /// Gives a client above its quota an empty response, which also ends its fetch session. Returns whether it did.
+    fn throttle_fetch<F: Fs>(
+        &mut self,
+        client: &mut Client,
+        header: &Header<'_>,
+        gate: &mut Gate<'_, F>,
+    ) -> bool {
+        header
+            .client_id
+            .unwrap_or_default()
+            .clone_into(&mut client.fetcher_id);
+        let throttle_time_ms = self.throttle(Direction::Consume, &client.fetcher_id, 0, gate);
+        if throttle_time_ms > 0 {
+            client.fetch_session = None;
+            gate.caller(&self.identity).close_fetch_session();
+            encode(
+                &FetchResponse {
+                    throttle_time_ms,
+                    ..FetchResponse::default()
+                },
+                header.call,
+                self.outbox.tail_mut(),
+            );
+        }
+        throttle_time_ms > 0
     }
 
     fn served(&mut self, served: &Served) {

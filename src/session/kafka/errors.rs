@@ -17,13 +17,30 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
         Code::Heartbeat(fault) => code_of_heartbeat(fault),
         Code::Group(fault) => code_of_fault(fault),
         Code::AuthFailed => ErrorCode::SASL_AUTHENTICATION_FAILED,
-        Code::NotAuthorized(ResourceType::Topic) => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-        Code::NotAuthorized(ResourceType::Group) => ErrorCode::GROUP_AUTHORIZATION_FAILED,
-        Code::NotAuthorized(ResourceType::Cluster) => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-        Code::NotAuthorized(ResourceType::TransactionalId) => {
-            ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED
-        }
+        Code::IllegalSaslState => ErrorCode::ILLEGAL_SASL_STATE,
+        Code::UnsupportedMechanism => ErrorCode::UNSUPPORTED_SASL_MECHANISM,
+        Code::SecurityDisabled => ErrorCode::SECURITY_DISABLED,
+        Code::NotFound => ErrorCode::RESOURCE_NOT_FOUND,
+        Code::Duplicate => ErrorCode::DUPLICATE_RESOURCE,
+        Code::NotAuthorized(kind) | Code::AuthRequired(kind) => match kind {
+            ResourceType::Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+            ResourceType::Group => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+            ResourceType::Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+            ResourceType::TransactionalId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+        },
     }
+}
+
+/// The `error_code` and `error_message` of a response.
+pub(super) fn code_and_message<T>(result: &Result<T, RequestError>) -> (ErrorCode, Option<&str>) {
+    match result {
+        Ok(_) => (ErrorCode::NONE, None),
+        Err(error) => (code_of(error), Some(&error.message)),
+    }
+}
+
+pub(super) fn invalid_request(message: impl Into<String>) -> RequestError {
+    RequestError::new(Word::BadArgument, message)
 }
 
 pub(super) fn code_of_word(word: Word) -> ErrorCode {

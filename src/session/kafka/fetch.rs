@@ -1,6 +1,7 @@
 //! Fetch. The response is written around the batches, which are not decoded.
 
 use crate::api::{FetchSize, Piece};
+use crate::auth::quota::Direction;
 use crate::broker::{Caller, FetchOptions, PartitionData, SlotResults};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -59,7 +60,12 @@ impl Client {
         let options = FetchOptions {
             size: FetchSize {
                 min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
-                max_bytes: u64::try_from(request.max_bytes).unwrap_or(0),
+                max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(
+                    context
+                        .caller
+                        .fetch_allowance(&self.fetcher_id)
+                        .unwrap_or(u64::MAX),
+                ),
                 wait: millis(if may_wait { request.max_wait_ms } else { 0 }),
             },
             isolation,
@@ -135,7 +141,9 @@ impl Client {
             caller.close_fetch_session();
         }
         let results = fetch.select(results, caller);
+        let before = out.len();
         fetch.write(results, out);
+        caller.charge(Direction::Consume, &self.fetcher_id, out.len() - before);
         self.fetch_session = Some(fetch.session).filter(|session| session.id != 0);
         Served::Answered
     }

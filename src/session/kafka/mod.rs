@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod acls;
 mod cluster;
 mod configs;
 mod consumer_groups;
@@ -19,12 +20,15 @@ mod groups;
 mod making;
 mod offsets;
 mod produce;
+mod quotas;
 mod replication;
+mod sasl;
 mod topic_ids;
 mod topic_pages;
 mod topics;
 mod transaction_admin;
 mod transactions;
+mod users;
 
 use std::collections::{HashMap, HashSet};
 use std::fmt;
@@ -182,6 +186,9 @@ pub(super) struct Client {
     address: Address,
     /// What the client is, where it says so.
     software: String,
+    /// The client id of the last Fetch, for its quota.
+    fetcher_id: String,
+    sasl: sasl::Sasl,
     waiting: Option<Waiting>,
     /// A Produce that continues in the next turn.
     pub(super) partial_produce: Option<Box<Producing>>,
@@ -249,6 +256,8 @@ impl Client {
             host: host.trim_matches(['[', ']']).into(),
             address,
             software: String::new(),
+            fetcher_id: String::new(),
+            sasl: sasl::Sasl::default(),
             waiting: None,
             partial_produce: None,
             fetch_session: None,
@@ -271,8 +280,10 @@ impl Client {
         };
         let context = &mut context;
         match request {
-            // These wait for the flush, so the session serves them.
-            Request::Produce(_)
+            // The session serves logins, and requests that wait for the flush.
+            Request::SaslHandshake(_)
+            | Request::SaslAuthenticate(_)
+            | Request::Produce(_)
             | Request::OffsetCommit(_)
             | Request::AddPartitionsToTxn(_)
             | Request::AddOffsetsToTxn(_)
@@ -295,6 +306,13 @@ impl Client {
             Request::DescribeQuorum(request) => self.describe_quorum(request, context),
             Request::AlterConfigs(request) => configs::alter_configs(request, context),
             Request::IncrementalAlterConfigs(request) => configs::change_configs(request, context),
+            Request::DescribeAcls(request) => acls::describe(request, context),
+            Request::CreateAcls(request) => acls::create(request, context),
+            Request::DeleteAcls(request) => acls::delete(request, context),
+            Request::DescribeUserScramCredentials(request) => users::describe(request, context),
+            Request::AlterUserScramCredentials(request) => users::alter(request, context),
+            Request::DescribeClientQuotas(request) => quotas::describe(request, context),
+            Request::AlterClientQuotas(request) => quotas::alter(request, context),
             Request::Fetch(request) => self.fetch(request, context),
             Request::ListOffsets(request) => offsets::list_offsets(request, context),
             Request::OffsetForLeaderEpoch(request) => offsets::leader_epochs(request, context),

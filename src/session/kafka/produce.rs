@@ -28,6 +28,7 @@ pub(crate) struct Producing {
     call: Call,
     /// Whether the client wants no answer.
     is_silent: bool,
+    pub(super) throttle_time_ms: i32,
     transactional_id: Option<Box<str>>,
     /// Whether a batch of an earlier turn exceeded the decompression limit.
     is_over_limit: bool,
@@ -56,6 +57,7 @@ impl Client {
             Box::new(Producing {
                 call,
                 is_silent: request.acks == 0,
+                throttle_time_ms: 0,
                 transactional_id: request
                     .transactional_id
                     .filter(|id| !id.is_empty())
@@ -177,7 +179,7 @@ impl Producing {
         });
         let response = ProduceResponse {
             responses: topics.collect(),
-            ..ProduceResponse::default()
+            throttle_time_ms: self.throttle_time_ms,
         };
         if self.is_silent {
             return is_good;

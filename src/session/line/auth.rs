@@ -1,21 +1,64 @@
-//! Logins of the text protocol.
+//! `AUTH` and `SECURITY`.
 
-use crate::api::{Code, RequestError};
+use std::task::Poll;
+
+use crate::api::{ErrorCode, RequestError};
+use crate::auth::text::parse_changes;
 use crate::fs::Fs;
 use crate::session::{Session, Turn};
 
 impl Session {
+    /// Pauses the session while the password is verified; the line is then decoded again.
     pub(super) fn auth<F: Fs>(
         &mut self,
-        _user: &[u8],
-        _password: &[u8],
+        user: &[u8],
+        password: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> Result<(), RequestError> {
-        turn.gate.add_errors(1);
-        self.finish();
-        Err(RequestError::new(
-            Code::AuthFailed,
-            "this broker has no users; connect without a login",
-        ))
+        let Poll::Ready(result) = turn
+            .gate
+            .caller(&self.identity)
+            .check_password(user, password)
+        else {
+            self.is_paused = true;
+            return Ok(());
+        };
+        self.identity.principal = result.inspect_err(|_| self.finish())?;
+        self.write_line(&format!("OK {}", self.identity.principal.name()));
+        Ok(())
+    }
+
+    /// Makes the changes, or without any lists users and ACLs.
+    pub(super) fn security<F: Fs>(
+        &mut self,
+        changes: &str,
+        turn: &mut Turn<'_, F>,
+    ) -> Result<(), RequestError> {
+        let changes = parse_changes(changes)
+            .map_err(|reason| RequestError::new(ErrorCode::BadArgument, reason))?;
+        let mut caller = turn.gate.caller(&self.identity);
+        let lines = if changes.is_empty() {
+            caller.policy()?.listing()
+        } else {
+            caller.change_policy(&changes)?;
+            Vec::new()
+        };
+        self.write_line(&format!("OK {}", lines.len()));
+        for line in &lines {
+            self.write_line(line);
+        }
+        Ok(())
+    }
+
+    pub(super) fn write_line(&mut self, line: &str) {
+        self.outbox.tail_mut().extend(line.bytes().chain([b'\n']));
+    }
+}
+
+/// What the log may show of a refused line. If it may be a mistyped login, that is only its first letters.
+pub(super) fn loggable(line: &[u8], is_protected: bool) -> &[u8] {
+    match line.trim_ascii_start().get(..4) {
+        Some(verb) if is_protected || verb.eq_ignore_ascii_case(b"AUTH") => verb,
+        _ => line,
     }
 }

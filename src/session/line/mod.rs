@@ -8,6 +8,7 @@ mod transactions;
 use std::time::Duration;
 
 use crate::api::{Asked, Payload, Request, RequestError, Response};
+use crate::auth::quota::Direction;
 use crate::broker::Outcome;
 use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
@@ -15,6 +16,7 @@ use crate::protocol::line::extension::SessionRequest;
 use crate::protocol::{Codec, Decoded};
 use crate::work;
 
+use super::login::Reading;
 use super::{Session, State, Turn};
 
 impl Session {
@@ -40,7 +42,9 @@ impl Session {
                     self.acquaintance.understood();
                     let following = pending.get(used..).unwrap_or_default();
                     let is_encoded = matches!(payload, Payload::Encoded { .. });
-                    done += used + self.append(target, payload, (pending, following), turn);
+                    let used = used + self.append(target, payload, (pending, following), turn);
+                    self.throttle(Direction::Produce, "", used as u64, &mut turn.gate);
+                    done += used;
                     if is_encoded {
                         turn.gate.take_unpacked_bytes();
                     }
@@ -71,9 +75,7 @@ impl Session {
                             break;
                         }
                         Some(request) => {
-                            self.execute(&request, turn);
-                            // The handler waits for the flush, and gets the line again after it.
-                            if self.state == State::BeforeRequest {
+                            if !self.execute(&request, turn) {
                                 break;
                             }
                         }
@@ -94,7 +96,8 @@ impl Session {
         turn.gate.count_answers(Asked::LineOther, 1);
         if self.codec.own_is_error() {
             turn.gate.add_errors(1);
-            self.acquaintance.refused(line);
+            self.acquaintance
+                .refused(auth::loggable(line, turn.gate.is_protected()));
             self.abort_for_bad_line(line, turn);
         } else {
             self.acquaintance.understood();
@@ -106,18 +109,34 @@ impl Session {
         }
     }
 
-    /// Executes a session verb. Its handler writes the `OK` response to the outbox, or parks the session.
-    fn execute<F: Fs>(&mut self, request: &SessionRequest<'_>, turn: &mut Turn<'_, F>) {
+    /// Executes a session verb. Its handler writes the `OK` response to the outbox, or parks the session. Returns false if the handler waits for the flush
+    /// or a password check, and needs the line again after it.
+    fn execute<F: Fs>(&mut self, request: &SessionRequest<'_>, turn: &mut Turn<'_, F>) -> bool {
         self.acquaintance.understood();
-        turn.gate.count_answers(Asked::LineOther, 1);
+        self.reading = None;
+        let admitted = match request {
+            SessionRequest::Auth { .. } => Ok(()),
+            _ => turn.gate.caller(&self.identity).check_admitted(),
+        };
         let result = match *request {
+            _ if admitted.is_err() => admitted,
+            SessionRequest::Security(changes) => self.security(changes, turn),
+            SessionRequest::Stop => {
+                self.write_line("OK");
+                Ok(())
+            }
             SessionRequest::Txn(ref request) => self.transaction(request, turn),
             SessionRequest::Auth { user, password } => self.auth(user, password, turn),
         };
+        let is_pending = self.state == State::BeforeRequest
+            || self.is_paused && matches!(request, SessionRequest::Auth { .. });
+        turn.gate
+            .count_answers(Asked::LineOther, u32::from(!is_pending));
         if let Err(error) = result {
             LineCodec::write_error(&error, &mut self.outbox);
         }
         self.note_owed();
+        !is_pending
     }
 
     fn ask<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) {
@@ -143,6 +162,9 @@ impl Session {
                 return self.fail(&error);
             }
         };
+        if matches!(outcome, Outcome::Parked | Outcome::Streaming(_)) {
+            self.reading = Reading::of(request);
+        }
         match outcome {
             Outcome::Commit(commit) => self.committing(commit.map_err(Into::into), turn.undecided),
             Outcome::Reply(mut response) => {
@@ -150,7 +172,11 @@ impl Session {
                     explanation.took = turn.clock.now().mono.saturating_sub(start);
                 }
                 turn.gate.count_answers(Asked::by_line(&response), 1);
+                let before = self.backlog();
                 self.answer(&response);
+                if matches!(request, Request::Read { .. } | Request::Fetch { .. }) {
+                    self.throttle_output(before, &mut turn.gate);
+                }
             }
             Outcome::Parked => self.state = State::Parked,
             Outcome::Streaming(response) => {

@@ -407,7 +407,8 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
 ) -> Result<(), Error> {
     // Never write into a file that may also have its final name, as after a crash between the two directories' syncs.
     remove_if_there(fs, tmp)?;
-    let written = write_new(fs, tmp, text)
+    let is_secret = path.ends_with(super::SECURITY) && path.parent() == tmp.parent();
+    let written = write_new(fs, tmp, text, is_secret)
         .and_then(|()| fs.rename(tmp, path).map_err(Error::io("rename", path)));
     if let Err(e) = written {
         if let Err(e) = remove_if_there(fs, tmp) {
@@ -423,10 +424,18 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
     Ok(())
 }
 
-fn write_new<F: Fs>(fs: &F, path: &Path, text: impl AsRef<[u8]>) -> Result<(), Error> {
-    let file = fs
-        .open(path, OpenMode::CreateNew)
-        .map_err(Error::io("creation", path))?;
+fn write_new<F: Fs>(
+    fs: &F,
+    path: &Path,
+    text: impl AsRef<[u8]>,
+    is_secret: bool,
+) -> Result<(), Error> {
+    let file = if is_secret {
+        fs.create_private(path)
+    } else {
+        fs.open(path, OpenMode::CreateNew)
+    };
+    let file = file.map_err(Error::io("creation", path))?;
     file.write_all_at(text.as_ref(), 0)
         .map_err(Error::io("write", path))?;
     file.sync_data().map_err(Error::io("fdatasync", path))

@@ -21,6 +21,7 @@ mod owner;
 mod parents;
 mod read_only;
 pub(super) mod replace;
+pub(crate) mod security;
 mod topic_file;
 mod topic_files;
 pub(super) mod torn;
@@ -69,6 +70,7 @@ const LOCK: &str = "LOCK";
 pub(super) const PROPERTIES: &str = "broker.properties";
 /// The line of broker.properties that says that no time index relies on an unvalidated batch header. Older versions skip it as a comment.
 pub(super) const TIMESTAMPS_CHECKED: &str = "# batch.timestamps=checked\n";
+pub(crate) const SECURITY: &str = "security";
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 /// The broker-wide topic defaults that were set at runtime.
 pub(crate) const DEFAULTS: &str = "defaults";
@@ -366,7 +368,7 @@ fn unread_lines(text: &str) -> impl Iterator<Item = &str> {
     let lines = text.lines().map(str::trim);
     lines.filter(|line| {
         let name = line.split_once('=').map(|(name, _)| name.trim_end());
-        let is_read = matches!(name, Some("format" | "broker.id" | "cluster.id"));
+        let is_read = matches!(name, Some("format" | "broker.id" | "cluster.id" | SECURITY));
         !line.is_empty() && !line.starts_with('#') && !is_read
     })
 }

@@ -376,7 +376,9 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 9] = [
+const OURS: [&str; 11] = [
+    "tls",
+    super::SECURITY,
     super::LOCK,
     super::PROPERTIES,
     super::CLEAN_SHUTDOWN,

@@ -14,8 +14,14 @@ use super::verbs::{self, Kind, Shape, Verb};
 
 /// A request that the session executes itself, through its `Caller`.
 pub(crate) enum SessionRequest<'a> {
+    Security(&'a str),
+    /// A STOP while nothing runs.
+    Stop,
     Txn(transactions::TxnRequest),
-    Auth { user: &'a [u8], password: &'a [u8] },
+    Auth {
+        user: &'a [u8],
+        password: &'a [u8],
+    },
 }
 
 /// A verb that parses to a [`SessionRequest`].
@@ -26,7 +32,7 @@ struct SessionVerb {
 }
 
 /// In the order of HELP.
-const SESSION_VERBS: &[SessionVerb] = &[transactions::TXN, auth::AUTH];
+const SESSION_VERBS: &[SessionVerb] = &[transactions::TXN, auth::AUTH, auth::SECURITY];
 
 /// Defaults for [`SessionVerb::verb`]. Its `kind` is never read: [`verbs::find`] does not return session verbs.
 const DEFAULTS: Verb = Verb {
@@ -71,6 +77,13 @@ impl LineCodec {
     /// After a `Decoded::Reply` for `line`: the request, if its verb is a session verb. Otherwise, and for wrong arguments, the codec's own reply
     /// stands. Decoding the line again gives the same request.
     pub(crate) fn session_request<'a>(&mut self, line: &'a [u8]) -> Option<SessionRequest<'a>> {
+        if matches!(self.own, Own::Static(_)) && line.trim_ascii().eq_ignore_ascii_case(b"STOP") {
+            self.own = Own::Nothing;
+            return Some(SessionRequest::Stop);
+        }
+        if matches!(self.own, Own::Error(_)) && auth::has_wrong_separator(line) {
+            self.own = Own::Error(auth::usage_error());
+        }
         if !matches!(&self.own, Own::Error(error) if error.code == ErrorCode::UnknownVerb) {
             return None;
         }

@@ -11,5 +11,6 @@ pub(crate) mod consumer_groups;
 pub(crate) mod groups;
 pub(crate) mod offsets;
 pub(crate) mod produce_fetch;
+pub(crate) mod security;
 pub(crate) mod topics;
 pub(crate) mod transactions;

@@ -103,6 +103,6 @@ route();
 poll(new AbortController().signal, 2000, null, async () => {
   broker.info = await get(['broker']);
   const { stats, now } = broker.info;
-  broker.rates.add(now, [stats.records_in_total, stats.records_out_total]);
+  if (stats) broker.rates.add(now, [stats.records_in_total, stats.records_out_total]);
   broker.dispatchEvent(new Event('news'));
 });

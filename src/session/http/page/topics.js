@@ -52,8 +52,8 @@ function overview(broker, disk, signal) {
     if (!broker.info) return;
     const { info, rates } = broker;
     figures.draw(rates);
-    put(details, [info.data_dir, `${size(info.stats.disk_free_bytes)} free`, `fsync ${info.fsync}`, many(info.stats.connections, 'connection'),
-      `mini-broker ${info.version}, up for ${span(info.uptime_ms)}`].join(' · '));
+    put(details, [info.data_dir, info.stats && `${size(info.stats.disk_free_bytes)} free`, `fsync ${info.fsync}`, info.stats && many(info.stats.connections, 'connection'),
+      `mini-broker ${info.version}, up for ${span(info.uptime_ms)}`].filter(Boolean).join(' · '));
   }
   broker.addEventListener('news', update, { signal });
   update();

@@ -1,0 +1,186 @@
+//! ACLs, and which of them decides a request.
+
+use std::cmp::Ordering;
+use std::net::IpAddr;
+
+use crate::api::ResourceType;
+
+use super::rights::{Named, Operation, Resource};
+
+/// The user name of a peer that has not logged in.
+pub(crate) const ANONYMOUS: &str = "ANONYMOUS";
+
+/// Stands for every user, host or resource name.
+pub(crate) const WILDCARD: &str = "*";
+
+/// The only principal type that matches a peer.
+const USER: &str = "User";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Permission {
+    Deny,
+    Allow,
+}
+
+impl Named for Permission {
+    const TABLE: &'static [(Self, &'static str, i8)] =
+        &[(Self::Deny, "deny", 2), (Self::Allow, "allow", 3)];
+}
+
+/// One rule. [`Acls`] relies on the order of the first five fields.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Acl {
+    pub(crate) principal_type: Box<str>,
+    pub(crate) user: Box<str>,
+    pub(crate) kind: ResourceType,
+    pub(crate) is_prefix: bool,
+    pub(crate) name: Box<str>,
+    pub(crate) operation: Operation,
+    pub(crate) permission: Permission,
+    pub(crate) host: Box<str>,
+}
+
+impl Acl {
+    /// A rule for all hosts. A final `*` after other characters makes the resource's name a prefix.
+    pub(crate) fn new(
+        permission: Permission,
+        user: &str,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Self {
+        let name = String::from_utf8_lossy(resource.name());
+        let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+        Self {
+            principal_type: USER.into(),
+            user: user.into(),
+            kind: resource.kind(),
+            is_prefix: prefix.is_some(),
+            name: prefix.unwrap_or(&name).into(),
+            operation,
+            permission,
+            host: WILDCARD.into(),
+        }
+    }
+
+    /// As Kafka writes it: `User:ann`.
+    pub(crate) fn principal(&self) -> String {
+        format!("{}:{}", self.principal_type, self.user)
+    }
+
+    /// Whether it applies to the resource with this name.
+    pub(crate) fn covers(&self, name: &[u8]) -> bool {
+        if self.is_prefix {
+            name.starts_with(self.name.as_bytes())
+        } else {
+            self.is_wildcard() || self.name.as_bytes() == name
+        }
+    }
+
+    fn is_wildcard(&self) -> bool {
+        !self.is_prefix && &*self.name == WILDCARD
+    }
+
+    fn applies(&self, operation: Operation, address: Option<IpAddr>) -> bool {
+        let is_operation = self.operation == operation
+            || self.operation == Operation::All
+            || self.permission == Permission::Allow && self.operation.implies(operation);
+        is_operation
+            && (&*self.host == WILDCARD
+                || self
+                    .host
+                    .parse()
+                    .is_ok_and(|host: IpAddr| Some(host.to_canonical()) == address))
+    }
+}
+
+/// All ACLs, sorted, so that a decision looks only at those of one user and resource.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Acls(Vec<Acl>);
+
+impl Acls {
+    pub(super) fn all(&self) -> &[Acl] {
+        &self.0
+    }
+
+    pub(super) fn insert(&mut self, acl: Acl) {
+        if let Err(index) = self.0.binary_search(&acl) {
+            self.0.insert(index, acl);
+        }
+    }
+
+    pub(super) fn remove(&mut self, acl: &Acl) -> Option<Acl> {
+        let index = self.0.binary_search(acl).ok()?;
+        Some(self.0.remove(index))
+    }
+
+    pub(super) fn remove_user(&mut self, user: &str) {
+        self.0
+            .retain(|acl| (&*acl.principal_type, &*acl.user) != (USER, user));
+    }
+
+    pub(super) fn of_user(&self, user: &str) -> &[Acl] {
+        equal_range(&self.0, |acl| {
+            (&*acl.principal_type, &*acl.user).cmp(&(USER, user))
+        })
+    }
+
+    /// Of what `select` picks from the ACLs of the user and of `*`, those that apply. An allow for `*` excludes anonymous peers.
+    fn matching<'a, I: Iterator<Item = &'a Acl>>(
+        &'a self,
+        (user, address): (&str, Option<IpAddr>),
+        operation: Operation,
+        select: impl Fn(&'a [Acl]) -> I,
+    ) -> impl Iterator<Item = &'a Acl> {
+        let is_user = user != ANONYMOUS;
+        let shared = select(self.of_user(WILDCARD))
+            .filter(move |acl| is_user || acl.permission == Permission::Deny);
+        select(self.of_user(user))
+            .chain(shared)
+            .filter(move |acl| acl.applies(operation, address))
+    }
+
+    /// A matching deny, or else a matching allow.
+    pub(super) fn deciding(
+        &self,
+        peer: (&str, Option<IpAddr>),
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Option<&Acl> {
+        let (kind, name) = (resource.kind(), resource.name());
+        let matching = self.matching(peer, operation, |acls| {
+            let [literals, prefixes] = [false, true].map(|is_prefix| {
+                equal_range(acls, |acl| {
+                    (acl.kind, acl.is_prefix).cmp(&(kind, is_prefix))
+                })
+            });
+            let exact = [name, WILDCARD.as_bytes()]
+                .map(|name| equal_range(literals, |acl| acl.name.as_bytes().cmp(name)));
+            exact
+                .into_iter()
+                .flatten()
+                .chain(prefixes.iter().filter(move |acl| acl.covers(name)))
+        });
+        matching.min_by_key(|acl| acl.permission)
+    }
+
+    /// An allow to write to topics that no deny cancels entirely.
+    pub(super) fn any_write(&self, peer: (&str, Option<IpAddr>)) -> Option<&Acl> {
+        let matching = self.matching(peer, Operation::Write, |acls| {
+            equal_range(acls, |acl| acl.kind.cmp(&ResourceType::Topic)).iter()
+        });
+        let (denies, allows): (Vec<&Acl>, Vec<&Acl>) =
+            matching.partition(|acl| acl.permission == Permission::Deny);
+        allows.into_iter().find(|allow| {
+            !denies.iter().any(|deny| {
+                deny.is_wildcard()
+                    || deny.covers(allow.name.as_bytes()) && (deny.is_prefix || !allow.is_prefix)
+            })
+        })
+    }
+}
+
+fn equal_range(acls: &[Acl], compare: impl Fn(&Acl) -> Ordering) -> &[Acl] {
+    let (_, rest) = acls.split_at(acls.partition_point(|acl| compare(acl).is_lt()));
+    rest.split_at(rest.partition_point(|acl| compare(acl).is_eq()))
+        .0
+}

@@ -1,0 +1,246 @@
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use super::Operation::{Create, Describe, DescribeConfigs, IdempotentWrite, Read, Write};
+use super::Resource::{Cluster, Group, Topic};
+use super::quota::{Direction, Meters};
+use super::sasl::{ScramClient, ScramServer};
+use super::*;
+
+// The example of RFC 7677.
+const CLIENT_NONCE: &str = "rOprNGfwEbeRWgbNEkqO";
+const SERVER_NONCE: &str = "%hvYDpWUa2RaTCAfuxFIlj)hNlF$k0";
+
+/// The policy with the RFC's user, and its salted password.
+fn example() -> (Policy, Vec<u8>) {
+    let salt = STANDARD.decode("W22ZaJ0SNY7soEsUEjb6gQ==").unwrap();
+    let salted = Mechanism::Sha256.salt_password(b"pencil", &salt, 4096);
+    let credential = Credential::from_salted(Mechanism::Sha256, 4096, &salt, &salted);
+    let entries = format!(
+        "admin user {}",
+        Change::SetCredential("user".into(), credential)
+    );
+    (Policy::from_entries(&entries).unwrap(), salted)
+}
+
+fn start(first: &str, policy: &Policy) -> Option<ScramServer> {
+    ScramServer::start(Mechanism::Sha256, first.as_bytes(), SERVER_NONCE, policy)
+}
+
+#[test]
+fn both_sides_of_scram_match_the_rfc() {
+    let (policy, _) = example();
+    let mut client = ScramClient::new(Mechanism::Sha256, "user", CLIENT_NONCE.into());
+    let server = start(&client.first(), &policy).unwrap();
+    let wrong = client.prove(server.challenge.as_bytes(), b"pen").unwrap();
+    assert_eq!(server.finish(wrong.as_bytes(), &policy), None);
+    let proof = client
+        .prove(server.challenge.as_bytes(), b"pencil")
+        .unwrap();
+    assert!(proof.ends_with(",p=dHzbZapWIk4jUhN+Ute9ytag9zjfMHgsqmmiz7AndVQ="));
+    let (user, last) = server.finish(proof.as_bytes(), &policy).unwrap();
+    assert_eq!(
+        (user.name(), &*last),
+        ("user", "v=6rriTRBi23WpRR/wtup+mMhUZUn/dB5nLTJRsjl95G4=")
+    );
+    assert!(client.verify(last.as_bytes()) && !client.verify(b"v="));
+    assert_eq!(server.finish(proof.as_bytes(), &Policy::default()), None);
+}
+
+#[test]
+fn scram_accepts_exactly_two_forms_of_the_nonce() {
+    let (policy, salted) = example();
+    let server = start("n,,n=user,r=abc,x=1", &policy).unwrap();
+    let credential = policy.credential_or_decoy(b"user", Mechanism::Sha256);
+    for (prefix, is_valid) in [
+        ("abc", true),
+        ("abcabc", true),
+        ("", false),
+        ("xabc", false),
+        ("abcabcabc", false),
+    ] {
+        let signed = format!("c=biws,r={prefix}{SERVER_NONCE}");
+        let (mask, _) = sasl::sign(
+            &credential,
+            ["n=user,r=abc,x=1", &server.challenge, &signed],
+        );
+        let proof = STANDARD.encode(sasl::xor(&Mechanism::Sha256.client_key(&salted), &mask));
+        assert_eq!(
+            server
+                .finish(format!("{signed},p={proof}").as_bytes(), &policy)
+                .is_some(),
+            is_valid,
+            "{prefix}"
+        );
+    }
+}
+
+#[test]
+fn first_messages_are_checked_and_unknown_users_get_a_stable_salt() {
+    let (policy, _) = example();
+    for first in [
+        "",
+        "n,a=root,n=user,r=a",
+        "p=tls-unique,,n=user,r=a",
+        "n,,n=a=b,r=a",
+        "n,,n=user,r=",
+    ] {
+        assert!(start(first, &policy).is_none(), "{first}");
+    }
+    assert_eq!(
+        start("n,a=a=2C=3D2C,n=a=2C=3D2C,r=a", &policy)
+            .unwrap()
+            .user,
+        "a,=2C"
+    );
+    let challenge = |user| {
+        start(&format!("n,,n={user},r=a"), &policy)
+            .unwrap()
+            .challenge
+    };
+    assert_eq!(challenge("eve"), challenge("eve"));
+    assert_ne!(challenge("eve"), challenge("bob"));
+    assert_eq!(sasl::plain(b"root\0ann\0pw"), None);
+    assert_eq!(
+        sasl::plain(b"ann\0ann\0pw"),
+        Some((&b"ann"[..], &b"pw"[..]))
+    );
+}
+
+#[test]
+fn a_deny_wins_then_an_allow_and_no_match_refuses() {
+    let policy = Policy::from_entries(
+        "admin root user ann user bob
+        acl allow User:ann write topic prefix orders *
+        acl deny User:ann write topic literal orders-old *
+        acl allow User:* read topic literal * *
+        acl deny User:* all topic prefix secret *
+        acl allow User:bob write topic prefix secret-b *
+        acl allow User:bob read group literal near 10.0.0.1
+        acl allow User:bob read group literal far 10.0.0.2
+        acl allow Role:bob all group literal * *
+        acl allow User:bob create cluster literal kafka-cluster *
+        acl allow User:ANONYMOUS read topic prefix s *",
+    )
+    .unwrap();
+    for (user, operation, resource, expected) in [
+        ("root", Read, Topic(b"secret"), true),
+        ("ann", Write, Topic(b"orders"), true),
+        ("ann", Write, Topic(b"order"), false),
+        ("ann", Write, Topic(b"orders-old"), false),
+        ("ann", Describe, Topic(b"orders-old"), true),
+        ("ann", DescribeConfigs, Topic(b"orders"), false),
+        ("ann", Read, Topic(b"any"), true),
+        ("ann", Read, Group(b"any"), false),
+        ("ann", Describe, Topic(b"secrets"), false),
+        ("ann", IdempotentWrite, Cluster, true),
+        ("bob", IdempotentWrite, Cluster, false),
+        ("bob", Create, Topic(b"any"), true),
+        ("bob", Read, Group(b"near"), true),
+        ("bob", Read, Group(b"far"), false),
+        ("", Read, Topic(b"any"), false),
+        ("", Read, Topic(b"shared"), true),
+        ("", Read, Topic(b"secret"), false),
+    ] {
+        let principal = policy
+            .principal(user.as_bytes())
+            .unwrap_or(Principal::Anonymous);
+        assert_eq!(
+            policy.allows(&principal, Some([10, 0, 0, 1].into()), operation, resource),
+            expected,
+            "{user} {operation:?} {resource}"
+        );
+    }
+}
+
+fn apply(policy: &mut Policy, by: &Principal, changes: &str) -> bool {
+    text::parse_changes(changes)
+        .unwrap()
+        .iter()
+        .all(|change| policy.apply(change, by).is_ok())
+}
+
+#[test]
+fn only_admins_change_admins_and_the_last_one_stays() {
+    let policy = &mut Policy::default();
+    assert!(!apply(policy, &Principal::Anonymous, "admin root"));
+    assert!(!apply(policy, &Principal::Owner, "user ann"));
+    assert!(apply(
+        policy,
+        &Principal::Owner,
+        "admin root admin other user ann"
+    ));
+    let [root, ann] = ["root", "ann"].map(|name| policy.principal(name.as_bytes()).unwrap());
+    let takeover = Change::password("root", b"x")
+        .unwrap()
+        .remove(0)
+        .to_string();
+    for change in ["admin eve", "remove-user root", "off", &takeover] {
+        assert!(!apply(policy, &ann, change), "{change}");
+    }
+    assert!(apply(
+        policy,
+        &root,
+        "remove-user other remove-user ann admin ann"
+    ));
+    assert!(
+        !policy.admits(&ann),
+        "a new user does not inherit old logins"
+    );
+    assert!(!apply(policy, &root, "remove-user ann remove-user root"));
+    assert!(policy.admits(&root));
+}
+
+#[test]
+fn the_file_keeps_any_name_and_detects_any_damaged_byte() {
+    let (mut policy, _) = example();
+    assert!(apply(
+        &mut policy,
+        &Principal::Owner,
+        "user crc32c acl deny User:a=20b all group prefix =0Aadmin=20eve * quota name:- default producer_byte_rate 5"
+    ));
+    let file = policy.to_file();
+    assert_eq!(Policy::from_file(&file).unwrap().to_file(), file);
+    for at in 0..file.len() {
+        assert!(Policy::from_file(&file[..at]).is_err());
+        assert!(Policy::from_file(&format!("{}?{}", &file[..at], &file[at + 1..])).is_err());
+    }
+}
+
+#[test]
+fn the_most_specific_quota_applies_and_throttles_as_kafka_does() {
+    let order = [
+        "name:u name:c",
+        "name:u default",
+        "name:u -",
+        "default name:c",
+        "default default",
+        "default -",
+        "- name:c",
+        "- default",
+    ];
+    let mut policy = Policy::default();
+    let find = |policy: &Policy, client| {
+        quota::find(policy.quotas(), "u", client, Direction::Produce).unwrap()
+    };
+    for (entity, rate) in order.into_iter().rev().zip(993..) {
+        assert!(apply(
+            &mut policy,
+            &Principal::Owner,
+            &format!("quota {entity} producer_byte_rate {rate}")
+        ));
+        assert_eq!(find(&policy, "c").1, rate);
+    }
+    let mut meters = Meters::default();
+    let mut record = |client, bytes, at| {
+        meters
+            .record(find(&policy, client), bytes, Duration::from_secs(at))
+            .as_millis()
+    };
+    assert_eq!(record("c", 10_000, 100), 0);
+    assert_eq!(record("c", 2_500, 101), 2_500);
+    assert_eq!(record("other", 2_500, 101), 0);
+    assert_eq!(record("c", 2_500, 111), 0);
+}

@@ -1,0 +1,266 @@
+//! Changes as text. The security file and the `SECURITY` verb share this form; docs/format.md describes it.
+
+use std::fmt;
+use std::str::{FromStr, SplitAsciiWhitespace};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::api::{quoted, word};
+
+use super::acl::Acl;
+use super::credential::Credential;
+use super::policy::{Change, Policy};
+use super::quota::{QuotaKey, Selector};
+use super::rights::Named;
+
+const HEADER: &str = "mini-broker security 1\nsecret ";
+
+impl Policy {
+    /// The changes that build this policy from an empty one.
+    fn entries(&self) -> impl Iterator<Item = Change> {
+        let users = self.users().iter().flat_map(|(name, user)| {
+            let credentials = user
+                .credentials
+                .values()
+                .map(|credential| Change::SetCredential(name.to_string(), credential.clone()));
+            std::iter::once(Change::AddUser {
+                name: name.to_string(),
+                is_admin: user.is_admin,
+            })
+            .chain(credentials)
+        });
+        let quotas = self
+            .quotas()
+            .iter()
+            .map(|(key, rate)| Change::SetQuota(key.clone(), *rate));
+        users
+            .chain(self.acls().iter().cloned().map(Change::AddAcl))
+            .chain(quotas)
+    }
+
+    /// A line for each user and ACL, without secrets.
+    pub(crate) fn listing(&self) -> Vec<String> {
+        let public = self
+            .entries()
+            .filter(|entry| matches!(entry, Change::AddUser { .. } | Change::AddAcl(_)));
+        public.map(|entry| entry.to_string()).collect()
+    }
+
+    /// Builds a policy from its entries.
+    pub(crate) fn from_entries(text: &str) -> Result<Self, String> {
+        let mut policy = Self::default();
+        for change in parse_changes(text)? {
+            policy
+                .apply_unchecked(&change)
+                .map_err(|error| error.message)?;
+        }
+        Ok(policy)
+    }
+
+    pub(crate) fn to_file(&self) -> String {
+        let mut text = format!("{HEADER}{}\n", self.secret);
+        text.extend(self.entries().map(|entry| format!("{entry}\n")));
+        let checksum = checksum_line(&text);
+        text + &checksum
+    }
+
+    /// The policy of a directory with this security file, and with or without `security=on`.
+    pub(crate) fn from_stored(file: Option<&str>, is_marked: bool) -> Result<Self, String> {
+        let reason = match file.map_or_else(|| Ok(Self::default()), Self::from_file) {
+            Ok(policy) if policy.is_protected() || !is_marked => return Ok(policy),
+            Ok(_) => "the file is missing or has no users, but broker.properties has security=on"
+                .to_owned(),
+            Err(reason) => format!("the file is damaged: {reason}"),
+        };
+        Err(format!(
+            "{reason}; restore it from a backup, or remove all users and ACLs with `mini-broker secure --off`"
+        ))
+    }
+
+    pub(super) fn from_file(text: &str) -> Result<Self, String> {
+        let (body, checksum) = text.split_at(text.rfind("crc32c ").unwrap_or(0));
+        if checksum != checksum_line(body) {
+            return Err("its checksum is missing or wrong".to_owned());
+        }
+        let parts = body
+            .strip_prefix(HEADER)
+            .and_then(|rest| rest.split_once('\n'));
+        let (secret, entries) = parts.ok_or("it does not start with the header of this version")?;
+        let mut policy = Self::from_entries(entries)?;
+        secret.clone_into(&mut policy.secret);
+        Ok(policy)
+    }
+}
+
+fn checksum_line(body: &str) -> String {
+    format!("crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()))
+}
+
+fn escaped(name: &str) -> String {
+    String::from_utf8_lossy(&word::escape(name.as_bytes())).into_owned()
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::AddUser {
+                name,
+                is_admin: true,
+            } => write!(f, "admin {}", escaped(name)),
+            Self::AddUser { name, .. } => write!(f, "user {}", escaped(name)),
+            Self::RemoveUser(name) => write!(f, "remove-user {}", escaped(name)),
+            Self::SetCredential(name, credential) => {
+                let keys = [
+                    &credential.salt,
+                    &credential.stored_key,
+                    &credential.server_key,
+                ]
+                .map(|bytes| STANDARD.encode(bytes));
+                write!(
+                    f,
+                    "credential {} {} {} {}",
+                    escaped(name),
+                    credential.mechanism.name(),
+                    credential.iterations,
+                    keys.join(" ")
+                )
+            }
+            Self::RemoveCredential(name, mechanism) => write!(
+                f,
+                "remove-credential {} {}",
+                escaped(name),
+                mechanism.name()
+            ),
+            Self::AddAcl(acl) => write!(f, "acl {acl}"),
+            Self::RemoveAcl(acl) => write!(f, "remove-acl {acl}"),
+            Self::SetQuota(key, rate) => write!(
+                f,
+                "quota {} {} {} {rate}",
+                key.user,
+                key.client,
+                key.direction.name()
+            ),
+            Self::SwitchOff => f.write_str("off"),
+        }
+    }
+}
+
+impl fmt::Display for Acl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pattern = if self.is_prefix { "prefix" } else { "literal" };
+        let words = [
+            self.permission.name(),
+            &self.principal(),
+            self.operation.name(),
+            self.kind.name(),
+            pattern,
+            &self.name,
+            &self.host,
+        ]
+        .map(escaped);
+        f.write_str(&words.join(" "))
+    }
+}
+
+impl fmt::Display for Selector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Name(name) => write!(f, "name:{}", escaped(name)),
+            Self::Default => f.write_str("default"),
+            Self::Absent => f.write_str("-"),
+        }
+    }
+}
+
+/// Parses changes that are separated by white space; each kind has a fixed number of words.
+pub(crate) fn parse_changes(text: &str) -> Result<Vec<Change>, String> {
+    let mut words = Words(text.split_ascii_whitespace());
+    let mut changes = Vec::new();
+    while let Some(kind) = words.0.next() {
+        let change = words.change(kind);
+        changes.push(change.map_err(|reason| format!("entry {}: {reason}", changes.len() + 1))?);
+    }
+    Ok(changes)
+}
+
+struct Words<'a>(SplitAsciiWhitespace<'a>);
+
+impl Words<'_> {
+    fn change(&mut self, kind: &str) -> Result<Change, String> {
+        Ok(match kind {
+"user" | "admin" => Change::AddUser { name: self.name()?, is_admin: kind == "admin" },
+"remove-user" => Change::RemoveUser(self.name()?),
+"credential" => Change::SetCredential(self.name()?, Credential { mechanism: self.named()?, iterations: self.number()?, salt: self.bytes()?, stored_key: self.bytes()?, server_key: self.bytes()? }),
+"remove-credential" => Change::RemoveCredential(self.name()?, self.named()?),
+"acl" => Change::AddAcl(self.acl()?),
+"remove-acl" => Change::RemoveAcl(self.acl()?),
+"quota" => Change::SetQuota(QuotaKey { user: self.selector()?, client: self.selector()?, direction: self.named()? }, self.number()?),
+"off" => Change::SwitchOff,
+// Not quoted: after `user NAME`, people may type a password.
+_ => return Err("it does not start with user, admin, credential, acl, quota, remove-user, remove-credential or remove-acl".to_owned()),
+})
+    }
+
+    fn acl(&mut self) -> Result<Acl, String> {
+        let (permission, principal) = (self.named()?, self.name()?);
+        let (principal_type, user) = principal
+            .split_once(':')
+            .ok_or_else(|| unexpected(&principal, "a principal such as User:ann"))?;
+        Ok(Acl {
+            permission,
+            principal_type: principal_type.into(),
+            user: user.into(),
+            operation: self.named()?,
+            kind: self.named()?,
+            is_prefix: match self.word()? {
+                "prefix" => true,
+                "literal" => false,
+                other => return Err(unexpected(other, "literal or prefix")),
+            },
+            name: self.name()?.into(),
+            host: self.name()?.into(),
+        })
+    }
+
+    fn selector(&mut self) -> Result<Selector, String> {
+        match self.name()?.as_str() {
+            "default" => Ok(Selector::Default),
+            "-" => Ok(Selector::Absent),
+            other => other
+                .strip_prefix("name:")
+                .map(|name| Selector::Name(name.into()))
+                .ok_or_else(|| unexpected(other, "name:<name>, default or -")),
+        }
+    }
+
+    fn word(&mut self) -> Result<&str, String> {
+        self.0.next().ok_or_else(|| "it is incomplete".to_owned())
+    }
+
+    fn name(&mut self) -> Result<String, String> {
+        let text = self.word()?;
+        let name = word::unescape(text.as_bytes())
+            .and_then(|name| String::from_utf8(name.into_owned()).ok());
+        name.ok_or_else(|| unexpected(text, "a name; write = as =3D"))
+    }
+
+    fn named<T: Named>(&mut self) -> Result<T, String> {
+        T::from_name(self.word()?)
+    }
+
+    fn number<T: FromStr>(&mut self) -> Result<T, String> {
+        let text = self.word()?;
+        text.parse().map_err(|_| unexpected(text, "a number"))
+    }
+
+    fn bytes(&mut self) -> Result<Vec<u8>, String> {
+        STANDARD
+            .decode(self.word()?)
+            .map_err(|_| "a salt or key is not base64".to_owned())
+    }
+}
+
+fn unexpected(found: &str, expected: &str) -> String {
+    format!("'{}' is not {expected}", quoted(found.as_bytes()))
+}

@@ -1,0 +1,187 @@
+//! Logins, and the errors for a missing login or permission.
+//!
+//! `Poll::Pending` asks the session to pause, and to repeat the same call when it is woken.
+
+use std::task::Poll;
+use std::time::Duration;
+
+use crate::api::{Code, ErrorCode, RequestError, ResourceType, quoted};
+use crate::auth::sasl::ScramServer;
+use crate::auth::{Mechanism, Named, Operation, Principal, Resource, random_text, secrets_equal};
+use crate::broker::security::passwords::Attempt;
+use crate::fs::Fs;
+
+use super::Caller;
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn is_protected(&self) -> bool {
+        self.general().is_protected()
+    }
+
+    /// Whether the caller may make requests other than a login.
+    #[inline]
+    pub(crate) fn is_admitted(&self) -> bool {
+        self.general()
+            .security
+            .policy
+            .admits(&self.identity().principal)
+    }
+
+    #[inline]
+    pub(crate) fn check_admitted(&self) -> Result<(), RequestError> {
+        if self.is_admitted() {
+            return Ok(());
+        }
+        Err(self.login_required(ResourceType::Cluster))
+    }
+
+    #[cold]
+    fn login_required(&self, kind: ResourceType) -> RequestError {
+        self.log_refusal(|| "sent a request without a login; `mini-broker users add NAME --out DIR` writes settings for a client".to_owned());
+        RequestError::new(
+            Code::AuthRequired(kind),
+            "this broker requires a login: AUTH <user> <password>, SASL, or HTTP Basic",
+        )
+    }
+
+    #[cold]
+    pub(super) fn refusal(&self, operation: Operation, resource: Resource<'_>) -> RequestError {
+        let (principal, kind) = (&self.identity().principal, resource.kind());
+        if !self.is_admitted() {
+            return self.login_required(kind);
+        }
+        let (user, operation) = (principal.name().as_bytes(), operation.name());
+        let message = format!("{} needs {operation} on {resource}", quoted(user));
+        self.log_refusal(|| {
+let name = match resource { Resource::Cluster => String::new(), _ => format!(" {}", shell_word(resource.name())) };
+format!("is refused: {message}; to allow it: mini-broker acls allow {} {operation} --{}{name}", shell_word(user), kind.name())
+});
+        match principal {
+            Principal::Anonymous => {
+                RequestError::new(Code::AuthRequired(kind), message + "; log in as a user")
+            }
+            _ => RequestError::new(Code::NotAuthorized(kind), message),
+        }
+    }
+
+    fn log_refusal(&self, what: impl FnOnce() -> String) {
+        self.general().security.log_refusal(self.now().mono, || {
+            format!("peer={} {}", self.identity().host(), what())
+        });
+    }
+
+    pub(crate) fn check_password(
+        &mut self,
+        user: &[u8],
+        password: &[u8],
+    ) -> Poll<Result<Principal, RequestError>> {
+        let (connection, started, address) =
+            (self.connection(), self.now().mono, self.identity().address);
+        if self.identity().is_control
+            && secrets_equal(
+                password,
+                self.general().data_dir.owner_mark().trim_end().as_bytes(),
+            )
+        {
+            return Poll::Ready(Ok(Principal::Owner));
+        }
+        if !self.is_protected() {
+            return Poll::Ready(Err(RequestError::new(
+                Code::AuthFailed,
+                "this broker has no users; connect without a login",
+            )));
+        }
+        let security = &mut self.own_state().security;
+        if security.failed.contains(&connection) {
+            return self.fail_login(user).map(Err);
+        }
+        let credentials =
+            Mechanism::all().map(|mechanism| security.policy.credential_or_decoy(user, mechanism));
+        let attempt = Attempt {
+            connection,
+            started,
+            password: password.to_vec(),
+            credentials: credentials.collect(),
+        };
+        if security.passwords.is_cached(&attempt)
+            && let Some(principal) = security.policy.principal(user)
+        {
+            return Poll::Ready(Ok(principal));
+        }
+        if security.passwords.enqueue(attempt, address) {
+            return Poll::Pending;
+        }
+        Poll::Ready(Err(RequestError::new(
+            ErrorCode::TooManyConnections,
+            "too many logins from this address are waiting; try again later",
+        )))
+    }
+
+    /// The error of a failed login, after a delay. It does not say whether the user exists.
+    pub(crate) fn fail_login(&mut self, user: &[u8]) -> Poll<RequestError> {
+        let (connection, now) = (self.connection(), self.now().mono);
+        let broker = self.own_state();
+        if !broker.security.failed.remove(&connection) {
+            broker.security.fail_login(connection, now);
+            return Poll::Pending;
+        }
+        broker.add_errors(1);
+        // An unknown name may be a password in the wrong field.
+        let name = broker
+            .security
+            .policy
+            .principal(user)
+            .map_or_else(|| "an unknown user".to_owned(), |_| quoted(user));
+        self.log_refusal(|| format!("failed to log in as {name}"));
+        Poll::Ready(RequestError::new(
+            Code::AuthFailed,
+            "authentication failed: wrong user name or password",
+        ))
+    }
+
+    pub(crate) fn start_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<ScramServer> {
+        ScramServer::start(
+            mechanism,
+            message,
+            &random_text().ok()?,
+            &self.general().security.policy,
+        )
+    }
+
+    pub(crate) fn finish_scram(
+        &self,
+        scram: &ScramServer,
+        message: &[u8],
+    ) -> Option<(Principal, String)> {
+        scram.finish(message, &self.general().security.policy)
+    }
+
+    /// Has a waiting fetch answered in this turn, which checks its permissions again.
+    pub(crate) fn expire_wait(&mut self) {
+        let (connection, now) = (self.connection(), self.now().mono);
+        self.own_state().waiters.set_deadline(connection, Some(now));
+    }
+
+    /// `connections.max.reauth.ms`; zero if a login never expires.
+    pub(crate) fn session_lifetime(&self) -> Duration {
+        Duration::from_millis(
+            self.general()
+                .in_force(None)
+                .number("connections.max.reauth.ms")
+                .unsigned_abs(),
+        )
+    }
+}
+
+/// A client's name in a suggested command. One that a shell or `acls` would read as anything else becomes a placeholder.
+fn shell_word(name: &[u8]) -> &str {
+    let is_plain = (1..=249).contains(&name.len())
+        && !name.starts_with(b"-")
+        && name
+            .iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"._-@:/+,".contains(byte));
+    std::str::from_utf8(name)
+        .ok()
+        .filter(|_| is_plain)
+        .unwrap_or("NAME")
+}

@@ -1,0 +1,140 @@
+//! Reading and changing users, ACLs and quotas.
+
+use std::time::Duration;
+
+use crate::api::RequestError;
+use crate::auth::Operation::{self, Alter, AlterConfigs, Describe, DescribeConfigs};
+use crate::auth::Resource::{self, Cluster};
+use crate::auth::quota::{self, Direction, QuotaKey, Quotas};
+use crate::auth::{Change, Named, Policy};
+use crate::fs::Fs;
+
+use super::Caller;
+
+impl<F: Fs> Caller<'_, F> {
+    pub(crate) fn policy(&self) -> Result<&Policy, RequestError> {
+        Ok(&self.view(Describe, Cluster)?.security.policy)
+    }
+
+    /// The policy, for deciding what to change.
+    pub(crate) fn policy_to_alter(&self) -> Result<&Policy, RequestError> {
+        Ok(&self.view(Alter, Cluster)?.security.policy)
+    }
+
+    pub(crate) fn quotas(&self) -> Result<&Quotas, RequestError> {
+        Ok(self
+            .view(DescribeConfigs, Cluster)?
+            .security
+            .policy
+            .quotas())
+    }
+
+    /// Makes all the changes or none. On success they are on disk and in force.
+    pub(crate) fn change_policy(&mut self, changes: &[Change]) -> Result<(), RequestError> {
+        for change in changes {
+            self.authorize_change(operation_of(change), Cluster)?;
+        }
+        let mut policy = self.general().security.policy.clone();
+        changes
+            .iter()
+            .try_for_each(|change| policy.apply(change, &self.identity().principal))?;
+        self.store_policy(policy, &changes.iter().collect::<Vec<_>>())
+    }
+
+    /// Makes the changes of each entry that is `Ok`, with one write, and replaces the entries that fail by their error. An entry ends at its first
+    /// refused change, so the caller validates the later ones.
+    pub(crate) fn change_policy_by_entry(
+        &mut self,
+        entries: &mut [Result<Vec<Change>, RequestError>],
+    ) {
+        let mut draft = None;
+        for entry in &mut *entries {
+            let applied = entry.iter().flatten().try_for_each(|change| {
+                let current = &self.view(operation_of(change), Cluster)?.security.policy;
+                draft
+                    .get_or_insert_with(|| current.clone())
+                    .apply(change, &self.identity().principal)
+            });
+            if let Err(error) = applied {
+                *entry = Err(error);
+            }
+        }
+        let changes: Vec<_> = entries.iter().flatten().flatten().collect();
+        if let Some(Err(error)) = draft.map(|policy| self.store_policy(policy, &changes)) {
+            for entry in entries.iter_mut().filter(|entry| entry.is_ok()) {
+                *entry = Err(error.clone());
+            }
+        }
+    }
+
+    fn store_policy(&mut self, policy: Policy, changes: &[&Change]) -> Result<(), RequestError> {
+        let Some(first) = changes.first() else {
+            return Ok(());
+        };
+        self.authorize_change(operation_of(first), Cluster)?
+            .set_policy(policy)?;
+        let (peer, by) = (self.identity().peer(), self.identity().principal.name());
+        for change in changes {
+            match change {
+                Change::SetCredential(user, credential) => log::info!(
+                    "peer={peer} user={by} changed security: credential {user} {}",
+                    credential.mechanism.name()
+                ),
+                _ => log::info!("peer={peer} user={by} changed security: {change}"),
+            }
+        }
+        Ok(())
+    }
+
+    /// Kafka's bit field of the operations that the caller may perform.
+    pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
+        let allowed = Operation::of(resource.kind())
+            .iter()
+            .filter(|&&operation| self.may(operation, resource));
+        allowed.map(|operation| 1 << operation.code()).sum()
+    }
+
+    #[inline]
+    fn quota(&self, direction: Direction, client_id: &str) -> Option<(QuotaKey, u64)> {
+        let quotas = self.general().security.policy.quotas();
+        if quotas.is_empty() {
+            return None;
+        }
+        quota::find(
+            quotas,
+            self.identity().principal.name(),
+            client_id,
+            direction,
+        )
+    }
+
+    /// The most that one response should hold under the caller's quota.
+    pub(crate) fn fetch_allowance(&self, client_id: &str) -> Option<u64> {
+        self.quota(Direction::Consume, client_id)
+            .map(|quota| self.general().security.meters.allowance(&quota))
+    }
+
+    /// Counts bytes against the caller's quota, and returns how long it must pause.
+    #[inline]
+    pub(crate) fn charge(&mut self, direction: Direction, client_id: &str, bytes: u64) -> Duration {
+        let now = self.now().mono;
+        self.quota(direction, client_id)
+            .map_or(Duration::ZERO, |quota| {
+                self.own_state().security.meters.record(quota, bytes, now)
+            })
+    }
+
+    /// Wakes the paused session after that time.
+    pub(crate) fn wake_after(&mut self, pause: Duration) {
+        let (connection, until) = (self.connection(), self.now().mono.saturating_add(pause));
+        self.own_state().security.wake_at(connection, until);
+    }
+}
+
+fn operation_of(change: &Change) -> Operation {
+    if matches!(change, Change::SetQuota(..)) {
+        AlterConfigs
+    } else {
+        Alter
+    }
+}

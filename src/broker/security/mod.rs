@@ -1,0 +1,146 @@
+//! The policy in force, logins in progress, and connections that pause for a failed login or a quota.
+
+pub(super) mod passwords;
+pub(crate) mod store;
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use crate::api::{ConnectionId, Now, RequestError};
+use crate::auth::Policy;
+use crate::auth::quota::Meters;
+use crate::fs::Fs;
+
+use super::Broker;
+use passwords::Passwords;
+
+/// A failed login is reported this long after it began.
+const FAILURE_DELAY: Duration = Duration::from_millis(300);
+
+/// The log gets each refusal once per interval, and at most [`LOGGED_MAX`] different ones.
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const LOGGED_MAX: usize = 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Security {
+    pub(super) policy: Policy,
+    pub(super) passwords: Passwords,
+    pub(super) meters: Meters,
+    /// Connections whose login has failed, until that is reported to them.
+    pub(super) failed: BTreeSet<ConnectionId>,
+    /// Whether the policy has changed since open connections were checked against it.
+    is_changed: bool,
+    /// When paused connections continue, by connection and by time.
+    pauses: BTreeMap<ConnectionId, Duration>,
+    wakeups: BTreeSet<(Duration, ConnectionId)>,
+    /// The end of the current interval, and the refusals logged in it.
+    logged: RefCell<(Duration, Vec<String>)>,
+}
+
+impl Security {
+    pub(super) fn load(fs: &impl Fs, root: &Path) -> Result<Self, String> {
+        Ok(Self {
+            policy: store::load(fs, root)?,
+            ..Self::default()
+        })
+    }
+
+    pub(super) fn wake_at(&mut self, connection: ConnectionId, at: Duration) {
+        if let Some(before) = self.pauses.insert(connection, at) {
+            self.wakeups.remove(&(before, connection));
+        }
+        self.wakeups.insert((at, connection));
+    }
+
+    pub(super) fn fail_login(&mut self, connection: ConnectionId, started: Duration) {
+        self.failed.insert(connection);
+        self.wake_at(connection, started + FAILURE_DELAY);
+    }
+
+    fn end_throttling(&mut self) {
+        let throttled: Vec<_> = self
+            .pauses
+            .keys()
+            .copied()
+            .filter(|connection| !self.failed.contains(connection))
+            .collect();
+        for connection in throttled {
+            self.wake_at(connection, Duration::ZERO);
+        }
+    }
+
+    pub(super) fn forget(&mut self, connection: ConnectionId) {
+        self.passwords.forget(connection);
+        self.failed.remove(&connection);
+        if let Some(at) = self.pauses.remove(&connection) {
+            self.wakeups.remove(&(at, connection));
+        }
+    }
+
+    pub(super) fn log_refusal(&self, now: Duration, line: impl FnOnce() -> String) {
+        let (until, lines) = &mut *self.logged.borrow_mut();
+        if *until <= now {
+            *until = now + LOG_INTERVAL;
+            lines.clear();
+        }
+        if lines.len() < LOGGED_MAX {
+            let line = line();
+            if !lines.contains(&line) {
+                log::warn!("{line}");
+                lines.push(line);
+            }
+        }
+    }
+}
+
+impl<F: Fs> Broker<F> {
+    /// Whether the data directory has users.
+    pub(crate) fn is_protected(&self) -> bool {
+        self.security.policy.is_protected()
+    }
+
+    /// Stores a policy, then puts it in force.
+    pub(super) fn set_policy(&mut self, mut policy: Policy) -> Result<(), RequestError> {
+        store::save(&mut policy, &self.data_dir)?;
+        self.security.passwords.prune(&policy);
+        if policy.quotas() != self.security.policy.quotas() {
+            self.security.end_throttling();
+        }
+        self.security.policy = policy;
+        self.security.is_changed = true;
+        Ok(())
+    }
+
+    /// Whether open connections must be checked against a new policy.
+    pub(crate) fn take_policy_change(&mut self) -> bool {
+        std::mem::take(&mut self.security.is_changed)
+    }
+
+    /// The next connection whose pause is over.
+    pub(crate) fn next_unpaused(&mut self, now: Now) -> Option<ConnectionId> {
+        let security = &mut self.security;
+        while let Some(attempt) = security.passwords.poll(&self.fs, now.mono) {
+            if !attempt.credentials.is_empty() {
+                return Some(attempt.connection);
+            }
+            security.fail_login(attempt.connection, attempt.started);
+        }
+        security.wakeups.first().filter(|(at, _)| *at <= now.mono)?;
+        let (_, connection) = security.wakeups.pop_first()?;
+        security.pauses.remove(&connection);
+        Some(connection)
+    }
+
+    /// When [`Self::next_unpaused`] or [`Self::take_policy_change`] may have a result.
+    pub(crate) fn security_deadline(&self) -> Option<Duration> {
+        let security = &self.security;
+        let deadlines = [
+            security.is_changed.then_some(Duration::ZERO),
+            security.wakeups.first().map(|(at, _)| *at),
+            security.passwords.next_deadline(),
+        ];
+        deadlines.into_iter().flatten().min()
+    }
+}

@@ -1,0 +1,158 @@
+//! Verifies plain passwords outside the event loop: one at a time, taking turns between client addresses.
+//!
+//! A session whose password is pending pauses and leaves its request in the input. When it is woken it presents the password again, and finds either
+//! a cache entry or its failure.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::net::{IpAddr, Ipv6Addr};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::time::Duration;
+
+use crate::api::ConnectionId;
+use crate::auth::{Credential, Mechanism, Policy, secrets_equal};
+use crate::fs::Fs;
+use crate::fs::task::Task;
+
+/// Passwords of one address that may wait.
+const QUEUE_MAX: usize = 1024;
+
+/// How often a running verification is polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
+
+/// A password to verify.
+pub(in crate::broker) struct Attempt {
+    pub(in crate::broker) connection: ConnectionId,
+    pub(in crate::broker) started: Duration,
+    pub(in crate::broker) password: Vec<u8>,
+    /// Any of them may match.
+    pub(in crate::broker) credentials: Vec<Credential>,
+}
+
+impl fmt::Debug for Attempt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attempt").finish_non_exhaustive()
+    }
+}
+
+impl Attempt {
+    /// What the cache keeps instead of the password.
+    fn tag(&self, credential: &Credential) -> Vec<u8> {
+        Mechanism::Sha256.hmac(&credential.stored_key, &self.password)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Passwords {
+    /// The tags of verified passwords, by the stored key of their credential.
+    cache: BTreeMap<Vec<u8>, Vec<u8>>,
+    queues: BTreeMap<Option<IpAddr>, VecDeque<Attempt>>,
+    /// The queue that was served last.
+    last: Option<IpAddr>,
+    /// The connections with a queued or running attempt, and their queue.
+    pending: BTreeMap<ConnectionId, Option<IpAddr>>,
+    /// Returns the attempt with only the credential that matched.
+    running: Option<Task<Attempt>>,
+    poll_at: Duration,
+}
+
+impl Passwords {
+    pub(in crate::broker) fn is_cached(&self, attempt: &Attempt) -> bool {
+        attempt.credentials.iter().any(|credential| {
+            let cached = self
+                .cache
+                .get(&credential.stored_key)
+                .map_or(&[][..], Vec::as_slice);
+            secrets_equal(&attempt.tag(credential), cached)
+        })
+    }
+
+    /// Returns false if the address has too many attempts waiting.
+    pub(in crate::broker) fn enqueue(&mut self, attempt: Attempt, address: Option<IpAddr>) -> bool {
+        if self.pending.contains_key(&attempt.connection) {
+            return true;
+        }
+        // One IPv6 host commonly has a whole /64.
+        let source = address.map(|address| match address {
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            IpAddr::V4(_) => address,
+        });
+        let queue = self.queues.entry(source).or_default();
+        if queue.len() >= QUEUE_MAX {
+            return false;
+        }
+        self.pending.insert(attempt.connection, source);
+        queue.push_back(attempt);
+        true
+    }
+
+    pub(super) fn forget(&mut self, connection: ConnectionId) {
+        if let Some(source) = self.pending.remove(&connection)
+            && let Some(queue) = self.queues.get_mut(&source)
+        {
+            queue.retain(|attempt| attempt.connection != connection);
+            if queue.is_empty() {
+                self.queues.remove(&source);
+            }
+        }
+    }
+
+    /// Drops the cache entries of credentials that are gone.
+    pub(super) fn prune(&mut self, policy: &Policy) {
+        let credentials = policy
+            .users()
+            .values()
+            .flat_map(|user| user.credentials.values());
+        let keys: BTreeSet<_> = credentials
+            .map(|credential| &credential.stored_key)
+            .collect();
+        self.cache.retain(|key, _| keys.contains(key));
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
+        (self.running.is_some() || !self.queues.is_empty()).then_some(self.poll_at)
+    }
+
+    /// Advances the work. Returns a finished attempt, which has no credentials left if its password was wrong.
+    pub(super) fn poll(&mut self, fs: &impl Fs, now: Duration) -> Option<Attempt> {
+        self.poll_at = now + POLL_INTERVAL;
+        if let Some(task) = self.running.take_if(Task::is_over) {
+            let attempt = task.wait();
+            for credential in &attempt.credentials {
+                self.cache
+                    .insert(credential.stored_key.clone(), attempt.tag(credential));
+            }
+            if self.pending.remove(&attempt.connection).is_some() {
+                return Some(attempt);
+            }
+        }
+        if self.running.is_some() {
+            return None;
+        }
+        let mut attempt = self.dequeue()?;
+        if self.is_cached(&attempt) {
+            self.pending.remove(&attempt.connection);
+            return Some(attempt);
+        }
+        self.running = Some(fs.spawn(move |_| {
+            let matching = attempt
+                .credentials
+                .drain(..)
+                .find(|credential| credential.verifies(&attempt.password));
+            attempt.credentials.extend(matching);
+            attempt
+        }));
+        None
+    }
+
+    fn dequeue(&mut self) -> Option<Attempt> {
+        let later = self.queues.range((Excluded(self.last), Unbounded));
+        self.last = *later.chain(&self.queues).next()?.0;
+        let queue = self.queues.get_mut(&self.last)?;
+        let attempt = queue.pop_front();
+        if queue.is_empty() {
+            self.queues.remove(&self.last);
+        }
+        attempt
+    }
+}

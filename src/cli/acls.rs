@@ -1,0 +1,252 @@
+//! `mini-broker acls`.
+
+use std::net::IpAddr;
+use std::process::ExitCode;
+
+use crate::api::quoted;
+use crate::auth::{ANONYMOUS, Acl, Change, Named, Operation, Permission, Resource, WILDCARD};
+
+use super::failure::Failure;
+use super::online::{self, Rows};
+use super::say;
+use super::security::{Location, failed};
+
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker acls allow shop read,describe-configs --topic 'orders*' --data-dir data
+  mini-broker acls deny '*' all --topic salaries --connect file:admin/client.conf
+  mini-broker acls check shop write --topic orders --data-dir data
+
+Admins may do everything. For others a matching deny wins, then an allow; without a match the request is refused.";
+
+/// Allow, deny, list or check what users may do.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Allow operations on a resource
+    Allow(Rule),
+    /// Deny operations on a resource, whatever other ACLs allow
+    Deny(Rule),
+    /// Remove the allow and deny ACLs with exactly this user, operation and resource
+    Remove(Rule),
+    /// Print the ACL that decides a request; the exit code is 0 if it is allowed, otherwise 1
+    Check(Rule),
+    /// Print a line for each ACL: permission, user, operation, type, name, host
+    List {
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        location: Location,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Rule {
+    /// A user, * for all users, or ANONYMOUS for clients without a login
+    #[arg(value_parser = user)]
+    user: String,
+    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, idempotent-write or all
+    #[arg(value_name = "OP[,OP]", required = true, value_delimiter = ',', value_parser = Operation::from_name)]
+    operations: Vec<Operation>,
+    #[command(flatten)]
+    target: Target,
+    /// Only for clients at this IP address
+    #[arg(long, value_name = "IP")]
+    host: Option<IpAddr>,
+    #[command(flatten)]
+    location: Location,
+}
+
+#[derive(Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+struct Target {
+    /// A topic; a final * makes a prefix
+    #[arg(long, value_name = "NAME", value_parser = topic_pattern)]
+    topic: Option<String>,
+    /// A consumer group; a final * makes a prefix
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// A transactional id; a final * makes a prefix
+    #[arg(long, value_name = "NAME")]
+    transactional_id: Option<String>,
+    /// The broker itself
+    #[arg(long)]
+    cluster: bool,
+}
+
+/// Also takes Kafka's spelling, `User:ann`.
+fn user(text: &str) -> Result<String, &'static str> {
+    match text.strip_prefix("User:").unwrap_or(text) {
+        "" => Err("the user name is empty"),
+        name => Ok(name.to_owned()),
+    }
+}
+
+pub(super) fn topic_pattern(text: &str) -> Result<String, String> {
+    let example = text
+        .strip_suffix('*')
+        .map_or_else(|| text.to_owned(), |prefix| format!("{prefix}x"));
+    online::topic(&example).map_err(|reason| format!("{reason}; only a final * makes a prefix"))?;
+    Ok(text.to_owned())
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    match &args.action {
+        Action::Allow(rule) => rule.add(Permission::Allow)?,
+        Action::Deny(rule) => rule.add(Permission::Deny)?,
+        Action::Remove(rule) => rule.remove()?,
+        Action::Check(rule) => return rule.check(),
+        Action::List { json, location } => {
+            let mut rows = Rows::new(*json);
+            for acl in location.open()?.policy()?.acls() {
+                add_row(acl, &mut rows);
+            }
+            rows.print()?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Rule {
+    fn resource(&self) -> Resource<'_> {
+        match &self.target {
+            Target {
+                topic: Some(name), ..
+            } => Resource::Topic(name.as_bytes()),
+            Target {
+                group: Some(name), ..
+            } => Resource::Group(name.as_bytes()),
+            Target {
+                transactional_id: Some(name),
+                ..
+            } => Resource::TransactionalId(name.as_bytes()),
+            _ => Resource::Cluster,
+        }
+    }
+
+    fn acl(&self, permission: Permission, operation: Operation) -> Acl {
+        let mut acl = Acl::new(permission, &self.user, operation, self.resource());
+        if let Some(host) = self.host {
+            acl.host = host.to_string().into();
+        }
+        acl
+    }
+
+    fn is_named_user(&self) -> bool {
+        self.user != WILDCARD && self.user != ANONYMOUS
+    }
+
+    fn add(&self, permission: Permission) -> Result<(), Failure> {
+        let changes: Vec<_> = self
+            .operations
+            .iter()
+            .map(|&operation| Change::AddAcl(self.acl(permission, operation)))
+            .collect();
+        let mut store = self.location.open()?;
+        store.apply(&changes)?;
+        if self.is_named_user()
+            && store
+                .policy()
+                .is_ok_and(|policy| !policy.users().contains_key(&*self.user))
+        {
+            say(&format!(
+                "mini-broker: there is no user {} yet; the ACL applies once it is added",
+                quoted(self.user.as_bytes())
+            ));
+        }
+        Ok(())
+    }
+
+    /// Without `--host`, removes the ACLs of all hosts.
+    fn remove(&self) -> Result<(), Failure> {
+        let mut store = self.location.open()?;
+        let policy = store.policy()?;
+        let mut changes = Vec::new();
+        for &operation in &self.operations {
+            let before = changes.len();
+            let matching = policy.acls().iter().filter(|&acl| {
+                *acl == Acl {
+                    host: acl.host.clone(),
+                    ..self.acl(acl.permission, operation)
+                } && self.host.is_none_or(|host| acl.host.parse() == Ok(host))
+            });
+            changes.extend(matching.cloned().map(Change::RemoveAcl));
+            if changes.len() == before {
+                return Err(failed(format!(
+                    "{} has no ACL for {} on {}, so nothing was removed; `mini-broker acls list` prints all ACLs",
+                    quoted(self.user.as_bytes()),
+                    operation.name(),
+                    self.resource()
+                )));
+            }
+        }
+        store.apply(&changes)
+    }
+
+    fn check(&self) -> Result<ExitCode, Failure> {
+        let policy = self.location.open()?.policy()?;
+        let (user, name, resource) = (
+            policy.users().get(&*self.user),
+            quoted(self.user.as_bytes()),
+            self.resource(),
+        );
+        let peer = (&*self.user, self.host.map(|host| host.to_canonical()));
+        let mut rows = Rows::new(false);
+        let mut is_allowed = true;
+        // `all` is allowed only if each operation is.
+        let operations = if self.operations.contains(&Operation::All) {
+            Operation::of(resource.kind())
+        } else {
+            &self.operations
+        };
+        for &operation in operations {
+            let (permission, reason) = if !policy.is_protected() {
+                (Permission::Allow, "the broker has no users".to_owned())
+            } else if user.is_some_and(|user| user.is_admin) {
+                (Permission::Allow, format!("{name} is an admin"))
+            } else if user.is_none() && self.is_named_user() {
+                (Permission::Deny, format!("there is no user {name}"))
+            } else if let Some(acl) = policy.deciding_acl(peer, operation, resource) {
+                is_allowed &= acl.permission == Permission::Allow;
+                add_row(acl, &mut rows);
+                continue;
+            } else {
+                (
+                    Permission::Deny,
+                    format!("no ACL gives {name} {} on {resource}", operation.name()),
+                )
+            };
+            is_allowed &= permission == Permission::Allow;
+            rows.row(&[
+                ("permission", permission.name().into()),
+                ("reason", reason.as_str().into()),
+            ]);
+        }
+        rows.print()?;
+        Ok(ExitCode::from(u8::from(!is_allowed)))
+    }
+}
+
+fn add_row(acl: &Acl, rows: &mut Rows) {
+    let principal = acl.principal();
+    let name = format!("{}{}", acl.name, if acl.is_prefix { "*" } else { "" });
+    let cells = [
+        ("permission", acl.permission.name()),
+        (
+            "user",
+            principal.strip_prefix("User:").unwrap_or(&principal),
+        ),
+        ("operation", acl.operation.name()),
+        ("type", acl.kind.name()),
+        ("name", &name),
+        ("host", &acl.host),
+    ];
+    rows.row(&cells.map(|(key, value)| (key, value.into())));
+}

@@ -1,0 +1,231 @@
+//! How `users`, `acls` and `secure` reach the policy: through a broker, or in the directory of a stopped one.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use crate::auth::{Change, Policy, Principal, random_text};
+use crate::broker::policy_store;
+use crate::client::Error;
+use crate::client::wire::Connection;
+use crate::fs::disk::DiskFs;
+use crate::net::control;
+use crate::storage::data_dir::DataDir;
+use crate::{storage, sys};
+
+use super::failure::Failure;
+use super::online::Connect;
+
+/// How long a locked directory is retried: its holder may be another command, or a broker that is starting.
+const LOCK_WAIT: Duration = Duration::from_secs(3);
+const LOCK_RETRY: Duration = Duration::from_millis(20);
+
+const CONTROL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The flags that say where the users are.
+#[derive(Debug, clap::Args)]
+pub(super) struct Location {
+    #[command(flatten)]
+    pub(super) connect: Connect,
+    /// Data directory of a stopped or running broker on this machine; needs no password
+    #[arg(long, value_name = "DIR", conflicts_with = "connect")]
+    pub(super) data_dir: Option<PathBuf>,
+}
+
+impl Location {
+    pub(super) fn open(&self) -> Result<Store, Failure> {
+        match &self.data_dir {
+            Some(dir) => Store::open(dir),
+            None => Ok(Store::Running(Channel::Network(Box::new(
+                Connection::open(&self.connect.endpoint()?)?,
+            )))),
+        }
+    }
+}
+
+/// The policy of one data directory.
+pub(super) enum Store {
+    /// The directory does not exist, and only a successful change creates it.
+    New(PathBuf),
+    /// Locked by this process.
+    Stopped(Box<DataDir<DiskFs>>, File),
+    Running(Channel),
+}
+
+impl Store {
+    pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
+        let handle = match File::open(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return Ok(Self::New(dir.to_owned()));
+            }
+            result => {
+                result.map_err(|error| failed(format!("cannot open {}: {error}", dir.display())))?
+            }
+        };
+        let deadline = Instant::now() + LOCK_WAIT;
+        loop {
+            match as_owner(&handle, || lock(dir, &handle))? {
+                Ok(data_dir) => return Ok(Self::Stopped(Box::new(data_dir), handle)),
+                Err(storage::Error::Io { source, .. })
+                    if source.kind() == io::ErrorKind::WouldBlock => {}
+                Err(error) => return Err(failed(error)),
+            }
+            match Channel::control(dir) {
+                Ok(channel) => return Ok(Self::Running(channel)),
+                Err(error) if Instant::now() >= deadline => {
+                    return Err(failed(format!(
+                        "the broker that owns {} does not answer ({error}); run this as root or its user and in its container, or stop it first",
+                        dir.display()
+                    )));
+                }
+                Err(_) => std::thread::sleep(LOCK_RETRY),
+            }
+        }
+    }
+
+    /// The users and ACLs.
+    pub(super) fn policy(&mut self) -> Result<Policy, Failure> {
+        match self {
+            Self::New(_) => Ok(Policy::default()),
+            Self::Stopped(data_dir, _) => {
+                policy_store::load(&DiskFs, data_dir.root()).map_err(failed)
+            }
+            Self::Running(channel) => Policy::from_entries(&channel.request(&[])?).map_err(failed),
+        }
+    }
+
+    /// Makes all the changes or none. Switching off also works if the security file is damaged.
+    pub(super) fn apply(&mut self, changes: &[Change]) -> Result<(), Failure> {
+        for change in changes {
+            change.validate().map_err(|error| failed(error.message))?;
+        }
+        let mut policy = match self {
+            Self::Running(channel) => return channel.request(changes).map(drop),
+            _ if changes == [Change::SwitchOff] => Policy::default(),
+            _ => self.policy()?,
+        };
+        for change in changes {
+            policy
+                .apply(change, &Principal::Owner)
+                .map_err(|error| failed(error.message))?;
+        }
+        match self {
+            Self::Stopped(data_dir, handle) => as_owner(handle, || {
+                if data_dir.identity().is_none() {
+                    data_dir.begin().map_err(failed)?;
+                }
+                policy_store::save(&mut policy, data_dir).map_err(|error| failed(error.message))
+            })?,
+            Self::New(dir) if policy.is_protected() => {
+                // Creates it durably. If another process was faster, opening waits for the lock.
+                if let Err(error) = DataDir::lock(DiskFs, dir)
+                    && !dir.is_dir()
+                {
+                    return Err(failed(error));
+                }
+                *self = Self::open(dir)?;
+                self.apply(changes)
+            }
+            Self::New(_) | Self::Running(_) => Ok(()),
+        }
+    }
+}
+
+/// Runs `call` as the directory's owner, so that root leaves no file that the broker cannot open.
+pub(super) fn as_owner<T>(directory: &File, call: impl FnOnce() -> T) -> Result<T, Failure> {
+    let owner = directory.metadata().map_err(failed)?;
+    Ok(sys::with_file_owner(owner.uid(), owner.gid(), call))
+}
+
+fn lock(dir: &Path, handle: &File) -> Result<DataDir<DiskFs>, storage::Error> {
+    // The owner may have no access to a parent, such as systemd's /var/lib/private.
+    let by_handle = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
+    DataDir::lock(
+        DiskFs,
+        if fs::metadata(dir).is_ok() {
+            dir
+        } else {
+            &by_handle
+        },
+    )
+}
+
+/// A connection on which `SECURITY` is sent.
+pub(super) enum Channel {
+    Network(Box<Connection>),
+    Control(BufReader<UnixStream>),
+}
+
+impl Channel {
+    fn control(dir: &Path) -> io::Result<Self> {
+        let (mut stream, password) = control::connect(dir)?;
+        stream.set_read_timeout(Some(CONTROL_TIMEOUT))?;
+        writeln!(stream, "AUTH owner {password}")?;
+        let mut reader = BufReader::new(stream);
+        if !read_line(&mut reader)?.starts_with("OK") {
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        Ok(Self::Control(reader))
+    }
+
+    /// Returns the lines of the response.
+    fn request(&mut self, changes: &[Change]) -> Result<String, Failure> {
+        let changes: Vec<_> = changes.iter().map(Change::to_string).collect();
+        let request = format!("SECURITY {}\n", changes.join(" "));
+        match self {
+            Self::Network(connection) => {
+                connection.expect(Duration::ZERO);
+                connection.send(request.as_bytes())?;
+            }
+            Self::Control(reader) => reader
+                .get_mut()
+                .write_all(request.as_bytes())
+                .map_err(failed)?,
+        }
+        let status = self.line()?;
+        let count: Option<usize> = status
+            .strip_prefix("OK ")
+            .and_then(|count| count.parse().ok());
+        let count = count.ok_or_else(|| Error::refused(status.as_bytes()))?;
+        (0..count).map(|_| Ok(self.line()? + "\n")).collect()
+    }
+
+    fn line(&mut self) -> Result<String, Failure> {
+        match self {
+            Self::Network(connection) => {
+                Ok(String::from_utf8_lossy(connection.line()?).into_owned())
+            }
+            Self::Control(reader) => read_line(reader)
+                .map_err(|error| failed(format!("the broker did not answer: {error}"))),
+        }
+    }
+}
+
+fn read_line(reader: &mut impl BufRead) -> io::Result<String> {
+    reader
+        .lines()
+        .next()
+        .unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()))
+}
+
+pub(super) fn new_password() -> Result<String, Failure> {
+    random_text().map_err(failed)
+}
+
+/// The changes that add a user with a password.
+pub(super) fn new_user(name: &str, is_admin: bool, password: &str) -> Result<Vec<Change>, Failure> {
+    let mut changes = vec![Change::AddUser {
+        name: name.to_owned(),
+        is_admin,
+    }];
+    changes.extend(Change::password(name, password.as_bytes()).map_err(failed)?);
+    Ok(changes)
+}
+
+pub(super) fn failed(reason: impl std::fmt::Display) -> Failure {
+    Failure::Failed(reason.to_string())
+}

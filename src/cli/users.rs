@@ -1,0 +1,198 @@
+//! `mini-broker users`.
+
+use std::io::{self, BufRead, Read};
+use std::process::ExitCode;
+
+use crate::api::quoted;
+use crate::auth::Operation::{self, Create, DescribeConfigs, Write};
+use crate::auth::Resource::{Group, Topic};
+use crate::auth::{Acl, Change, Permission};
+
+use super::acls::topic_pattern;
+use super::failure::Failure;
+use super::online::{Cell, Rows};
+use super::security::{Location, failed, new_password, new_user};
+
+const PASSWORD_BYTES_MAX: u16 = 1024;
+
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker users add admin --admin --data-dir data
+  mini-broker users add shop --write 'orders*' --read 'orders*' --out shop --data-dir data
+  mini-broker users password shop --password-stdin --connect file:admin/client.conf < password.txt
+
+The first user must be an admin, and makes the broker require logins. Changes apply at once.";
+
+/// Add, list or remove users, or set their passwords.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Add a user, and print its generated password
+    Add {
+        #[command(flatten)]
+        account: Account,
+        #[command(flatten)]
+        grants: Grants,
+    },
+    /// Replace a user's password, and print the generated one; open connections stay
+    Password(Account),
+    /// Remove a user and its ACLs, and close its connections
+    Remove {
+        /// Name of the user
+        name: String,
+        #[command(flatten)]
+        location: Location,
+    },
+    /// Print a line for each user: name, and whether it is an admin
+    List {
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        location: Location,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct Account {
+    /// Name of the user
+    name: String,
+    /// Take the password from the first line of stdin instead of generating one
+    #[arg(long)]
+    password_stdin: bool,
+    #[command(flatten)]
+    location: Location,
+}
+
+#[derive(Debug, clap::Args)]
+struct Grants {
+    /// Allow everything
+    #[arg(long)]
+    admin: bool,
+    /// Allow consuming this topic; a final * makes a prefix; repeat for more
+    #[arg(long, value_name = "TOPIC", value_parser = topic_pattern)]
+    read: Vec<String>,
+    /// Allow creating this topic and producing to it; a final * makes a prefix; repeat for more
+    #[arg(long, value_name = "TOPIC", value_parser = topic_pattern)]
+    write: Vec<String>,
+    /// Allow consuming in this group; a final * makes a prefix; repeat for more; default with --read: the user's name
+    #[arg(long, value_name = "GROUP")]
+    group: Vec<String>,
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    match &args.action {
+        Action::Add { account, grants } => {
+            let name = &account.name;
+            if !name
+                .bytes()
+                .all(|byte| byte.is_ascii_graphic() && byte != b':')
+            {
+                return Err(failed(format!(
+                    "'{}' cannot be the name of a user; use printable ASCII without space and colon",
+                    quoted(name.as_bytes())
+                )));
+            }
+            account.update(|password| {
+                let mut changes = new_user(name, grants.admin, password)?;
+                changes.extend(grants.acls(name).into_iter().map(Change::AddAcl));
+                Ok(changes)
+            })?;
+        }
+        Action::Password(account) => account.update(|password| {
+            Change::password(&account.name, password.as_bytes()).map_err(failed)
+        })?,
+        Action::Remove { name, location } => location
+            .open()?
+            .apply(&[Change::RemoveUser(name.clone())])?,
+        Action::List { json, location } => {
+            let mut rows = Rows::new(*json);
+            for (name, user) in location.open()?.policy()?.users() {
+                rows.row(&[
+                    ("user", (&**name).into()),
+                    ("admin", Cell::Flag(user.is_admin)),
+                ]);
+            }
+            rows.print()?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl Account {
+    /// Makes the changes for a new password, then hands that password out.
+    fn update(
+        &self,
+        changes: impl FnOnce(&str) -> Result<Vec<Change>, Failure>,
+    ) -> Result<(), Failure> {
+        let password = if self.password_stdin {
+            read_password()?
+        } else {
+            new_password()?
+        };
+        let changes = changes(&password)?;
+        self.location.open()?.apply(&changes)?;
+        if !self.password_stdin {
+            io::Write::write_all(&mut super::stdio::stdout(), format!("{password}\n").as_bytes()).map_err(|error| failed(format!("the password was set but cannot be printed: {error}; set another with `mini-broker users password`")))?;
+        }
+        Ok(())
+    }
+}
+
+impl Grants {
+    fn acls(&self, user: &str) -> Vec<Acl> {
+        let allow = |operation, resource| Acl::new(Permission::Allow, user, operation, resource);
+        let mut acls = Vec::new();
+        for (topics, operations) in [
+            (&self.write, &[Write, Create, DescribeConfigs][..]),
+            (&self.read, &[Operation::Read, DescribeConfigs]),
+        ] {
+            for topic in topics {
+                acls.extend(
+                    operations
+                        .iter()
+                        .map(|&operation| allow(operation, Topic(topic.as_bytes()))),
+                );
+            }
+        }
+        acls.extend(
+            self.group
+                .iter()
+                .map(|group| allow(Operation::Read, Group(group.as_bytes()))),
+        );
+        if self.group.is_empty() && !self.read.is_empty() {
+            // A user's name is never a prefix, even with a final `*`.
+            acls.push(Acl {
+                name: user.into(),
+                ..allow(Operation::Read, Group(b""))
+            });
+        }
+        acls
+    }
+}
+
+fn read_password() -> Result<String, Failure> {
+    let line = io::BufReader::new(super::stdio::stdin())
+        .take(u64::from(PASSWORD_BYTES_MAX) + 2)
+        .lines()
+        .next()
+        .transpose();
+    let password = line
+        .map_err(|error| failed(format!("cannot read the password from stdin: {error}")))?
+        .unwrap_or_default();
+    if password.is_empty()
+        || password.len() > PASSWORD_BYTES_MAX.into()
+        || password.contains(['\0', '\r'])
+    {
+        return Err(failed(format!(
+            "the password on stdin must have 1 to {PASSWORD_BYTES_MAX} bytes, without NUL and CR"
+        )));
+    }
+    Ok(password)
+}

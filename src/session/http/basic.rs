@@ -1,0 +1,56 @@
+//! HTTP Basic authentication (RFC 7617). Each request brings its own credentials.
+
+use std::task::{Poll, ready};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::api::{Code, RequestError};
+use crate::auth::Principal;
+use crate::broker::{Gate, Identity};
+use crate::fs::Fs;
+use crate::protocol::http::{Request, Target, authorization};
+
+use super::access::Access;
+
+/// Sets the principal for one request, whose bytes are `head`. `Pending` asks for the same request again after a pause.
+pub(super) fn authenticate<F: Fs>(
+    (request, head): (&mut Request<'_>, &[u8]),
+    access: &Access,
+    identity: &mut Identity,
+    gate: &mut Gate<'_, F>,
+) -> Poll<Result<(), RequestError>> {
+    identity.principal = identity.initial.clone();
+    if !gate.is_protected() {
+        return Poll::Ready(Ok(()));
+    }
+    match Target::parse(request.target).segments.as_slice() {
+        [path] if **path == *b"health" => return Poll::Ready(Ok(())),
+        [path] if **path == *b"metrics" && access.has_public_metrics => {
+            identity.principal = Principal::Monitor;
+            // On a kept connection, the time limit for a login could cut a later scrape short.
+            request.call.closes = true;
+            return Poll::Ready(Ok(()));
+        }
+        _ => {}
+    }
+    if let Some(field) = authorization(head) {
+        let (user, password) = credentials(field).ok_or_else(|| {
+            RequestError::new(
+                Code::AuthFailed,
+                "the Authorization field must be Basic, with user:password in base64",
+            )
+        })?;
+        identity.principal = ready!(gate.caller(identity).check_password(&user, &password))?;
+    }
+    Poll::Ready(gate.caller(identity).check_admitted())
+}
+
+fn credentials(field: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let (_, encoded) = field
+        .split_at_checked(6)
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"basic "))?;
+    let decoded = STANDARD.decode(encoded.trim_ascii()).ok()?;
+    let mut parts = decoded.splitn(2, |&byte| byte == b':').map(<[u8]>::to_vec);
+    parts.next().zip(parts.next())
+}

@@ -1,0 +1,206 @@
+//! `DescribeClientQuotas` and `AlterClientQuotas`.
+
+use std::collections::BTreeMap;
+
+use crate::api::{RequestError, quoted};
+use crate::auth::quota::{QuotaKey, Quotas, Selector};
+use crate::auth::{Change, Named, Operation, Resource};
+use crate::fs::Fs;
+use crate::protocol::wire;
+use crate::protocol::wire::messages::security::{
+    AlterClientQuotasRequest, AlterClientQuotasResponse, AlteredQuota, DescribeClientQuotasRequest,
+    DescribeClientQuotasResponse, DescribedQuota, QuotaAlteration, QuotaEntity, QuotaOp,
+    QuotaValue,
+};
+
+use super::errors::{code_and_message, invalid_request};
+use super::{Context, Served};
+
+const ENTITY_TYPES: [&str; 2] = ["user", "client-id"];
+
+/// Match types of a filter.
+const EXACT: i8 = 0;
+const DEFAULT: i8 = 1;
+const SPECIFIED: i8 = 2;
+
+pub(super) fn describe<F: Fs>(
+    request: &DescribeClientQuotasRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut found = context
+        .caller
+        .quotas()
+        .and_then(|quotas| select(request, quotas));
+    let entries = found.as_mut().ok().map(std::mem::take);
+    let (error_code, error_message) = code_and_message(&found);
+    let response = DescribeClientQuotasResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        entries,
+    };
+    wire::encode(&response, context.call, context.out.tail_mut());
+    Served::Answered
+}
+
+fn select<'a>(
+    request: &DescribeClientQuotasRequest<'_>,
+    quotas: &'a Quotas,
+) -> Result<Vec<DescribedQuota<'a>>, RequestError> {
+    // Tools list Kafka's connection quotas too; there are none.
+    if matches!(&request.components[..], [only] if only.entity_type == "ip") {
+        return Ok(Vec::new());
+    }
+    let filters = by_entity_type(&request.components, |filter| filter.entity_type)?;
+    if !filters.iter().flatten().all(|filter| {
+        matches!(
+            (filter.match_type, filter.r#match),
+            (EXACT, Some(_)) | (DEFAULT | SPECIFIED, None)
+        )
+    }) {
+        return Err(invalid_request(
+            "a filter needs match type 0 with a name, or 1 or 2 without one",
+        ));
+    }
+    let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for (key, &rate) in quotas {
+        let selectors = [&key.user, &key.client];
+        let is_selected = filters.into_iter().zip(selectors).all(|pair| match pair {
+            (filter, Selector::Absent) => filter.is_none(),
+            (None, _) => !request.strict,
+            (Some(filter), Selector::Default) => filter.match_type != EXACT,
+            (Some(filter), Selector::Name(name)) => {
+                filter.match_type == SPECIFIED || filter.r#match == Some(name)
+            }
+        });
+        if is_selected {
+            #[expect(
+                clippy::cast_precision_loss,
+                reason = "Kafka's protocol has rates as floats"
+            )]
+            let value = (rate as f64).into();
+            found.entry(selectors).or_default().push(QuotaValue {
+                key: key.direction.name(),
+                value,
+            });
+        }
+    }
+    Ok(found
+        .into_iter()
+        .map(|(selectors, values)| DescribedQuota {
+            entity: ENTITY_TYPES
+                .into_iter()
+                .zip(selectors)
+                .filter_map(entity)
+                .collect(),
+            values,
+        })
+        .collect())
+}
+
+fn entity<'a>((entity_type, selector): (&'a str, &'a Selector)) -> Option<QuotaEntity<'a>> {
+    let entity_name = match selector {
+        Selector::Name(name) => Some(&**name),
+        Selector::Default => None,
+        Selector::Absent => return None,
+    };
+    Some(QuotaEntity {
+        entity_type,
+        entity_name,
+    })
+}
+
+pub(super) fn alter<F: Fs>(
+    request: &AlterClientQuotasRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let allowed = context
+        .caller
+        .check(Operation::AlterConfigs, Resource::Cluster);
+    let mut entries: Vec<_> = request
+        .entries
+        .iter()
+        .map(|entry| allowed.clone().and_then(|()| changes(entry)))
+        .collect();
+    if !request.validate_only {
+        context.caller.change_policy_by_entry(&mut entries);
+    }
+    let results = request.entries.iter().zip(&entries).map(|(entry, result)| {
+        let (error_code, error_message) = code_and_message(result);
+        AlteredQuota {
+            error_code,
+            error_message,
+            entity: entry.entity.clone(),
+        }
+    });
+    context.answer(&AlterClientQuotasResponse {
+        throttle_time_ms: 0,
+        entries: results.collect(),
+    })
+}
+
+fn changes(entry: &QuotaAlteration<'_>) -> Result<Vec<Change>, RequestError> {
+    let [user, client] = by_entity_type(&entry.entity, |part| part.entity_type)?.map(|part| {
+        match part.map(|part| part.entity_name) {
+            Some(Some(name)) => Selector::Name(name.into()),
+            Some(None) => Selector::Default,
+            None => Selector::Absent,
+        }
+    });
+    let mut changes = BTreeMap::new();
+    for op in &entry.ops {
+        let direction = Named::from_name(op.key).map_err(invalid_request)?;
+        let change = Change::SetQuota(
+            QuotaKey {
+                user: user.clone(),
+                client: client.clone(),
+                direction,
+            },
+            rate(op)?,
+        );
+        change.validate()?;
+        if changes.insert(direction, change).is_some() {
+            return Err(invalid_request(format!("{} is given twice", op.key)));
+        }
+    }
+    Ok(changes.into_values().collect())
+}
+
+/// 0 removes the quota.
+fn rate(op: &QuotaOp<'_>) -> Result<u64, RequestError> {
+    if op.remove {
+        return Ok(0);
+    }
+    let value = f64::from(op.value).to_string();
+    value.parse().ok().filter(|&rate| rate > 0).ok_or_else(|| {
+        invalid_request(format!(
+            "{}={value} is not a whole number of 1 or more",
+            op.key
+        ))
+    })
+}
+
+/// The part for each of [`ENTITY_TYPES`].
+fn by_entity_type<T>(
+    parts: &[T],
+    type_of: impl Fn(&T) -> &str,
+) -> Result<[Option<&T>; 2], RequestError> {
+    let mut found = [None; 2];
+    for part in parts {
+        let name = type_of(part);
+        match found
+            .iter_mut()
+            .zip(ENTITY_TYPES)
+            .find(|(_, known)| *known == name)
+        {
+            Some((slot @ None, _)) => *slot = Some(part),
+            _ => {
+                return Err(invalid_request(format!(
+                    "the entity type '{}' is repeated, or is not user or client-id",
+                    quoted(name.as_bytes())
+                )));
+            }
+        }
+    }
+    Ok(found)
+}

@@ -1,0 +1,247 @@
+//! The SASL exchange of a Kafka connection, and which frames may pass before it is complete.
+
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use crate::api::{Code, RequestError};
+use crate::auth::sasl::{self, ScramServer};
+use crate::auth::{Mechanism, Named, Principal};
+use crate::broker::{Caller, Gate, Identity};
+use crate::fs::Fs;
+use crate::protocol::wire::messages::cluster::ApiVersionsResponse;
+use crate::protocol::wire::messages::security::{SaslAuthenticateResponse, SaslHandshakeResponse};
+use crate::protocol::wire::{self, Call, ErrorCode, Request, Response};
+use crate::session::login::LOGIN_BYTES_MAX;
+
+use super::Served;
+use super::errors::code_and_message;
+
+const PLAIN: &str = "PLAIN";
+
+#[derive(Debug, Default)]
+pub(super) struct Sasl {
+    exchange: Option<Box<Exchange>>,
+    login: Option<Login>,
+}
+
+/// After a handshake.
+#[derive(Debug)]
+struct Exchange {
+    /// `None` for PLAIN.
+    mechanism: Option<Mechanism>,
+    /// After handshake version 0, messages are bare frames.
+    is_bare: bool,
+    scram: Option<ScramServer>,
+}
+
+/// After a successful exchange.
+#[derive(Debug)]
+struct Login {
+    mechanism: Option<Mechanism>,
+    expires: Option<Duration>,
+}
+
+/// The message for the client, and the user once it is proved.
+type Step = Result<(String, Option<Principal>), RequestError>;
+
+impl Sasl {
+    /// Whether the frame is for [`Self::serve`] instead of a handler.
+    pub(super) fn intercepts<F: Fs>(&self, frame: &[u8], caller: &Caller<'_, F>) -> bool {
+        let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
+        let expires = self.login.as_ref().and_then(|login| login.expires);
+        self.exchange.is_some()
+            || matches!(
+                key,
+                Some(SaslHandshakeResponse::KEY | SaslAuthenticateResponse::KEY)
+            )
+            || expires.is_some_and(|at| at <= caller.now().mono)
+            || key != Some(ApiVersionsResponse::KEY) && caller.check_admitted().is_err()
+    }
+
+    /// Serves a frame of the exchange; any other closes the connection. `Pending` asks for the same frame again after a pause.
+    pub(super) fn serve<F: Fs>(
+        &mut self,
+        frame: &[u8],
+        identity: &mut Identity,
+        gate: &mut Gate<'_, F>,
+        out: &mut Vec<u8>,
+    ) -> Poll<Served> {
+        if frame.len() > LOGIN_BYTES_MAX {
+            return Poll::Ready(Served::Close);
+        }
+        let mut caller = gate.caller(identity);
+        let (call, message) = if self
+            .exchange
+            .as_ref()
+            .is_some_and(|exchange| exchange.is_bare)
+        {
+            (None, frame)
+        } else {
+            match wire::decode(frame) {
+                Ok((header, Request::SaslAuthenticate(request))) => {
+                    (Some(header.call), request.auth_bytes)
+                }
+                Ok((header, Request::SaslHandshake(request))) => {
+                    return Poll::Ready(self.handshake(
+                        header.call,
+                        request.mechanism,
+                        &caller,
+                        out,
+                    ));
+                }
+                _ => return Poll::Ready(Served::Close),
+            }
+        };
+        let step = ready!(self.step(message, &mut caller));
+        let mut lifetime = Duration::ZERO;
+        if let Ok((_, Some(principal))) = &step
+            && let Some(exchange) = self.exchange.take()
+        {
+            lifetime = caller.session_lifetime();
+            let expires = (!lifetime.is_zero()).then(|| caller.now().mono.saturating_add(lifetime));
+            self.login = Some(Login {
+                mechanism: exchange.mechanism,
+                expires,
+            });
+            identity.principal = principal.clone();
+        }
+        Poll::Ready(respond(call, &step, lifetime, out))
+    }
+
+    fn handshake<F: Fs>(
+        &mut self,
+        call: Call,
+        name: &str,
+        caller: &Caller<'_, F>,
+        out: &mut Vec<u8>,
+    ) -> Served {
+        let mut mechanisms: Vec<_> = [PLAIN]
+            .into_iter()
+            .chain(Mechanism::all().map(Named::name))
+            .collect();
+        let is_final = self
+            .login
+            .as_ref()
+            .is_some_and(|login| login.expires.is_none());
+        let (error_code, served) = if self.exchange.is_some() {
+            (ErrorCode::ILLEGAL_SASL_STATE, Served::Close)
+        } else if is_final || !caller.is_protected() {
+            mechanisms.clear();
+            (ErrorCode::ILLEGAL_SASL_STATE, Served::Answered)
+        } else if mechanisms.contains(&name) {
+            self.exchange = Some(Box::new(Exchange {
+                mechanism: Mechanism::from_name(name).ok(),
+                is_bare: call.version == 0,
+                scram: None,
+            }));
+            (ErrorCode::NONE, Served::Answered)
+        } else {
+            (ErrorCode::UNSUPPORTED_SASL_MECHANISM, Served::Close)
+        };
+        wire::encode(
+            &SaslHandshakeResponse {
+                error_code,
+                mechanisms,
+            },
+            call,
+            out,
+        );
+        served
+    }
+
+    fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Step> {
+        let refuse = |code, message| Poll::Ready(Err(RequestError::new(code, message)));
+        let Some(exchange) = &mut self.exchange else {
+            return refuse(
+                Code::IllegalSaslState,
+                "SaslAuthenticate must follow a successful SaslHandshake",
+            );
+        };
+        if self
+            .login
+            .as_ref()
+            .is_some_and(|login| login.mechanism != exchange.mechanism)
+        {
+            return refuse(
+                Code::AuthFailed,
+                "re-authentication must use the same mechanism",
+            );
+        }
+        match ready!(exchange.step(message, caller)) {
+            Ok((_, Some(principal)))
+                if self.login.is_some() && principal != caller.identity().principal =>
+            {
+                refuse(
+                    Code::AuthFailed,
+                    "re-authentication must be for the same user",
+                )
+            }
+            step => Poll::Ready(step),
+        }
+    }
+}
+
+impl Exchange {
+    fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Step> {
+        if let Some(scram) = &self.scram {
+            return match caller.finish_scram(scram, message) {
+                Some((principal, verifier)) => Poll::Ready(Ok((verifier, Some(principal)))),
+                None => caller.fail_login(scram.user.as_bytes()).map(Err),
+            };
+        }
+        if let Some(mechanism) = self.mechanism {
+            self.scram = caller.start_scram(mechanism, message);
+            if let Some(scram) = &self.scram {
+                return Poll::Ready(Ok((scram.challenge.clone(), None)));
+            }
+        } else if let Some((user, password)) = sasl::plain(message) {
+            return caller
+                .check_password(user, password)
+                .map_ok(|principal| (String::new(), Some(principal)));
+        }
+        Poll::Ready(Err(RequestError::new(
+            Code::AuthFailed,
+            "authentication failed: the SASL message is malformed, or its authorization id is not the user",
+        )))
+    }
+}
+
+/// Without a call, the response is a bare frame.
+fn respond(call: Option<Call>, step: &Step, lifetime: Duration, out: &mut Vec<u8>) -> Served {
+    let auth_bytes = step
+        .as_ref()
+        .map_or(&[][..], |(message, _)| message.as_bytes());
+    match (call, step) {
+        // An overloaded broker only closes: clients retry after that, but not after an error.
+        (None, Err(_))
+        | (
+            _,
+            Err(RequestError {
+                code: Code::Api(_), ..
+            }),
+        ) => {}
+        (None, Ok(_)) => {
+            out.extend(u32::try_from(auth_bytes.len()).unwrap_or(0).to_be_bytes());
+            out.extend(auth_bytes);
+        }
+        (Some(call), _) => {
+            let (error_code, error_message) = code_and_message(step);
+            let session_lifetime_ms = lifetime.as_millis().try_into().unwrap_or(i64::MAX);
+            wire::encode(
+                &SaslAuthenticateResponse {
+                    error_code,
+                    error_message,
+                    auth_bytes,
+                    session_lifetime_ms,
+                },
+                call,
+                out,
+            );
+        }
+    }
+    if step.is_ok() {
+        Served::Answered
+    } else {
+        Served::Close
+    }
+}

@@ -1,0 +1,159 @@
+//! `DescribeUserScramCredentials` and `AlterUserScramCredentials`.
+
+use std::collections::BTreeMap;
+
+use crate::api::{Code, RequestError, ResourceType};
+use crate::auth::{Change, Credential, Mechanism, Named, Policy};
+use crate::fs::Fs;
+use crate::protocol::wire::messages::security::{
+    AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse, AlteredUser,
+    CredentialInfo, CredentialUpsertion, DescribeUserScramCredentialsRequest,
+    DescribeUserScramCredentialsResponse, DescribedUser,
+};
+use crate::protocol::wire::{self, ErrorCode};
+
+use super::errors::{code_and_message, invalid_request};
+use super::{Context, Served};
+
+const NAMED_TWICE: &str = "the request names this user twice";
+
+pub(super) fn describe<F: Fs>(
+    request: &DescribeUserScramCredentialsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let policy = context.caller.policy();
+    let (error_code, error_message) = code_and_message(&policy);
+    let mut names: BTreeMap<&str, u32> = BTreeMap::new();
+    for user in request.users.iter().flatten() {
+        *names.entry(user.name).or_default() += 1;
+    }
+    if names.is_empty() {
+        names.extend(
+            policy
+                .iter()
+                .flat_map(|policy| policy.users().keys())
+                .map(|name| (&**name, 1)),
+        );
+    }
+    let results = names.into_iter().map(|(user, count)| {
+        let refused = |error_code, error_message| DescribedUser {
+            user,
+            error_code,
+            error_message,
+            credential_infos: Vec::new(),
+        };
+        match policy.as_ref().map(|policy| policy.users().get(user)) {
+            Err(_) => refused(error_code, error_message),
+            Ok(_) if count > 1 => refused(ErrorCode::DUPLICATE_RESOURCE, Some(NAMED_TWICE)),
+            Ok(None) => refused(ErrorCode::RESOURCE_NOT_FOUND, Some("there is no such user")),
+            Ok(Some(found)) => {
+                let infos = found.credentials.values().map(|credential| CredentialInfo {
+                    mechanism: credential.mechanism.code(),
+                    iterations: credential.iterations.cast_signed(),
+                });
+                DescribedUser {
+                    user,
+                    credential_infos: infos.collect(),
+                    ..DescribedUser::default()
+                }
+            }
+        }
+    });
+    let response = DescribeUserScramCredentialsResponse {
+        throttle_time_ms: 0,
+        error_code,
+        error_message,
+        results: results.collect(),
+    };
+    wire::encode(&response, context.call, context.out.tail_mut());
+    Served::Answered
+}
+
+pub(super) fn alter<F: Fs>(
+    request: &AlterUserScramCredentialsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let mut users: BTreeMap<&str, Vec<Alteration<'_>>> = BTreeMap::new();
+    for deletion in &request.deletions {
+        users
+            .entry(deletion.name)
+            .or_default()
+            .push((deletion.mechanism, None));
+    }
+    for upsertion in &request.upsertions {
+        users
+            .entry(upsertion.name)
+            .or_default()
+            .push((upsertion.mechanism, Some(upsertion)));
+    }
+    let policy = context.caller.policy_to_alter();
+    let mut entries: Vec<_> = users
+        .iter()
+        .map(|(user, alterations)| changes(user, alterations, policy.clone()?))
+        .collect();
+    context.caller.change_policy_by_entry(&mut entries);
+    let results = users.keys().zip(&entries).map(|(user, entry)| {
+        let (code, error_message) = code_and_message(entry);
+        let error_code = if code == ErrorCode::INVALID_REQUEST {
+            ErrorCode::UNACCEPTABLE_CREDENTIAL
+        } else {
+            code
+        };
+        AlteredUser {
+            user,
+            error_code,
+            error_message,
+        }
+    });
+    context.answer(&AlterUserScramCredentialsResponse {
+        throttle_time_ms: 0,
+        results: results.collect(),
+    })
+}
+
+/// A mechanism and its new credential; `None` deletes it.
+type Alteration<'a> = (i8, Option<&'a CredentialUpsertion<'a>>);
+
+fn changes(
+    user: &str,
+    alterations: &[Alteration<'_>],
+    policy: &Policy,
+) -> Result<Vec<Change>, RequestError> {
+    if !policy.is_protected() {
+        return Err(RequestError::new(
+            Code::NotAuthorized(ResourceType::Cluster),
+            "this broker has no users; add the first with `mini-broker secure`",
+        ));
+    }
+    let &[(code, upsertion)] = alterations else {
+        return Err(RequestError::new(Code::Duplicate, NAMED_TWICE));
+    };
+    if user.is_empty() {
+        return Err(invalid_request("the user name is empty"));
+    }
+    let mechanism = Mechanism::from_code(code).ok_or_else(|| {
+        RequestError::new(
+            Code::UnsupportedMechanism,
+            format!("the mechanism {code} is not SCRAM-SHA-256 (1) or SCRAM-SHA-512 (2)"),
+        )
+    })?;
+    let Some(new) = upsertion else {
+        return Ok(vec![Change::RemoveCredential(user.to_owned(), mechanism)]);
+    };
+    if new.salted_password.is_empty() {
+        return Err(invalid_request("the salted password is empty"));
+    }
+    let credential = Credential::from_salted(
+        mechanism,
+        new.iterations.try_into().unwrap_or(0),
+        new.salt,
+        new.salted_password,
+    );
+    let set = Change::SetCredential(user.to_owned(), credential);
+    set.validate()?;
+    let add = (!policy.users().contains_key(user)).then(|| Change::AddUser {
+        name: user.to_owned(),
+        is_admin: false,
+    });
+    Ok(add.into_iter().chain([set]).collect())
+}
