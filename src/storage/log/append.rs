@@ -9,7 +9,7 @@ use crate::fs::Fs;
 use crate::record::{Batch, Record};
 
 use super::{Log, WRITE_BUFFER_BYTES};
-use crate::storage::Error;
+use crate::storage::{Error, FsyncPolicy};
 
 impl<F: Fs> Log<F> {
     /// Appends one record to the write buffer and returns its offset. The caller gives the timestamp; under `LogAppendTime` the record gets
@@ -167,11 +167,21 @@ impl<F: Fs> Log<F> {
         records: impl Iterator<Item = Record<'a>>,
         now_ms: i64,
     ) -> Result<(), Error> {
-        let savepoint = self.savepoint();
+        let (savepoint, first) = (self.savepoint(), self.marks.next());
         let mut records = records;
         let result = records
             .try_for_each(|record| self.append_one(&record, now_ms, false).map(drop))
-            .and_then(|()| self.write());
+            .and_then(|()| self.write())
+            .and_then(|()| {
+                // The roll made the first records durable. If the rest cannot be synced, they must be removed too.
+                let is_partly_durable = self.context.fsync == FsyncPolicy::Always
+                    && self.marks.durable().offset > first;
+                if is_partly_durable {
+                    self.sync_active()
+                } else {
+                    Ok(())
+                }
+            });
         match &result {
             Ok(()) => {
                 if self.active.base != savepoint.base() {
