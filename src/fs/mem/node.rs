@@ -76,8 +76,10 @@ impl FileNode {
                 .live
                 .get(&page)
                 .and_then(|page| page.get(within..within + take));
-            for (i, byte) in rest.iter_mut().take(take).enumerate() {
-                *byte = from.and_then(|from| from.get(i)).copied().unwrap_or(0);
+            let (to, _) = rest.split_at_mut(take);
+            match from {
+                Some(from) => to.copy_from_slice(from),
+                None => to.fill(0),
             }
             done += take;
         }
@@ -268,7 +270,7 @@ fn cut(pages: &mut Pages, len: u64) -> Vec<u64> {
     if within > 0
         && let Some(page) = pages.get_mut(&last)
         && let Some(tail) = Rc::make_mut(page).get_mut(within..)
-        && tail.iter().any(|&byte| byte != 0)
+        && ![0; PAGE].starts_with(tail)
     {
         tail.fill(0);
         changed.push(last);

@@ -3,7 +3,7 @@
 //! Each message is unique. It may appear at one offset only, and may be missing from a read only if `--fsync` or a
 //! cleanup rule covers that very record.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 
 use crate::sim::batch::Message;
@@ -45,7 +45,7 @@ pub(super) struct History {
     sent: BTreeMap<Message, Sent>,
     log: BTreeMap<(i32, i64), Message>,
     /// When responses showed no record at a partition and offset.
-    gaps: BTreeMap<(i32, i64), BTreeSet<Step>>,
+    gaps: BTreeMap<(i32, i64), Vec<Step>>,
     /// When each rule may have been in force.
     rules: Vec<(Rule, Range<Step>)>,
     /// Acknowledged trims: partition, log start offset, step.
@@ -191,7 +191,7 @@ impl History {
             self.gaps
                 .entry((partition, offset))
                 .or_default()
-                .insert(self.sim.step());
+                .push(self.sim.step());
         }
     }
 
