@@ -291,19 +291,8 @@ impl<F: Fs> Broker<F> {
         key: PartitionKey,
         offset: i64,
     ) -> Result<(), ApiError> {
-        let log = &self.written(key)?.log;
-        let (earliest, latest) = (log.log_start_offset(), log.high_watermark());
-        if (earliest..=latest).contains(&offset) {
-            return Ok(());
-        }
-        Err(self.explain_error(
-            key,
-            &Error::OutOfRange {
-                offset,
-                earliest,
-                latest,
-            },
-        ))
+        let checked = self.written(key)?.log.check_range(offset);
+        checked.map_err(|error| self.explain_error(key, &error))
     }
 
     /// Goes on with the parked request or tail of a connection.

@@ -80,9 +80,13 @@ enum Ended {
 }
 
 impl<F: Fs> Log<F> {
-    pub(in crate::storage) fn check_range(&self, offset: i64) -> Result<(), Error> {
+    pub(crate) fn check_range(&self, offset: i64) -> Result<(), Error> {
         self.check_online()?;
         let (earliest, latest) = (self.earliest, self.marks.published().offset);
+        if offset > latest && offset <= self.marks.opened_at() {
+            // Hidden after a failed sync at startup. `OutOfRange` would make consumers reset their offsets.
+            return Err(self.refusal());
+        }
         if offset < earliest || offset > latest {
             return Err(Error::OutOfRange {
                 offset,
