@@ -68,7 +68,10 @@ impl<F: Fs> Broker<F> {
     ) -> Result<AppendedBatch, BatchRefusal> {
         let stored = self.store_encoded(target, (key, number), batch, head, now);
         if let Err(refusal) = &stored
-            && matches!(refusal.fault, BatchFault::Other(_) | BatchFault::Busy)
+            && matches!(
+                refusal.fault,
+                BatchFault::Other(_) | BatchFault::Busy | BatchFault::Layout
+            )
             && let Some(partition) = self.partitions.get_mut(key)
         {
             partition.log.await_batch(head, now.wall_ms);
