@@ -153,7 +153,11 @@ impl<F: Fs> Broker<F> {
         }
         for (pending, appended) in written.commits {
             let is_appended = matches!(appended, Some(Ok(_)));
-            let error = appended.and_then(|appended| self.state_error(appended));
+            let error = match appended {
+Some(appended) => self.state_error(appended),
+// A deletion in the same turn replaced this commit. If it failed, the disk still has an older offset.
+None => (self.groups.committed.forgotten.due() > Some(mono)).then(|| ApiError::new(ErrorCode::Storage, "the offset was deleted at the same time, and the deletion could not be stored; commit again")),
+};
             let is_refused = error.is_some();
             if let Some(owner) = self.groups.decide(&pending, error) {
                 self.renew_deadline(owner);
