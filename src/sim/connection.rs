@@ -160,6 +160,11 @@ impl Connection {
         self.pipe.borrow().was_blocked
     }
 
+    /// Whether no output of the broker can be in flight.
+    pub(super) fn has_received_all(&self) -> bool {
+        !self.was_blocked() && self.pipe.borrow().responses.in_flight.is_empty()
+    }
+
     /// Resets the connection, and waits until none of its requests can take effect any more.
     pub(super) async fn close(&self) {
         self.pipe.borrow_mut().is_reset = true;

@@ -45,6 +45,10 @@ pub(super) struct Disk {
     pub(super) crash: Option<(u64, Crash)>,
     pub(super) next_sync_ms: i64,
     pub(super) has_failed: bool,
+    /// A change or sync has failed since the last start began.
+    pub(super) has_failed_to_write: bool,
+    /// That happened during the start.
+    pub(super) is_recovery_unsynced: bool,
     pub(super) losses: Vec<Loss>,
     /// Writes acknowledged before this step are durable.
     durable_before: Step,
@@ -84,6 +88,7 @@ impl Sim {
         self.sometimes("failed read", operation.is_read());
         if !matches!(kind, FaultKind::Short(_)) {
             self.disk.borrow_mut().has_failed = true;
+            self.disk.borrow_mut().has_failed_to_write |= !operation.is_read();
             if self.sometimes("failed sync", operation == Operation::Sync) {
                 self.allow_loss();
             }

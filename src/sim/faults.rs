@@ -41,6 +41,8 @@ const INJECTORS: &[Injector] = &[
     }),
     (30, |machine| {
         if let Some(server) = &machine.server {
+            // This may sync, and no time may pass between the clients and the turn.
+            machine.sim.disk.borrow_mut().next_sync_ms = 0;
             server.broker.let_go_descriptors();
         }
     }),
@@ -108,7 +110,7 @@ impl Faults {
         if sim.one_in(if is_invited { 5 } else { 200 }) {
             self.schedule_bursts(&sim, 8);
         }
-        if self.crashes && is_invited && sim.one_in(20) {
+        if self.crashes && is_invited && sim.one_in(if sim.disk_has_failed() { 5 } else { 30 }) {
             schedule_crash(&sim, 10);
         }
         // Many disk errors leave a partition read-only until an operator restarts the broker.
@@ -146,7 +148,7 @@ impl Faults {
         let bursts = [operations, 4].map(|within| Burst {
             kind: sim.pick(&self.disk_faults),
             includes_reads: !sim.one_in(3),
-            skip: sim.random(0..within),
+            skip: sim.random(0..sim.pick(&[within / 4, within, within])),
             failures: sim.pick(&[1, 1, 2, 3, u32::MAX]),
         });
         sim.disk.borrow_mut().bursts = bursts.into_iter().take(sim.random(1..3)).collect();

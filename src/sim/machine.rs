@@ -98,6 +98,7 @@ impl Machine {
         sim.up.set(true);
         let files = sim.disk.borrow().files.clone();
         sim.disk.borrow_mut().has_failed = false;
+        sim.disk.borrow_mut().has_failed_to_write = false;
         files.set_capacity(None);
         files.set_time(sim.now().wall_ms);
         let disk = sim.clone();
@@ -119,6 +120,8 @@ impl Machine {
                 }
                 self.server = Some(server);
                 self.deadline = sim.time();
+                let is_unsynced = sim.disk.borrow().has_failed_to_write;
+                sim.disk.borrow_mut().is_recovery_unsynced = is_unsynced;
                 if !sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
                     sim.mark_recovered();
                 }
@@ -199,16 +202,19 @@ impl Machine {
         }
     }
 
+    /// Runs until all clients have finished, or for `steps`. Returns whether they have.
+    pub(super) fn run_for(&mut self, steps: Step) -> bool {
+        (0..steps).any(|_| {
+            self.step();
+            self.tasks.is_empty() && self.sim.spawned.borrow().is_empty()
+        })
+    }
+
     /// Runs until all clients have finished.
     pub(super) fn run_clients(&mut self) {
-        for _ in 0..FINISH_STEPS_MAX {
-            self.step();
-            if self.tasks.is_empty() && self.sim.spawned.borrow().is_empty() {
-                return;
-            }
-        }
+        let is_finished = self.run_for(FINISH_STEPS_MAX);
         let names: Vec<_> = self.tasks.iter().map(|(name, _)| name).collect();
-        panic!("clients are stuck without faults: {names:?}");
+        assert!(is_finished, "clients are stuck without faults: {names:?}");
     }
 
     /// Ends all faults, restarts the broker, and runs clients and checks to their end.

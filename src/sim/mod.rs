@@ -28,6 +28,8 @@ mod world;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::clock::{Clock, SystemClock};
+use crate::fs::fault::FaultKind;
+use disk::Burst;
 use faults::Faults;
 use machine::Machine;
 use world::{Crash, Report, Sim};
@@ -71,23 +73,54 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
 ///
 /// With `LONG=1`, every operation gets both a kill and a power cut; otherwise they alternate.
 fn crash_at_every_operation(scenario: impl Fn(&Sim)) {
-    let run = |seed: u64| {
+    let seeds = (0..).filter(|seed| is_long() || matches!(seed % 4, 0 | 3));
+    sweep(seeds, &scenario, |machine, seed| {
+        let crash = [Crash::Kill, Crash::PowerCut(seed)][usize::from(seed % 2 == 1)];
+        machine.sim.disk.borrow_mut().crash = Some((seed / 2, crash));
+        machine.run_clients();
+        machine.sim.disk.borrow().crash.is_none()
+    });
+}
+
+/// Like [`crash_at_every_operation`], but from that operation on, `failures` operations in a row fail.
+fn fail_at_every_operation(kind: FaultKind, failures: u32, scenario: impl Fn(&Sim)) {
+    sweep(0.., &scenario, |machine, seed| {
+        let burst = Burst {
+            kind,
+            includes_reads: false,
+            skip: seed.try_into().unwrap(),
+            failures,
+        };
+        machine.sim.disk.borrow_mut().bursts.push_back(burst);
+        // Clients may need the restart that follows.
+        machine.run_for(200);
+        if !machine.sim.disk_has_failed() {
+            machine.run_clients();
+        }
+        machine.sim.disk_has_failed()
+    });
+}
+
+/// Runs a scenario for each seed, until `disturb` returns that its fault came too late.
+fn sweep(
+    seeds: impl Iterator<Item = u64>,
+    scenario: &dyn Fn(&Sim),
+    disturb: impl Fn(&mut Machine, u64) -> bool,
+) {
+    let run = |seed| {
         let sim = Sim::new(0);
         scenario(&sim);
         let mut machine = Machine::new(&sim);
         machine.start();
-        let crash = [Crash::Kill, Crash::PowerCut(seed)][usize::from(seed % 2 == 1)];
-        sim.disk.borrow_mut().crash = Some((seed / 2, crash));
-        machine.run_clients();
-        let has_crashed = sim.disk.borrow().crash.is_none();
+        let was_disturbed = disturb(&mut machine, seed);
         machine.finish();
-        has_crashed
+        was_disturbed
     };
     if let Some(seed) = env_number("SEED") {
         run(seed);
         return;
     }
-    for seed in (0..).filter(|seed| is_long() || matches!(seed % 4, 0 | 3)) {
+    for seed in seeds {
         let result = catch_unwind(AssertUnwindSafe(|| run(seed)));
         if !result.unwrap_or_else(|_| panic!("SEED={seed} failed")) {
             assert!(seed > 0, "the scenario changes no file");

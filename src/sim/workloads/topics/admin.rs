@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::history::{RETENTION_BYTES, RETENTION_MS, Rule};
-use super::{Group, Slot, Topic, commits, is_out_of_range, is_unknown_topic, readers};
+use super::{Group, Slot, Topic, commits, is_out_of_range, is_unknown_topic, producers, readers};
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::produce_fetch::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
@@ -23,7 +23,7 @@ enum Action {
     Rewind,
 }
 
-pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str) {
+pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str, auto_creates: bool) {
     let mut actions = vec![
         Action::Delete,
         Action::Toggle(Rule::Compaction),
@@ -35,12 +35,18 @@ pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str) {
         Action::Rewind,
     ];
     actions.retain(|_| sim.random(0..5) < 2);
+    // A producer would recreate the topic without anybody knowing.
+    actions.retain(|action| !auto_creates || !matches!(action, Action::Delete));
     actions.push(Action::Sync);
     let slot = Rc::clone(slot);
     sim.spawn("admin", async move |sim| {
         let mut may_exist = false;
         loop {
-            let topic = Rc::new(create(&sim, name, may_exist).await);
+            let topic = Rc::new(if auto_creates {
+                create_by_producing(&sim, name).await
+            } else {
+                create(&sim, name, may_exist).await
+            });
             slot.replace(Some(Rc::clone(&topic)));
             let Some(is_acknowledged) = manage(&topic, &actions).await else {
                 return;
@@ -52,6 +58,18 @@ pub(super) fn start(sim: &Sim, slot: &Slot, name: &'static str) {
             may_exist = !sim.sometimes("deleted topic", is_acknowledged);
         }
     });
+}
+
+async fn create_by_producing(sim: &Sim, name: &'static str) -> Topic {
+    let topic = Topic::new(sim, name, 1);
+    topic.history.borrow_mut().deletion = Some(0);
+    while topic.history.borrow().may_be_deleted() {
+        sim.invite_fault();
+        producers::plain(&mut sim.connect("admin").await, &topic)
+            .await
+            .unwrap();
+    }
+    topic
 }
 
 /// Creates an empty topic. What a failed creation or deletion may have left is deleted first.
@@ -90,6 +108,13 @@ async fn manage(topic: &Topic, actions: &[Action]) -> Option<bool> {
             },
             Action::Delete => match delete(client, topic).await {
                 Ok(()) => return Some(true),
+                Err(error) if error.is_storage() => {
+                    sim.expect_fault(&error);
+                    sim.sleep(sim.random(1..300)).await;
+                    let result = producers::plain(&mut sim.connect("admin").await, topic).await;
+                    sim.invite_fault();
+                    result
+                }
                 error => error,
             },
             Action::Toggle(rule) => toggle(client, topic, rule).await,
@@ -122,7 +147,7 @@ async fn manage(topic: &Topic, actions: &[Action]) -> Option<bool> {
     }
 }
 
-async fn delete(client: &mut Connection, topic: &Topic) -> Result {
+pub(super) async fn delete(client: &mut Connection, topic: &Topic) -> Result {
     let sim = &topic.sim;
     let before = topic.history.borrow_mut().deletion.replace(Step::MAX);
     sim.invite_fault();

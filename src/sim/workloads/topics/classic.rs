@@ -104,7 +104,7 @@ impl Member<'_> {
         )
         .await?;
         for (_, message) in fetched.records {
-            self.topic.deliver(Group::Classic, message);
+            self.topic.deliver(Group::Classic, message, false);
         }
         *offset = fetched.next_offset;
         Ok(*offset < fetched.high_watermark)

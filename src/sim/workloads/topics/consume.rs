@@ -239,12 +239,12 @@ impl Consumer<'_> {
             .history
             .borrow_mut()
             .read(partition, position, &record, self.requested);
-        let previous_start = topic.deliver(self.group, record.1);
+        // Records that were sent together are committed when the last of them has arrived.
+        let is_repeated = topic.deliver(self.group, record.1, self.client.has_received_all());
         if self.group == Group::Auto {
-            let is_repeated = previous_start == Some(sim.starts.get()) && !sim.disk_has_failed();
             let is_stalled = sim.time() - sim.time_of(self.requested) >= STALL_MAX_MS;
             assert!(
-                !is_repeated || is_stalled,
+                !is_repeated || is_stalled || sim.disk_has_failed(),
                 "{sim:?}: ack=auto delivered {line:?} twice"
             );
         } else if self.acknowledged.get(&partition) < Some(&offset) {

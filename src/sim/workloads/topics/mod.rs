@@ -7,6 +7,7 @@ mod consume;
 mod history;
 mod producers;
 mod readers;
+mod scenarios;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -31,8 +32,8 @@ struct Topic {
     history: RefCell<History>,
     commits: RefCell<Commits>,
     ownership: RefCell<Ownership>,
-    /// The records that each group has received, with the broker start of the last delivery.
-    delivered: RefCell<BTreeMap<(Group, Message), u32>>,
+    /// The records that each group has received, each with the start of the broker that must not deliver it again.
+    delivered: RefCell<BTreeMap<(Group, Message), Option<u32>>>,
 }
 
 /// The topic that has a name at the moment.
@@ -86,11 +87,14 @@ impl Topic {
         }
     }
 
-    /// Records a delivery, and returns the broker start of the previous one.
-    fn deliver(&self, group: Group, message: Message) -> Option<u32> {
-        self.delivered
+    /// Records a delivery. Returns whether this broker has already made one that was final.
+    fn deliver(&self, group: Group, message: Message, is_final: bool) -> bool {
+        let start = self.sim.starts.get();
+        let previous = self
+            .delivered
             .borrow_mut()
-            .insert((group, message), self.sim.starts.get())
+            .insert((group, message), is_final.then_some(start));
+        previous == Some(Some(start))
     }
 
     fn check(&self) {
@@ -108,9 +112,11 @@ fn is_out_of_range(error: &Error) -> bool {
 }
 
 pub(super) fn start(sim: &Sim) {
+    let auto_creates = sim.one_in(8);
+    sim.configure("auto.create.topics.enable", &auto_creates.to_string());
     for name in ["a", "b"].into_iter().take(sim.pick(&[1, 1, 2])) {
         let slot = Slot::default();
-        admin::start(sim, &slot, name);
+        admin::start(sim, &slot, name, auto_creates);
         spawn(sim, &slot, "producer", producers::plain);
         spawn(sim, &slot, "idempotent", producers::idempotent);
         spawn(sim, &slot, "reader", readers::read_some);

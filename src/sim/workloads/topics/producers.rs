@@ -34,7 +34,7 @@ fn new_messages(topic: &Topic, partition: i32, has_keys: bool) -> Vec<Message> {
 /// Sends each message once, over Kafka or the line protocol. Some batches are malformed.
 pub(super) async fn plain(client: &mut Connection, topic: &Topic) -> Result {
     let (sim, partition) = (&topic.sim, choose_partition(topic));
-    let is_kafka = sim.one_in(3);
+    let is_kafka = sim.one_in(2);
     let mut in_flight = Vec::new();
     for _ in 0..sim.random(1..IN_FLIGHT_MAX) {
         let messages = new_messages(topic, partition, !sim.one_in(4));
@@ -108,7 +108,7 @@ fn record_failure(topic: &Topic, messages: &[Message], is_malformed: bool, error
 }
 
 /// PUT, or BATCH with length-prefixed fields.
-fn send_unencoded(client: &Connection, target: &str, messages: &[Message]) {
+pub(super) fn send_unencoded(client: &Connection, target: &str, messages: &[Message]) {
     if let [
         Message {
             key,
@@ -160,24 +160,41 @@ fn corrupt(sim: &Sim, bytes: &mut Vec<u8>) {
 
 /// Retries its batches, across connections and restarts, until each is acknowledged.
 pub(super) async fn idempotent(client: &mut Connection, topic: &Topic) -> Result {
+    let sim = &topic.sim;
+    produce_batches(
+        client,
+        topic,
+        sim.random(1..8),
+        sim.random(1..IN_FLIGHT_MAX + 1),
+        &[0, 0, 20, 1200],
+    )
+    .await
+}
+
+/// After each request it waits for one of `pauses_ms`.
+pub(super) async fn produce_batches(
+    client: &mut Connection,
+    topic: &Topic,
+    batches: usize,
+    max_in_flight: usize,
+    pauses_ms: &[i64],
+) -> Result {
     let (sim, partition) = (&topic.sim, choose_partition(topic));
     let (id, began) = (client.init_producer_id().await?, sim.step());
     let (mut pending, mut sequence, mut last_offset) = (VecDeque::new(), 0, -1);
-    for _ in 0..sim.random(1..8) {
+    for _ in 0..batches {
         let messages = new_messages(topic, partition, true);
         let mut bytes = batch::encode(sim, &messages);
         batch::set_producer(&mut bytes, id, 0, sequence);
         sequence += i32::try_from(messages.len()).unwrap();
         pending.push_back((messages, bytes));
     }
-    if sim.one_in(3) {
-        sim.invite_fault();
-    }
+    sim.invite_fault();
     while !pending.is_empty() {
-        let count = pending.len().min(sim.random(1..IN_FLIGHT_MAX + 1));
+        let count = pending.len().min(max_in_flight);
         for (_, bytes) in pending.iter().take(count) {
             client.send_produce(topic.name, partition, bytes);
-            sim.sleep(sim.pick(&[0, 0, 0, 20, 1200])).await;
+            sim.sleep(sim.pick(pauses_ms)).await;
         }
         for _ in 0..count {
             let result = client.read_produce().await;

@@ -1,0 +1,75 @@
+//! Short scripts with a disk error at every file operation, for cases that random runs seldom reach.
+
+use std::rc::Rc;
+
+use super::producers::produce_batches;
+use super::{Topic, admin, final_check};
+use crate::fs::fault::FaultKind;
+use crate::sim::connection::Result;
+use crate::sim::fail_at_every_operation;
+use crate::sim::world::Sim;
+
+/// Runs a script on a new topic, and checks the topic after a restart.
+fn on_topic(sim: &Sim, script: impl AsyncFnOnce(&Sim, &Topic) -> Result + 'static) {
+    let topic = Rc::new(Topic::new(sim, "a", 1));
+    let checked = Rc::clone(&topic);
+    sim.spawn("script", async move |sim| {
+        sim.retry("script", async |client| {
+            client.ensure_topic("a segment.bytes=600").await
+        })
+        .await;
+        if let Err(error) = script(&sim, &topic).await {
+            topic.expect_fault(&error);
+        }
+    });
+    sim.finally("topic check", async move |_| {
+        if let Err(error) = final_check(&checked, &[]).await {
+            checked.expect_fault(&error);
+        }
+    });
+}
+
+#[test]
+fn records_acknowledged_after_a_failed_deletion_survive() {
+    fail_at_every_operation(FaultKind::Io, 2, |sim| {
+        on_topic(sim, async |sim, topic| {
+            produce_batches(&mut sim.connect("before").await, topic, 1, 1, &[0]).await?;
+            if let Err(error) = admin::delete(&mut sim.connect("admin").await, topic).await {
+                topic.expect_fault(&error);
+            }
+            produce_batches(&mut sim.connect("after").await, topic, 1, 1, &[0]).await
+        });
+    });
+}
+
+#[test]
+fn batches_in_flight_stay_in_order_when_a_full_disk_recovers() {
+    fail_at_every_operation(FaultKind::NoSpaceAtSync, 1, |sim| {
+        on_topic(sim, async |sim, topic| {
+            produce_batches(&mut sim.connect("producer").await, topic, 3, 3, &[1200]).await
+        });
+    });
+}
+
+#[test]
+fn a_refused_batch_that_spans_segments_leaves_no_record() {
+    fail_at_every_operation(FaultKind::NoSpaceAtSync, 1, |sim| {
+        on_topic(sim, async |sim, topic| {
+            let messages: Vec<_> = (0..20)
+                .map(|_| topic.history.borrow_mut().new_message(0, true))
+                .collect();
+            let mut client = sim.connect("producer").await;
+            super::producers::send_unencoded(&client, "a", &messages);
+            let stored = if client.read_ok().await.is_ok() {
+                20
+            } else {
+                0
+            };
+            assert_eq!(
+                super::readers::offsets(&mut client, topic, 0).await?,
+                0..stored
+            );
+            Ok(())
+        });
+    });
+}
