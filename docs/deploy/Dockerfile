@@ -1,6 +1,6 @@
 # In the repository's root: docker build -f docs/deploy/Dockerfile -t mini-broker .
 FROM rust:1.95-alpine AS build
-RUN apk add --no-cache musl-dev busybox-static
+RUN apk add --no-cache gcc musl-dev busybox-static
 WORKDIR /source
 COPY . .
 RUN cargo build --release --locked \
