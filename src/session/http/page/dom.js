@@ -82,8 +82,12 @@ export function copyButton(text, label = 'Copy') {
   return button;
 }
 
+export const isTls = location.protocol === 'https:';
+const tlsAddress = `${location.hostname}:${location.port || 443}`;
+
 /** The flag that leads a command to this broker, where it is not the default one. */
 function connect() {
+  if (isTls) return ['--connect', `tls://${tlsAddress}`];
   const address = location.port ? location.host : `${location.host}:80`;
   return /^(localhost|127\.0\.0\.1):9092$/.test(address) ? [] : ['--connect', address];
 }
@@ -102,7 +106,9 @@ export function commandLine(line) {
 }
 
 /** `nc` to this broker. */
-export const netcat = () => shell(['nc', location.hostname.replace(/^\[|\]$/g, ''), location.port || '80']);
+export const netcat = () => shell(isTls
+  ? ['openssl', 's_client', '-quiet', '-verify_return_error', '-CAfile', 'ca.pem', tlsAddress]
+  : ['nc', location.hostname.replace(/^\[|\]$/g, ''), location.port || '80']);
 
 /** `mini-broker` with these words, each quoted for the shell. Words behind `--` may begin with a minus. */
 export const miniBroker = (words, names = []) => {

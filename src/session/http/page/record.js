@@ -1,7 +1,7 @@
 // One record, with its bytes as what they are.
 
 import { download } from './api.js';
-import { copyButton, facts, h, miniBroker, netcat, shown } from './dom.js';
+import { copyButton, facts, h, isTls, miniBroker, netcat, shown } from './dom.js';
 import { fromBase64, hex, layout, many, shell, size, time, toTopic, utc } from './format.js';
 
 /** Bytes of a key, a value or a header that are shown as hex. */
@@ -69,7 +69,7 @@ function commands(topic, { partition, offset }) {
   const place = `${topic}/${partition}`;
   return {
     nc: `printf 'READ ${place} ${offset} max=1 as=json\\nQUIT\\n' | ${netcat()}`,
-    kcat: shell(['kcat', '-b', `${hostname}:${port || 80}`, '-C', '-t', topic, '-p', String(partition), '-o', String(offset), '-c', '1']),
+    kcat: shell(['kcat', ...(isTls ? ['-F', 'client.conf'] : ['-b', `${hostname}:${port || 80}`]), '-C', '-t', topic, '-p', String(partition), '-o', String(offset), '-c', '1']),
     'mini-broker': miniBroker(['consume', '--from', String(offset), '--count', '1'], [place]),
   };
 }

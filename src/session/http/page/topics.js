@@ -2,7 +2,7 @@
 
 import { get, poll } from './api.js';
 import { Rates, chart, flow, strip } from './chart.js';
-import { change, commandLine, h, miniBroker, notice, put, search } from './dom.js';
+import { change, commandLine, h, miniBroker, netcat, notice, put, search } from './dom.js';
 import { count, many, rate, size, span, toTopic } from './format.js';
 import { list } from './list.js';
 
@@ -35,12 +35,11 @@ function row() {
 
 /** The first thing that somebody with an empty broker needs. */
 function greeting() {
-  const host = location.hostname.replace(/^\[|\]$/g, '');
   return h('section', {},
     h('h1', {}, 'No topics yet'),
     h('div.strip.none', {}, 'Offset 0 will be here'),
     h('p', {}, 'The first record creates its topic. Type this in a terminal, and the topic appears here:'),
-    commandLine(`printf 'PUT orders:anna {"item":"shoes","size":38}\\nQUIT\\n' | nc ${host} ${location.port || 80}`),
+    commandLine(`printf 'PUT orders:anna {"item":"shoes","size":38}\\nQUIT\\n' | ${netcat()}`),
     h('p', {}, 'Without ', h('code', {}, 'nc'), ', or from a pipe:'),
     commandLine(`echo hello | ${miniBroker(['produce', 'greetings'])}`));
 }
