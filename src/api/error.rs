@@ -18,6 +18,8 @@ pub(crate) enum Code {
     NotAuthorized(ResourceType),
     /// The same for a caller that has not logged in.
     AuthRequired(ResourceType),
+    /// The same for a connection that `--plaintext` refuses.
+    TlsRequired(ResourceType),
     AuthFailed,
     IllegalSaslState,
     UnsupportedMechanism,
@@ -72,6 +74,7 @@ impl Code {
             | Self::SecurityDisabled
             | Self::Duplicate => "BAD_ARGUMENT",
             Self::NotAuthorized(_) => "NOT_AUTHORIZED",
+            Self::TlsRequired(_) => "TLS_REQUIRED",
             Self::AuthRequired(_) => "AUTH_REQUIRED",
             Self::AuthFailed | Self::IllegalSaslState | Self::UnsupportedMechanism => "AUTH_FAILED",
             Self::NotFound => "NOT_FOUND",

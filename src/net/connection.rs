@@ -16,7 +16,6 @@ use super::stall::Stall;
 use super::tls::stream::{Received, Stream};
 use super::transport::{Readiness, Transport};
 use crate::session::input::ReadBuffer;
-use crate::session::link::Link;
 use crate::session::{Session, Turn};
 
 /// A peer whose machine answers nothing for so long is given up. One that only does not read is not: its machine says that it has no room.
@@ -243,7 +242,11 @@ impl<T: Transport> Connection<T> {
             if limit == 0 {
                 break;
             }
-            match self.read(buffer, limit) {
+            let read = self.read(buffer, limit);
+            if let Some(info) = self.stream.take_tls_info() {
+                self.session.set_tls(info, &turn.gate);
+            }
+            match read {
                 Ok(Some(0)) => self.session.end_of_input(&mut turn.gate),
                 Ok(Some(len)) => {
                     self.session.receive(buffer, len, turn);
@@ -379,9 +382,6 @@ impl<T: Transport> Connection<T> {
     fn read(&mut self, buffer: &mut ReadBuffer, limit: usize) -> io::Result<Option<usize>> {
         match self.stream.read(buffer.room(), limit) {
             Ok(Received { len, is_short }) => {
-                if let Some(info) = self.stream.take_tls_info() {
-                    self.session.link = Link::Tls(info.into());
-                }
                 // epoll(7): a short read has emptied a stream socket, and more makes an event. So does the end of input, unless it was there before.
                 // Urgent data is the exception, and so are descriptors passed over a Unix socket: who sends us those waits until it sends more.
                 let is_emptied = is_short && !self.is_ending && !self.has_urgent;

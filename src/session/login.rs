@@ -3,11 +3,12 @@
 use crate::api::{Request, RequestError, TailFrom};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Principal, Resource};
-use crate::broker::{Caller, Gate};
+use crate::broker::{Caller, Gate, NeedsTls};
 use crate::fs::Fs;
 
 use super::Session;
 use super::protocol::Protocol;
+use super::tls_info::TlsInfo;
 
 /// The largest request of a peer that must still log in.
 pub(super) const LOGIN_BYTES_MAX: usize = 64 * 1024;
@@ -47,6 +48,19 @@ impl Session {
     /// Marks a connection of the control socket.
     pub(crate) fn set_control(&mut self) {
         self.identity.is_control = true;
+    }
+
+    pub(crate) fn set_needs_tls(&mut self, needs_tls: NeedsTls) {
+        self.identity.needs_tls = needs_tls;
+    }
+
+    /// Takes the result of the TLS handshake, which precedes all requests.
+    pub(crate) fn set_tls<F: Fs>(&mut self, info: TlsInfo, gate: &Gate<'_, F>) {
+        self.identity.needs_tls = NeedsTls::No;
+        if let Some(name) = &info.common_name {
+            gate.log_in_by_certificate(&mut self.identity, name);
+        }
+        self.tls = Some(info.into());
     }
 
     pub(crate) fn needs_login<F: Fs>(&self, gate: &mut Gate<'_, F>) -> bool {

@@ -12,14 +12,15 @@ pub(crate) mod http;
 pub(crate) mod input;
 pub(crate) mod kafka;
 pub(crate) mod line;
-pub(crate) mod link;
 mod login;
 mod memory;
 mod protocol;
 mod settlement;
+pub(crate) mod tls_info;
 
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::rc::Rc;
 
 use crate::api::{ApiError, Asked, ConnectionId, Now, Response, TailEvent};
 use crate::broker::{ConsumeId, Gate, Identity};
@@ -36,8 +37,8 @@ use self::input::{Input, ReadBuffer};
 use self::kafka::Shared;
 use self::line::news::News;
 use self::line::stranger::Acquaintance;
-use self::link::Link;
 use self::protocol::Protocol;
+use self::tls_info::TlsInfo;
 
 /// The most bytes that the answer to one append takes, error text included. They count as owed until the answer is known.
 const REPLY_BYTES_MAX: u64 = 256;
@@ -95,7 +96,7 @@ pub(crate) struct Session {
     identity: Box<Identity>,
     /// The line protocol's side, which most connections speak.
     codec: Box<LineCodec>,
-    pub(crate) link: Link,
+    tls: Option<Rc<TlsInfo>>,
     /// What the peer speaks.
     protocol: Protocol,
     /// Why the connection is refused, until the peer is told.
@@ -139,7 +140,7 @@ impl Session {
             id,
             identity: Box::new(Identity::new(id, peer)),
             codec,
-            link: Link::Plain,
+            tls: None,
             protocol: Protocol::Unknown(local.map(Box::new)),
             refusal: None,
             input: Input::default(),

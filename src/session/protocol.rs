@@ -70,7 +70,7 @@ impl Session {
         local: Option<Box<SocketAddr>>,
         turn: &Turn<'_, F>,
     ) -> Protocol {
-        let tls = self.link.tls().cloned();
+        let tls = self.tls.clone();
         match bytes.first() {
             None => Protocol::Unknown(local),
             Some(&first) if kafka::is_first_byte(first) => {

@@ -105,6 +105,9 @@ impl<F: Fs> Caller<'_, F> {
     /// Whether the caller has a permission. For omitting parts of a response; use [`Self::check`] to refuse.
     #[inline]
     pub(crate) fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        if self.lacks_tls() {
+            return false;
+        }
         let policy = &self.broker.security.policy;
         !policy.is_protected()
             || policy.allows(

@@ -5,6 +5,15 @@ use std::net::{IpAddr, SocketAddr};
 use crate::api::ConnectionId;
 use crate::auth::Principal;
 
+/// Whether `--plaintext` refuses a connection until it completes a TLS handshake.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum NeedsTls {
+    No,
+    /// From the moment that the data directory has a user.
+    OnceProtected,
+    Yes,
+}
+
 #[derive(Debug, Clone)]
 pub(crate) struct Identity {
     pub(super) connection: ConnectionId,
@@ -16,6 +25,7 @@ pub(crate) struct Identity {
     pub(crate) initial: Principal,
     /// Whether it came through the control socket, as root or as the broker's own user.
     pub(crate) is_control: bool,
+    pub(crate) needs_tls: NeedsTls,
 }
 
 impl Identity {
@@ -32,6 +42,7 @@ impl Identity {
             principal: Principal::Anonymous,
             initial: Principal::Anonymous,
             is_control: false,
+            needs_tls: NeedsTls::No,
         }
     }
 

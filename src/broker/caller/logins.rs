@@ -11,20 +11,40 @@ use crate::auth::{Mechanism, Named, Operation, Principal, Resource, random_text,
 use crate::broker::security::passwords::Attempt;
 use crate::fs::Fs;
 
-use super::Caller;
+use super::{Caller, NeedsTls};
 
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_protected(&self) -> bool {
         self.general().is_protected()
     }
 
+    /// Whether `--plaintext` refuses this connection. It then has no permission and cannot log in.
+    #[inline]
+    pub(crate) fn lacks_tls(&self) -> bool {
+        match self.identity().needs_tls {
+            NeedsTls::No => false,
+            NeedsTls::OnceProtected => self.is_protected(),
+            NeedsTls::Yes => true,
+        }
+    }
+
+    pub(crate) fn check_tls(&self) -> Result<(), RequestError> {
+        if self.lacks_tls() {
+            self.check_admitted()
+        } else {
+            Ok(())
+        }
+    }
+
     /// Whether the caller may make requests other than a login.
     #[inline]
     pub(crate) fn is_admitted(&self) -> bool {
-        self.general()
-            .security
-            .policy
-            .admits(&self.identity().principal)
+        !self.lacks_tls()
+            && self
+                .general()
+                .security
+                .policy
+                .admits(&self.identity().principal)
     }
 
     #[inline]
@@ -37,10 +57,17 @@ impl<F: Fs> Caller<'_, F> {
 
     #[cold]
     fn login_required(&self, kind: ResourceType) -> RequestError {
+        if self.lacks_tls() {
+            self.log_refusal(|| "is refused without TLS; see --plaintext".to_owned());
+            return RequestError::new(
+                Code::TlsRequired(kind),
+                "this broker requires TLS; connect to the same port with TLS",
+            );
+        }
         self.log_refusal(|| "sent a request without a login; `mini-broker users add NAME --out DIR` writes settings for a client".to_owned());
         RequestError::new(
             Code::AuthRequired(kind),
-            "this broker requires a login: AUTH <user> <password>, SASL, or HTTP Basic",
+            "this broker requires a login; use AUTH <user> <password>, SASL, or HTTP Basic",
         )
     }
 

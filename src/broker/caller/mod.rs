@@ -17,4 +17,4 @@ mod topics;
 mod transactions;
 
 pub(crate) use gate::{Caller, Gate};
-pub(crate) use identity::Identity;
+pub(crate) use identity::{Identity, NeedsTls};

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::ConnectionId;
+use crate::broker::NeedsTls;
 use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
@@ -14,7 +15,6 @@ use crate::net::table::Table;
 use crate::net::transport::Transport;
 use crate::session::Turn;
 use crate::session::input::ReadBuffer;
-use crate::session::link::Link;
 
 use super::identity::IdentityFiles;
 
@@ -64,14 +64,15 @@ impl Acceptor {
             return;
         };
         connection.stream.offer_tls(Rc::clone(files));
-        connection.session.link = match self.plaintext {
-            Plaintext::Any => Link::Plain,
+        let needs_tls = match self.plaintext {
+            Plaintext::Any => NeedsTls::No,
             Plaintext::Local if connection.peer.ip().is_none_or(|ip| ip.is_loopback()) => {
-                Link::Plain
+                NeedsTls::No
             }
-            _ if files.borrow_mut().current().is_some() => Link::PlainForbidden,
-            _ => Link::PlainUntilProtected,
+            _ if files.borrow_mut().current().is_some() => NeedsTls::Yes,
+            _ => NeedsTls::OnceProtected,
         };
+        connection.session.set_needs_tls(needs_tls);
     }
 
     pub(in crate::net) fn next_deadline(&self) -> Option<Duration> {

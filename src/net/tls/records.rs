@@ -8,7 +8,7 @@ use std::rc::Rc;
 use rustls::ServerConnection;
 
 use crate::net::transport::Transport;
-use crate::session::link::TlsInfo;
+use crate::session::tls_info::TlsInfo;
 use crate::tls::explain;
 
 use super::certificate::Certificate;

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use crate::api::FileRange;
 use crate::net::transport::Transport;
 use crate::outbox::{Sink, copy_file};
-use crate::session::link::TlsInfo;
+use crate::session::tls_info::TlsInfo;
 
 use super::identity::IdentityFiles;
 use super::records::{RECORD_BYTES, Records};

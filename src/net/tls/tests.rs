@@ -305,3 +305,46 @@ fn the_limit_per_address_refuses_only_that_address_until_a_connection_ends() {
         assert_eq!(world.plain(&client, "PING\n"), "OK PONG\n");
     }
 }
+
+#[test]
+fn forbidden_plaintext_gets_only_ping_and_health() {
+    const API_VERSIONS: &str = "\0\0\0\x0a\0\x12\0\0\0\0\0\x01\0\0";
+    for (plaintext, peer, is_allowed) in [
+        (Plaintext::Local, LOCAL, true),
+        (Plaintext::Local, "[::ffff:127.0.0.1]:1", true),
+        (Plaintext::Local, "10.0.0.1:1", false),
+        (Plaintext::Any, "10.0.0.1:1", true),
+        (Plaintext::None, LOCAL, false),
+    ] {
+        let mut world = World::new(plaintext);
+        let mut send = |request: &str| {
+            let client = world.connect(peer);
+            world.plain(&client, request)
+        };
+        assert_eq!(send("PING\n"), "OK PONG\n");
+        assert!(send("GET /health HTTP/1.0\r\n\r\n").contains(" 200 "));
+        assert_eq!(send(API_VERSIONS).is_empty(), !is_allowed);
+        for line in [
+            "PUT t x\n",
+            "READ t 0\n",
+            "TOPICS\n",
+            "version\n",
+            "HELP PUT\n",
+            "AUTH a b\n",
+            "STOP\n",
+        ] {
+            assert_eq!(
+                send(line).starts_with("ERR TLS_REQUIRED"),
+                !is_allowed,
+                "{line}"
+            );
+        }
+        for path in ["/", "/metrics", "/api/topics"] {
+            assert_eq!(
+                send(&format!("GET {path} HTTP/1.0\r\n\r\n")).starts_with("HTTP/1.1 403"),
+                !is_allowed,
+                "{path}"
+            );
+        }
+    }
+}

@@ -9,7 +9,7 @@ use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::api::quoted;
 use crate::protocol::http::{Refusal, Status};
-use crate::session::link::TlsInfo;
+use crate::session::tls_info::TlsInfo;
 use crate::tls::covers;
 
 /// What `serve` says about HTTP.

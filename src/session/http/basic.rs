@@ -21,11 +21,13 @@ pub(super) fn authenticate<F: Fs>(
     gate: &mut Gate<'_, F>,
 ) -> Poll<Result<(), RequestError>> {
     identity.principal = identity.initial.clone();
-    if !gate.is_protected() {
+    let lacks_tls = gate.caller(identity).lacks_tls();
+    if !gate.is_protected() && !lacks_tls {
         return Poll::Ready(Ok(()));
     }
     match Target::parse(request.target).segments.as_slice() {
         [path] if **path == *b"health" => return Poll::Ready(Ok(())),
+        _ if lacks_tls => return Poll::Ready(gate.caller(identity).check_tls()),
         [path] if **path == *b"metrics" && access.has_public_metrics => {
             identity.principal = Principal::Monitor;
             // On a kept connection, the time limit for a login could cut a later scrape short.

@@ -38,7 +38,7 @@ use crate::outbox::Outbox;
 use crate::protocol::http::{Call, Framing, Head, Query, Refusal, Request, Status, Target};
 
 use super::kafka;
-use super::link::TlsInfo;
+use super::tls_info::TlsInfo;
 pub(crate) use access::Access;
 pub use access::HttpSettings;
 use answer::{Answer, Answered, JSON};

@@ -22,12 +22,14 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
         Code::SecurityDisabled => ErrorCode::SECURITY_DISABLED,
         Code::NotFound => ErrorCode::RESOURCE_NOT_FOUND,
         Code::Duplicate => ErrorCode::DUPLICATE_RESOURCE,
-        Code::NotAuthorized(kind) | Code::AuthRequired(kind) => match kind {
-            ResourceType::Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
-            ResourceType::Group => ErrorCode::GROUP_AUTHORIZATION_FAILED,
-            ResourceType::Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
-            ResourceType::TransactionalId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
-        },
+        Code::NotAuthorized(kind) | Code::AuthRequired(kind) | Code::TlsRequired(kind) => {
+            match kind {
+                ResourceType::Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
+                ResourceType::Group => ErrorCode::GROUP_AUTHORIZATION_FAILED,
+                ResourceType::Cluster => ErrorCode::CLUSTER_AUTHORIZATION_FAILED,
+                ResourceType::TransactionalId => ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED,
+            }
+        }
     }
 }
 

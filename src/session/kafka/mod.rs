@@ -41,7 +41,7 @@ use crate::broker::{Caller, Resumed};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, Refusal, Request, Response};
-use crate::session::link::TlsInfo;
+use crate::session::tls_info::TlsInfo;
 
 pub(super) use offsets::{Committing, commit};
 pub(super) use produce::Producing;

@@ -49,7 +49,8 @@ impl Sasl {
     pub(super) fn intercepts<F: Fs>(&self, frame: &[u8], caller: &Caller<'_, F>) -> bool {
         let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
         let expires = self.login.as_ref().and_then(|login| login.expires);
-        self.exchange.is_some()
+        caller.lacks_tls()
+            || self.exchange.is_some()
             || matches!(
                 key,
                 Some(SaslHandshakeResponse::KEY | SaslAuthenticateResponse::KEY)
@@ -66,7 +67,7 @@ impl Sasl {
         gate: &mut Gate<'_, F>,
         out: &mut Vec<u8>,
     ) -> Poll<Served> {
-        if frame.len() > LOGIN_BYTES_MAX {
+        if frame.len() > LOGIN_BYTES_MAX || gate.caller(identity).check_tls().is_err() {
             return Poll::Ready(Served::Close);
         }
         let mut caller = gate.caller(identity);

@@ -68,7 +68,7 @@ impl Session {
                 Decoded::Skip { used } => done += used,
                 Decoded::Reply { used } => {
                     let line = pending.get(..used).unwrap_or_default();
-                    match self.codec.session_request(line) {
+                    match self.session_request(line, turn) {
                         None => self.codec_reply(line, turn),
                         Some(_) if self.undecided > 0 => {
                             self.state = State::BeforeRequest;
@@ -115,7 +115,7 @@ impl Session {
         self.acquaintance.understood();
         self.reading = None;
         let admitted = match request {
-            SessionRequest::Auth { .. } => Ok(()),
+            SessionRequest::Auth { .. } => turn.gate.caller(&self.identity).check_tls(),
             _ => turn.gate.caller(&self.identity).check_admitted(),
         };
         let result = match *request {

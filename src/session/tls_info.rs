@@ -1,27 +1,8 @@
-//! How a connection is secured, and what follows from that for its session.
+//! What a session knows about its TLS connection.
 
 use std::rc::Rc;
 
 use crate::tls::covers;
-
-/// Whether a connection is encrypted, and what `--plaintext` says if it is not.
-#[derive(Debug)]
-pub(crate) enum Link {
-    Plain,
-    /// Allowed until the data directory has a user.
-    PlainUntilProtected,
-    PlainForbidden,
-    Tls(Rc<TlsInfo>),
-}
-
-impl Link {
-    pub(super) fn tls(&self) -> Option<&Rc<TlsInfo>> {
-        match self {
-            Self::Tls(info) => Some(info),
-            Self::Plain | Self::PlainUntilProtected | Self::PlainForbidden => None,
-        }
-    }
-}
 
 /// The result of a TLS handshake.
 #[derive(Debug)]
