@@ -116,37 +116,41 @@ pub(super) fn failure(error: Error) -> Failure {
     }
 }
 
+/// Replaces the broker's advice, which is about the protocol, in an error or `ERR` line about a missing login or TLS.
+pub(super) fn with_login_advice(error: &impl fmt::Display) -> String {
+    let text = error.to_string();
+    let advice = match text.trim_start_matches("ERR ").split(' ').next() {
+        Some("AUTH_REQUIRED") => "set MINI_BROKER_USER and MINI_BROKER_PASSWORD",
+        Some("TLS_REQUIRED") => "connect to tls://HOST:PORT",
+        _ => return text,
+    };
+    let cause = text.split("; ").next().unwrap_or_default();
+    format!("{cause}; {advice}, or use --connect file:client.conf")
+}
+
 /// A refusal with advice for somebody who does not speak the protocol: the broker's own, behind the semicolon, names verbs.
 fn advised(refusal: &Refusal) -> String {
     let advice = [
         (
-            ErrorCode::UnknownTopic.word(),
+            ErrorCode::UnknownTopic,
             "`mini-broker topics list` prints all topics",
         ),
         (
-            ErrorCode::UnknownGroup.word(),
+            ErrorCode::UnknownGroup,
             "`mini-broker groups list` prints all groups",
         ),
         (
-            ErrorCode::TopicExists.word(),
+            ErrorCode::TopicExists,
             "change it with `mini-broker topics alter`, or accept it with --if-not-exists",
         ),
         (
-            ErrorCode::DiskFull.word(),
+            ErrorCode::DiskFull,
             "free some space, for instance with `mini-broker topics delete`, and retry",
         ),
-        (
-            "AUTH_REQUIRED",
-            "set MINI_BROKER_USER and MINI_BROKER_PASSWORD, or use --connect file:client.conf",
-        ),
-        (
-            "TLS_REQUIRED",
-            "use --connect tls://HOST:PORT or --connect file:client.conf",
-        ),
     ];
-    let found = advice.iter().find(|(code, _)| refusal.word == *code);
+    let found = advice.iter().find(|(code, _)| refusal.is(*code));
     let Some((_, advice)) = found else {
-        return format!("{} {}", refusal.word, refusal.message);
+        return with_login_advice(&format!("{} {}", refusal.word, refusal.message));
     };
     let words = refusal.message.split("; ").next().unwrap_or_default();
     format!("{} {words}; {advice}", refusal.word)

@@ -19,7 +19,7 @@ use crate::client::{Admin, Endpoint, Message, Producer, ProducerOptions};
 use crate::protocol::line::offsets::other_unit;
 use crate::text::without_mark;
 
-use super::failure::failure;
+use super::failure::{failure, with_login_advice};
 use super::old_records::OldRecords;
 use super::online::{Connect, Progress};
 use super::spoken::TERMINAL_LINE_BYTES;
@@ -288,7 +288,7 @@ impl<'t> Sink<'t> {
         let delivery = self
             .producer
             .send(message)
-            .map_err(|error| Failure::Failed(format!("{place}: {error}")))?;
+            .map_err(|error| Failure::Failed(format!("{place}: {}", with_login_advice(&error))))?;
         self.progress.advance(1);
         let mut ledger = lock(&self.ledger);
         let waiting = ledger.add(place, Some(delivery));

@@ -87,6 +87,18 @@ impl Store {
         }
     }
 
+    /// As [`Store::open`], but creates a missing directory at once.
+    pub(super) fn create(dir: &Path) -> Result<Self, Failure> {
+        // Creates it durably. If another process was faster, opening waits for the lock.
+        if !dir.exists()
+            && let Err(error) = DataDir::lock(DiskFs, dir)
+            && !dir.is_dir()
+        {
+            return Err(failed(error));
+        }
+        Self::open(dir)
+    }
+
     /// The users and ACLs.
     pub(super) fn policy(&mut self) -> Result<Policy, Failure> {
         match self {
@@ -121,13 +133,7 @@ impl Store {
                 policy_store::save(&mut policy, data_dir).map_err(|error| failed(error.message))
             })?,
             Self::New(dir) if policy.is_protected() => {
-                // Creates it durably. If another process was faster, opening waits for the lock.
-                if let Err(error) = DataDir::lock(DiskFs, dir)
-                    && !dir.is_dir()
-                {
-                    return Err(failed(error));
-                }
-                *self = Self::open(dir)?;
+                *self = Self::create(dir)?;
                 self.apply(changes)
             }
             Self::New(_) | Self::Running(_) => Ok(()),

@@ -26,7 +26,7 @@ use crate::protocol::line;
 use crate::storage::FsyncPolicy;
 use crate::sys;
 
-use super::tls_flags::TlsFlags;
+use super::tls_flags::{TlsFlags, warn_if_exposed};
 use super::{Failure, limits, signals, stderr};
 
 /// What stands below `--help`.
@@ -201,6 +201,9 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
     let broker = broker.map_err(Failure::Failed)?;
     limits::report(args.max_partitions);
     let addresses: Vec<Address> = listeners.iter().map(Bound::address).collect();
+    if !broker.is_protected() {
+        warn_if_exposed(&addresses);
+    }
     let stop = signals::catch_stops().map_err(|e| failed("catching signals", e))?;
     let advertised = advertised(&args.advertise, &addresses);
     let serving = EventLoop::new(broker, listeners, stop, clock, args.limits(max_descriptors))

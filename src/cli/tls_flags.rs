@@ -1,7 +1,9 @@
 //! The TLS flags of `serve`.
 
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
+use crate::addr::Address;
 use crate::net::tls::acceptor::{Acceptor, Plaintext};
 use crate::net::tls::identity::IdentityFiles;
 
@@ -33,5 +35,17 @@ impl TlsFlags {
         let files = IdentityFiles::open(data_dir, pair, self.tls_client_ca.clone())
             .map_err(Failure::Failed)?;
         Ok(Acceptor::new(files, self.plaintext))
+    }
+}
+
+/// Warns once that a broker without users listens beyond loopback.
+pub(super) fn warn_if_exposed(listening: &[Address]) {
+    let mut sockets = listening
+        .iter()
+        .filter_map(|address| address.to_string().parse::<SocketAddr>().ok());
+    if let Some(address) = sockets.find(|address| !address.ip().to_canonical().is_loopback()) {
+        log::warn!(
+            "everyone who reaches {address} can read and delete all records; protect the broker with `mini-broker secure`"
+        );
     }
 }

@@ -1,6 +1,7 @@
 //! `mini-broker users`.
 
 use std::io::{self, BufRead, Read};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::api::quoted;
@@ -11,6 +12,7 @@ use crate::auth::{Acl, Change, Permission};
 use super::acls::topic_pattern;
 use super::failure::Failure;
 use super::online::{Cell, Rows};
+use super::secure::client_files::{ClientFiles, endpoint_of};
 use super::security::{Location, failed, new_password, new_user};
 
 const PASSWORD_BYTES_MAX: u16 = 1024;
@@ -66,6 +68,9 @@ struct Account {
     /// Take the password from the first line of stdin instead of generating one
     #[arg(long)]
     password_stdin: bool,
+    /// Write client.conf, java.properties and ca.pem for this user to a folder
+    #[arg(long, value_name = "DIR")]
+    out: Option<PathBuf>,
     #[command(flatten)]
     location: Location,
 }
@@ -137,11 +142,27 @@ impl Account {
             new_password()?
         };
         let changes = changes(&password)?;
-        self.location.open()?.apply(&changes)?;
+        let mut store = self.location.open()?;
+        let files = self.client_files()?;
+        store.apply(&changes)?;
         if !self.password_stdin {
             io::Write::write_all(&mut super::stdio::stdout(), format!("{password}\n").as_bytes()).map_err(|error| failed(format!("the password was set but cannot be printed: {error}; set another with `mini-broker users password`")))?;
         }
+        if let Some(files) = files {
+            super::say(&files.write(&self.name, &password)?);
+        }
         Ok(())
+    }
+
+    fn client_files(&self) -> Result<Option<ClientFiles>, Failure> {
+        let Some(out) = &self.out else {
+            return Ok(None);
+        };
+        let broker = match &self.location.data_dir {
+            Some(dir) => endpoint_of(dir)?,
+            None => self.location.connect.endpoint()?,
+        };
+        ClientFiles::prepare(out, &broker).map(Some)
     }
 }
 

@@ -3,3 +3,125 @@
 mod certificates;
 pub(super) mod client_files;
 mod folder;
+
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use crate::auth::Change;
+use crate::net::tls::identity::TLS_DIR;
+
+use super::security::{Store, failed, new_password, new_user};
+use super::{Failure, stdio};
+use client_files::{ClientFiles, PORT_FILE, endpoint_of};
+use folder::{Folder, PUBLIC};
+
+const ADMIN: &str = "admin";
+
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker secure --data-dir data --host broker.example.com
+  mini-broker topics list --connect file:admin/client.conf
+
+The broker may be stopped or running. A second run renews the certificate, and keeps the CA, earlier names and all passwords.";
+
+/// Protect a broker: create a CA, a TLS certificate and the user admin.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct Args {
+    /// Data directory; created if missing
+    #[arg(long, value_name = "DIR")]
+    data_dir: PathBuf,
+
+    /// Name or IP address that clients connect to; repeat for more; this machine's own are always included
+    #[arg(long, value_name = "NAME", value_parser = certificates::host)]
+    host: Vec<String>,
+
+    /// Port that client files name; default: the last one given, or 9092
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
+    port: Option<u16>,
+
+    /// Folder for the client files of admin
+    #[arg(long, value_name = "DIR", default_value = "./admin")]
+    out: PathBuf,
+
+    /// Remove all users, ACLs and certificates instead; records stay
+    #[arg(long, conflicts_with_all = ["host", "port", "out"])]
+    off: bool,
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    if args.off {
+        switch_off(&args.data_dir)?;
+    } else {
+        switch_on(args)?;
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn switch_on(args: &Args) -> Result<(), Failure> {
+    let dir = &args.data_dir;
+    let mut store = Store::create(dir)?;
+    let has_users = store.policy()?.is_protected();
+    if !has_users {
+        // Fails before the certificate locks out plaintext clients.
+        Folder::create(&args.out)?;
+    }
+    let folder = Folder::create_in(dir, TLS_DIR)?;
+    report(&certificates::issue(&folder, &args.host)?);
+    if let Some(port) = args.port {
+        folder.write(PORT_FILE, &format!("{port}\n"), PUBLIC)?;
+    }
+    if has_users {
+        report(
+            "Kept the users and their passwords. For new client files, run `mini-broker users password NAME --out DIR`.",
+        );
+        return Ok(());
+    }
+    // The files come first: they are the only copy of the password.
+    let password = new_password()?;
+    let usage = ClientFiles::prepare(&args.out, &endpoint_of(dir)?)?.write(ADMIN, &password)?;
+    store.apply(&new_user(ADMIN, true, &password)?)?;
+    report(&format!(
+        "Added the user {ADMIN}; clients must now log in.\n{usage}"
+    ));
+    Ok(())
+}
+
+fn switch_off(dir: &Path) -> Result<(), Failure> {
+    // Other folders may have a `tls` too.
+    if !["broker.properties", "LOCK"]
+        .iter()
+        .any(|name| dir.join(name).exists())
+    {
+        return Err(failed(format!(
+            "{} is not a data directory, or cannot be read",
+            dir.display()
+        )));
+    }
+    Store::open(dir)?.apply(&[Change::SwitchOff])?;
+    let tls = dir.join(TLS_DIR);
+    let removed = if tls.is_dir() {
+        std::fs::remove_dir_all(&tls)
+    } else {
+        std::fs::remove_file(&tls)
+    };
+    if let Err(error) = removed.and_then(|()| std::fs::File::open(dir)?.sync_all())
+        && error.kind() != io::ErrorKind::NotFound
+    {
+        return Err(failed(format!(
+            "the users are removed, but {} is not: {error}",
+            tls.display()
+        )));
+    }
+    report(&format!(
+        "Removed the users, ACLs and certificates of {}; every client now has full access.",
+        dir.display()
+    ));
+    Ok(())
+}
+
+/// A closed stdout must not leave the directory half protected.
+fn report(line: &str) {
+    let _ = writeln!(stdio::stdout(), "{line}");
+}

@@ -279,7 +279,10 @@ impl Producer {
     ) -> Result<Option<Delivery>, Error> {
         let mut first = None;
         let partitions = match admin.offsets(message.topic) {
-            Err(error) if error.is_refusal(ErrorCode::UnknownTopic) => {
+            // Without permission, the write gets the error that names the one a producer needs.
+            Err(Error::Refused(refusal))
+                if refusal.is(ErrorCode::UnknownTopic) || refusal.word == "NOT_AUTHORIZED" =>
+            {
                 first = Some(self.first_record(admin, message)?);
                 match admin.offsets(message.topic) {
                     Ok(found) => found.len(),

@@ -376,7 +376,8 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 11] = [
+const OURS: [&str; 12] = [
+    "tls",
     "tls",
     super::SECURITY,
     super::LOCK,

@@ -1,5 +1,7 @@
 //! TLS with the real program: certificates from openssl, reloads, and our own clients.
 
+mod secure;
+
 use std::fs;
 use std::path::Path;
 use std::process::Command;

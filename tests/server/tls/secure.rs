@@ -1,0 +1,220 @@
+//! `mini-broker secure`, its client files, and logins over TLS.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use mini_broker::client::{Admin, Endpoint, Error, Message, Producer};
+
+use super::{fails, succeeds, trusting};
+use crate::harness::Server;
+
+/// A running broker that is then protected, with the user `shop`.
+fn secured(dir: &Path, flags: &[&str]) -> Server {
+    let server = Server::start(&dir.join("data"), flags);
+    succeeds(
+        dir,
+        &format!(
+            "mb secure --data-dir data --port {}
+        mb users add shop --write t --read t --out shop --data-dir data >password",
+            server.address.port()
+        ),
+    );
+    server
+}
+
+#[test]
+fn every_command_connects_with_a_file_or_the_environment() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let server = secured(dir, &["--plaintext", "none"]);
+    let trust = format!(
+        "export MINI_BROKER_CA=shop/ca.pem MINI_BROKER_CONNECT=tls://{}",
+        server.address
+    );
+    let output = succeeds(
+        dir,
+        &format!(
+            r#"
+        printf '%s\n' 'a "b" \c=é ' | mb users add writer --write t --password-stdin --out writer --connect file:admin/java.properties 2>usage
+        echo one | mb produce t --connect file:writer/client.conf
+        echo two | mb produce t --connect file:writer/java.properties
+        {trust} MINI_BROKER_USER=shop MINI_BROKER_PASSWORD=$(cat password)
+        mb consume t; mb consume t --group shop; mb groups list; mb topics list
+        mb import '{}/tests/data/original-v1.log' t --connect $MINI_BROKER_CONNECT"#,
+            env!("CARGO_MANIFEST_DIR")
+        ),
+    );
+    assert!(output.starts_with("one\ntwo\none\ntwo\nshop"), "{output}");
+    for command in [
+        "echo x | mb produce t",
+        "mb consume t --follow",
+        "mb consume t --group shop",
+        "mb topics list",
+        "mb groups list",
+        "mb shell TOPICS",
+    ] {
+        for (variables, cause) in [
+            (String::new(), "MINI_BROKER_USER"),
+            ("MINI_BROKER_USER=shop".to_owned(), "MINI_BROKER_PASSWORD"),
+            (format!("MINI_BROKER_CONNECT={}", server.address), "tls://"),
+        ] {
+            fails(dir, &format!("{trust} {variables}; {command}"), cause);
+        }
+    }
+    fails(
+        dir,
+        "mb consume t --follow --connect file:writer/client.conf",
+        "writer needs read on topic t",
+    );
+    fails(
+        dir,
+        "echo x | mb produce u --connect file:writer/client.conf",
+        "writer needs write on topic u",
+    );
+}
+
+#[test]
+fn a_second_run_renews_the_certificate_and_keeps_ca_names_and_passwords() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(dir, "mb secure --data-dir data --host a.test --port 1234");
+    let kept = [
+        "data/tls/ca.key",
+        "data/tls/server.key",
+        "data/security",
+        "admin/client.conf",
+        "admin/java.properties",
+    ];
+    let contents = || kept.map(|file| fs::read(dir.join(file)).unwrap());
+    let before = contents();
+    succeeds(dir, "mb secure --data-dir data --host B.test; mb verify data
+        for host in a.test b.test localhost; do openssl verify -x509_strict -CAfile admin/ca.pem -verify_hostname $host data/tls/server.pem; done");
+    assert!(contents() == before);
+    for file in kept {
+        assert_eq!(
+            dir.join(file).metadata().unwrap().permissions().mode() & 0o777,
+            0o600,
+            "{file}"
+        );
+    }
+    succeeds(
+        dir,
+        "mb users add ann --out ann --data-dir data; grep -x bootstrap.servers=b.test:1234 ann/client.conf",
+    );
+    let server = Server::start(&dir.join("data"), &[]);
+    assert!(!server.log().contains("is ignored"), "{}", server.log());
+    server.stop();
+    succeeds(
+        dir,
+        "echo damaged | tee data/security data/tls/server.pem; mb secure --off --data-dir data; test ! -e data/tls",
+    );
+    assert_eq!(
+        Server::start(&dir.join("data"), &[])
+            .client()
+            .ask("PUT t x"),
+        "OK 0 0"
+    );
+}
+
+#[test]
+fn secure_changes_nothing_that_it_cannot_finish_or_did_not_create() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    fails(
+        dir,
+        "touch file; mb secure --data-dir data --out file/admin",
+        "file/admin",
+    );
+    fails(
+        dir,
+        "mkdir -p other/tls; mb secure --off --data-dir other",
+        "not a data directory",
+    );
+    succeeds(dir, "test -e other/tls; test ! -e data/tls; cert own");
+    super::install(dir, "own");
+    fails(
+        dir,
+        "mb secure --data-dir data --host a.test",
+        "does not cover a.test",
+    );
+    succeeds(
+        dir,
+        "mb secure --data-dir data; cmp own.pem data/tls/server.pem; cp data/security before",
+    );
+    fails(
+        dir,
+        "mb users password admin --out file/admin --data-dir data",
+        "file/admin",
+    );
+    succeeds(dir, "cmp data/security before");
+}
+
+#[test]
+fn a_client_certificate_logs_in_the_user_that_it_names() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(dir, "mb secure --data-dir data; mb users add ann --write t --data-dir data; CA=TRUE cert ca; cert admin
+        for user in ann nobody; do cert $user -CA ca.pem -CAkey ca.key; done");
+    let server = Server::start(
+        &dir.join("data"),
+        &["--tls-client-ca", dir.join("ca.pem").to_str().unwrap()],
+    );
+    let create =
+        |user: &str, topic| {
+            let [chain, key] =
+                ["pem", "key"].map(|extension| dir.join(user).with_extension(extension));
+            Admin::connect_to(trusting(&server, "admin/ca.pem").client_certificate(chain, key))?
+                .create(topic, None, &[])
+        };
+    create("ann", "t").unwrap();
+    for (user, cause) in [
+        ("ann", "ann needs create"),
+        ("nobody", "AUTH_REQUIRED"),
+        ("admin", "rejects our certificate"),
+    ] {
+        let error = create(user, "u").unwrap_err();
+        assert!(
+            error.to_string().contains(cause) && !error.is_retryable(),
+            "{error}"
+        );
+    }
+}
+
+#[test]
+fn a_producer_whose_user_is_removed_fails_without_retries() {
+    let dir = tempfile::tempdir().unwrap();
+    let _server = secured(dir.path(), &[]);
+    let address = format!("file:{}/shop/client.conf", dir.path().display());
+    let producer = Producer::connect(&address).unwrap();
+    let send = || producer.send(&Message::to("t").value("x"))?.wait();
+    send().unwrap();
+    succeeds(dir.path(), "mb users remove shop --data-dir data");
+    let error = send().unwrap_err();
+    assert!(
+        matches!(&error, Error::Refused(refusal) if refusal.word == "AUTH_FAILED"),
+        "{error}"
+    );
+    let password = fs::read_to_string(dir.path().join("password")).unwrap();
+    assert!(!format!("{producer:?}").contains(password.trim()));
+    let two_lines = Endpoint::new(&address)
+        .unwrap()
+        .login("shop", "x\nDELETE t");
+    assert!(matches!(Admin::connect_to(two_lines), Err(Error::Usage(_))));
+}
+
+#[test]
+fn the_first_user_ends_plaintext_on_open_connections() {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir.path().join("data"), &["--plaintext", "none"]);
+    let mut client = server.client();
+    assert_eq!(client.ask("PUT t x"), "OK 0 0");
+    assert_eq!(client.ask("TAIL t"), "OK 1");
+    let password = succeeds(dir.path(), "mb users add admin --admin --data-dir data");
+    assert!(client.line().starts_with("ERR TLS_REQUIRED"));
+    assert!(
+        client
+            .ask(&format!("AUTH admin {}", password.trim()))
+            .starts_with("ERR TLS_REQUIRED")
+    );
+}
