@@ -8,6 +8,7 @@ import kills
 import librdkafka
 import mirror
 import rust_tests
+import security
 import streams
 import tools
 
@@ -24,6 +25,7 @@ class Suite:
 
 ALL = {
     "kafka-tools": Suite(tools.run),
+    "security": Suite(security.run),
     "dump-log": Suite(dumps.run),
     "connect": Suite(connect.run),
     "streams": Suite(streams.kafka),

@@ -23,6 +23,8 @@ func main() {
 			err = clients[name].produce(topic, count)
 		case "consume":
 			err = clients[name].consume(topic, count)
+		case "secured":
+			err = secured(name, address, topic)
 		case "admin":
 			err = clients[name].admin(topic)
 		}

@@ -1,0 +1,44 @@
+"""LIBRARY CLIENT.CONF TOPIC: produces the topic's name, consumes it in the group of that name, and prints it."""
+
+import logging
+import os
+import sys
+from pathlib import Path
+
+library, file, topic = sys.argv[1:]
+conf = dict(line.split("=", 1) for line in Path(file).read_text().splitlines())
+
+
+def fail(error, _message=None):
+    if error:
+        print(error, file=sys.stderr, flush=True)
+        os._exit(1)
+
+
+def confluent():
+    from confluent_kafka import Consumer, Producer
+
+    producer = Producer({**conf, "error_cb": fail, "broker.address.family": "v4"})
+    producer.produce(topic, topic, callback=fail)
+    producer.flush()
+    consumer = Consumer({**conf, "group.id": topic, "auto.offset.reset": "earliest"})
+    consumer.subscribe([topic])
+    message = consumer.poll()
+    fail(message.error())
+    print(message.value().decode())
+    consumer.close()
+
+
+def kafka_python():
+    from kafka import KafkaConsumer, KafkaProducer
+
+    logging.basicConfig(level=logging.WARNING)
+    renamed = {"sasl.username": "sasl_plain_username", "sasl.password": "sasl_plain_password", "ssl.ca.location": "ssl_cafile"}
+    settings = {renamed.get(name, name.replace(".", "_")): value for name, value in conf.items()}
+    KafkaProducer(**settings).send(topic, topic.encode()).get()
+    consumer = KafkaConsumer(topic, **settings, group_id=topic, auto_offset_reset="earliest")
+    print(next(consumer).value.decode())
+    consumer.close()
+
+
+{"confluent": confluent, "kafka-python": kafka_python}[library]()
