@@ -104,6 +104,8 @@ class Kafka(Peer):
     # As Kafka's own start script has them.
     JVM = "-Xmx1G -Xms1G -server -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
     PRODUCER = "acks=all batch.size=65536 linger.ms=5 buffer.memory=67108864"
+    # A second listener with SASL_SSL, and its settings.
+    sasl_address = sasl_properties = None
 
     def settings(self, durability):
         return {FSYNC: "log.flush.interval.messages=1", NONE: "no flush settings (the default)"}[durability]
@@ -126,6 +128,10 @@ class Kafka(Peer):
             "transaction.state.log.min.isr": "1",
             "group.initial.rebalance.delay.ms": "0",
         }
+        if self.sasl_address:
+            properties.update(self.sasl_properties)
+            for name in ("listeners", "advertised.listeners"):
+                properties[name] += f",SASL_SSL://{self.sasl_address}"
         if durability == FSYNC:
             properties["log.flush.interval.messages"] = "1"
         path = os.path.join(self.directory, "server.properties")

@@ -42,6 +42,19 @@ static void set(rd_kafka_conf_t *conf, const char *name, const char *value) {
     if (rd_kafka_conf_set(conf, name, value, error, sizeof error) != RD_KAFKA_CONF_OK) die(name, error);
 }
 
+/* Starts from the name=value lines of the file that CLIENT_CONF names, if it is set. */
+static rd_kafka_conf_t *new_conf(void) {
+    rd_kafka_conf_t *conf = rd_kafka_conf_new();
+    const char *path = getenv("CLIENT_CONF");
+    if (!path) return conf;
+    FILE *file = fopen(path, "r");
+    if (!file) die(path, "cannot be opened");
+    char name[256], value[4096];
+    while (fscanf(file, " %255[^=]=%4095[^\n]", name, value) == 2) set(conf, name, value);
+    fclose(file);
+    return conf;
+}
+
 static void delivered(rd_kafka_t *handle, const rd_kafka_message_t *message, void *opaque) {
     (void)handle;
     if (message->err) die("a record was not taken", rd_kafka_err2str(message->err));
@@ -49,7 +62,7 @@ static void delivered(rd_kafka_t *handle, const rd_kafka_message_t *message, voi
 }
 
 static rd_kafka_t *producer(connection *c, const char *linger_ms) {
-    rd_kafka_conf_t *conf = rd_kafka_conf_new();
+    rd_kafka_conf_t *conf = new_conf();
     set(conf, "bootstrap.servers", broker);
     set(conf, "acks", "all");
     set(conf, "linger.ms", linger_ms);
@@ -91,7 +104,7 @@ static void *produce(void *argument) {
 }
 
 static rd_kafka_t *consumer(void) {
-    rd_kafka_conf_t *conf = rd_kafka_conf_new();
+    rd_kafka_conf_t *conf = new_conf();
     set(conf, "bootstrap.servers", broker);
     /* As the Java consumer does, and mini-broker's. */
     set(conf, "check.crcs", "true");
