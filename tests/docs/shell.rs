@@ -33,9 +33,8 @@ pub(crate) fn run(page: &Page) {
     fs::create_dir(&tools).unwrap();
     script(&tools.join("nc"), NC);
     // The commands of the pages talk to the default port.
-    let broker = format!(
-        "#!/bin/sh\ncase \"$1\" in shell) shift; exec '{BINARY}' shell --connect 127.0.0.1:{port} \"$@\";; produce|consume|topics|groups) exec '{BINARY}' \"$@\" --connect 127.0.0.1:{port};; *) exec '{BINARY}' \"$@\";; esac\n"
-    );
+    let broker =
+        format!("#!/bin/sh\nMINI_BROKER_CONNECT=127.0.0.1:{port} exec '{BINARY}' \"$@\"\n");
     script(&tools.join("mini-broker"), &broker);
     let missing = ["kcat", "curl"].into_iter();
     let missing = missing.filter(|name| Command::new(name).arg("-V").output().is_err());
