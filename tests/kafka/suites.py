@@ -1,6 +1,7 @@
 """Test suites and programs of others."""
 
 import connect
+import differential
 import dumps
 import franz_go
 import kafka_python_tests
@@ -26,6 +27,7 @@ class Suite:
 ALL = {
     "kafka-tools": Suite(tools.run),
     "security": Suite(security.run),
+    "differential": Suite(differential.run),
     "dump-log": Suite(dumps.run),
     "connect": Suite(connect.run),
     "streams": Suite(streams.kafka),

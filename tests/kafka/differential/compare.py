@@ -20,7 +20,7 @@ KEYS = "ApiKey ResourceType ResourceName GroupId TransactionalId Key Name Topic 
 
 
 def normalize(value, prefix, names, field=""):
-    """Turns arrays of structures into dicts. Omits internal topics and what other episodes left. `names` has topic names by id."""
+    """Turns arrays of structures into dicts. Omits internal topics, topics without partitions, and what other episodes left. `names` has topic names by id."""
     if isinstance(value, dict):
         return {name: normalize(inner, prefix, names, name) for name, inner in value.items() if not IGNORED.fullmatch(name)}
     if isinstance(value, list) and all(isinstance(one, dict) for one in value):
@@ -28,7 +28,8 @@ def normalize(value, prefix, names, field=""):
         for one in sorted((normalize(one, prefix, names) for one in value), key=repr):
             parts = [str(one[name]) for name in KEYS if name in one and not (name == "TopicId" and one.get("Name"))]
             key = "[" + " ".join(parts) + "]"
-            if not re.search(r"episode\d+-|__consumer_offsets|__\w+_state", key):
+            is_empty = any(one.get(name) == {} for name in ("Partitions", "PartitionResponses", "PartitionResult")) and "ErrorCode" not in one
+            if not is_empty and not re.search(r"episode\d+-|__consumer_offsets|__\w+_state", key):
                 while key in elements:
                     key += "+"
                 elements[key] = one

@@ -12,6 +12,9 @@ ODD = 0.07
 NOW = int(time.time() * 1000)
 SUBSCRIPTION = struct.pack(">hii", 0, 0, -1)
 
+# In other APIs, what Kafka does with a repeated topic, partition or group is an accident of its data structures.
+REFUSE_REPEATS = ("CreateTopics", "CreatePartitions", "AlterConfigs", "IncrementalAlterConfigs")
+
 # By field, or by API and field: usual values, then odd ones.
 VALUES = {
     "Acks": ([1, -1], [2]),
@@ -115,6 +118,11 @@ class Batch:
         return {"cut": batch[:-1], "twice": batch * 2}.get(self.flaw, batch)
 
 
+def identity(element):
+    """What an element of an array names: its first field."""
+    return repr(next(iter(element.values())) if isinstance(element, dict) else element)
+
+
 def crc32c(data):
     crc = 0xFFFFFFFF
     for byte in data:
@@ -171,7 +179,8 @@ class Generator:
         if kind.startswith("[]"):
             is_rare = (self.api, name) in (("CreateTopics", "Assignments"), ("ConsumerGroupHeartbeat", "TopicPartitions"))
             count = self.pick([0], [1, 2]) if is_rare else self.pick([1], [0, 2, 2])
-            return [self.value(codec.element(field), parent) for _ in range(count)]
+            elements = [self.value(codec.element(field), parent) for _ in range(count)]
+            return elements if self.api in REFUSE_REPEATS else list({identity(one): one for one in elements}.values())
         if "fields" in field:
             return self.structure(field)
         if parent == "Configs":

@@ -1,3 +1,20 @@
 """Intended differences. Each key is the first cell of a row in docs/kafka.md; its patterns match the start of a line of `compare.differences`."""
 
-KNOWN = {}
+KNOWN = {
+    "APIs and features": [r"ApiVersions\.\w+\[.*\]: present / absent", r"ApiVersions\.SupportedFeatures\S+(MinVersion:|: absent / present)"],
+    "Replication factor": [r"CreateTopics.*: INVALID_REPLICATION_FACTOR / .*'ReplicationFactor': 3"],
+    "Controller quorum": [r"DescribeQuorum\S*(Listeners|LogEndOffset|ReplicaDirectoryId|HighWatermark|LeaderEpoch)"],
+    "Misspelt topic": [r"Metadata.*: UNKNOWN_TOPIC_OR_PARTITION / NONE"],
+    "Impossible topic name": [r".*bad name.*: UNKNOWN_TOPIC_OR_PARTITION / INVALID_TOPIC_EXCEPTION"],
+    "Request with several faults": [r".*ErrorCode: (UNKNOWN_TOPIC_OR_PARTITION|TOPIC_ALREADY_EXISTS) / (?!NONE|absent)"],
+    "Request that Kafka fails on": [r".*ErrorCode: UNKNOWN_SERVER_ERROR / "],
+    "Broker settings": [
+        r"DescribeConfigs\.Results\[4 0?\]\.Configs\[(?!log\.retention\.bytes)",
+        r"\w*AlterConfigs\.Responses\[4 .*: NONE / INVALID_REQUEST.*'(colour|num\.partitions)'",
+        r"ListConfigResources\.ConfigResources\[8 0\]",
+    ],
+    "`min.insync.replicas`": [r".*\[min\.insync\.replicas\]\.(ConfigSource: 3|Synonyms)", r"AlterConfigs\.Responses\[4 \]\.ErrorCode: INVALID_CONFIG / "],
+    "Descriptions of settings": [r"DescribeConfigs.*\.Documentation: ", r".*\.Synonyms\[\S+ 5\]: ", r".*\.Configs\[record\.version\]: absent"],
+    "Response to `CreateTopics`": [r"CreateTopics.*\.Value: (\S*,? \S+|[+.]\d+|1|1e-4|False) / ", r"CreateTopics\S+TopicId: set / unset.*'validateOnly': True"],
+    "Null as the value of a setting": [r"(CreateTopics|AlterConfigs).*: INVALID_(CONFIG|REQUEST) / .*'Value': None"],
+}
