@@ -37,7 +37,7 @@ impl Session {
             self.protocol = self.choose_protocol(bytes, local, turn);
         }
         if self.refusal.is_some() && !matches!(self.protocol, Protocol::Unknown(_)) {
-            self.tell_refusal(turn.now);
+            self.send_refusal(bytes, turn.now);
             return Some(bytes.len());
         }
         match &mut self.protocol {
@@ -98,6 +98,11 @@ impl Session {
 
     /// Tells the peer why it is refused, if it is. Kafka's protocol has no words for that: there the end of the connection says it, as with Kafka.
     pub(crate) fn tell_refusal(&mut self, now: Now) {
+        self.send_refusal(&[], now);
+    }
+
+    /// As [`Self::tell_refusal`], in response to `input`.
+    fn send_refusal(&mut self, input: &[u8], now: Now) {
         let Some(error) = self.refusal.take() else {
             return;
         };
@@ -110,7 +115,7 @@ impl Session {
                     status: Status::UNAVAILABLE,
                     message: error.message,
                 };
-                http::Client::refuse(refusal, now, &mut self.outbox);
+                http::Client::refuse(refusal, input, now, &mut self.outbox);
             }
             Protocol::Kafka(_) => {}
         }

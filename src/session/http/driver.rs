@@ -70,7 +70,7 @@ impl Session {
             }
             Parsed::Refused(refusal) => {
                 turn.gate.add_errors(1);
-                Client::refuse(refusal, turn.now, &mut self.outbox);
+                Client::refuse(refusal, bytes, turn.now, &mut self.outbox);
                 self.served_http(Served::Last, &mut turn.gate);
                 bytes.len()
             }

@@ -133,8 +133,12 @@ impl Client {
     }
 
     /// Refuses what is no request that is served. The connection ends with that.
-    pub(super) fn refuse(refusal: Refusal, now: Now, out: &mut Outbox) {
-        write_fault(Call::UNREADABLE, &refusal.into(), now, out);
+    pub(super) fn refuse(refusal: Refusal, request: &[u8], now: Now, out: &mut Outbox) {
+        let call = Call {
+            is_head: request.trim_ascii_start().starts_with(b"HEAD "),
+            ..Call::UNREADABLE
+        };
+        write_fault(call, &refusal.into(), now, out);
     }
 
     /// Goes on with an answer in pieces.

@@ -232,3 +232,14 @@ fn the_end_of_input_closes_when_every_whole_line_is_answered() {
         "half a line holds no memory"
     );
 }
+
+#[test]
+fn a_refused_head_request_gets_no_body() {
+    for method in ["HEAD", "GET"] {
+        let mut bench = Bench::new(1000);
+        bench.receive(&format!("{method} /health HTTP/1.1\r\n\r\n"));
+        let response = bench.sent();
+        assert!(response.starts_with("HTTP/1.1 400"), "{response}");
+        assert_eq!(response.ends_with("\r\n\r\n"), method == "HEAD");
+    }
+}
