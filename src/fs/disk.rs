@@ -205,6 +205,10 @@ impl Fs for DiskFs {
         sys::cache_piece_bytes_max()
     }
 
+    fn total_bytes(&self, path: &Path) -> Option<u64> {
+        sys::total_bytes(path)
+    }
+
     fn free_bytes(&self, path: &Path) -> io::Result<u64> {
         sys::free_bytes(path)
     }

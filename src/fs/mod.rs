@@ -335,6 +335,11 @@ pub trait Fs: Clone + Debug + 'static {
     /// What the system says.
     fn free_bytes(&self, path: &Path) -> io::Result<u64>;
 
+    /// The size of the file system that holds `path`, if it is known.
+    fn total_bytes(&self, _path: &Path) -> Option<u64> {
+        None
+    }
+
     /// How many files and sockets the process may have open at once.
     fn open_files_max(&self) -> u64 {
         u64::MAX

@@ -42,6 +42,12 @@ impl<F: Fs> Caller<'_, F> {
         self.general().configs()
     }
 
+    /// Total and free bytes of the data directory's file system.
+    pub(crate) fn disk_bytes(&self) -> [Option<u64>; 2] {
+        let Broker { fs, data_dir, .. } = self.general();
+        [fs.total_bytes(data_dir.root()), data_dir.free_bytes().ok()]
+    }
+
     pub(crate) fn check_appends(&mut self) -> Result<(), ApiError> {
         let now = self.now();
         self.own_state().check_appends(now)

@@ -114,7 +114,10 @@ impl Client {
         let cluster_id = context.caller.cluster_id();
         if request.endpoint_type != 1 {
             return context.answer(&DescribeClusterResponse {
-                error_code: ErrorCode::MISMATCHED_ENDPOINT_TYPE,
+                error_code: match request.endpoint_type {
+                    2 => ErrorCode::MISMATCHED_ENDPOINT_TYPE,
+                    _ => ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
+                },
                 error_message: Some("this address is that of a broker, not of a controller"),
                 endpoint_type: 1,
                 ..DescribeClusterResponse::default()
@@ -178,11 +181,17 @@ pub(super) fn describe_log_dirs<F: Fs>(
             partitions: partitions.filter(is_asked).collect(),
         });
     }
+    let [total_bytes, usable_bytes] = context
+        .caller
+        .disk_bytes()
+        .map(|bytes| bytes.map_or(-1, u64::cast_signed));
     let dir = context.caller.settings().data_dir.display().to_string();
     context.answer(&DescribeLogDirsResponse {
         results: vec![LogDirResult {
             error_code: ErrorCode::NONE,
             log_dir: &dir,
+            total_bytes,
+            usable_bytes,
             topics,
             ..LogDirResult::default()
         }],
