@@ -15,6 +15,7 @@
     reason = "a test may panic"
 )]
 
+mod admin_tests;
 mod batch;
 mod connection;
 mod disk;

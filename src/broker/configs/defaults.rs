@@ -70,8 +70,12 @@ impl Defaults {
             )
         };
         let text = read_text(fs, &path).map_err(|error| damaged(error.to_string()))?;
+        Self::parse(&text.unwrap_or_default(), startup).map_err(damaged)
+    }
+
+    pub(super) fn parse(text: &str, startup: Overrides) -> Result<Self, String> {
         let (mut broker, mut cluster) = (Vec::new(), Vec::new());
-        for line in text.iter().flat_map(|text| text.split_inclusive('\n')) {
+        for line in text.split_inclusive('\n') {
             let parts = line
                 .strip_suffix('\n')
                 .and_then(|line| line.split_once(' '));
@@ -80,14 +84,14 @@ impl Defaults {
                 Some(("cluster", Some(pair))) => cluster.push(pair),
                 _ if line.trim().is_empty() => {}
                 _ => {
-                    return Err(damaged(format!(
+                    return Err(format!(
                         "the line {} is malformed or incomplete",
                         quoted(line.trim_end().as_bytes())
-                    )));
+                    ));
                 }
             }
         }
-        let parse = |pairs| Overrides::of_topic(pairs).map_err(|error| damaged(error.message));
+        let parse = |pairs| Overrides::of_topic(pairs).map_err(|error| error.message);
         Ok(Self {
             broker: parse(broker)?,
             cluster: parse(cluster)?,

@@ -322,3 +322,17 @@ fn an_unknown_name_gets_a_suggestion() {
     let message = topic("colour", "1").unwrap_err().message;
     assert!(message.contains("the settings are cleanup.policy, "));
 }
+
+#[test]
+fn a_damaged_file_of_defaults_is_refused() {
+    let parse = |text| Defaults::parse(text, Overrides::default()).map(|defaults| defaults.text());
+    let whole = "broker cleanup.policy=\ncluster retention.ms=1000\n";
+    assert_eq!(parse(whole).unwrap(), whole);
+    for text in [
+        "cluster retention.ms=10",
+        "retention.ms=1\n",
+        "cluster retention.ms=x\n",
+    ] {
+        assert!(parse(text).unwrap_err().contains("retention.ms"), "{text}");
+    }
+}

@@ -453,3 +453,23 @@ fn a_response_has_the_shape_of_its_version() {
     let left = |version| LeaveGroupResponse::of(vec![member.clone()], version).error_code;
     assert_eq!((left(2), left(3)), (member.error_code, ErrorCode::NONE));
 }
+
+#[test]
+fn damage_at_any_byte_of_a_request_is_decoded_or_explained() {
+    for vector in vectors()
+        .iter()
+        .filter(|vector| vector.is_request && !vector.is_full)
+    {
+        for at in 0..vector.frame.len() {
+            assert!(decode(&vector.frame[..at]).is_err());
+            for byte in [0, 0x7F, 0xFF] {
+                let mut frame = vector.frame.clone();
+                frame[at] = byte;
+                assert_ne!(
+                    decode(&frame).map_err(|refusal| refusal.to_string()),
+                    Err(String::new())
+                );
+            }
+        }
+    }
+}

@@ -1,6 +1,7 @@
 //! The clients and their checkers. Each workload uses its own topics and groups.
 
 mod counter;
+mod defaults;
 mod topics;
 
 use super::world::Sim;
@@ -8,5 +9,6 @@ use super::world::Sim;
 /// Starts the workloads of a random run, before the broker's first start.
 pub(super) fn start(sim: &Sim) {
     counter::start(sim);
+    defaults::start(sim);
     topics::start(sim);
 }

@@ -1,0 +1,228 @@
+//! Kafka's admin requests, topic ids and settings, on a broker without faults.
+
+use super::batch::{self, Message};
+use super::connection::{Connection, check};
+use super::machine::Machine;
+use super::world::Sim;
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::{admin, produce_fetch, topics};
+
+/// Runs a script with one Kafka connection and one text connection.
+fn run(script: impl AsyncFnOnce(&Sim, &mut Connection, &mut Connection) + 'static) {
+    let sim = Sim::new(0);
+    sim.configure("max.message.bytes", "1000");
+    sim.spawn("admin", async |sim| {
+        script(
+            &sim,
+            &mut sim.connect("kafka").await,
+            &mut sim.connect("text").await,
+        )
+        .await;
+    });
+    let mut machine = Machine::new(&sim);
+    machine.start();
+    machine.run_clients();
+    machine.finish();
+}
+
+fn one_record(sim: &Sim) -> Vec<u8> {
+    batch::encode(
+        sim,
+        &[Message {
+            key: None,
+            value: Some("v".into()),
+        }],
+    )
+}
+
+fn creation<'a>(name: &'a str, assigned: &[(i32, i32)]) -> topics::CreateTopicsRequest<'a> {
+    let assignments =
+        assigned.iter().map(
+            |&(partition_index, broker)| topics::CreatableReplicaAssignment {
+                partition_index,
+                broker_ids: vec![broker],
+            },
+        );
+    let topic = topics::CreatableTopic {
+        name,
+        num_partitions: -1,
+        replication_factor: -1,
+        assignments: assignments.collect(),
+        configs: Vec::new(),
+    };
+    topics::CreateTopicsRequest {
+        topics: vec![topic],
+        ..Default::default()
+    }
+}
+
+#[test]
+fn defaults_apply_to_existing_topics_in_the_order_of_their_sources() {
+    run(async |_, client, text| {
+        text.command("CREATE t").await.unwrap();
+        for (broker, value, expected, source) in [
+            ("", Some("2"), "2", 3),
+            ("0", Some("500"), "500", 2),
+            ("0", None, "2", 3),
+            ("", None, "1000", 4),
+        ] {
+            client
+                .set_default(broker, "message.max.bytes", value)
+                .await
+                .unwrap();
+            assert_eq!(
+                client.setting((2, "t"), "max.message.bytes").await,
+                Ok((expected.into(), source))
+            );
+            assert_eq!(text.command("PUT t three").await.is_err(), expected == "2");
+        }
+        text.command("ALTER t min.compaction.lag.ms=9")
+            .await
+            .unwrap();
+        for name in [
+            "num.partitions",
+            "record.version",
+            "colour",
+            "max.compaction.lag.ms",
+        ] {
+            assert_eq!(
+                client.set_default("", name, Some("1")).await,
+                check(ErrorCode::INVALID_REQUEST),
+                "{name}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_timestamp_that_is_too_old_is_refused_in_both_protocols() {
+    run(async |sim, client, text| {
+        text.command("CREATE t message.timestamp.before.max.ms=1m")
+            .await
+            .unwrap();
+        let old = one_record(sim);
+        sim.advance(120_000);
+        client.send_produce("t", 0, &old);
+        assert_eq!(
+            client.read_produce().await.map(drop),
+            check(ErrorCode::INVALID_TIMESTAMP)
+        );
+        text.send_line(&format!("BATCH t/0 1 {} version=3", old.len()));
+        text.send(&[&old[..], b"\n"].concat());
+        assert!(
+            text.read_ok()
+                .await
+                .unwrap_err()
+                .has_code("INVALID_TIMESTAMP")
+        );
+        client.send_produce("t", 0, &one_record(sim));
+        assert_eq!(client.read_produce().await, Ok(0));
+        text.command("ALTER t message.timestamp.type=LogAppendTime")
+            .await
+            .unwrap();
+        client.send_produce("t", 0, &old);
+        assert_eq!(client.read_produce().await, Ok(1));
+    });
+}
+
+#[test]
+fn an_id_reaches_its_topic_and_not_a_later_one_with_the_same_name() {
+    run(async |sim, client, text| {
+        let topic_id = client.call(7, &creation("t", &[])).await.unwrap().topics[0].topic_id;
+        let bytes = one_record(sim);
+        let partition_data = vec![produce_fetch::ProducePartition {
+            index: 0,
+            records: Some(&bytes),
+        }];
+        let produce = produce_fetch::ProduceRequest {
+            acks: 1,
+            transactional_id: Some(""),
+            topic_data: vec![produce_fetch::ProduceTopic {
+                name: "",
+                topic_id,
+                partition_data,
+            }],
+            timeout_ms: 0,
+        };
+        let metadata = topics::MetadataRequest {
+            topics: Some(vec![topics::MetadataTopic {
+                topic_id,
+                name: Some(""),
+            }]),
+            ..Default::default()
+        };
+        for expected in [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_ID] {
+            let topic = client.call(13, &produce).await.unwrap().responses.remove(0);
+            assert_eq!(
+                (topic.topic_id, topic.partition_responses[0].error_code),
+                (topic_id, expected)
+            );
+            assert_eq!(
+                client.call(13, &metadata).await.unwrap().topics[0].error_code,
+                expected
+            );
+            text.command("DELETE t").await.unwrap();
+            text.command("CREATE t").await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn a_new_topic_needs_a_possible_assignment_and_has_no_overrides() {
+    run(async |_, client, _| {
+        for assigned in [&[(1, 0)][..], &[(0, 7)], &[(0, 0), (0, 0)]] {
+            let response = client.call(7, &creation("t", assigned)).await.unwrap();
+            assert_eq!(
+                response.topics[0].error_code,
+                ErrorCode::INVALID_REPLICA_ASSIGNMENT
+            );
+        }
+        let request = creation("t", &[(1, 0), (0, 0)]);
+        assert_eq!(
+            client.call(7, &request).await.unwrap().topics[0].num_partitions,
+            2
+        );
+        assert_eq!(
+            client.setting((2, "t"), "record.version").await,
+            Ok(("3".into(), 5))
+        );
+        assert_eq!(
+            client.call(7, &request).await.unwrap().topics[0].error_message,
+            Some("topic t exists already")
+        );
+    });
+}
+
+#[test]
+fn pages_of_any_size_list_each_partition_once() {
+    run(async |_, client, text| {
+        text.command("CREATE b partitions=3").await.unwrap();
+        text.command("CREATE a partitions=2").await.unwrap();
+        for limit in 1..=6 {
+            let (mut next, mut found) = (Some((String::new(), 0)), Vec::new());
+            while let Some((name, partition_index)) = next {
+                let request = admin::DescribeTopicPartitionsRequest {
+                    topics: Vec::new(),
+                    response_partition_limit: limit,
+                    cursor: Some(admin::Cursor {
+                        topic_name: &name,
+                        partition_index,
+                    }),
+                };
+                let page = client.call(0, &request).await.unwrap();
+                let partitions = page.topics.iter().flat_map(|topic| {
+                    topic
+                        .partitions
+                        .iter()
+                        .map(|one| format!("{}{}", topic.name.unwrap(), one.partition_index))
+                });
+                found.push(partitions.collect::<Vec<_>>());
+                next = page
+                    .next_cursor
+                    .map(|cursor| (cursor.topic_name.to_owned(), cursor.partition_index));
+            }
+            let expected = ["a0", "a1", "b0", "b1", "b2"].chunks(limit.try_into().unwrap());
+            assert_eq!(found, expected.collect::<Vec<_>>());
+        }
+    });
+}
