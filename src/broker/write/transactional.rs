@@ -126,6 +126,7 @@ impl<F: Fs> Broker<F> {
         let (id, producer) = self.transactions.of_connection(connection)?;
         let route = self.prepare_append(now, |broker| {
             let route = broker.route(target, first, now)?;
+            broker.check_age(route.key, first, now)?;
             broker
                 .require_batches(target, route.key, now)
                 .map(|()| route)
