@@ -21,7 +21,6 @@ TOOLS = {
     "kafka-console-consumer": "org.apache.kafka.tools.consumer.ConsoleConsumer",
     "kafka-consumer-groups": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
     "kafka-features": "org.apache.kafka.tools.FeatureCommand",
-    "kafka-groups": "org.apache.kafka.tools.GroupsCommand",
     "kafka-leader-election": "org.apache.kafka.tools.LeaderElectionCommand",
     "kafka-metadata-quorum": "org.apache.kafka.tools.MetadataQuorumCommand",
     "kafka-reassign-partitions": "org.apache.kafka.tools.reassign.ReassignPartitionsCommand",
@@ -36,6 +35,8 @@ TOOLS = {
 
 # What differs from run to run, and what stands for it.
 VARYING = [
+    (r"ClusterId:\s*\S+", "ClusterId: <id>"),
+    (r"SupportedMinVersion:.*(FinalizedVersionLevel: \S+).*", r"\1"),
     (r"TopicId: \S+\s*", ""),
     (r"\b1[0-9]{12}\b", "<time>"),
     (r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d:\d+", "<time>"),

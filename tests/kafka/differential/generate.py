@@ -156,8 +156,12 @@ class Generator:
     def request(self):
         return self.structure(codec.definitions()[self.api + "Request"])
 
-    def pick(self, usual, odd):
-        return self.random.choice(odd if odd and self.random.random() < self.odd else usual)
+    def pick(self, usual, odd, weight=1):
+        """At most one value of a request is odd: which of two faults a broker reports does not matter."""
+        if odd and self.random.random() < self.odd * weight:
+            self.odd = 0
+            return self.random.choice(odd)
+        return self.random.choice(usual)
 
     def topic(self):
         usual = ["new", "newer"] if self.api == "CreateTopics" else ["plain", "plain", "compact"]
@@ -227,5 +231,5 @@ class Generator:
     def batch(self):
         sequence = self.pick([0, 0, 2] if self.transaction else [-1, -1, 0, 2], [9])
         flaws = ["checksum", "count", "cut", "deltas", "future", "no key", "no maximum", "old", "twice"]
-        flaw = self.random.choice(flaws) if self.random.random() < 3 * self.odd else ""
+        flaw = self.pick([""], flaws, weight=6)
         return Batch(self.transaction, sequence, self.random.randrange(2) | 16 * bool(self.transaction), flaw)

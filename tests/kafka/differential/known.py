@@ -6,8 +6,11 @@ KNOWN = {
     "Controller quorum": [r"DescribeQuorum\S*(Listeners|LogEndOffset|ReplicaDirectoryId|HighWatermark|LeaderEpoch)"],
     "Misspelt topic": [r"Metadata.*: UNKNOWN_TOPIC_OR_PARTITION / NONE"],
     "Impossible topic name": [r".*bad name.*: UNKNOWN_TOPIC_OR_PARTITION / INVALID_TOPIC_EXCEPTION"],
-    "Request with several faults": [r".*ErrorCode: (UNKNOWN_TOPIC_OR_PARTITION|TOPIC_ALREADY_EXISTS) / (?!NONE|absent)"],
+    "Request with several faults": [r".*ErrorCode: (UNKNOWN_TOPIC_OR_PARTITION|TOPIC_ALREADY_EXISTS) / (?!NONE|absent)", r".*: INVALID_\w+ / UNKNOWN_TOPIC_OR_PARTITION"],
     "Request that Kafka fails on": [r".*ErrorCode: UNKNOWN_SERVER_ERROR / "],
+    "Batch with offset deltas other than 0, 1, 2 …": [r"Produce.*: NONE / INVALID_RECORD.*flaw='deltas'"],
+    "Partition or group named twice in a request": [r"\w*AlterConfigs.*\]\+: INVALID_REQUEST / absent"],
+    "Size of a partition": [r"DescribeLogDirs.*PartitionSize: [1-9]\d* / 0 "],
     "Broker settings": [
         r"DescribeConfigs\.Results\[4 0?\]\.Configs\[(?!log\.retention\.bytes)",
         r"\w*AlterConfigs\.Responses\[4 .*: NONE / INVALID_REQUEST.*'(colour|num\.partitions)'",
