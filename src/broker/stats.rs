@@ -121,7 +121,8 @@ impl<F: Fs> Broker<F> {
     }
 
     /// STATS.
-    pub(super) fn stats(&self, now: Now) -> Response {
+    pub(super) fn stats(&mut self, now: Now) -> Response {
+        let is_ready = self.check_appends(now).is_ok();
         let stats = &self.stats;
         let uptime = now.mono.saturating_sub(stats.started.mono);
         let read_only = self
@@ -162,6 +163,8 @@ impl<F: Fs> Broker<F> {
             ("cleaner_bytes_before_total", stats.cleaner_bytes_before),
             ("cleaner_bytes_after_total", stats.cleaner_bytes_after),
             ("uncleanable_partitions", small(self.cleaner.uncleanable())),
+            ("ready", u64::from(is_ready)),
+            ("offline_topics", small(self.unserved.len())),
             ("buffer_bytes", small(stats.memory_bytes)),
             ("buffer_waiters", small(stats.memory_waiters)),
         ])

@@ -2,8 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+mod args;
 mod ends;
 mod group;
+mod template;
 #[cfg(test)]
 mod tests;
 mod window;
@@ -13,17 +15,16 @@ use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
-
 use crate::api::{ErrorCode, OffsetSpec};
 use crate::client::{Admin, Consumer, ConsumerOptions, Error, Fetched, PartitionOffsets, Records};
 use crate::protocol::line::Form;
 use crate::record::{Record, StoredRecord};
 
 use super::failure::{Stop, failure};
-use super::online::{self, Connect, Progress, check_reader, write_out};
+use super::online::{Progress, check_reader, write_out};
 use super::target::{no_partition, parse_target};
 use super::{Failure, start_words};
+pub use args::Args;
 use window::Window;
 
 /// How long a poll waits before it is seen whether something else is to be done.
@@ -36,77 +37,6 @@ const BACKOFF: Duration = Duration::from_millis(200);
 const OUTAGE_MAX: Duration = Duration::from_mins(2);
 /// How often it is seen whether a topic that is followed has more partitions.
 const PARTITIONS_POLL: Duration = Duration::from_secs(1);
-
-/// Print the records of a topic.
-///
-/// By default, prints everything from the earliest offset to the end of the topic at the start of the command, each partition in order. Exits
-/// with 1 if records could not be printed because of damage, deletion or a timeout.
-///
-/// If the connection is lost, consume says so, reconnects and continues where it was: for two minutes, with --follow without limit. With
-/// --follow, it also waits for a broker that is not running yet.
-#[derive(Debug, clap::Args)]
-#[command(after_long_help = EXAMPLES)]
-pub struct Args {
-    /// Topic or partition to read
-    #[arg(value_name = "TOPIC[/PARTITION]")]
-    target: String,
-
-    /// First offset: a number, earliest (the default), latest, `-<n>`, `@<ms>`, `@<RFC 3339>` or `-<n>s|m|h|d`
-    #[arg(long, value_name = "OFFSET", value_parser = online::offset, allow_hyphen_values = true)]
-    from: Option<OffsetSpec>,
-
-    /// Same as `--from earliest`, the default
-    #[arg(long, conflicts_with_all = ["from", "last"])]
-    from_beginning: bool,
-
-    /// End before this offset, in the same forms; default: latest. A time selects all records with an earlier timestamp, at any offset
-    #[arg(long, value_name = "OFFSET", value_parser = online::offset, allow_hyphen_values = true)]
-    to: Option<OffsetSpec>,
-
-    /// Start N offsets before the end of each partition; a compacted topic may have fewer records there
-    #[arg(short = 'n', long, value_name = "N", conflicts_with = "from", value_parser = online::count)]
-    last: Option<u64>,
-
-    /// Stop after N records
-    #[arg(long, value_name = "N", value_parser = online::count)]
-    count: Option<u64>,
-
-    /// Share the topic with other consumers of this group, and commit every record written to the output; in a pipe, limit records with --count
-    #[arg(long, value_name = "GROUP", value_parser = online::group, conflicts_with_all = ["to", "last"])]
-    group: Option<String>,
-
-    /// Keep printing new records, and wait for a topic that does not exist yet
-    #[arg(short, long)]
-    follow: bool,
-
-    /// Output format: value (one per line), tsv ([partition,] offset, timestamp, key, value) or json (one object per line)
-    #[arg(long = "as", value_name = "FORM", default_value = "value", value_parser = forms())]
-    form: Form,
-
-    /// Same as `--as json`
-    #[arg(long, conflicts_with = "form")]
-    json: bool,
-
-    /// Exit with 1 if no record arrives for this many milliseconds
-    #[arg(long, value_name = "MS", value_parser = online::count)]
-    timeout: Option<u64>,
-
-    #[command(flatten)]
-    connect: Connect,
-}
-
-const EXAMPLES: &str = "\
-Examples:
-  mini-broker consume orders                                   all values
-  mini-broker consume orders -f -n 10 --as tsv                 like tail
-  mini-broker consume orders --from -2h --to -1h --as json     records of one hour
-  mini-broker consume orders --group billing --follow          a share of the records, until Ctrl-C";
-
-/// The forms by name, so that a shell can complete them.
-fn forms() -> impl TypedValueParser<Value = Form> {
-    PossibleValuesParser::new(["tsv", "json", "value"])
-        .map(|name| Form::of(name.as_bytes()).unwrap_or_default())
-}
 
 /// Prints what is asked for.
 ///
@@ -460,8 +390,12 @@ impl<'a> Run<'a> {
             },
         };
         let with_partition = self.partition.is_none();
-        self.form
-            .line(record.partition, with_partition, &stored, &mut self.out);
+        match &self.args.format {
+            Some(template) => template.write(self.topic, record, &mut self.out),
+            None => self
+                .form
+                .line(record.partition, with_partition, &stored, &mut self.out),
+        }
         self.progress.advance(1);
         self.printed.insert(record.partition, record.offset + 1);
         if self.out.len() >= OUT_BYTES {

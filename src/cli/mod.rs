@@ -26,6 +26,7 @@ pub mod serve;
 pub mod shell;
 mod signals;
 mod spoken;
+mod status;
 mod stderr;
 mod stdio;
 mod stored;
@@ -33,6 +34,7 @@ mod tail;
 mod target;
 mod tls_flags;
 pub mod topics;
+mod trim;
 mod users;
 pub mod verify;
 
@@ -83,6 +85,7 @@ enum Command {
     Secure(secure::Args),
     Users(users::Args),
     Acls(acls::Args),
+    Status(status::Args),
     Shell(shell::Args),
     Completions(completions::CompletionsArgs),
     Man(completions::ManArgs),
@@ -121,6 +124,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::Users(args)) => users::run(&args),
         Some(Command::Acls(args)) => acls::run(&args),
+        Some(Command::Status(args)) => status::run(&args),
         Some(Command::Shell(args)) => shell::run(&args),
         Some(Command::Completions(args)) => completions::completions(&args),
         Some(Command::Man(args)) => completions::man(&args),
@@ -147,8 +151,12 @@ fn connect_last(mut args: Vec<OsString>) -> Vec<OsString> {
             .is_some_and(|next| !next.starts_with('-'))
     };
     let words = match args.get(1).and_then(|first| first.to_str()) {
-        Some("--connect") => 2,
-        Some(first) if first.starts_with("--connect=") => 1,
+        Some("--connect" | "--bootstrap-server" | "-b") => 2,
+        Some(first)
+            if first.starts_with("--connect=") || first.starts_with("--bootstrap-server=") =>
+        {
+            1
+        }
         Some(_) | None => return args,
     };
     if !is_of_a_subcommand(args.get(1 + words)) {

@@ -28,8 +28,8 @@ const CONNECT_VARIABLE: &str = "MINI_BROKER_CONNECT";
 /// Where the broker is.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connect {
-    /// Address of the broker, HOST:PORT, `tls://HOST:PORT`, unix:PATH or file:CLIENT.CONF; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
-    #[arg(long, value_name = "ADDR")]
+    /// Address of the broker, `HOST[:PORT]`, `tls://HOST[:PORT]`, unix:PATH or file:CLIENT.CONF; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
+    #[arg(short = 'b', long, visible_alias = "bootstrap-server", value_name = "ADDR", value_parser = endpoint)]
     connect: Option<Endpoint>,
 }
 
@@ -39,10 +39,7 @@ impl Connect {
     pub(super) fn endpoint(&self) -> Result<Endpoint, Failure> {
         with_environment(match &self.connect {
             Some(endpoint) => endpoint.clone(),
-            None => variable(CONNECT_VARIABLE)
-                .as_deref()
-                .unwrap_or(LISTEN)
-                .parse()
+            None => endpoint(variable(CONNECT_VARIABLE).as_deref().unwrap_or(LISTEN))
                 .map_err(|words| Failure::Usage(format!("{CONNECT_VARIABLE}: {words}")))?,
         })
     }
@@ -50,6 +47,18 @@ impl Connect {
     pub(super) fn admin(&self) -> Result<Admin, Failure> {
         Admin::connect_to(self.endpoint()?).map_err(failure)
     }
+}
+
+/// An address whose port may be left out, for clap.
+pub(super) fn endpoint(text: &str) -> Result<Endpoint, String> {
+    let host = text.strip_prefix("tls://").unwrap_or(text);
+    // A bare number is a port without a host.
+    let is_name =
+        !host.contains([':', '/', ' ']) && !host.bytes().all(|byte| byte.is_ascii_digit());
+    if is_name || (host.starts_with('[') && host.ends_with(']')) {
+        return format!("{text}:9092").parse();
+    }
+    text.parse()
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -124,13 +133,34 @@ pub(super) fn count(text: &str) -> Result<u64, String> {
 
 /// An offset in any form of the protocol, for clap.
 pub(super) fn offset(text: &str) -> Result<OffsetSpec, String> {
+    if date(text.trim_start_matches('@')).is_some() {
+        return time(text).map(OffsetSpec::Time);
+    }
     offsets::offset(text.as_bytes()).map_err(|error| error.message)
 }
 
 /// A time in any form of the protocol, for clap; also as an offset names it, with an @ before it.
 pub(super) fn time(text: &str) -> Result<TimeSpec, String> {
     let text = text.strip_prefix('@').unwrap_or(text);
-    offsets::time(text.as_bytes()).map_err(|error| error.message)
+    offsets::time(date(text).as_deref().unwrap_or(text).as_bytes()).map_err(|error| error.message)
+}
+
+/// Completes a date to RFC 3339: midnight without a time, and UTC without a zone, as in Kafka's tools.
+fn date(text: &str) -> Option<String> {
+    let (day, rest) = text.split_at_checked("2026-01-31".len())?;
+    if !day.split('-').map(str::len).eq([4, 2, 2]) {
+        return None;
+    }
+    let rest = rest.strip_prefix(['T', 't', ' ']).unwrap_or(rest);
+    let (time, zone) = rest
+        .find(['Z', 'z', '+', '-'])
+        .map_or((rest, "Z"), |at| rest.split_at(at));
+    let zeros = match time.len() {
+        0 => "00:00:00",
+        5 => ":00",
+        _ => "",
+    };
+    Some(format!("{day}T{time}{zeros}{zone}"))
 }
 
 /// Prints lines, each of fields or of members of a JSON object. On a terminal the fields stand in columns below their names; a program finds
@@ -376,6 +406,21 @@ impl Drop for Progress {
     fn drop(&mut self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_host_without_a_port_gets_kafkas() {
+        let parsed = |text| super::endpoint(text).map(|endpoint| endpoint.to_string());
+        for host in ["broker", "127.0.0.1", "[::1]", "tls://broker"] {
+            assert_eq!(parsed(host), Ok(format!("{host}:9092")));
+        }
+        assert_eq!(parsed("broker:1"), Ok("broker:1".to_owned()));
+        for wrong in ["", "9093", "/run/a.sock", "broker:"] {
+            assert!(parsed(wrong).is_err(), "{wrong}");
         }
     }
 }

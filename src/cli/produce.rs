@@ -58,8 +58,16 @@ pub struct Args {
     target: String,
 
     /// Split each line at the first TEXT into key and value; `\t` is a tab; a line without TEXT is an error, an empty one is skipped
-    #[arg(long, value_name = "TEXT", value_parser = separator)]
+    #[arg(short = 'K', long, value_name = "TEXT", value_parser = separator)]
     key_separator: Option<String>,
+
+    /// Key of every record; with --json, of those without one
+    #[arg(short, long, conflicts_with = "key_separator")]
+    key: Option<String>,
+
+    /// A header of every record; NAME alone has a null value; repeat for more
+    #[arg(short = 'H', long, value_name = "NAME=VALUE")]
+    header: Vec<String>,
 
     /// Read records as `consume --as json` prints them; records get new offsets, and a partition in the target overrides theirs
     #[arg(long, conflicts_with = "key_separator")]
@@ -111,6 +119,8 @@ struct Sink<'t> {
     producer: Producer,
     topic: &'t str,
     partition: Option<u32>,
+    /// What all records have in common.
+    common: Message<'t>,
     /// Shared with the thread that speaks before a signal ends the command.
     ledger: Arc<Mutex<Ledger>>,
     /// Whether somebody was told of a timestamp that is none.
@@ -124,7 +134,7 @@ struct Sink<'t> {
 }
 
 impl<'t> Sink<'t> {
-    fn open(args: &Args, topic: &'t str, partition: Option<u32>) -> Result<Self, Failure> {
+    fn open(args: &'t Args, topic: &'t str, partition: Option<u32>) -> Result<Self, Failure> {
         let files = args.file.len() as u64;
         let (total, noun) = match files {
             0 => (None, "record"),
@@ -147,6 +157,7 @@ impl<'t> Sink<'t> {
             producer,
             topic,
             partition,
+            common: common_fields(args, topic, partition),
             ledger,
             is_warned: false,
             is_typed,
@@ -200,7 +211,7 @@ impl<'t> Sink<'t> {
             _ if args.json => self.json(place, line),
             Some(separator) => self.keyed(place, line, separator.as_bytes()),
             None => {
-                let message = self.message().value(line);
+                let message = self.common.clone().value(line);
                 self.send(place, &message)
             }
         }
@@ -210,21 +221,10 @@ impl<'t> Sink<'t> {
         for path in files {
             let value = fs::read(path)
                 .map_err(|e| Failure::Failed(format!("cannot read {}: {e}", path.display())))?;
-            let message = self.message().value(&value);
+            let message = self.common.clone().value(&value);
             self.send(Place::File(path.clone()), &message)?;
         }
         Ok(())
-    }
-
-    fn message<'a>(&self) -> Message<'a>
-    where
-        't: 'a,
-    {
-        let message = Message::to(self.topic);
-        match self.partition {
-            Some(partition) => message.partition(partition),
-            None => message,
-        }
     }
 
     /// A line of key, separator and value.
@@ -238,7 +238,7 @@ impl<'t> Sink<'t> {
         };
         let (key, rest) = line.split_at(at);
         let value = rest.get(separator.len()..).unwrap_or_default();
-        let message = self.message().key(key).value(value);
+        let message = self.common.clone().key(key).value(value);
         self.send(place, &message)
     }
 
@@ -251,7 +251,7 @@ impl<'t> Sink<'t> {
             ))
         };
         let record = JsonRecord::parse(line).map_err(words)?;
-        let mut message = self.message();
+        let mut message = self.common.clone();
         if let (None, Some(partition)) = (self.partition, record.partition) {
             message = message.partition(partition);
         }
@@ -320,6 +320,22 @@ impl<'t> Sink<'t> {
             }
         }
     }
+}
+
+fn common_fields<'a>(args: &'a Args, topic: &'a str, partition: Option<u32>) -> Message<'a> {
+    let mut message = Message::to(topic);
+    if let Some(partition) = partition {
+        message = message.partition(partition);
+    }
+    if let Some(key) = &args.key {
+        message = message.key(key);
+    }
+    args.header
+        .iter()
+        .fold(message, |message, header| match header.split_once('=') {
+            Some((name, value)) => message.header(name, Some(value.as_bytes())),
+            None => message.header(header, None),
+        })
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {

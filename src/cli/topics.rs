@@ -13,7 +13,7 @@ use super::failure::failure;
 use super::online::{self, Cell, Connect, Rows};
 use super::{Failure, start_words};
 
-/// List, create, alter, describe or delete topics.
+/// List, create, alter, describe, trim or delete topics.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Args {
@@ -27,6 +27,7 @@ Examples:
   mini-broker topics create orders --partitions 3 --config retention.ms=-1 --if-not-exists
   mini-broker topics alter orders --partitions 6 --config retention.ms=default
   mini-broker topics describe orders --json
+  mini-broker topics trim orders --before 2026-01-31
   mini-broker topics delete orders --if-exists";
 
 #[derive(Debug, Subcommand)]
@@ -81,6 +82,7 @@ enum Action {
         #[command(flatten)]
         connect: Connect,
     },
+    Trim(super::trim::Args),
     /// Delete topics and all their records
     Delete {
         /// Names of the topics
@@ -142,6 +144,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             json,
             connect,
         } => describe(&mut connect.admin()?, topic, *json)?,
+        Action::Trim(args) => super::trim::run(args)?,
         Action::Delete {
             topics,
             if_exists,

@@ -419,9 +419,9 @@ fn the_address_may_come_first_or_from_the_environment() {
         command(&["--connect", address, "consume", "t"], "a:1"),
         good
     );
-    let (_, err) = command(&["consume", "t"], "nowhere");
+    let (_, err) = command(&["consume", "t"], "no where");
     assert!(
-        err.contains("MINI_BROKER_CONNECT: \"nowhere\" is not an address"),
+        err.contains("MINI_BROKER_CONNECT: \"no where\" is not an address"),
         "{err}"
     );
 }

@@ -8,6 +8,7 @@
 
 mod consume;
 mod groups;
+mod habits;
 mod lost;
 mod pipes;
 mod produce;

@@ -142,9 +142,9 @@ fn what_is_typed_wrongly_gets_one_clear_answer() {
             "cannot connect to nowhere.invalid:1",
         ),
         (
-            &["shell", "--connect", "nowhere", "PING"],
+            &["shell", "--connect", "no where", "PING"],
             2,
-            "\"nowhere\" is not an address",
+            "\"no where\" is not an address",
         ),
     ] {
         let (found, _, err) = tool_in(dir.path(), args, b"");

@@ -18,7 +18,7 @@ use crate::fs::Fs;
 use crate::protocol::prometheus::{Kind, histogram, metric, number, seconds};
 
 use super::Context;
-use names::{COMMITS, FSYNCS, MEMBERS, Metric, OMITTED, PARTITIONS, READY, REQUESTS, STATS, TURNS};
+use names::{COMMITS, FSYNCS, MEMBERS, Metric, OMITTED, PARTITIONS, REQUESTS, STATS, TURNS};
 
 /// Partitions that have series of their own, at most.
 const PARTITIONS_MAX: usize = 5_000;
@@ -91,11 +91,7 @@ impl Scrape {
             Ok(Response::Stats(stats)) => stats.into_iter().collect(),
             Ok(_) | Err(_) => HashMap::new(),
         };
-        let is_ready = context.caller.check_appends().is_ok();
-        let mut scrape = Self::with(limits, &stats, &context.caller);
-        metric(READY.name, READY.kind, READY.help, &mut scrape.begun);
-        number(READY.name, &[], u8::from(is_ready), &mut scrape.begun);
-        scrape
+        Self::with(limits, &stats, &context.caller)
     }
 
     fn with<F: Fs>(limits: Limits, stats: &HashMap<&str, u64>, caller: &Caller<'_, F>) -> Self {

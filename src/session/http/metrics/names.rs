@@ -108,6 +108,16 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "Partitions that refuse records since a disk error.",
     ),
     gauge(
+        "ready",
+        "mini_broker_ready",
+        "1 while the broker accepts writes. /health has the reason for a 0.",
+    ),
+    gauge(
+        "offline_topics",
+        "mini_broker_offline_topics",
+        "Topics that could not be opened.",
+    ),
+    gauge(
         "disk_free_bytes",
         "mini_broker_disk_free_bytes",
         "Free space for the data directory.",
@@ -249,13 +259,6 @@ pub(super) const COMMITS: &[Metric<OfCommit>] = &[
 /// The metric that has a series for each group, labelled with `group`.
 pub(super) const MEMBERS: Metric<()> =
     gauge((), "mini_broker_group_members", "Consumers in the group.");
-
-/// What `/health` tells.
-pub(super) const READY: Metric<()> = gauge(
-    (),
-    "mini_broker_ready",
-    "1 while the broker takes records. /health has the reason of a 0.",
-);
 
 /// What has no series of its own, because there are too many.
 pub(super) const OMITTED: Metric<()> = gauge(

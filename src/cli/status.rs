@@ -1,0 +1,155 @@
+//! `mini-broker status`: the health of a broker on one screen.
+
+use std::collections::HashMap;
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use indicatif::{HumanBytes, HumanCount, HumanDuration};
+
+use crate::api::{ErrorCode, PartitionHealth, TopicInfo, counted};
+use crate::client::{Admin, Error};
+use crate::json;
+
+use super::failure::{Failure, Stop, failure};
+use super::online::{Connect, write_out};
+
+/// Problems that fit the screen; `--json` lists all.
+const PROBLEMS_SHOWN: usize = 10;
+
+/// Show the health of a broker.
+///
+/// Exits with 0 if the broker accepts writes and all partitions are healthy, and with 1 otherwise or if it cannot be reached.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_long_help = "Examples:\n  mini-broker status\n  mini-broker status -b broker.example.com --json"
+)]
+pub(super) struct Args {
+    /// Print one JSON object: healthy, problems, stats
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    connect: Connect,
+}
+
+type Stats<'a> = HashMap<&'a str, u64>;
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    let mut admin = args.connect.admin()?;
+    let counters = admin.stats().map_err(failure)?;
+    let stats: Stats<'_> = counters
+        .iter()
+        .map(|(name, value)| (name.as_str(), *value))
+        .collect();
+    let topics = admin.topics().map_err(failure)?;
+    let problems = problems(&mut admin, &stats, &topics).map_err(failure)?;
+    let mut out = Vec::new();
+    if args.json {
+        json::object(&mut out, |status| {
+            status.flag("healthy", problems.is_empty());
+            status.value("problems", |out| {
+                json::list(&problems, out, |text, out| json::string(text, out))
+            });
+            status.value("stats", |out| {
+                json::object(out, |all| {
+                    for (name, value) in &counters {
+                        all.number(name, *value);
+                    }
+                })
+            });
+        });
+        out.push(b'\n');
+    } else {
+        out = summary(&stats, &topics, &problems).into_bytes();
+    }
+    match write_out(&out) {
+        Err(Stop::Failed(failure)) => Err(failure),
+        Ok(()) | Err(Stop::Quiet) => Ok(ExitCode::from(u8::from(!problems.is_empty()))),
+    }
+}
+
+fn problems(
+    admin: &mut Admin,
+    stats: &Stats<'_>,
+    topics: &[TopicInfo],
+) -> Result<Vec<String>, Error> {
+    let mut problems = Vec::new();
+    if stats.get("ready") == Some(&0) {
+        problems.push("writes are refused: the disk is full or read-only, or the data directory was moved; see the broker's log".to_owned());
+    }
+    for (name, noun, what) in [
+        ("offline_topics", "topic", "could not be opened"),
+        ("read_only_partitions", "partition", "cannot be written"),
+        ("uncleanable_partitions", "partition", "cannot be compacted"),
+    ] {
+        if let Some(&count @ 1..) = stats.get(name) {
+            problems.push(format!(
+                "{} {what}; see the broker's log",
+                counted(count, noun)
+            ));
+        }
+    }
+    for TopicInfo { name, .. } in topics {
+        let description = match admin.describe(name) {
+            // It was deleted after the listing.
+            Err(error) if error.is_refusal(ErrorCode::UnknownTopic) => continue,
+            result => result?,
+        };
+        for partition in description.partitions {
+            let what = match partition.health {
+                PartitionHealth::Ok => continue,
+                PartitionHealth::ReadOnly => "is read-only; check the disk and restart the broker",
+                PartitionHealth::Damaged => "is damaged; run `mini-broker verify`",
+            };
+            problems.push(format!("{name}/{} {what}", partition.partition));
+        }
+    }
+    Ok(problems)
+}
+
+fn summary(stats: &Stats<'_>, topics: &[TopicInfo], problems: &[String]) -> String {
+    let stat = |name: &str| stats.get(name).copied().unwrap_or(0);
+    let count = |name: &str, noun: &str| counted(HumanCount(stat(name)), noun);
+    let bytes = |name: &str| HumanBytes(stat(name));
+    let stored = HumanBytes(topics.iter().map(|topic| topic.bytes).sum());
+    let mut text = format!(
+        "status    {}\n\
+         uptime    {}\n\
+         topics    {}, {}\n\
+         clients   {}, {}\n\
+         disk      {stored} used, {} free\n\
+         buffers   {} used, {} waiting\n\
+         produced  {}, {}\n\
+         consumed  {}, {}\n\
+         fsync     {}, longest {:.1?}\n\
+         errors    {}\n",
+        if problems.is_empty() {
+            "healthy"
+        } else {
+            "unhealthy"
+        },
+        HumanDuration(Duration::from_millis(stat("uptime_ms"))),
+        count("topics", "topic"),
+        count("partitions", "partition"),
+        count("connections", "connection"),
+        count("groups", "group"),
+        bytes("disk_free_bytes"),
+        bytes("buffer_bytes"),
+        count("buffer_waiters", "connection"),
+        count("records_in_total", "record"),
+        bytes("bytes_in_total"),
+        count("records_out_total", "record"),
+        bytes("bytes_out_total"),
+        count("fsyncs_total", "call"),
+        Duration::from_micros(stat("fsync_max_us")),
+        count("errors_total", "response")
+    );
+    for problem in problems.iter().take(PROBLEMS_SHOWN) {
+        let _ = writeln!(text, "problem   {problem}");
+    }
+    if let more @ 1.. = problems.len().saturating_sub(PROBLEMS_SHOWN) {
+        let _ = writeln!(text, "problem   {more} more; --json lists all");
+    }
+    text
+}

@@ -1,0 +1,127 @@
+//! Flags and commands that users of Kafka's tools and kcat expect.
+
+use std::process::Command;
+
+use mini_broker::testing::Broker;
+
+use crate::{BINARY, run, run_with_input};
+
+/// A topic with records of 1, 2 and 3 January 2020, at noon UTC.
+fn three_days() -> Broker {
+    let broker = Broker::start();
+    run(&broker, &["shell", "CREATE t partitions=2 retention.ms=-1"]).good();
+    let lines = [1_i64, 2, 3].map(|day| {
+        format!(
+            "{{\"timestamp\":{},\"value\":\"{day}\"}}\n",
+            1_577_793_600_000 + day * 86_400_000
+        )
+    });
+    run_with_input(
+        &broker,
+        &["produce", "t/0", "--json"],
+        lines.concat().as_bytes(),
+    )
+    .good();
+    broker
+}
+
+#[test]
+fn the_address_has_kafkas_flags_before_or_after_the_command() {
+    let broker = Broker::start();
+    for flag in ["-b", "--bootstrap-server"] {
+        for args in [
+            [flag, broker.addr(), "shell", "PING"],
+            ["shell", flag, broker.addr(), "PING"],
+        ] {
+            let output = Command::new(BINARY).args(args).output().unwrap();
+            assert_eq!(output.stdout, b"OK PONG\n", "{args:?}");
+        }
+    }
+}
+
+#[test]
+fn key_and_headers_come_back_in_kcats_format() {
+    let broker = Broker::start();
+    run_with_input(
+        &broker,
+        &["produce", "t", "-k", "ann", "-H", "a=1=2", "-H", "b"],
+        b"x\n",
+    )
+    .good();
+    run_with_input(&broker, &["produce", "t"], b"yz\n").good();
+    let format = r"%t/%p@%o %k(%K) %s(%S) [%h] 5%%\n";
+    let printed = run(&broker, &["consume", "t", "-g", "g", "--format", format]).good();
+    assert_eq!(
+        printed,
+        "t/0@0 ann(3) x(1) [a=1=2,b=NULL] 5%\nt/0@1 (-1) yz(2) [] 5%\n"
+    );
+    let refused = run(&broker, &["consume", "t", "--format", "%x"]);
+    assert!(
+        refused.code == 2 && refused.err.contains("unknown token '%x'"),
+        "{refused:?}"
+    );
+}
+
+#[test]
+fn a_date_needs_no_at_sign_and_is_utc_without_a_zone() {
+    let broker = three_days();
+    for (date, expected) in [
+        ("2020-01-02", "2\n3\n"),
+        ("2020-01-02 12:00", "2\n3\n"),
+        ("@2020-01-02T12:00:00.001", "3\n"),
+        ("2020-01-02T12:30+01:00", "2\n3\n"),
+        ("2020-01-02T11:30:00-01:00", "3\n"),
+    ] {
+        assert_eq!(
+            run(&broker, &["consume", "t", "--from", date]).good(),
+            expected,
+            "{date}"
+        );
+    }
+    assert_eq!(
+        run(&broker, &["consume", "t", "--from", "2020-02-30"]).code,
+        2
+    );
+}
+
+#[test]
+fn trim_deletes_what_its_dry_run_announced() {
+    let broker = three_days();
+    let trim = ["topics", "trim", "t", "--before", "2020-01-03", "--dry-run"];
+    for (args, left) in [(&trim[..], "1\n2\n3\n"), (&trim[..5], "3\n")] {
+        assert_eq!(run(&broker, args).good(), "t\t0\t0\t2\nt\t1\t0\t0\n");
+        assert_eq!(run(&broker, &["consume", "t"]).good(), left);
+    }
+    assert_eq!(
+        run(&broker, &["topics", "trim", "t", "--before", "3"]).code,
+        2
+    );
+}
+
+#[test]
+fn status_fails_while_a_topic_is_offline() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || {
+        Broker::builder()
+            .directory(directory.path())
+            .start()
+            .unwrap()
+    };
+    let broker = start();
+    run(&broker, &["shell", "PUT t x"]).good();
+    let screen = run(&broker, &["status"]).good();
+    assert!(
+        screen.starts_with("status    healthy\n") && screen.contains("1 topic, 1 partition"),
+        "{screen}"
+    );
+    broker.stop().unwrap();
+    std::fs::write(directory.path().join("topics/t"), "garbage").unwrap();
+    let status = run(&start(), &["status", "--json"]);
+    assert_eq!(status.code, 1);
+    assert!(
+        status
+            .text()
+            .starts_with(r#"{"healthy":false,"problems":["1 topic could not"#),
+        "{status:?}"
+    );
+}
