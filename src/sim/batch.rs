@@ -29,6 +29,11 @@ pub(super) fn encode(sim: &Sim, messages: &[Message]) -> Vec<u8> {
     }
     let codec = Codec::from_number(sim.random(0..8)).unwrap_or(Codec::None);
     builder.finish(codec, &mut Vec::new(), &mut bytes);
+    if timestamp % 3 == 0 {
+        // Some clients leave the max timestamp unset. If the broker believes it, retention deletes fresh records.
+        bytes[35..43].fill(0);
+        seal(&mut bytes);
+    }
     bytes
 }
 

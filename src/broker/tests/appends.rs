@@ -400,3 +400,32 @@ fn append_costs() {
         }
     }
 }
+
+#[test]
+fn converted_batches_keep_each_log_append_time() {
+    use crate::format::batch;
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 1, &[("message.timestamp.type", "LogAppendTime")]);
+    let first = rig.now().wall_ms;
+    rig.put("a", "x");
+    rig.put("a", "y");
+    rig.pass(Duration::from_millis(5));
+    rig.put("a", "z");
+    let limits = crate::storage::BatchLimits {
+        max_bytes: 1000,
+        made_bytes: 1000,
+        has_to: true,
+    };
+    let log = &mut rig.broker.partitions.iter_mut().next().unwrap().log;
+    let pieces = log.read_batches(0, limits).unwrap().pieces;
+    let [crate::api::Piece::Bytes(bytes)] = pieces.as_slice() else {
+        panic!("converted batches are in memory");
+    };
+    let mut rest = bytes.as_slice();
+    for expected in [(2, first), (1, first + 5)] {
+        let (head, _) = batch::check(rest).unwrap();
+        assert!(head.attributes.is_append_time());
+        assert_eq!((head.count, head.max_timestamp), expected);
+        rest = &rest[head.length as usize..];
+    }
+}

@@ -78,7 +78,7 @@ fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
         let later = rig.now().wall_ms + 500;
         let mut rig = restart(rig, |mem| {
             edit(mem, "/data/broker.properties", |text| {
-                *text = b"format=2\n".to_vec()
+                *text = b"format=2\n".to_vec();
             });
             edit(mem, "/data/a-0/00000000000000000000.log", |log| {
                 let len = BatchHead::parse(log).unwrap().length as usize;

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
+use mini_broker::format::Layout;
 use mini_broker::format::batch::{BatchBuilder, BatchHead, admit, check, set_create_time};
 use mini_broker::format::compression::Codec;
-use mini_broker::format::{Layout, batch};
 
 use super::*;
 
