@@ -3,6 +3,7 @@
 mod counter;
 mod defaults;
 mod topics;
+mod transactions;
 
 use super::world::Sim;
 
@@ -11,4 +12,5 @@ pub(super) fn start(sim: &Sim) {
     counter::start(sim);
     defaults::start(sim);
     topics::start(sim);
+    transactions::start(sim);
 }

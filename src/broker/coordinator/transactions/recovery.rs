@@ -22,8 +22,9 @@ impl<F: Fs> Broker<F> {
     /// Restores all transactions. The committed offsets are loaded already.
     pub(in crate::broker) fn load_transactions(&mut self, clock: &dyn Clock) {
         let now = clock.now();
-        self.transactions.max_timeout_ms = 900_000;
-        self.transactions.expiration_ms = 604_800_000;
+        self.transactions.max_timeout_ms = self.in_force(None).number("transaction.max.timeout.ms");
+        self.transactions.expiration_ms =
+            self.in_force(None).number("transactional.id.expiration.ms");
         let states = self.replay_transactions();
         if self.check_state(STATE).is_err() {
             // Any open transaction may have been committed.
