@@ -69,16 +69,4 @@ impl<F: Fs> Log<F> {
         }
         Ok(None)
     }
-
-    /// Skips the markers, and the aborted records that a reader does not see, from `offset` on.
-    pub(crate) fn skip_hidden(&mut self, isolation: Isolation, offset: i64) -> i64 {
-        if !self.producers.transactions.has_event_from(offset) {
-            return offset;
-        }
-        let mut records = Records::new();
-        let read = self.read_isolated(isolation, offset, (1, 1), CrcMode::Check, &mut records);
-        let first = records.iter().next().map(|stored| stored.offset);
-        // The reader meets an error itself.
-        first.unwrap_or(read.map_or(offset, |read| read.next_offset))
-    }
 }

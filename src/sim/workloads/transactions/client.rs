@@ -253,7 +253,7 @@ async fn fetch_text(
         ))
         .await?;
     let bytes = client
-        .read_bytes(usize::try_from(reply[0]).unwrap() + 1)
+        .read_bytes(usize::try_from(reply[0]).unwrap())
         .await?;
     Ok((batch::decode(&bytes, from).0, reply[2], reply[3]))
 }

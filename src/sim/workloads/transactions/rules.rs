@@ -115,7 +115,7 @@ fn interleaved_transactions_read_the_same_from_every_offset_and_without_their_in
         let mut expected = Vec::new();
         for round in 0..6 {
             let first = s.send(FIRST, "k").await;
-            assert_eq!(s.pipeline("TXN BEGIN\nPUT txn/0 - t").await, "OK OK");
+            assert_eq!(s.pipeline("TXN BEGIN\nPUT txn/0 t").await, "OK OK");
             s.end(if round % 2 == 0 { Commit } else { Abort })
                 .await
                 .unwrap();
@@ -151,7 +151,7 @@ fn a_producer_recovers_from_a_pause_beyond_its_timeout() {
     run(async |s| {
         for round in 0..20 {
             s.send(FIRST, "late").await;
-            s.pipeline("PUT txn/0 - p").await;
+            s.pipeline("PUT txn/0 p").await;
             s.sim.advance(1001);
             s.sim.sleep(1).await;
             assert_eq!(s.values(FIRST).await, "pc".repeat(round) + "p");
@@ -259,7 +259,7 @@ fn retention_waits_for_a_transaction_which_commits_despite_trim_and_delete() {
         s.pipeline("ALTER txn retention.bytes=1").await;
         s.sim.sleep(500).await;
         assert_eq!(s.text.command("TRIM txn/0 3").await, Ok(vec![3, 20]));
-        assert_eq!(s.pipeline("DELETE txn-table\nALTER txn retention.bytes=-1 record.version=2\nPUT txn/0 - y\nOFFSETS txn/0").await, "OK OK OK OK");
+        assert_eq!(s.pipeline("DELETE txn-table\nALTER txn retention.bytes=-1 record.version=2\nPUT txn/0 y\nOFFSETS txn/0").await, "OK OK OK OK");
         assert_eq!(numbers(&s.text.read_line().await.unwrap()), [0, 3, 3]);
         s.restart(Some("producers")).await;
         s.end(Commit).await.unwrap();
@@ -344,16 +344,15 @@ fn a_pipeline_never_stores_a_part() {
     run(async |s| {
         s.pipeline("CREATE old record.version=2").await;
         for (line, code) in [
-            ("PUT txn/9 - x", "UNKNOWN_PARTITION"),
-            ("PUT old - x", "INVALID_RECORD"),
+            ("PUT txn/9 x", "UNKNOWN_PARTITION"),
+            ("PUT old x", "INVALID_RECORD"),
             ("PUT", "BAD_ARGUMENT"),
-            ("PTU txn/0 - x", "UNKNOWN_VERB"),
+            ("PTU txn/0 x", "UNKNOWN_VERB"),
             ("TXN BEGIN", "BAD_ARGUMENT"),
             ("COMMIT g txn/0 999", "OFFSET_OUT_OF_RANGE"),
         ] {
-            let lines = format!(
-                "TXN BEGIN\nPUT txn/0 - x\n{line}\nPUT txn/0 - x\nPUT txn/0 - x\nTXN COMMIT"
-            );
+            let lines =
+                format!("TXN BEGIN\nPUT txn/0 x\n{line}\nPUT txn/0 x\nPUT txn/0 x\nTXN COMMIT");
             assert_eq!(
                 s.pipeline(&lines).await,
                 format!("OK OK {code} TXN_ABORTED TXN_ABORTED TXN_ABORTED")
@@ -365,16 +364,16 @@ fn a_pipeline_never_stores_a_part() {
             "TXN BEGNI",
         ] {
             assert_eq!(
-                s.pipeline(&format!("{begin}\nPUT txn/0 - x\nTXN COMMIT"))
+                s.pipeline(&format!("{begin}\nPUT txn/0 x\nTXN COMMIT"))
                     .await,
                 "BAD_ARGUMENT TXN_ABORTED TXN_ABORTED"
             );
         }
-        assert_eq!(s.pipeline("TXN BEGIN\nPUT txn/0 - x").await, "OK OK");
+        assert_eq!(s.pipeline("TXN BEGIN\nPUT txn/0 x").await, "OK OK");
         s.text = s.sim.connect("text").await;
         s.send(FIRST, "x").await;
         let lines =
-            "TXN ABORT id=a\nTXN BEGIN\nPUT txn/0 - y\nREAD\nTAIL txn/0\nTXN COMMIT\nTXN COMMIT";
+            "TXN ABORT id=a\nTXN BEGIN\nPUT txn/0 y\nREAD\nTAIL txn/0\nTXN COMMIT\nTXN COMMIT";
         assert_eq!(
             s.pipeline(lines).await,
             "OK OK OK BAD_ARGUMENT BAD_ARGUMENT OK BAD_ARGUMENT"
