@@ -277,7 +277,8 @@ pub(super) async fn read(
                 .into_iter()
                 .map(|(offset, message)| (offset, message.value.unwrap())),
         );
-        if next >= stable {
+        // A Fetch is empty while the broker has no file descriptor.
+        if next >= stable || next == from && client.sim.disk_has_failed() {
             return Ok(all);
         }
         assert!(next > from, "a reader is stuck at offset {from}");

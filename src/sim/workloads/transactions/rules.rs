@@ -304,8 +304,11 @@ fn a_transaction_ends_on_a_full_disk() {
     run(async |s| {
         s.send(FIRST, &"x".repeat(400)).await;
         s.producer.stage(&mut s.kafka, 1).await.unwrap();
+        // The marker needs a new segment.
+        s.pipeline("ALTER txn segment.ms=1\nCOMMIT a txn/0 0").await;
+        s.producer.stage(&mut s.kafka, 1).await.unwrap();
         let files = s.sim.disk.borrow().files.clone();
-        files.set_capacity(Some(files.used_bytes()));
+        files.set_capacity(Some(files.used_bytes() - 10_000));
         s.sim.disk.borrow_mut().has_failed = true;
         assert_code(s.end(Commit).await, ErrorCode::COORDINATOR_NOT_AVAILABLE);
         persist(&s.sim, async |client| s.producer.end(client, Commit).await)
@@ -410,13 +413,13 @@ fn waiting_readers_get_what_their_isolation_level_allows() {
             assert!(line.ends_with(*first), "{line}");
         }
         assert_eq!(s.text.command("AT txn/0 0").await.unwrap()[0], 2);
-        s.send(SECOND, "x").await;
+        s.send(FIRST, "x").await;
         s.end(Abort).await.unwrap();
         s.sim.sleep(500).await;
         assert_eq!(
             committed(&mut s.text, "kept").await,
-            Some(4),
-            "the marker counts as consumed"
+            Some(6),
+            "markers and aborted records count as consumed"
         );
     });
 }
