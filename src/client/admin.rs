@@ -228,7 +228,7 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_TOPIC`, or the broker cannot be reached.
     pub fn offsets(&mut self, topic: &str) -> Result<Vec<PartitionOffsets>, Error> {
-        let line = format!("OFFSETS {}", topic_word(topic)?);
+        let line = format!("OFFSETS {}", topic_word(topic)?) + self.endpoint.isolation_option();
         self.with(|connection| {
             connection.list(&line, |fields| {
                 let [partition, earliest, latest] = fields else {
@@ -257,7 +257,7 @@ impl Admin {
             "AT {}/{partition} {}",
             topic_word(topic)?,
             time_words(time)?
-        );
+        ) + self.endpoint.isolation_option();
         let reply = self.with(|connection| connection.ask(&line))?;
         let [offset, timestamp] = numbers(&reply)?;
         Ok((offset >= 0).then_some((offset, timestamp)))
@@ -277,7 +277,7 @@ impl Admin {
             "FETCH {}/{partition} {} max_bytes=1",
             topic_word(topic)?,
             offset_words(offset)?
-        );
+        ) + self.endpoint.isolation_option();
         self.with(|connection| {
             let reply = match connection.ask(&line) {
                 Err(error) if error.is_refusal(ErrorCode::Corrupt) => {

@@ -33,8 +33,12 @@ pub use crate::api::{
     ConfigSource, ErrorCode, OffsetSpec, PartitionHealth, PartitionInfo, StartAt, TimeSpec,
     TopicInfo,
 };
+pub use crate::record::Isolation;
 pub use admin::{Admin, Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
 pub use consumer::{Consumer, Fetched, GroupOptions, Options as ConsumerOptions, Records, Reset};
 pub use endpoint::Endpoint;
 pub use error::{Error, Refusal};
-pub use producer::{Delivery, Message, Options as ProducerOptions, Placed, Producer};
+pub use producer::{
+    Delivery, Message, Options as ProducerOptions, Placed, Producer, Transaction,
+    TransactionOptions,
+};

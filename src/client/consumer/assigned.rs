@@ -355,6 +355,7 @@ impl Assigned {
             offset_words(from)?,
             self.options.fetch_bytes
         );
+        line += self.endpoint.isolation_option();
         if slot.takes_batches {
             line += " version=3";
         }

@@ -107,6 +107,7 @@ impl Member {
             rest += " ack_wait=";
             rest += &wait.max(1).to_string();
         }
+        rest += self.endpoint.isolation_option();
         connection.ask(group_line("CONSUME", &self.group, &rest)?)?;
         self.connection = Some(connection);
         self.assigned = None;

@@ -100,6 +100,7 @@ impl ClientFile {
             ));
         }
         Ok(Endpoint {
+            isolation: crate::record::Isolation::Committed,
             address: address
                 .parse()
                 .map_err(|error: String| self.error(&error))?,

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use crate::addr::Address;
+use crate::record::Isolation;
 
 use super::Error;
 
@@ -38,6 +39,7 @@ pub struct Endpoint {
     pub(crate) identity: Option<(PemSource, PemSource)>,
     /// User and password.
     pub(crate) login: Option<(String, String)>,
+    pub(crate) isolation: Isolation,
 }
 
 /// Where PEM text comes from.
@@ -100,6 +102,7 @@ impl From<Address> for Endpoint {
             ca: None,
             identity: None,
             login: None,
+            isolation: Isolation::Committed,
         }
     }
 }
@@ -138,5 +141,22 @@ impl fmt::Debug for Endpoint {
             .field("address", &self.to_string())
             .field("user", &self.login.as_ref().map(|(user, _)| user))
             .finish_non_exhaustive()
+    }
+}
+
+impl Endpoint {
+    /// Sets which records of transactions consumers see, and where `latest` is. The default is [`Isolation::Committed`].
+    #[must_use]
+    pub fn isolation(mut self, isolation: Isolation) -> Self {
+        self.isolation = isolation;
+        self
+    }
+
+    /// What ends the line of a read request. Older brokers know only the default.
+    pub(super) fn isolation_option(&self) -> &'static str {
+        match self.isolation {
+            Isolation::Committed => "",
+            Isolation::Uncommitted => " isolation=uncommitted",
+        }
     }
 }

@@ -20,6 +20,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 mod topic;
+mod transaction;
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
@@ -30,6 +31,7 @@ use crate::client::Endpoint;
 
 pub use message::Message;
 pub use receipt::{Delivery, Placed};
+pub use transaction::{Transaction, TransactionOptions};
 
 use super::wire::{Connection, after};
 use super::words::{numbers, topic_word};
@@ -130,6 +132,8 @@ pub struct Producer {
     /// Looks topics up.
     admin: Mutex<Admin>,
     sender: Option<JoinHandle<()>>,
+    /// The connection of the last transaction, kept for the next.
+    idle: Option<Connection>,
 }
 
 impl Producer {
@@ -180,6 +184,7 @@ impl Producer {
             shared,
             admin: Mutex::new(Admin::lazy(endpoint)),
             sender: Some(sender),
+            idle: None,
         })
     }
 
