@@ -11,16 +11,17 @@ use crate::dump::Error;
 use crate::dump::print::{self, Style};
 use crate::dump::rows::{self, RowFault, Rows};
 use crate::dump::segment::{Segment, Summary};
+use crate::dump::transactions::index_faults;
 use crate::fs::disk::DiskFs;
 use crate::fs::{Fs, OpenMode};
-use crate::storage::Row;
+use crate::storage::{Aborted, Row, TXN_ENTRY_BYTES};
 
 use super::Failure;
 
 /// How long to wait for a broker that may be writing what was just read.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Print the contents of .log, .index and .timeindex files.
+/// Print the contents of .log, .index, .timeindex and .txnindex files.
 ///
 /// Only reads, so the broker may be running. Exits with 1 if it finds damage.
 #[derive(Debug, clap::Args)]
@@ -51,7 +52,7 @@ Examples:
 
 A .log prints offset, position, timestamp, sizes (-1 is null) and crc (ok or bad; none in record version 1) of each record.
 Record version 3 prints a line for each batch, as Kafka's dump tool does, and with --payload one for each record.
-A .index prints offset and position of each row, a .timeindex timestamp and offset.";
+A .index prints offset and position of each row, a .timeindex timestamp and offset, a .txnindex each aborted transaction.";
 
 /// Prints the files, one after another.
 ///
@@ -100,7 +101,9 @@ fn unfit(path: &Path) -> Error {
         Ok(found) if found.is_dir() => Error::Unfit(format!(
             "{shown} is a directory; name files of a partition's directory, as in {shown}/*.log"
         )),
-        Ok(_) => Error::Unfit(format!("{shown} is not a .log, .index or .timeindex file")),
+        Ok(_) => Error::Unfit(format!(
+            "{shown} is not a .log, .index, .timeindex or .txnindex file"
+        )),
     }
 }
 
@@ -120,6 +123,7 @@ impl<W: Write> Dump<W> {
                 writeln!(self.out, "{}", path.display()).map_err(Error::Write)?;
             }
             match path.extension().and_then(|extension| extension.to_str()) {
+                Some("txnindex") => self.txn_index(path)?,
                 Some("log") => self.log(path)?,
                 Some("index") => {
                     self.index(path, print::offset_row, |found| found.offset_faults)?;
@@ -148,6 +152,42 @@ impl<W: Write> Dump<W> {
         })?;
         self.damaged += summary.damaged;
         Ok(())
+    }
+
+    /// Prints the aborted transactions in the words of Kafka's tool.
+    fn txn_index(&mut self, path: &Path) -> Result<(), Error> {
+        let bytes = std::fs::read(path).map_err(Error::read(path))?;
+        for entry in Aborted::decode_all(&bytes) {
+            let Aborted {
+                producer_id,
+                first_offset,
+                marker_offset,
+                stable_offset,
+            } = entry;
+            let line = if self.style.json {
+                format!(
+                    r#"{{"producer_id":{producer_id},"first_offset":{first_offset},"last_offset":{marker_offset},"last_stable_offset":{stable_offset}}}"#
+                )
+            } else {
+                format!(
+                    "version: 0 producerId: {producer_id} firstOffset: {first_offset} lastOffset: {marker_offset} lastStableOffset: {stable_offset}"
+                )
+            };
+            writeln!(self.out, "{line}").map_err(Error::Write)?;
+        }
+        let mut fault =
+            (bytes.len() % TXN_ENTRY_BYTES != 0).then(|| "it ends within an entry".to_owned());
+        if self.verify && fault.is_none() {
+            let base = Segment::of_file(&DiskFs, &path.with_extension("log"))?.base;
+            fault =
+                index_faults(&DiskFs, &path.with_file_name("."), &pause).remove(&base.unwrap_or(0));
+        }
+        self.line.clear();
+        if let Some(what) = fault {
+            self.damaged += 1;
+            print::fault(self.style, &RowFault { row: 0, what }, &mut self.line);
+        }
+        self.out.write_all(&self.line).map_err(Error::Write)
     }
 
     fn index<R: Row>(

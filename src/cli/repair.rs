@@ -13,8 +13,11 @@ use crate::dump::directory::{self, What};
 use crate::dump::segment::are_indexes_wrong;
 use crate::fs::disk::DiskFs;
 use crate::fs::{File, Fs, OpenMode};
+use crate::record::TxnOutcome;
 use crate::storage::data_dir::{Checkpoints, DataDir, partition_dir_name, topics_of};
-use crate::storage::recovery::repair::{PartitionPlan, apply, finish_interrupted, plan};
+use crate::storage::recovery::repair::{
+    PartitionPlan, SegmentPlan, apply, finish_interrupted, plan,
+};
 use crate::storage::{Error, FsyncPolicy, LogContext};
 
 use super::Failure;
@@ -316,6 +319,25 @@ fn offsets(from: i64, next: i64) -> String {
     }
 }
 
+fn describe_losses(place: &str, segment: &SegmentPlan, was: &str, out: &mut String) {
+    for loss in &segment.losses {
+        let (id, first, offset) = (loss.txn.producer.id, loss.txn.first_offset, loss.offset);
+        let what = match loss.restore {
+            None => format!("may have lost records or its marker at offset {offset}"),
+            Some(TxnOutcome::Commit) => {
+                format!("lost its marker: a commit {was} restored at offset {offset}")
+            }
+            Some(TxnOutcome::Abort) => {
+                format!("lost its marker: an abort {was} restored at offset {offset}")
+            }
+        };
+        let _ = writeln!(
+            out,
+            "{place} the transaction of producer {id} from offset {first} {what}"
+        );
+    }
+}
+
 fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {
     // Writing into a string does not fail.
     for segment in &plan.segments {
@@ -332,7 +354,8 @@ fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {
                 range.position, range.next_position
             );
         }
-        if segment.damaged.is_empty() {
+        describe_losses(place, segment, was, out);
+        if segment.damaged.is_empty() && (segment.indexes_are_wrong || segment.has_bad_txn_index) {
             let were = if was == "was" { "were" } else { was };
             let _ = writeln!(
                 out,

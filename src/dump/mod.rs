@@ -17,6 +17,7 @@ pub mod rows;
 mod search;
 pub mod segment;
 mod summary;
+pub(crate) mod transactions;
 
 use std::fmt;
 use std::io;

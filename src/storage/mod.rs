@@ -37,7 +37,7 @@ pub use config::{CleanupPolicy, FsyncPolicy, LogConfig, TimestampType};
 pub use context::LogContext;
 pub use error::{Damage, Error};
 
-pub(crate) use log::producers::txn_index::Aborted;
+pub(crate) use log::producers::txn_index::{Aborted, ENTRY_BYTES as TXN_ENTRY_BYTES};
 pub use log::snapshots::producers_fault;
 pub use log::{Log, Placed, sync_opened};
 pub use read::batches::{BatchLimits, Batches};

@@ -93,7 +93,10 @@ fn a_path_that_is_not_what_it_should_be_is_named_for_what_it_is() {
     for (path, words) in [
         ("none", "cannot read none: No such file or directory"),
         ("empty", "empty is a directory; name files"),
-        ("plain", "plain is not a .log, .index or .timeindex file"),
+        (
+            "plain",
+            "plain is not a .log, .index, .timeindex or .txnindex file",
+        ),
     ] {
         let (code, _, err) = tool_in(dir.path(), &["dump", path], b"");
         assert!(code == 1 && err.contains(words), "{path}: {code} {err}");
@@ -110,7 +113,7 @@ fn what_is_typed_wrongly_gets_one_clear_answer() {
         (
             &["dump", manifest],
             1,
-            "is not a .log, .index or .timeindex file",
+            "is not a .log, .index, .timeindex or .txnindex file",
         ),
         (
             &["dump", "none.log"],

@@ -5,6 +5,7 @@
 use std::io;
 use std::path::Path;
 
+use crate::dump::transactions::index_faults;
 use crate::fs::Fs;
 use crate::storage::data_dir::{append_time_faults, cleaned_end, partition_dir_name};
 use crate::storage::names::{
@@ -109,6 +110,16 @@ impl<F: Fs> Check<'_, F> {
     }
 
     fn producers(&mut self, topic: &str, partition: u32, dir: &Path) -> Result<(), Error> {
+        for (base, fault) in index_faults(self.fs, dir, self.pause) {
+            let what = What::File(format!(
+                "{fault}; `mini-broker repair` has it rebuilt from the log"
+            ));
+            self.found(
+                Some((topic, Some(partition))),
+                &format!("{base:020}.txnindex"),
+                what,
+            )?;
+        }
         let path = dir.join(PRODUCERS);
         let fault = producers_fault(self.fs, dir).map_err(Error::read(&path))?;
         fault.map_or(Ok(()), |fault| {

@@ -12,6 +12,7 @@ mod producers;
 pub mod repair;
 pub(super) mod scan;
 mod text_files;
+pub(crate) mod txn_audit;
 mod unwritable;
 mod upgrade;
 

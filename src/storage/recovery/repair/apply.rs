@@ -5,6 +5,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::format::batch::entry_head;
 use crate::fs::{File, Fs, OpenMode, free_name};
 
 use super::{INTERVAL_BYTES, PartitionPlan, SegmentPlan};
@@ -13,7 +14,7 @@ use crate::storage::context::LogContext;
 use crate::storage::data_dir::cleaned::Cleaned;
 use crate::storage::data_dir::torn::{copy, create_beside};
 use crate::storage::data_dir::{remove_if_there, replace};
-use crate::storage::names::{PRODUCERS, segment_file};
+use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
 use crate::storage::segment::index_rows::{
     RowBuilder, SCAN_CHUNK_BYTES, read_rows, sealed_indexes,
 };
@@ -47,7 +48,10 @@ pub fn apply<F: Fs>(
     }
     for segment in &plan.segments {
         let path = segment_file(dir, segment.base, "log");
-        if segment.damaged.is_empty() {
+        if segment.damaged.is_empty() && segment.losses.iter().all(|loss| loss.restore.is_none()) {
+            if !segment.indexes_are_wrong {
+                continue;
+            }
             let name = segment.name(dir);
             sealed_indexes(&context.fs, &name).map_err(Error::io("rebuild indexes", &path))?;
             continue;
@@ -67,6 +71,9 @@ pub fn apply<F: Fs>(
         end_replacement(&context.fs, dir, segment.base)?;
     }
     let fs = &context.fs;
+    if plan.segments.iter().any(SegmentPlan::affects_transactions) {
+        reset_txn_indexes(fs, dir)?;
+    }
     if let Some(base) = plan.goes_on_at {
         let path = segment_file(dir, base, "log");
         fs.open(&path, OpenMode::CreateOrKeep)
@@ -75,6 +82,19 @@ pub fn apply<F: Fs>(
     }
     rename_aside(fs, dir, &plan.torn, &mut aside)?;
     Ok(aside)
+}
+
+/// Has the next start rebuild the transaction indexes from the log. The empty files tell it that there are transactions.
+fn reset_txn_indexes<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
+    remove_if_there(fs, &dir.join(PRODUCERS))?;
+    let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
+    for base in entries.iter().filter_map(txn_index_base) {
+        let path = segment_file(dir, base, TXN_INDEX);
+        fs.open(&path, OpenMode::Write)
+            .and_then(|file| file.set_len(0))
+            .map_err(Error::io("truncate", &path))?;
+    }
+    Ok(())
 }
 
 /// Makes the partition's directory, unless it is there.
@@ -154,6 +174,18 @@ fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Resu
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
     let mut output = Output::create(fs, &segment_file(dir, base, "log.cleaned"), base)?;
     let mut window = Window::new(&log, segment.size, SCAN_CHUNK_BYTES, Vec::new());
+    let mut losses = segment.losses.iter().peekable();
+    let mut restore_below = |end: i64, output: &mut Output<F>| {
+        while let Some(loss) = losses.next_if(|loss| loss.offset < end) {
+            if let Some(marker) = loss.marker()
+                && let Ok(head) = entry_head(&marker)
+            {
+                output.note(0, &head, INTERVAL_BYTES);
+                output.push(&marker)?;
+            }
+        }
+        io::Result::Ok(())
+    };
     if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &rows)? {
         let mut walk = Walk::new(bounds, 0, base);
         loop {
@@ -164,6 +196,7 @@ fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Resu
                         .binary_search_by_key(&position, |bad| bad.position)
                         .is_ok() => {}
                 Step::Entry { position, head } => {
+                    restore_below(head.first_offset, &mut output)?;
                     output.note(0, &head, INTERVAL_BYTES);
                     output.push(window.slice(position, u64::from(head.length))?)?;
                 }
@@ -172,6 +205,7 @@ fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Resu
             }
         }
     }
+    restore_below(i64::MAX, &mut output)?;
     output.write()?;
     // Failed writes are reported on this handle.
     output.log.sync_data()?;

@@ -15,6 +15,7 @@ use std::path::Path;
 use crate::format::batch::{self, UNPACKED_BYTES_MAX};
 use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{DirEntry, Fs, OpenMode, move_directory_aside};
+use crate::storage::recovery::txn_audit::{Loss, audit};
 
 pub use apply::apply;
 
@@ -52,6 +53,10 @@ pub struct SegmentPlan {
     overlaps: bool,
     /// One past the last good offset.
     end: i64,
+    /// Transactions that lost something here, ordered by offset.
+    pub(crate) losses: Vec<Loss>,
+    /// Whether the transaction indexes are to be rebuilt.
+    pub(crate) has_bad_txn_index: bool,
 }
 
 /// What is to be done with a partition.
@@ -123,6 +128,42 @@ impl PartitionPlan {
         if !segment.damaged.is_empty() || segment.indexes_are_wrong {
             self.segments.push(segment);
         }
+    }
+
+    /// Adds what the partition's transactions need. `all` are the plans of all its segments.
+    fn with_transactions<F: Fs>(
+        mut self,
+        fs: &F,
+        dir: &Path,
+        end: i64,
+        mut all: Vec<SegmentPlan>,
+    ) -> Result<Self, Error> {
+        if !self.overlaps.is_empty() {
+            return Ok(self);
+        }
+        let found = audit(fs, dir, end, self.makes_gaps()).map_err(Error::io("read", dir))?;
+        let place =
+            |all: &[SegmentPlan], offset| all.partition_point(|segment| segment.upper <= offset);
+        // The gaps of an earlier repair are not reported again.
+        for loss in found.losses.into_iter().filter(|_| self.makes_gaps()) {
+            let at = place(&all, loss.offset);
+            if let Some(segment) = all.get_mut(at) {
+                segment.losses.push(loss);
+            }
+        }
+        for base in found.faults.into_keys() {
+            let at = place(&all, base);
+            if let Some(segment) = all.get_mut(at) {
+                segment.has_bad_txn_index = true;
+            }
+        }
+        all.retain(|segment| {
+            !segment.damaged.is_empty()
+                || segment.indexes_are_wrong
+                || segment.affects_transactions()
+        });
+        self.segments = all;
+        Ok(self)
     }
 
     /// Nothing is to be done with segments of which a person must say which belongs there.
@@ -226,6 +267,7 @@ pub fn plan<F: Fs>(
     let uppers = logs.keys().copied().skip(1).chain([i64::MAX]);
     // Where no segment is left.
     let mut log_end = 0;
+    let mut all = Vec::new();
     for ((&base, &size), upper) in logs.iter().zip(uppers) {
         let path = segment_file(dir, base, "log");
         let mut segment =
@@ -236,6 +278,7 @@ pub fn plan<F: Fs>(
             segment.indexes_are_wrong =
                 are_indexes_wrong(&path, next).map_err(Error::io("read", &path))?;
         }
+        all.push(segment.clone());
         plan.note(segment, may_have_gaps);
     }
     plan.leave_overlaps();
@@ -244,7 +287,7 @@ pub fn plan<F: Fs>(
     let ends = damaged.map(|stretch| stretch.next_offset);
     let floor = ends.filter(|end| *end < i64::MAX).fold(floor, i64::max);
     plan.goes_on_at = (log_end < floor).then_some(floor);
-    Ok(plan)
+    plan.with_transactions(fs, dir, floor, all)
 }
 
 fn plan_segment<F: Fs>(
@@ -269,6 +312,8 @@ fn plan_segment<F: Fs>(
         indexes_are_wrong: false,
         overlaps: false,
         end: base,
+        losses: Vec::new(),
+        has_bad_txn_index: false,
     };
     let layout = plan.look_through(&mut window, &rows)?;
     // Kafka writes none for a short segment, and the next start adds them without a word.
@@ -283,6 +328,10 @@ fn plan_segment<F: Fs>(
 }
 
 impl SegmentPlan {
+    fn affects_transactions(&self) -> bool {
+        self.has_bad_txn_index || !self.losses.is_empty()
+    }
+
     /// Walks through the log and notes what is damaged. Returns the layout of its entries, if there are any.
     fn look_through(
         &mut self,

@@ -1,0 +1,325 @@
+//! Checks the transactions of a partition without opening its log, for `verify` and `repair`.
+//!
+//! It compares the indexes with the abort markers, and finds the transactions that were open where offsets are lost. If such a transaction lost its
+//! marker, the producer's next marker would end it, perhaps with the other outcome. An index that covers the loss has the true one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use crate::format::Layout;
+use crate::format::batch::{BATCH_BYTES_MAX, BatchHead, HEAD_BYTES, marker, marker_outcome};
+use crate::fs::{Fs, OpenMode, read_file};
+use crate::record::{ProducerEpoch, TxnOutcome};
+use crate::storage::Aborted;
+use crate::storage::data_dir::cleaned_end;
+use crate::storage::log::producers::transactions::OpenTxn;
+use crate::storage::log::producers::{Producers, SNAPSHOT_BYTES_MAX};
+use crate::storage::names::{
+    FileKind, PRODUCERS, TXN_INDEX, entry_kind, segment_file, txn_index_base,
+};
+use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
+use crate::storage::segment::walk::{Step, Walk, detect_bounds};
+use crate::storage::segment::window::Window;
+
+/// A transaction that lost a batch or its marker, or may have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Loss {
+    pub(crate) txn: OpenTxn,
+    /// A lost offset; where the marker is restored.
+    pub(crate) offset: i64,
+    /// The outcome of the marker to restore.
+    pub(crate) restore: Option<TxnOutcome>,
+    timestamp: i64,
+}
+
+impl Loss {
+    /// The marker to restore.
+    pub(super) fn marker(&self) -> Option<Vec<u8>> {
+        let mut batch = marker(self.txn.producer, self.restore?, self.timestamp);
+        crate::format::batch::set_place(&mut batch, self.offset, 0);
+        Some(batch)
+    }
+}
+
+/// What an audit found.
+#[derive(Debug, Default)]
+pub(crate) struct Audit {
+    /// What is wrong with the index of a segment.
+    pub(crate) faults: BTreeMap<i64, String>,
+    pub(crate) losses: Vec<Loss>,
+}
+
+/// A transaction that is open at this point of the scan.
+struct Scanned {
+    txn: OpenTxn,
+    timestamp: i64,
+    /// The offsets that were lost since its last batch.
+    hole: Option<Range<i64>>,
+}
+
+#[derive(Default)]
+struct Scan {
+    found: Audit,
+    /// Index entries by producer id and marker offset, with their segment, until the scan meets their marker.
+    listed: BTreeMap<(i64, i64), (i64, Aborted)>,
+    /// Below this offset a snapshot guarantees that every abort is listed.
+    covered: i64,
+    /// The transactions that are open there.
+    open_at_covered: BTreeMap<i64, OpenTxn>,
+    /// Below this offset compaction may have removed batches, markers and entries.
+    floor: i64,
+    /// Offsets of markers that are listed or restored.
+    taken: BTreeSet<i64>,
+    open: BTreeMap<i64, Scanned>,
+    next_offset: i64,
+}
+
+/// Audits a partition whose log reached at least `end`. Unless it `has_damage`, one without a `.txnindex` is not read.
+pub(crate) fn audit<F: Fs>(fs: &F, dir: &Path, end: i64, has_damage: bool) -> io::Result<Audit> {
+    let entries = fs.read_dir(dir)?;
+    let indexes: Vec<i64> = entries.iter().filter_map(txn_index_base).collect();
+    if indexes.is_empty() && !has_damage {
+        return Ok(Audit::default());
+    }
+    let logs = entries.iter().filter_map(|entry| match entry_kind(entry) {
+        FileKind::Log(base) => Some((base, entry.len)),
+        _ => None,
+    });
+    let logs: BTreeMap<i64, u64> = logs.collect();
+    let mut scan = Scan::default();
+    scan.load(fs, dir, &indexes);
+    scan.next_offset = logs.keys().next().copied().unwrap_or(0);
+    scan.floor = scan.floor.max(scan.next_offset).max(cleaned_end(fs, dir));
+    for ((&base, &size), upper) in logs
+        .iter()
+        .zip(logs.keys().copied().skip(1).chain([i64::MAX]))
+    {
+        scan.segment(fs, dir, base..upper, size)?;
+    }
+    Ok(scan.finish(end))
+}
+
+impl Scan {
+    fn load<F: Fs>(&mut self, fs: &F, dir: &Path, indexes: &[i64]) {
+        let read = |base| read_file(fs, &segment_file(dir, base, TXN_INDEX), BATCH_BYTES_MAX).ok();
+        let text = read_file(fs, &dir.join(PRODUCERS), SNAPSHOT_BYTES_MAX).unwrap_or_default();
+        if let Ok((end, mut producers)) = Producers::parse(&String::from_utf8_lossy(&text))
+            && producers.transactions.is_used
+        {
+            let transactions = &mut producers.transactions;
+            self.floor = transactions.floor();
+            match transactions.load_indexes(read) {
+                Ok(()) => (self.covered, self.open_at_covered) = (end, transactions.open().clone()),
+                Err(base) => self.fault(
+                    base,
+                    "it is missing or does not match its checksum".to_owned(),
+                ),
+            }
+        }
+        for &base in indexes
+            .iter()
+            .filter(|base| !self.found.faults.contains_key(base))
+        {
+            for entry in Aborted::decode_all(&read(base).unwrap_or_default()) {
+                self.taken.insert(entry.marker_offset);
+                self.listed
+                    .insert((entry.producer_id, entry.marker_offset), (base, entry));
+            }
+        }
+    }
+
+    fn fault(&mut self, base: i64, what: String) {
+        self.found.faults.entry(base).or_insert(what);
+    }
+
+    fn segment<F: Fs>(
+        &mut self,
+        fs: &F,
+        dir: &Path,
+        offsets: Range<i64>,
+        size: u64,
+    ) -> io::Result<()> {
+        let base = offsets.start;
+        let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
+        let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
+        let mut window = Window::new(&log, size, SCAN_CHUNK_BYTES, Vec::new());
+        let Some(bounds) = detect_bounds(&mut window, base, offsets.end, &rows)? else {
+            return Ok(());
+        };
+        if bounds.layout != Layout::V3 {
+            self.skip_to(base);
+            self.next_offset = offsets.end;
+            return Ok(());
+        }
+        let mut walk = Walk::new(bounds, 0, base);
+        loop {
+            match walk.step(&mut window, &rows)? {
+                Step::End => return Ok(()),
+                Step::Entry { position, head } => {
+                    self.skip_to(head.first_offset);
+                    self.next_offset = head.last_offset + 1;
+                    let batch = window.slice(position, u64::from(head.length))?;
+                    if let Ok(head) = BatchHead::parse(batch)
+                        && head.attributes.is_transactional()
+                    {
+                        self.batch(base, &head, marker_outcome(&head, batch));
+                    }
+                }
+                Step::Damage(bad) => {
+                    // The header of a damaged batch is usually intact, and may be all there is of its transaction so far.
+                    if let Ok(head) =
+                        BatchHead::parse(window.slice(bad.position, HEAD_BYTES as u64)?)
+                        && head.attributes.is_transactional()
+                        && !self.open.contains_key(&head.producer_id)
+                    {
+                        let txn = OpenTxn {
+                            producer: head.producer(),
+                            first_offset: bad.offset,
+                        };
+                        self.found.losses.push(Loss {
+                            txn,
+                            offset: bad.offset,
+                            restore: None,
+                            timestamp: 0,
+                        });
+                    }
+                    if bad.offset < self.floor && bad.next_offset < i64::MAX {
+                        self.note_hole(bad.offset..bad.next_offset);
+                    }
+                }
+            }
+        }
+    }
+
+    /// The log continues at `offset`.
+    fn skip_to(&mut self, offset: i64) {
+        self.note_hole(self.next_offset.max(self.floor)..offset);
+    }
+
+    fn note_hole(&mut self, hole: Range<i64>) {
+        if hole.is_empty() {
+            return;
+        }
+        self.open.retain(|&id, scanned| {
+            let listed = self.listed.range((id, hole.start)..(id, hole.end)).next();
+            let Some((&(_, offset), _)) =
+                listed.filter(|(_, (_, entry))| entry.first_offset <= scanned.txn.first_offset)
+            else {
+                scanned.hole = Some(hole.clone());
+                return true;
+            };
+            self.found.losses.push(Loss {
+                txn: scanned.txn,
+                offset,
+                restore: Some(TxnOutcome::Abort),
+                timestamp: scanned.timestamp,
+            });
+            false
+        });
+    }
+
+    fn batch(&mut self, base: i64, head: &BatchHead, outcome: Option<TxnOutcome>) {
+        let (producer @ ProducerEpoch { id, epoch }, offset) = (head.producer(), head.base_offset);
+        if let Some(Scanned {
+            txn, hole: Some(_), ..
+        }) = self.open.get(&id)
+        {
+            // Only a marker has a higher epoch than the batches of its transaction.
+            let is_new_epoch = epoch > txn.producer.epoch.saturating_add(outcome.is_some().into());
+            let aborted = self
+                .listed
+                .range((id, offset)..=(id, i64::MAX))
+                .next()
+                .map(|(_, (_, entry))| entry.first_offset);
+            let open = self.open_at_covered.get(&id).map(|open| open.first_offset);
+            let has_successor = aborted
+                .into_iter()
+                .chain(open)
+                .any(|first| txn.first_offset < first && first <= offset);
+            self.report(id, is_new_epoch || has_successor);
+        }
+        let Some(outcome) = outcome else {
+            let txn = OpenTxn {
+                producer,
+                first_offset: offset,
+            };
+            self.open.entry(id).or_insert(Scanned {
+                txn,
+                timestamp: head.max_timestamp,
+                hole: None,
+            });
+            return;
+        };
+        let has_records = self.open.remove(&id).is_some();
+        if outcome == TxnOutcome::Abort
+            && self.listed.remove(&(id, offset)).is_none()
+            && has_records
+            && (self.floor..self.covered).contains(&offset)
+        {
+            self.fault(
+                base,
+                format!("it does not list the abort marker at offset {offset}"),
+            );
+        }
+    }
+
+    /// Reports the loss of a producer's open transaction. One that `has_ended` gets a marker: a commit if an abort would have been listed.
+    fn report(&mut self, id: i64, has_ended: bool) {
+        let Some(scanned) = self.open.get_mut(&id) else {
+            return;
+        };
+        let Some(hole) = scanned.hole.take() else {
+            return;
+        };
+        let free = has_ended
+            .then(|| hole.clone().find(|offset| self.taken.insert(*offset)))
+            .flatten();
+        // Compaction leaves no aborted record.
+        let outcome = if hole.end <= self.covered.max(self.floor) {
+            TxnOutcome::Commit
+        } else {
+            TxnOutcome::Abort
+        };
+        self.found.losses.push(Loss {
+            txn: scanned.txn,
+            offset: free.unwrap_or(hole.start),
+            restore: free.map(|_| outcome),
+            timestamp: scanned.timestamp,
+        });
+        if has_ended {
+            self.open.remove(&id);
+        }
+    }
+
+    fn finish(mut self, end: i64) -> Audit {
+        self.skip_to(end);
+        let open: Vec<OpenTxn> = self.open.values().map(|scanned| scanned.txn).collect();
+        for OpenTxn {
+            producer,
+            first_offset,
+        } in open
+        {
+            // The coordinator ends the others at the next start.
+            let was_open = self
+                .open_at_covered
+                .get(&producer.id)
+                .is_some_and(|open| open.first_offset <= first_offset);
+            self.report(producer.id, first_offset < self.covered && !was_open);
+        }
+        for ((_, offset), (base, _)) in std::mem::take(&mut self.listed) {
+            // A running broker may have indexed more since its log was listed.
+            if (self.floor..self.next_offset).contains(&offset) {
+                self.fault(
+                    base,
+                    format!(
+                        "it lists an abort at offset {offset}, where the log has no such marker"
+                    ),
+                );
+            }
+        }
+        self.found.losses.sort_by_key(|loss| loss.offset);
+        self.found
+    }
+}
