@@ -98,7 +98,7 @@ impl<F: Fs> Partition<F> {
         PartitionInfo {
             partition: self.number,
             earliest: self.log.log_start_offset(),
-            latest: self.log.high_watermark(),
+            latest: self.log.last_stable_offset(),
             bytes: self.log.bytes(),
             segments: u64::try_from(self.log.segment_count()).unwrap_or(u64::MAX),
             health: self.health(),

@@ -133,6 +133,7 @@ impl<F: Fs> Broker<F> {
         let free = self.fs.free_bytes(&self.settings.data_dir).unwrap_or(0);
         let small = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
         let whole = |n: u128| u64::try_from(n).unwrap_or(u64::MAX);
+        let txn = self.transactions.metrics(now.wall_ms);
         Response::Stats(vec![
             ("uptime_ms", whole(uptime.as_millis())),
             ("connections", stats.connections),
@@ -165,6 +166,12 @@ impl<F: Fs> Broker<F> {
             ("uncleanable_partitions", small(self.cleaner.uncleanable())),
             ("ready", u64::from(is_ready)),
             ("offline_topics", small(self.unserved.len())),
+            ("transactional_ids", txn.ids),
+            ("transactions_open", txn.open),
+            ("transaction_oldest_ms", txn.oldest_open_ms),
+            ("transactions_committed_total", txn.committed),
+            ("transactions_aborted_total", txn.aborted),
+            ("transactions_timed_out_total", txn.timed_out),
             ("buffer_bytes", small(stats.memory_bytes)),
             ("buffer_waiters", small(stats.memory_waiters)),
         ])

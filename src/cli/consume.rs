@@ -125,7 +125,7 @@ impl<'a> Run<'a> {
     }
 
     fn admin(&mut self) -> Result<Admin, Stop> {
-        let endpoint = self.args.connect.endpoint()?;
+        let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
         self.asked(|| Admin::connect_to(endpoint.clone()))
     }
 
@@ -168,7 +168,7 @@ impl<'a> Run<'a> {
         let mut admin = self.admin()?;
         let offsets = self.offsets(&mut admin)?;
         let mut parts = self.parts(&mut admin, &offsets)?;
-        let endpoint = self.args.connect.endpoint()?;
+        let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
         let mut consumer =
             self.asked(|| Consumer::connect_to(endpoint.clone(), ConsumerOptions::default()))?;
         consumer.be_impatient();

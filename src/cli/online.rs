@@ -14,8 +14,10 @@ use crate::client::{Admin, Endpoint};
 use crate::config::LISTEN;
 use crate::json;
 use crate::protocol::line::offsets;
+use crate::record::Isolation;
 use crate::storage::data_dir::is_topic_name;
 use crate::sys::is_reader_gone;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use super::failure::{Failure, Stop, failure};
 
@@ -408,6 +410,12 @@ impl Drop for Progress {
             bar.finish_and_clear();
         }
     }
+}
+
+/// The values of `--isolation`.
+pub(super) fn isolation() -> impl TypedValueParser<Value = Isolation> {
+    PossibleValuesParser::new(["committed", "uncommitted"])
+        .map(|name| crate::protocol::line::isolation(name.as_bytes()).unwrap_or_default())
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 
 mod json;
 mod ledger;
+mod transaction;
 
 use std::fs;
 use std::io::{self, IsTerminal};
@@ -27,6 +28,7 @@ use super::target::parse_target;
 use super::{Failure, signals, start_words};
 use json::JsonRecord;
 use ledger::{Ledger, Place};
+use transaction::Atomic;
 
 /// One batch at a time: behind a line that is refused, nothing is stored that would be sent again.
 const OPTIONS: ProducerOptions = ProducerOptions {
@@ -77,6 +79,10 @@ pub struct Args {
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
     file: Vec<PathBuf>,
 
+    /// Store all input or none, in one transaction; it must end within the broker's transaction.max.timeout.ms
+    #[arg(long)]
+    transaction: bool,
+
     #[command(flatten)]
     connect: Connect,
 }
@@ -104,7 +110,14 @@ fn separator(text: &str) -> Result<String, String> {
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     let (topic, partition) = parse_target(&args.target)?;
-    let mut sink = Sink::open(args, topic, partition)?;
+    let endpoint = args.connect.endpoint()?;
+    let mut producer = Producer::connect_to(endpoint.clone(), OPTIONS).map_err(failure)?;
+    let output = if args.transaction {
+        Output::Atomic(Box::new(Atomic::begin(&mut producer)?))
+    } else {
+        Output::Plain(&producer)
+    };
+    let mut sink = Sink::open(args, (topic, partition), endpoint, output)?;
     let read = if args.file.is_empty() {
         sink.lines(args)
     } else {
@@ -113,10 +126,16 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     sink.close(read)
 }
 
+#[derive(Debug)]
+enum Output<'p> {
+    Plain(&'p Producer),
+    Atomic(Box<Atomic<'p>>),
+}
+
 /// A topic, and the records that are on their way to it.
 #[derive(Debug)]
 struct Sink<'t> {
-    producer: Producer,
+    output: Output<'t>,
     topic: &'t str,
     partition: Option<u32>,
     /// What all records have in common.
@@ -134,27 +153,37 @@ struct Sink<'t> {
 }
 
 impl<'t> Sink<'t> {
-    fn open(args: &'t Args, topic: &'t str, partition: Option<u32>) -> Result<Self, Failure> {
+    fn open(
+        args: &'t Args,
+        (topic, partition): (&'t str, Option<u32>),
+        endpoint: Endpoint,
+        output: Output<'t>,
+    ) -> Result<Self, Failure> {
         let files = args.file.len() as u64;
         let (total, noun) = match files {
             0 => (None, "record"),
             _ => (Some(files), "file"),
         };
         let is_typed = files == 0 && io::stdin().is_terminal();
-        let endpoint = args.connect.endpoint()?;
-        let producer = Producer::connect_to(endpoint.clone(), OPTIONS).map_err(failure)?;
+
         // Whoever types the lines sees how far it is.
         let progress = Progress::new(total, noun, !is_typed);
         let ledger = Arc::new(Mutex::new(Ledger::new(args.file.clone(), is_typed)));
         let (last, screen) = (Arc::clone(&ledger), progress.clone());
+        let status = match &output {
+            Output::Atomic(atomic) => Some(atomic.status()),
+            Output::Plain(_) => None,
+        };
         let caught = signals::before_end(move || {
-            if let Some(words) = lock(&last).interrupted(LAST_MOMENT) {
+            if let Some(status) = &status {
+                screen.tell(&status.describe("interrupted"));
+            } else if let Some(words) = lock(&last).interrupted(LAST_MOMENT) {
                 screen.tell(&words);
             }
         });
         caught.map_err(|e| Failure::Failed(format!("cannot catch signals: {e}")))?;
         Ok(Self {
-            producer,
+            output,
             topic,
             partition,
             common: common_fields(args, topic, partition),
@@ -285,8 +314,14 @@ impl<'t> Sink<'t> {
     }
 
     fn send(&mut self, place: Place, message: &Message<'_>) -> Result<(), Failure> {
-        let delivery = self
-            .producer
+        let producer = match &mut self.output {
+            Output::Plain(producer) => producer,
+            Output::Atomic(atomic) => {
+                self.progress.advance(1);
+                return atomic.send(place, message);
+            }
+        };
+        let delivery = producer
             .send(message)
             .map_err(|error| Failure::Failed(format!("{place}: {}", with_login_advice(&error))))?;
         self.progress.advance(1);
@@ -302,9 +337,19 @@ impl<'t> Sink<'t> {
 
     /// Waits for what is on its way. Of what went wrong, the first line is told: whatever was read before reading ended stands before that.
     fn close(mut self, read: Result<(), Failure>) -> Result<ExitCode, Failure> {
-        // Failures are told by their records, which know their lines.
-        let _ = self.producer.flush();
-        let done = lock(&self.ledger).finish().and(read);
+        let done = match self.output {
+            Output::Atomic(atomic) => atomic.finish(read),
+            Output::Plain(producer) => {
+                // Failures are told by their records, which know their lines.
+                let _ = producer.flush();
+                let mut ledger = lock(&self.ledger);
+                ledger.finish().and(read).map_err(
+                    |(Failure::Usage(words) | Failure::Failed(words))| {
+                        Failure::Failed(ledger.words(&words))
+                    },
+                )
+            }
+        };
         let old = std::mem::take(&mut self.old);
         // Who was told of another unit knows why they are old.
         if !self.is_warned
@@ -313,12 +358,7 @@ impl<'t> Sink<'t> {
         {
             self.progress.tell(&words);
         }
-        match done {
-            Ok(()) => Ok(ExitCode::SUCCESS),
-            Err(Failure::Usage(words) | Failure::Failed(words)) => {
-                Err(Failure::Failed(lock(&self.ledger).words(&words)))
-            }
-        }
+        done.map(|()| ExitCode::SUCCESS)
     }
 }
 

@@ -14,6 +14,7 @@ mod pipes;
 mod produce;
 mod terminal;
 mod topics;
+mod transactions;
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Output, Stdio};

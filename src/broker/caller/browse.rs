@@ -105,9 +105,12 @@ impl<F: Fs> Caller<'_, F> {
         &self,
         target: Target<'_>,
     ) -> Result<PartitionOverview, RequestError> {
-        Ok(self
-            .view(Describe, Topic(target.topic))?
-            .partition_overview(target)?)
+        let broker = self.view(Describe, Topic(target.topic))?;
+        let mut overview = broker.partition_overview(target)?;
+        if let Some(found) = broker.partitions.get(broker.find_partition(target)?.0) {
+            overview.info.latest = found.log.read_end(self.isolation());
+        }
+        Ok(overview)
     }
 
     pub(crate) fn timestamp_at(&mut self, target: Target<'_>, offset: i64) -> Option<i64> {

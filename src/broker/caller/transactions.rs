@@ -5,7 +5,7 @@ use std::rc::Rc;
 use super::Caller;
 use crate::api::{
     CommittedOffset, Membership, OffsetSpec, Payload, ProducerDescription, RequestError, Run,
-    Target, TxnDescription, TxnMetrics, TxnProducer,
+    Target, TxnDescription, TxnProducer,
 };
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
@@ -250,7 +250,14 @@ impl<F: Fs> Caller<'_, F> {
             .describe_producers(target)?)
     }
 
-    pub(crate) fn transaction_metrics(&self) -> TxnMetrics {
-        self.general().transactions.metrics(self.now().wall_ms)
+    /// Whether a record is `aborted` or in an `open` transaction, and the offset up to which the same holds.
+    pub(crate) fn record_state(
+        &mut self,
+        target: Target<'_>,
+        offset: i64,
+    ) -> Result<(Option<&'static str>, i64), RequestError> {
+        Ok(self
+            .authorize(Read, Topic(target.topic))?
+            .ask_log(target, |log| log.record_state(offset))?)
     }
 }

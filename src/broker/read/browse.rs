@@ -230,7 +230,7 @@ impl<F: Fs> Broker<F> {
         (found.state != RecordState::Damaged).then_some(found.timestamp)
     }
 
-    fn ask_log<T>(
+    pub(in crate::broker) fn ask_log<T>(
         &mut self,
         target: Target<'_>,
         ask: impl FnOnce(&mut Log<F>) -> Result<T, Error>,

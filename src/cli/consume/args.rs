@@ -5,6 +5,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use crate::api::OffsetSpec;
 use crate::cli::online::{self, Connect};
 use crate::protocol::line::Form;
+use crate::record::Isolation;
 
 use super::template::Template;
 
@@ -65,6 +66,10 @@ pub struct Args {
     /// Exit with 1 if no record arrives for this many milliseconds
     #[arg(long, value_name = "MS", value_parser = online::count)]
     pub(super) timeout: Option<u64>,
+
+    /// `uncommitted` also prints the records of open and aborted transactions
+    #[arg(long, value_name = "LEVEL", default_value = "committed", value_parser = online::isolation())]
+    pub(super) isolation: Isolation,
 
     #[command(flatten)]
     pub(super) connect: Connect,

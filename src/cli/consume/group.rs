@@ -91,7 +91,7 @@ impl Run<'_> {
             is_idle_told: false,
             asked: Instant::now(),
         };
-        let endpoint = self.args.connect.endpoint()?;
+        let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
         let (topic, options) = (self.topic, share.options());
         let mut consumer =
             self.asked(|| Consumer::in_group_at(endpoint.clone(), name, topic, options))?;

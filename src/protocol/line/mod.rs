@@ -37,6 +37,7 @@ use crate::record::{Isolation, PAYLOAD_BYTES_DEFAULT, PlainRecord};
 use self::command::{Command, Then};
 pub use self::forms::Form;
 use self::forms::Remember;
+pub(crate) use self::forms::isolation;
 use self::lexer::{check_clean, next_field};
 use self::payload::{Head, framing};
 use self::replies::Own;

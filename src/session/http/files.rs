@@ -47,6 +47,7 @@ static FILES: &[File] = &[
     file!("records.js", SCRIPT),
     file!("topic.js", SCRIPT),
     file!("topics.js", SCRIPT),
+    file!("transactions.js", SCRIPT),
 ];
 
 /// What `/` shows.

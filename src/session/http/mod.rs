@@ -25,6 +25,7 @@ mod record;
 mod records;
 mod topic;
 mod topics;
+mod transactions;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -281,7 +282,11 @@ impl Client {
         context: &mut Context<'_, F>,
         around: Around<'_>,
     ) -> Answered {
+        context.caller.set_isolation(parameters::isolation(query)?);
         let pieces = match *path {
+            [b"transactions"] => {
+                return transactions::list(query, &context.caller).map(Answer::Json);
+            }
             [b"broker"] => {
                 let advertised = around
                     .kafka

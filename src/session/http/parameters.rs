@@ -6,7 +6,8 @@ use std::borrow::Cow;
 
 use crate::api::{OffsetSpec, quoted};
 use crate::protocol::http::Query;
-use crate::protocol::line::offsets;
+use crate::protocol::line::{self, offsets};
+use crate::record::Isolation;
 
 use super::fault::Fault;
 
@@ -22,7 +23,7 @@ pub(super) fn named<'a, const N: usize>(
     names: [&str; N],
 ) -> Result<[Value<'a>; N], Fault> {
     let mut values = [const { None }; N];
-    for (name, value) in query.parameters() {
+    for (name, value) in query.parameters().filter(|(name, _)| **name != *ISOLATION) {
         let place = names.iter().position(|known| known.as_bytes() == &*name);
         let Some(place) = place.and_then(|place| values.get_mut(place)) else {
             let known = match names.as_slice() {
@@ -75,4 +76,14 @@ pub(super) fn offset(value: &[u8]) -> Result<OffsetSpec, Fault> {
         .map(|&byte| if byte == b' ' { b'+' } else { byte })
         .collect();
     Ok(offsets::offset(&value)?)
+}
+
+/// The parameter that every path of the API takes.
+const ISOLATION: &[u8] = b"isolation";
+
+pub(super) fn isolation(query: Query<'_>) -> Result<Isolation, Fault> {
+    let found = query.parameters().find(|(name, _)| **name == *ISOLATION);
+    found.map_or(Ok(Isolation::Committed), |(_, value)| {
+        Ok(line::isolation(&value)?)
+    })
 }

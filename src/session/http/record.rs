@@ -2,14 +2,42 @@
 
 #![forbid(unsafe_code)]
 
+use crate::api::{RequestError, Target};
+use crate::broker::Caller;
+use crate::fs::Fs;
 use crate::json;
-use crate::record::StoredRecord;
+use crate::record::{Isolation, Records, StoredRecord};
 
 /// A field of a record is cut behind so many bytes: the whole one is a path of its own.
 const FIELD_BYTES_MAX: usize = 64 * 1024;
 
+/// Appends records to an open JSON list. An uncommitted read marks those that are aborted or in an open transaction.
+pub(super) fn write_records<F: Fs>(
+    from: Target<'_>,
+    records: &Records,
+    caller: &mut Caller<'_, F>,
+    out: &mut Vec<u8>,
+) -> Result<(), RequestError> {
+    let (mut state, mut known_to) = (None, -1);
+    for stored in records.iter() {
+        if stored.offset > known_to && caller.isolation() == Isolation::Uncommitted {
+            (state, known_to) = caller.record_state(from, stored.offset)?;
+        }
+        if out.last() != Some(&b'[') {
+            out.push(b',');
+        }
+        write_record(from.partition.unwrap_or(0), &stored, state, out);
+    }
+    Ok(())
+}
+
 /// Appends a record as READ does; what is too long is cut, and its length told.
-pub(super) fn write_record(partition: u32, stored: &StoredRecord<'_>, out: &mut Vec<u8>) {
+fn write_record(
+    partition: u32,
+    stored: &StoredRecord<'_>,
+    transaction: Option<&str>,
+    out: &mut Vec<u8>,
+) {
     let mut shown = *stored;
     let record = &mut shown.record;
     let mut lengths = Vec::new();
@@ -32,6 +60,9 @@ pub(super) fn write_record(partition: u32, stored: &StoredRecord<'_>, out: &mut 
         json::record_members(partition, &shown, object.member());
         for (name, length) in &lengths {
             object.number(name, *length);
+        }
+        if let Some(state) = transaction {
+            object.text("transaction", state);
         }
         if !lengths.is_empty() {
             object.flag("cut", true);

@@ -21,7 +21,7 @@ use crate::record::StoredRecord;
 use super::Context;
 use super::fault::Fault;
 use super::parameters::{self, Value};
-use super::record::write_record;
+use super::record::write_records;
 
 /// Records of one answer.
 const RECORDS_MAX: u64 = 1000;
@@ -74,7 +74,6 @@ struct Left {
 /// What an answer covers.
 #[derive(Default)]
 struct Covered {
-    given: u64,
     records: u64,
     bytes: u64,
     /// Partition, first offset lost, the one behind the last.
@@ -309,13 +308,8 @@ impl Asked {
                     .browse(target(&self.topic, place.partition), stretch, |stored| {
                         search.as_ref().is_none_or(|search| holds(stored, search))
                     })?;
-            for stored in browsed.records.iter() {
-                if covered.given > 0 {
-                    out.push(b',');
-                }
-                covered.given += 1;
-                write_record(place.partition, &stored, out);
-            }
+            let from = target(&self.topic, place.partition);
+            write_records(from, &browsed.records, &mut context.caller, out)?;
             covered
                 .lost
                 .extend(browsed.lost.map(|(from, to)| (place.partition, from, to)));

@@ -17,6 +17,7 @@ use crate::protocol::wire::messages::topics::{
     MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
+use crate::record::Isolation;
 
 use super::errors::{code_of, refused};
 use super::offsets::target;
@@ -166,6 +167,7 @@ pub(super) fn delete_records<F: Fs>(
     request: &DeleteRecordsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
+    context.caller.set_isolation(Isolation::Uncommitted);
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();

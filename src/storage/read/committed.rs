@@ -1,6 +1,7 @@
 //! What reads of committed records need beyond the filter in `records.rs`.
 
 use crate::api::CrcMode;
+use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::log::Log;
@@ -14,6 +15,30 @@ impl<F: Fs> Log<F> {
     /// The aborted transactions that overlap the offsets `from..to`.
     pub(super) fn aborted_in(&self, from: i64, to: i64) -> impl Iterator<Item = Aborted> {
         self.producers.transactions.aborted_in(from, to).copied()
+    }
+
+    /// Whether a record is `aborted` or in an `open` transaction, and the offset up to which the same holds.
+    pub(crate) fn record_state(
+        &mut self,
+        offset: i64,
+    ) -> Result<(Option<&'static str>, i64), Error> {
+        let Some((base, found)) = self.locate(offset, self.as_stored())? else {
+            return Ok((None, offset));
+        };
+        let head = self.with_view(base, |_, window| {
+            Ok(BatchHead::parse(window.slice(found.position, HEAD_BYTES as u64)?).ok())
+        })?;
+        let state = head.and_then(|head| {
+            let open = self
+                .open_transaction(head.producer_id)
+                .filter(|open| open.first_offset <= offset);
+            self.producers
+                .transactions
+                .is_aborted(&head)
+                .then_some("aborted")
+                .or(open.map(|_| "open"))
+        });
+        Ok((state, found.head.last_offset))
     }
 
     /// Moves the end of a file range (position and offset) back to the batch that begins at `stop`.

@@ -22,7 +22,7 @@ fn errors_name_the_value() {
         ),
         (
             "READ orders 0 foo=1",
-            "ERR BAD_ARGUMENT READ has no option 'foo'; it has: max, wait, as, crc\n",
+            "ERR BAD_ARGUMENT READ has no option 'foo'; it has: max, wait, as, crc, isolation\n",
         ),
         (
             "PING now",

@@ -177,6 +177,36 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_uncleanable_partitions",
         "Partitions that cannot be compacted because of damage, a disk error or lack of space.",
     ),
+    gauge(
+        "transactional_ids",
+        "mini_broker_transactional_ids",
+        "Transactional ids that the broker knows.",
+    ),
+    gauge(
+        "transactions_open",
+        "mini_broker_transactions_open",
+        "Open transactions.",
+    ),
+    gauge(
+        "transaction_oldest_ms",
+        "mini_broker_transaction_oldest_seconds",
+        "Age of the oldest open transaction, which holds back readers.",
+    ),
+    counter(
+        "transactions_committed_total",
+        "mini_broker_transactions_committed_total",
+        "Committed transactions.",
+    ),
+    counter(
+        "transactions_aborted_total",
+        "mini_broker_transactions_aborted_total",
+        "Aborted transactions.",
+    ),
+    counter(
+        "transactions_timed_out_total",
+        "mini_broker_transactions_timed_out_total",
+        "Transactions that were aborted by their timeout.",
+    ),
 ];
 
 /// What a partition's metric shows of it.

@@ -77,7 +77,7 @@ function commands(topic, { partition, offset }) {
 export function card(topic, record) {
   const { partition, offset, timestamp } = record;
   const lines = commands(topic, record);
-  const at = (part) => download(topic, partition, offset, part);
+  const at = (part) => `${download(topic, partition, offset, part)}${record.uncommitted ? '?isolation=uncommitted' : ''}`;
   const has = { key: kind(record, 'key') !== 'null', value: !/^(null|tombstone)$/.test(kind(record, 'value')) };
   return h('article.record', { 'aria-label': `Record ${offset}` },
     facts([

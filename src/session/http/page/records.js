@@ -36,6 +36,7 @@ function row(open) {
       put(when, isToday(record.timestamp) ? time(record.timestamp).slice(11) : time(record.timestamp).slice(0, 19));
       key.replaceChildren(preview(record, 'key'));
       value.replaceChildren(preview(record, 'value'));
+      if (record.transaction) value.prepend(h('mark', {}, record.transaction), ' ');
     },
   };
 }
@@ -51,6 +52,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   const partition = h('select', {}, h('option', { value: '' }, 'all'));
   const from = field({ placeholder: 'newest', title: '42, earliest, -10, -5m or 2026-01-31 14:00', size: 16 });
   const text = search('Search', { placeholder: 'text in key, value or headers' });
+  const isolation = h('select', {}, h('option', { value: '' }, 'committed'), h('option', { value: 'uncommitted' }, 'also aborted and open'));
   const follow = h('button', { type: 'button', onclick: () => ask({ follow: 1 }) }, 'Follow');
   const stop = h('button', { type: 'button', hidden: true, onclick: () => run.abort() }, 'Stop');
   const more = h('button.copy', { type: 'button', hidden: true, onclick: () => go(state.query, state.cursor) }, 'Continue');
@@ -66,7 +68,8 @@ export function records({ main, parts: [, topic], query, signal }) {
   main.append(
     heading([shown(topic)], here, 'Records'),
     h('form.bar-of-tools', { onsubmit: (event) => { event.preventDefault(); ask({}); } },
-      h('label', {}, 'Partition ', partition), h('label', {}, 'From ', from), h('label.wide', {}, 'Search ', text), h('button', {}, 'Read'), follow, stop),
+      h('label', {}, 'Partition ', partition), h('label', {}, 'From ', from), h('label', {}, 'Show ', isolation),
+      h('label.wide', {}, 'Search ', text), h('button', {}, 'Read'), follow, stop),
     h('div.progress', {}, done, words, more), says, h('div.split', {}, all.element, detail));
   detail.addEventListener('keydown', (event) => event.key === 'Escape' && close());
 
@@ -75,7 +78,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   signal.addEventListener('abort', () => run.abort(), { once: true });
 
   function ask(extra) {
-    const asked = { from: offsetForm(from.value), partition: partition.value, search: text.value, ...extra };
+    const asked = { from: offsetForm(from.value), partition: partition.value, search: text.value, isolation: isolation.value, ...extra };
     const next = `${here}/records?${new URLSearchParams(Object.entries(asked).filter(([, value]) => value !== ''))}`;
     if (location.hash === next) start(asked);
     else location.hash = next;
@@ -84,6 +87,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   function start(asked) {
     from.value = asked.from ?? '';
     text.value = asked.search ?? '';
+    isolation.value = asked.isolation ?? '';
     partition.value = asked.partition ?? '';
     Object.assign(state, { items: [], covered: { records: 0, bytes: 0 }, found: 0, skipped: 0, newest: null });
     all.show([]);
@@ -140,7 +144,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   }
 
   async function ends(mine) {
-    const { partitions } = await insist(['topics', topic], {}, mine);
+    const { partitions } = await insist(['topics', topic], { isolation: state.query.isolation }, mine);
     state.latest = new Map(partitions.map((each) => [each.partition, each.latest]));
     if (partition.length !== partitions.length + 1) {
       partition.replaceChildren(h('option', { value: '' }, 'all'), ...partitions.map((each) => h('option', {}, each.partition)));
@@ -150,7 +154,8 @@ export function records({ main, parts: [, topic], query, signal }) {
   }
 
   async function read(parameters, mine) {
-    const answer = await insist(['topics', topic, 'records'], parameters, mine);
+    const answer = await insist(['topics', topic, 'records'], { ...parameters, isolation: state.query.isolation }, mine);
+    if (state.query.isolation) for (const record of answer.records) record.uncommitted = true;
     if (answer.lost) says.say(answer.lost.map((lost) => `Offsets ${count(lost.from)} to ${count(lost.to - 1)} of partition ${lost.partition} are damaged or already deleted.`).join(' '));
     return answer;
   }
