@@ -1,4 +1,4 @@
-"""The tests of franz-go's client that need a broker, but no transactions, no share groups and no SASL."""
+"""The tests of franz-go's client that need a broker, but no share groups and no SASL."""
 
 import os
 import re
@@ -11,7 +11,7 @@ PACKAGE = "github.com/twmb/franz-go/pkg/kgo"
 
 TESTS = """
     ConsumeTopicRetrieval ConsumeRegex DirectPartitionPurge AddRemovePartitions Pooling GroupSimple HookPollStart Ping
-    ConsumeMaxDecompressBatchBytes GroupETL UnknownGroupOffsetFetchPinned Client_Produce Client_ProduceLargeMessages
+    ConsumeMaxDecompressBatchBytes GroupETL TxnEtl UnknownGroupOffsetFetchPinned Client_Produce Client_ProduceLargeMessages
     PauseIssue489 PauseIssueOct2023 IssueFetchLargerThanBrokerMaxReadBytes
     Issue325 Issue337 Issue434 Issue523 Issue648 Issue769 Issue810 Issue831 Issue865 Issue1034
 """

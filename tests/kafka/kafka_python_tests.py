@@ -1,4 +1,4 @@
-"""kafka-python's integration tests, as its source distribution carries them: all but those of TLS, SASL, ACLs and transactions."""
+"""kafka-python's integration tests, as its source distribution carries them: all but those of TLS, SASL and ACLs."""
 
 import glob
 import os
@@ -46,7 +46,7 @@ SKIPS = {}
 
 def run():
     directory, python = source(), installs.python(PACKAGE, *OTHERS)
-    chosen = [f"--ignore={file}" for file in LEFT_OUT] + ["-k", "not transactional and not acls"]
+    chosen = [f"--ignore={file}" for file in LEFT_OUT] + ["-k", "not acls"]
     command = [python, "-m", "pytest", "-vv", "-rfE", "--tb=short", "--show-capture=no", "-p", "no:cacheprovider", "test/integration", *chosen]
     with broker.Broker(["--config", "num.partitions=4"]) as address:
         # The tests ask for a directory of Kafka, also where they start none.

@@ -1,7 +1,8 @@
-"""librdkafka's own test programs, as its npm package carries them: those that need a broker, but no transactions, TLS, SASL or Kafka scripts."""
+"""librdkafka's own test programs, as its npm package carries them: those that need a broker, but no TLS, SASL or Kafka scripts."""
 
 import os
 import re
+import shlex
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
@@ -15,7 +16,7 @@ PACKAGE = "node-rdkafka@3.6.1"
 TESTS = """
     0001 0002 0003 0005 0007 0008 0011 0012 0013 0014 0015 0016 0017 0018 0020 0021 0022 0026 0029 0030 0031 0033 0034 0035 0036 0038 0039 0040 0041
     0042 0044 0045 0048 0050 0051 0054 0055 0056 0057 0059 0060 0061 0063 0064 0065 0067 0069 0070 0073 0081 0083 0084 0085 0086 0089 0090 0091 0092
-    0093 0099 0102 0112 0113 0114 0118 0122 0123 0125 0127 0130 0132 0137 0140
+    0093 0098 0099 0102 0103 0112 0113 0114 0118 0122 0123 0125 0127 0129 0130 0132 0137 0140
 """
 
 # Failures that are understood. Another one fails the suite, and so does one of these that passes.
@@ -45,6 +46,8 @@ def run_test(directory, settings, number):
     # One at a time, on plain connections, and nothing that needs no broker. Not -Q, which drops subtests silently.
     command = ["./test-runner", "-p1", "-E", "-L"]
     env = {"TESTS": number, "TEST_KAFKA_VERSION": "3.4.0", "RDKAFKA_TEST_CONF": settings, "LD_LIBRARY_PATH": "../src:../src-cpp"}
+    if number == "0098":
+        env["KAFKA_PATH"] = java_producer(directory)
     try:
         done = installs.finish(command, directory, 1200, **env)
     except AssertionError as error:
@@ -60,6 +63,18 @@ def run_test(directory, settings, number):
         ran = any(word == "PASSED" for word, _ in rows) and (not subtests or any(word == "PASS" for _, word, _ in subtests))
         results[number] = (PASSED if ran else SKIPPED, "".join(reason for _, reason in rows))
     return results
+
+
+def java_producer(directory):
+    """Compiles the producer of test 0098. Returns a directory with the one script of Kafka's that it needs."""
+    jars = installs.platform_jars()
+    installs.install(["javac", "-cp", jars, "TransactionProducerCli.java"], os.path.join(directory, "java"))
+    script = os.path.join(installs.place("librdkafka/bin"), "kafka-run-class.sh")
+    with open(script, "w", encoding="utf-8") as file:
+        file.write(f'#!/bin/sh\nexec java -XX:TieredStopAtLevel=1 -cp "$CLASSPATH":{shlex.quote(jars)} "$@"\n')
+    for path in (script, os.path.join(directory, "java", "run-class.sh")):
+        os.chmod(path, 0o755)
+    return installs.place("librdkafka")
 
 
 def runner():

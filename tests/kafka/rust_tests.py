@@ -1,4 +1,4 @@
-"""The tests of rust-rdkafka and rskafka that need a broker, but no transactions, TLS, SASL, proxies or addresses where nobody listens."""
+"""The tests of rust-rdkafka and rskafka that need a broker, but no TLS, SASL, proxies or addresses where nobody listens."""
 
 import json
 import os
@@ -14,7 +14,7 @@ PACKAGES = {
     # seen where a broker takes more than 100 ms for a topic and a record.
     "rdkafka": (
         "0.39.0",
-        ["test_admin", "test_high_consumers", "test_low_consumers", "test_low_producers", "test_metadata"],
+        ["test_admin", "test_high_consumers", "test_low_consumers", "test_low_producers", "test_metadata", "test_transactions"],
         ["test_event_errors", "test_base_producer_timeout"],
     ),
     "rskafka": (

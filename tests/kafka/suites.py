@@ -12,6 +12,7 @@ import rust_tests
 import security
 import streams
 import tools
+import transactions
 
 
 class Suite:
@@ -40,4 +41,8 @@ ALL = {
     "rskafka-tests": Suite(rust_tests.rskafka),
     "kill-librdkafka": Suite(kills.librdkafka),
     "kill-java": Suite(kills.java),
+    "transactions": Suite(transactions.librdkafka),
+    "transactions-tool": Suite(transactions.tool),
+    "transactions-spring": Suite(transactions.spring),
+    "transactions-streams": Suite(transactions.kafka_streams),
 }

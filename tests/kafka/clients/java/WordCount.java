@@ -8,7 +8,7 @@ import org.apache.kafka.streams.StreamsConfig;
 import org.apache.kafka.streams.kstream.KStream;
 import org.apache.kafka.streams.kstream.Materialized;
 
-/** Kafka Streams counts words: ADDRESS INPUT OUTPUT DIRECTORY. It runs until it is stopped. */
+/** Kafka Streams counts words: ADDRESS INPUT OUTPUT DIRECTORY [SETTING=VALUE...]. It runs until it is stopped. */
 public final class WordCount {
     public static void main(String[] arguments) throws InterruptedException {
         var builder = new StreamsBuilder();
@@ -29,6 +29,9 @@ public final class WordCount {
         settings.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, 500);
         settings.put(StreamsConfig.NUM_STREAM_THREADS_CONFIG, 2);
         settings.put("auto.offset.reset", "earliest");
+        for (String setting : Arrays.copyOfRange(arguments, 4, arguments.length)) {
+            settings.put(setting.split("=")[0], setting.split("=")[1]);
+        }
         var done = new CountDownLatch(1);
         try (var streams = new KafkaStreams(builder.build(), settings)) {
             Runtime.getRuntime().addShutdownHook(new Thread(() -> {
