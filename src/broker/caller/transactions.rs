@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::Caller;
+use crate::api::word::group_name;
 use crate::api::{
     CommittedOffset, Membership, OffsetSpec, Payload, ProducerDescription, RequestError, Run,
     Target, TxnDescription, TxnProducer,
@@ -159,6 +160,7 @@ impl<F: Fs> Caller<'_, F> {
         offset: OffsetSpec,
     ) -> Result<(), RequestError> {
         let (connection, now) = (self.connection(), self.now());
+        let group = &group_name(group)?;
         self.authorize(Read, Group(group))?;
         self.authorize_change(Read, Topic(target.topic))?
             .commit_in_transaction(connection, group, target, offset, now)

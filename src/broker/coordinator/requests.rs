@@ -58,7 +58,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Any existing group can be named, also one with the empty id that Kafka allows for commits.
-    fn check_group_name(&self, group: &[u8]) -> Result<(), ApiError> {
+    pub(super) fn check_group_name(&self, group: &[u8]) -> Result<(), ApiError> {
         if self.groups.is_unknown(group) {
             check_name(group)
         } else {

@@ -6,7 +6,7 @@ use crate::api::{
     RequestError, Target, TxnError, TxnProducer, quoted,
 };
 use crate::broker::coordinator::offsets::as_commit;
-use crate::broker::groups::check_name;
+
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::transactions::{Transaction, generated_id};
 use crate::broker::{Broker, errors};
@@ -177,7 +177,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         let (id, _) = self.transactions.of_connection(connection)?;
-        check_name(group)?;
+        self.check_group_name(group)?;
         let (key, _) = self.find_partition(target)?;
         let offset = self.offset_of(key, offset, Isolation::Committed, now)?;
         self.check_range(key, offset)?;
