@@ -200,7 +200,11 @@ impl<F: Fs> Broker<F> {
         }
         Ok(match event {
             Some(event) => Step::Give(event),
-            None if position > offset => Step::LookOn,
+            None if position > offset
+                && !self.continue_skipping(connection, next.key, position) =>
+            {
+                Step::LookOn
+            }
             None => Step::Wait,
         })
     }

@@ -152,6 +152,7 @@ impl<F: Fs> Broker<F> {
         mut parked: Parked,
         (wait, now): (Duration, Now),
     ) -> Result<Outcome, ApiError> {
+        let before = parked;
         let answer = self.try_answer(connection, &mut parked, wait.is_zero());
         let waits_for_descriptor = answer.is_err() && self.waiters.is_out_of_descriptors;
         let wait = match answer {
@@ -163,6 +164,7 @@ impl<F: Fs> Broker<F> {
         let deadline = now.mono.saturating_add(wait);
         self.waiters
             .park(connection, Wait::Parked(parked), Some(deadline));
+        self.continue_parked(connection, before, parked);
         if waits_for_descriptor {
             self.waiters.retry(connection, now.mono);
         }
@@ -184,7 +186,7 @@ impl<F: Fs> Broker<F> {
                 max_records,
                 crc,
             } => self.try_read(isolation, at, *max_records, *crc, is_over),
-            Parked::Fetch { at, portion } => self.try_fetch(isolation, *at, *portion, is_over),
+            Parked::Fetch { at, portion } => self.try_fetch(isolation, at, *portion, is_over),
             Parked::Sync { round } => self.try_sync(*round),
             Parked::Made { number } => Ok(self.is_made(*number).then_some(Response::Done)),
         }
@@ -213,7 +215,10 @@ impl<F: Fs> Broker<F> {
         );
         let high_watermark = log.read_end(isolation);
         let outcome = outcome.map_err(|error| self.explain_error(at.key, &error))?;
-        if records.is_empty() && !is_over {
+        if records.is_empty()
+            && (!is_over
+                || (at.offset.saturating_add(1)..high_watermark).contains(&outcome.next_offset))
+        {
             // Only removed offsets were there: the request waits for records behind them.
             at.offset = outcome.next_offset;
             return Ok(None);
@@ -230,7 +235,7 @@ impl<F: Fs> Broker<F> {
     fn try_fetch(
         &mut self,
         isolation: Isolation,
-        at: Position,
+        at: &mut Position,
         portion: Portion,
         is_over: bool,
     ) -> Result<Option<Response>, ApiError> {
@@ -253,6 +258,12 @@ impl<F: Fs> Broker<F> {
             Err(_) => true,
         };
         let fetched = fetched.map_err(|error| self.explain_error(at.key, &error))?;
+        if fetched.range.is_none()
+            && (at.offset.saturating_add(1)..high_watermark).contains(&fetched.next_offset)
+        {
+            at.offset = fetched.next_offset;
+            return Ok(None);
+        }
         if !is_enough {
             return Ok(None);
         }
@@ -321,6 +332,7 @@ impl<F: Fs> Broker<F> {
         mut parked: Parked,
         (is_over, now): (bool, Now),
     ) -> Resumed {
+        let before = parked;
         let response = match self.try_answer(connection, &mut parked, is_over) {
             Ok(Some(response)) => response,
             Err(_) if self.waiters.is_out_of_descriptors && !is_over => {
@@ -332,6 +344,7 @@ impl<F: Fs> Broker<F> {
                 if let Some(waiter) = self.waiters.get_mut(connection) {
                     waiter.wait = Wait::Parked(parked);
                 }
+                self.continue_parked(connection, before, parked);
                 return Resumed::Waiting;
             }
         };

@@ -131,7 +131,9 @@ impl<F: Fs> Broker<F> {
                             records,
                         });
                     }
-                    if outcome.next_offset <= offset {
+                    if outcome.next_offset <= offset
+                        || self.continue_skipping(connection, key, outcome.next_offset)
+                    {
                         break;
                     }
                     // Only removed offsets were there: look on.

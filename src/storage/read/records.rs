@@ -16,6 +16,9 @@ use crate::storage::segment::records::Place;
 use crate::storage::segment::window::Window;
 use crate::storage::{Damage, Error};
 
+/// A read ends after skipping so many bytes of aborted batches, so that a large abort does not block the event loop.
+const SKIPPED_BYTES_MAX: u64 = if cfg!(test) { 200 } else { 1 << 20 };
+
 /// What [`Log::read`] gave beside the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadOutcome {
@@ -36,11 +39,14 @@ struct Give<'o> {
     next_offset: i64,
     /// The offset at which the read stops.
     end: i64,
+    skipped_bytes: u64,
 }
 
 impl Give<'_> {
     fn is_full(&self) -> bool {
-        self.out.len() as u64 >= self.records_max || self.bytes_left == 0
+        self.out.len() as u64 >= self.records_max
+            || self.bytes_left == 0
+            || self.skipped_bytes >= SKIPPED_BYTES_MAX
     }
 
     fn has_some(&self) -> bool {
@@ -98,7 +104,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Appends committed records from `offset` on to `out`: at most `max_records`, and none more once `max_bytes` as they are stored were read; at least one where
-    /// one is there. `offset == high_watermark` gives none.
+    /// one is there. `offset == high_watermark` gives none. Within a large aborted transaction it may only advance the next offset.
     ///
     /// # Errors
     /// `OutOfRange`; `Corrupt` where the read begins at damage; `Io`.
@@ -140,6 +146,7 @@ impl<F: Fs> Log<F> {
             crc,
             next_offset: offset,
             end: latest,
+            skipped_bytes: 0,
         };
         while give.next_offset < latest {
             let from = give.next_offset;
@@ -398,6 +405,7 @@ fn read_from<F: Fs>(
                 if filter.is_some_and(|filter| filter.is_aborted(&head)) =>
             {
                 give.next_offset = head.last_offset() + 1;
+                give.skipped_bytes += u64::from(head.length);
             }
             Content::Record(record) => {
                 give.push(&record, u64::from(head.length), head.last_offset + 1);

@@ -324,39 +324,54 @@ fn transactions_are_atomic_under_random_faults() {
 }
 
 /// An open transaction of a Kafka producer survives each crash, and a repeated `EndTxn` succeeds.
-fn crash_during_transactions(protocol: Protocol) {
-    crate::sim::crash_at_every_operation(|sim| {
-        let history = History::new(sim);
-        sim.spawn("txn producer", async move |sim| {
-            // The crash waits until the first transaction has created all topics.
-            let mut crash = sim.disk.borrow_mut().crash.take();
-            sim.retry("txn", create_topics).await;
-            let mut producer = Producer::new(IDS[0], protocol == Protocol::V2, TIMEOUT_MAX_MS);
-            for outcome in [TxnOutcome::Commit, TxnOutcome::Abort, TxnOutcome::Commit] {
-                let result = history.transact(&mut producer, protocol, outcome, 0).await;
+fn three_transactions(sim: &Sim, protocol: Protocol) {
+    let history = History::new(sim);
+    sim.spawn("txn producer", async move |sim| {
+        // The fault waits until the first transaction has created all topics.
+        let mut crash = sim.disk.borrow_mut().crash.take();
+        let mut bursts = std::mem::take(&mut sim.disk.borrow_mut().bursts);
+        sim.retry("txn", create_topics).await;
+        let mut producer = Producer::new(IDS[0], protocol == Protocol::V2, TIMEOUT_MAX_MS);
+        for outcome in [TxnOutcome::Commit, TxnOutcome::Abort, TxnOutcome::Commit] {
+            let result = history.transact(&mut producer, protocol, outcome, 0).await;
+            if let Err(error) = result {
+                // A failing disk can delay a transaction beyond its timeout.
                 assert!(
-                    result.is_ok() || protocol == Protocol::Text && result == Err(Error::Reset),
-                    "{result:?}"
+                    protocol == Protocol::Text || sim.time() > TIMEOUT_MAX_MS.into(),
+                    "{error:?}"
                 );
-                if crash.is_some() {
-                    sim.disk.borrow_mut().crash = crash.take();
-                }
+                history.recover(&mut producer, &error).await;
             }
-        });
+            let mut disk = sim.disk.borrow_mut();
+            disk.crash = disk.crash.or(crash.take());
+            disk.bursts.append(&mut bursts);
+        }
     });
 }
 
 #[test]
 fn protocol_1_is_atomic_wherever_the_broker_crashes() {
-    crash_during_transactions(Protocol::V1);
+    crate::sim::crash_at_every_operation(|sim| three_transactions(sim, Protocol::V1));
 }
 
 #[test]
 fn protocol_2_is_atomic_wherever_the_broker_crashes() {
-    crash_during_transactions(Protocol::V2);
+    crate::sim::crash_at_every_operation(|sim| three_transactions(sim, Protocol::V2));
 }
 
 #[test]
 fn the_text_protocol_is_atomic_wherever_the_broker_crashes() {
-    crash_during_transactions(Protocol::Text);
+    crate::sim::crash_at_every_operation(|sim| three_transactions(sim, Protocol::Text));
+}
+
+#[test]
+fn a_commit_is_atomic_wherever_the_disk_is_full() {
+    use crate::fs::fault::FaultKind::{NoSpace, NoSpaceAtSync};
+    for (protocol, kind) in [
+        (Protocol::V1, NoSpace),
+        (Protocol::V2, NoSpaceAtSync),
+        (Protocol::Text, NoSpace),
+    ] {
+        crate::sim::fail_at_every_operation(kind, 2, |sim| three_transactions(sim, protocol));
+    }
 }

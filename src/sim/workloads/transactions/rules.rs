@@ -402,7 +402,10 @@ fn waiting_readers_get_what_their_isolation_level_allows() {
         }
         s.sim.sleep(5).await;
         for (value, outcome) in [("gone", Abort), ("kept", Commit)] {
-            s.send(FIRST, value).await;
+            // More than one read skips.
+            for _ in 0..9 {
+                s.send(FIRST, value).await;
+            }
             s.end(outcome).await.unwrap();
         }
         for (reader, first) in &mut readers {
@@ -412,13 +415,18 @@ fn waiting_readers_get_what_their_isolation_level_allows() {
             }
             assert!(line.ends_with(*first), "{line}");
         }
-        assert_eq!(s.text.command("AT txn/0 0").await.unwrap()[0], 2);
+        assert_eq!(s.text.command("AT txn/0 0").await.unwrap()[0], 10);
+        assert_eq!(
+            s.text.command("READ txn/0 0 max=1").await,
+            Ok(vec![1, 11, 20])
+        );
+        s.text.read_line().await.unwrap();
         s.send(FIRST, "x").await;
         s.end(Abort).await.unwrap();
         s.sim.sleep(500).await;
         assert_eq!(
             committed(&mut s.text, "kept").await,
-            Some(6),
+            Some(22),
             "markers and aborted records count as consumed"
         );
     });
