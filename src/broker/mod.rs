@@ -174,7 +174,7 @@ impl<F: Fs> Broker<F> {
         let reply = Outcome::Reply;
         self.last_heard = now.mono;
         if is_change(request)
-            && let Err(error) = self.check_owner(now)
+            && let Err(error) = self.look_at_owner(now)
         {
             return reply(self.refusal(error));
         }

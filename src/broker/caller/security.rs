@@ -71,8 +71,9 @@ impl<F: Fs> Caller<'_, F> {
         let Some(first) = changes.first() else {
             return Ok(());
         };
+        let now = self.now();
         self.authorize_change(operation_of(first), Cluster)?
-            .set_policy(policy)?;
+            .set_policy(policy, now)?;
         let (peer, by) = (self.identity().peer(), self.identity().principal.name());
         for change in changes {
             match change {

@@ -102,7 +102,8 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Stores a policy, then puts it in force.
-    pub(super) fn set_policy(&mut self, mut policy: Policy) -> Result<(), RequestError> {
+    pub(super) fn set_policy(&mut self, mut policy: Policy, now: Now) -> Result<(), RequestError> {
+        self.look_at_owner(now)?;
         store::save(&mut policy, &self.data_dir)?;
         self.security.passwords.prune(&policy);
         if policy.quotas() != self.security.policy.quotas() {

@@ -24,6 +24,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<Response, ApiError> {
         check_own_name(name)?;
+        self.look_at_owner(now)?;
         self.complete_making(name, now);
         let (id, topic) = self.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;

@@ -85,7 +85,7 @@ impl<F: Fs> Broker<F> {
         overrides: &Overrides,
         now: Now,
     ) -> Result<TopicFile, ApiError> {
-        self.check_owner(now)?;
+        self.look_at_owner(now)?;
         self.check_served(name.as_bytes())?;
         self.check_limits(name, partitions, Growth::Topic)?;
         self.allow_settings(overrides)?;

@@ -39,7 +39,7 @@ impl<F: Fs> Broker<F> {
                 if let Some(max_ms) = self.in_force(None).max_age_ms() {
                     self.check_max_age(max_ms, payload, now)?;
                 }
-                self.check_owner(now)?;
+                self.look_at_owner(now)?;
                 ensure_spare(&self.data_dir)?;
                 let partitions = self.in_force(None).partitions();
                 let id = self.create(name, partitions, Overrides::default(), now)?;

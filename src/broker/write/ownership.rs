@@ -47,8 +47,9 @@ impl<F: Fs> Broker<F> {
         self.look_at_owner(now)
     }
 
+    /// As [`Self::check_owner`], but never from the last second's result. For changes that open files by path, which would reach a new owner's files.
     #[cold]
-    fn look_at_owner(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn look_at_owner(&mut self, now: Now) -> Result<(), ApiError> {
         self.ownership.due = now.mono.saturating_add(LOOK_INTERVAL);
         let root = self.settings.data_dir.display();
         if self.ownership.refusal.is_none()
