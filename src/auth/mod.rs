@@ -13,7 +13,7 @@ pub(crate) mod text;
 pub(crate) use acl::{ANONYMOUS, Acl, Permission, WILDCARD};
 pub(crate) use credential::{Credential, Mechanism, random_text, secrets_equal};
 pub(crate) use policy::{Change, Policy, Principal};
-pub(crate) use rights::{Named, Operation, Resource};
+pub(crate) use rights::{HIDDEN_TOPIC, Named, Operation, Resource};
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test may panic")]

@@ -10,7 +10,7 @@ use crate::api::{Code, ErrorCode, RequestError, ResourceType, counted, quoted};
 use super::acl::{ANONYMOUS, Acl, Acls, Permission, WILDCARD};
 use super::credential::{Credential, ITERATIONS, Mechanism};
 use super::quota::{QuotaKey, Quotas, Selector};
-use super::rights::{CLUSTER_NAME, Named, Operation, Resource};
+use super::rights::{CLUSTER_NAME, HIDDEN_TOPIC, Named, Operation, Resource};
 
 /// Users, ACLs and quotas together. Every change rewrites all of them.
 const ENTRIES_MAX: usize = 20_000;
@@ -184,6 +184,7 @@ impl Policy {
         resource: Resource<'_>,
     ) -> Option<&Acl> {
         let alternative = match (operation, resource) {
+            (_, Resource::Topic(name)) if name == HIDDEN_TOPIC.as_bytes() => return None,
             (Operation::Create, Resource::Topic(_)) => {
                 self.acls.deciding(peer, operation, Resource::Cluster)
             }

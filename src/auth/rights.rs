@@ -7,6 +7,9 @@ use crate::api::{ResourceType, quoted};
 /// The name of the cluster resource in Kafka's ACLs.
 pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 
+/// Replaces the name of a topic that a client identifies by id and may not describe. No ACL applies to it.
+pub(crate) const HIDDEN_TOPIC: &str = "(hidden)";
+
 /// An enum with a name in text and a code in Kafka's protocol.
 pub(crate) trait Named: Copy + PartialEq + 'static {
     const TABLE: &'static [(Self, &'static str, i8)];

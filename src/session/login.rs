@@ -1,6 +1,6 @@
 //! What logins, permissions and quotas do to a session in any protocol.
 
-use crate::api::{Request, RequestError, TailFrom};
+use crate::api::{Request, RequestError, TailFrom, word};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Principal, Resource};
 use crate::broker::{Caller, Gate, NeedsTls};
@@ -27,7 +27,9 @@ impl Reading {
             | Request::Fetch { target, .. }
             | Request::Tail(TailFrom::One(target, _)) => (target.topic, None),
             Request::Tail(TailFrom::All(topic, _)) => (topic, None),
-            Request::Consume(consume) => (consume.topic, Some(consume.group.into())),
+            Request::Consume(consume) => {
+                (consume.topic, word::unescape(consume.group).map(Into::into))
+            }
             _ => return None,
         };
         Some(Box::new(Self {

@@ -104,6 +104,9 @@ impl<F: Fs> Caller<'_, F> {
             }
             Request::Describe(topic) => self.authorize(Describe, Topic(topic)),
             Request::Create { topic, .. } => self.authorize_change(Create, Topic(topic)),
+            Request::Delete(_) if self.may(Delete, Cluster) => {
+                self.authorize_change(Delete, Cluster)
+            }
             Request::Delete(topic) | Request::Trim(Target { topic, .. }, _) => {
                 self.authorize_change(Delete, Topic(topic))
             }

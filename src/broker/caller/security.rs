@@ -89,6 +89,9 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Kafka's bit field of the operations that the caller may perform.
     pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
+        if !self.may(Describe, resource) {
+            return 0;
+        }
         let allowed = Operation::of(resource.kind())
             .iter()
             .filter(|&&operation| self.may(operation, resource));

@@ -5,6 +5,7 @@ use std::iter::from_fn;
 use crate::api::{
     ApiError, ConfigSource, Now, PartitionFigures, RequestError, Target, Times, TopicSummary,
 };
+use crate::auth::HIDDEN_TOPIC;
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use crate::auth::Resource::Topic;
 use crate::broker::{Broker, Settings};
@@ -138,12 +139,14 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// The name of the topic with this id, if the caller may know of it.
+    /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it.
     pub(crate) fn topic_name(&self, uuid: TopicUuid) -> Option<&str> {
-        let mut found = self.visible(
-            |broker| broker.topics.find_uuid(uuid),
-            |topic| Topic(topic.name.as_bytes()),
-        );
-        found.next().map(|topic| &*topic.name)
+        let name = &*self.general().topics.find_uuid(uuid)?.name;
+        Some(if self.sees(Topic(name.as_bytes())) {
+            name
+        } else {
+            HIDDEN_TOPIC
+        })
     }
 
     pub(crate) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {

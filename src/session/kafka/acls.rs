@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use crate::api::{Code, RequestError, counted, quoted};
-use crate::auth::{Acl, Change, Named, Policy};
+use crate::auth::{Acl, Change, Named, Policy, Resource};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::security::{
     AclCreation, AclCreationResult, AclDescription, AclFilterResult, AclResource,
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DeletedAcl,
     DescribeAclsRequest, DescribeAclsResponse,
 };
+use crate::protocol::wire::messages::topics::OPERATIONS_NOT_ASKED;
 
 use super::errors::{code_and_message, invalid_request};
 use super::{Context, Served};
@@ -156,6 +157,17 @@ pub(super) fn delete<F: Fs>(
         throttle_time_ms: 0,
         filter_results: results.collect(),
     })
+}
+
+impl<F: Fs> Context<'_, F> {
+    /// The value of an `authorized_operations` field.
+    pub(super) fn operations(&self, is_requested: bool, resource: Resource<'_>) -> i32 {
+        if is_requested {
+            self.caller.authorized_operations(resource)
+        } else {
+            OPERATIONS_NOT_ASKED
+        }
+    }
 }
 
 fn acls_of(policy: &Policy) -> Result<&[Acl], RequestError> {

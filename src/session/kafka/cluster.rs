@@ -126,6 +126,10 @@ impl Client {
         context.answer(&DescribeClusterResponse {
             cluster_id: &cluster_id,
             controller_id: NODE_ID,
+            cluster_authorized_operations: context.operations(
+                request.include_cluster_authorized_operations,
+                Resource::Cluster,
+            ),
             brokers: vec![DescribeClusterBroker {
                 broker_id: NODE_ID,
                 host: &self.address.host,

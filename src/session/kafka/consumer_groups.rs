@@ -4,6 +4,7 @@ use super::errors::code_of;
 use super::groups::{Hosts, state_name};
 use super::{Client, Context, Served, once};
 use crate::api::{Code, GroupDetails, Heartbeat, HeartbeatFault, PartitionSet, RequestError};
+use crate::auth::Resource;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::consumer_groups::{
     Assignment, ConsumerGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
@@ -110,6 +111,10 @@ pub(super) fn describe<F: Fs>(
         .map(|(group_id, result)| match result {
             Ok(details) => ConsumerGroup {
                 group_id,
+                authorized_operations: context.operations(
+                    request.include_authorized_operations,
+                    Resource::Group(group_id.as_bytes()),
+                ),
                 ..described(details, &hosts)
             },
             Err(error) => ConsumerGroup {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use slab::Slab;
 
 use crate::api::FetchPart;
-use crate::auth::{Operation, Resource};
+use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::FetchRequest;
@@ -149,13 +149,16 @@ impl TopicCheck {
         {
             return *result;
         }
-        let result =
-            if entry.topic_id != NO_ID && caller.topic_name(entry.topic_id) != Some(&**name) {
-                Err(ErrorCode::UNKNOWN_TOPIC_ID)
-            } else {
-                let allowed = caller.check(Operation::Read, Resource::Topic(name.as_bytes()));
-                allowed.map_err(|error| code_of(&error))
-            };
+        let current = match entry.topic_id {
+            NO_ID => Some(&**name),
+            id => caller.topic_name(id),
+        };
+        let result = match current {
+            Some(current) if current == &**name || current == HIDDEN_TOPIC => caller
+                .check(Operation::Read, Resource::Topic(current.as_bytes()))
+                .map_err(|error| code_of(&error)),
+            _ => Err(ErrorCode::UNKNOWN_TOPIC_ID),
+        };
         self.0 = Some((Rc::clone(name), result));
         result
     }

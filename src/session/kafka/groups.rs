@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use crate::api::{
     GroupDescription, GroupKind, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
 };
+use crate::auth::Resource;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::groups::{
@@ -185,7 +186,14 @@ pub(super) fn describe_groups<F: Fs>(
     );
     let groups = groups.into_iter().zip(&found);
     let groups = groups.map(|(group_id, group)| match group {
-        Ok(group) => described(group_id, group, &hosts, version),
+        Ok(group) => DescribedGroup {
+            authorized_operations: context.operations(
+                request.include_authorized_operations
+                    && (version < 6 || group.state != GroupState::Dead),
+                Resource::Group(group_id.as_bytes()),
+            ),
+            ..described(group_id, group, &hosts, version)
+        },
         Err(error) => DescribedGroup {
             group_id,
             error_code: code_of(error),

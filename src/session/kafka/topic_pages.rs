@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::auth::Resource;
 use crate::broker::{Caller, is_internal};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::admin::{
@@ -81,7 +82,8 @@ fn page<'a, F: Fs>(
                 topic_id: uuid_of(caller, name),
                 is_internal: is_internal(name),
                 partitions: (first..end).map(partition).collect(),
-                ..Default::default()
+                topic_authorized_operations: caller
+                    .authorized_operations(Resource::Topic(name.as_bytes())),
             });
         }
         if room == 0 || end < count {
