@@ -41,7 +41,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("storage", &["api", "entropy", "format", "fs", "record"]),
     ("broker", &["api", "auth", "clock", "format", "fs", "murmur2", "record", "storage"]),
     ("protocol", &["api", "format", "json", "outbox", "record", "text"]),
-    ("dump", &["api", "format", "fs", "json", "record", "storage"]),
+    ("dump", &["api", "auth", "format", "fs", "json", "record", "storage"]),
     ("compat", &["api", "broker", "format", "fs", "storage"]),
     ("config", &["broker", "storage"]),
     ("session", &["addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),

@@ -10,10 +10,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
+use crate::auth::Policy;
 use crate::fs::{DirEntry, Fs};
 use crate::storage::data_dir::{
-    FORMAT_3, Found, Offsets, PropertiesFault, TopicFault, TopicFile, is_topic_name, may_have_gaps,
-    parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint, read_text,
+    FORMAT_3, Found, Offsets, PropertiesFault, SECURITY, TopicFault, TopicFile, is_topic_name,
+    may_have_gaps, parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint,
+    read_text, security,
 };
 use crate::storage::names::{FileKind, file_kind};
 
@@ -152,6 +154,7 @@ impl<'c, F: Fs> Check<'c, F> {
 
     fn files(&mut self) -> Result<(), Error> {
         self.properties()?;
+        self.security()?;
         self.checkpoints()?;
         self.topics()?;
         for (topic, partition) in self.directories()? {
@@ -173,6 +176,17 @@ impl<'c, F: Fs> Check<'c, F> {
             file: file.to_owned(),
             what,
         })
+    }
+
+    fn security(&mut self) -> Result<(), Error> {
+        // Only the directory's owner can read the file.
+        let Ok((text, is_marked)) = security::read(self.fs, self.root) else {
+            return Ok(());
+        };
+        match Policy::from_stored(text.as_deref(), is_marked) {
+            Ok(_) => Ok(()),
+            Err(reason) => self.found(None, SECURITY, What::File(reason)),
+        }
     }
 
     fn properties(&mut self) -> Result<(), Error> {
