@@ -90,6 +90,10 @@ mod tls;
 #[cfg(target_os = "linux")]
 mod work;
 
+#[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
+pub use auth::fuzz::fuzz_security;
+
 /// The examples of docs/client.md, run with those of the code.
 #[cfg(doctest)]
 #[doc = include_str!("../docs/client.md")]

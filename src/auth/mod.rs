@@ -4,6 +4,7 @@
 
 mod acl;
 mod credential;
+pub(crate) mod fuzz;
 mod policy;
 pub(crate) mod quota;
 mod rights;

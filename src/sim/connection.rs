@@ -173,7 +173,18 @@ impl Connection {
 
     /// An HTTP request with a JSON response.
     pub(super) async fn get(&mut self, path: &str) -> Result<serde_json::Value> {
-        self.send_line(&format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r"));
+        self.get_with(path, "").await
+    }
+
+    /// The same with more header lines.
+    pub(super) async fn get_with(
+        &mut self,
+        path: &str,
+        headers: &str,
+    ) -> Result<serde_json::Value> {
+        self.send_line(&format!(
+            "GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r"
+        ));
         let header = self
             .read(|input| memchr::memmem::find(input, b"\r\n\r\n").map(|at| at + 4))
             .await?;

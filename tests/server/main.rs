@@ -22,3 +22,4 @@ mod process;
 mod sockets;
 mod tails;
 mod tls;
+mod users;

@@ -105,7 +105,7 @@ macro_rules! apis {
         #[cfg(test)]
         impl<'a> Request<'a> {
             /// A request with the values that tests count up.
-            pub(super) fn sample(key: i16, samples: &mut super::tests::Samples) -> Self {
+            pub(crate) fn sample(key: i16, samples: &mut super::tests::Samples) -> Self {
                 match key {
                     $( $key => Self::$name(super::tests::Sample::sample(samples)), )*
                     _ => panic!("{key}"),
@@ -117,6 +117,14 @@ macro_rules! apis {
                 use super::tests::Sample;
                 match key {
                     $( $key => super::encode(&$module::$response::sample(samples), call, out), )*
+                    _ => panic!("{key}"),
+                }
+            }
+
+            /// Decodes a response and prints it.
+            pub(crate) fn debug_response(key: i16, frame: &[u8], call: super::Call) -> String {
+                match key {
+                    $( $key => format!("{:?}", super::client::decode_response::<$module::$response>(frame, call).expect("a response")), )*
                     _ => panic!("{key}"),
                 }
             }

@@ -180,4 +180,4 @@ fn write_frame(version: i16, out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'
     clippy::indexing_slicing,
     reason = "a test may panic"
 )]
-pub(super) mod tests;
+pub(crate) mod tests;

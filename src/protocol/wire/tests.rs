@@ -23,6 +23,8 @@ pub(crate) struct Samples {
     /// Whether nothing is null, and arrays have two elements and not one.
     pub(crate) is_full: bool,
     last: u16,
+    /// If set, every string; numbers then do not count up, and arrays have one element.
+    uniform: Option<&'static str>,
     /// Records of a response.
     records: Vec<String>,
 }
@@ -33,17 +35,27 @@ impl Samples {
             version,
             is_full,
             last: 0,
+            uniform: None,
             records: Vec::new(),
         }
     }
 
+    pub(crate) fn uniform(version: i16, is_full: bool, text: &'static str, number: u16) -> Self {
+        Self {
+            last: number,
+            uniform: Some(text),
+            ..Self::new(version, is_full)
+        }
+    }
+
     fn next(&mut self) -> u16 {
-        self.last += 1;
+        self.last += u16::from(self.uniform.is_none());
         self.last
     }
 
     fn text(&mut self) -> &'static str {
-        Box::leak(format!("s{}", self.next()).into_boxed_str())
+        self.uniform
+            .unwrap_or_else(|| Box::leak(format!("s{}", self.next()).into_boxed_str()))
     }
 }
 
@@ -80,7 +92,7 @@ samples! {
     bool: samples => samples.next() % 2 == 1;
     &str: samples => samples.text();
     &[u8]: samples => samples.text().as_bytes();
-    Uuid: samples => u128::from(samples.next()).to_be_bytes();
+    Uuid: samples => if samples.uniform.is_some() { [0; 16] } else { u128::from(samples.next()).to_be_bytes() };
     ErrorCode: samples => ErrorCode(samples.next().cast_signed());
     Records<'_>: samples => {
         let text = samples.text();
@@ -112,7 +124,11 @@ impl<T: Sample> Sample for Option<T> {
 
 impl<T: Sample> Sample for Vec<T> {
     fn sample(samples: &mut Samples) -> Self {
-        let count = if samples.is_full { 2 } else { 1 };
+        let count = if samples.is_full && samples.uniform.is_none() {
+            2
+        } else {
+            1
+        };
         (0..count).map(|_| T::sample(samples)).collect()
     }
 

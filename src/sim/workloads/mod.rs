@@ -2,6 +2,7 @@
 
 mod counter;
 mod defaults;
+mod security;
 mod topics;
 mod transactions;
 

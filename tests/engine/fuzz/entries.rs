@@ -25,7 +25,8 @@ use crate::world::{
 pub(crate) type Entry = fn(&[u8]);
 
 /// All of them, by name.
-pub(crate) const ENTRIES: [(&str, Entry); 7] = [
+pub(crate) const ENTRIES: [(&str, Entry); 8] = [
+    ("security", mini_broker::fuzz_security),
     ("session", session),
     ("record", record),
     ("index", index),

@@ -77,6 +77,13 @@ pub(crate) fn input(entry: &str, random: &mut fastrand::Rng) -> Vec<u8> {
             bytes.push(random.u8(..));
             bytes.extend_from_slice(random.choice(&TEXTS).unwrap_or(&&b""[..]));
         }
+        "security" => bytes.extend(
+            random
+                .choice(SECURITY)
+                .unwrap_or_default()
+                .replace("KEY", &format!("{:A>44}", "="))
+                .bytes(),
+        ),
         "kafka" => bytes = kafka(random),
         _ => bytes.extend((0..6 * random.usize(1..6)).map(|_| random.u8(..))),
     }
@@ -161,3 +168,13 @@ fn damage(bytes: &mut Vec<u8>, random: &mut fastrand::Rng) {
         _ => bytes[at] ^= 1 << random.u8(..8),
     }
 }
+
+/// Entries of the security file, and SASL exchanges.
+const SECURITY: [&str; 6] = [
+    "admin ann\ncredential ann SCRAM-SHA-256 4096 KEY KEY KEY\nuser b=20b\nremove-user b=20b",
+    "acl deny User:* all topic prefix a=3D ::1\nquota name:a default producer_byte_rate 7",
+    "mini-broker security 1\nsecret s\ncrc32c 00000000\n",
+    "ann\0ann\0password",
+    "n,,n=ann,r=C\nc=biws,r=CS,p=KEY",
+    "r=CS,s=KEY,i=4096",
+];

@@ -98,3 +98,8 @@ fn a_kafka_request_takes_memory_by_its_length() {
 fn any_damage_to_a_directory_gives_no_record_that_was_not_written() {
     run("directory");
 }
+
+#[test]
+fn any_security_file_or_sasl_message_is_read_or_refused() {
+    run("security");
+}

@@ -1,0 +1,340 @@
+//! Every Kafka API, verb and HTTP path: without a login, without permissions, and in a lost data directory. Nothing changes and no name leaks.
+//!
+//! Requests use the name `named`, which is a topic, a group and a transactional id, or `ghost`, which is nothing. Other names contain `secret`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::{PASSWORD, basic, scenario};
+use crate::fs::{File, Fs, OpenMode, read_file};
+use crate::protocol::line::extension::all_verbs;
+use crate::protocol::wire::tests::Samples;
+use crate::protocol::wire::{APIS, Api, Call, ErrorCode, Request};
+use crate::sim::batch::{self, Message};
+use crate::sim::connection::{Connection, Error};
+use crate::sim::world::Sim;
+
+/// What a user without permissions finds in the response, by API.
+const KAFKA: &[(&str, &str)] = &[
+    (
+        "TOPIC_AUTHORIZATION_FAILED",
+        "Produce Fetch ListOffsets Metadata CreateTopics DeleteTopics DeleteRecords OffsetForLeaderEpoch CreatePartitions \
+         DescribeConfigs AlterConfigs IncrementalAlterConfigs DescribeProducers DescribeTopicPartitions",
+    ),
+    (
+        "GROUP_AUTHORIZATION_FAILED",
+        "OffsetCommit OffsetFetch OffsetDelete FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups DeleteGroups \
+         ConsumerGroupHeartbeat ConsumerGroupDescribe",
+    ),
+    (
+        "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
+        "InitProducerId AddPartitionsToTxn AddOffsetsToTxn EndTxn TxnOffsetCommit DescribeTransactions",
+    ),
+    (
+        "CLUSTER_AUTHORIZATION_FAILED",
+        "DescribeAcls CreateAcls DeleteAcls DescribeLogDirs ElectLeaders ListPartitionReassignments DescribeQuorum ListConfigResources \
+         DescribeClientQuotas AlterClientQuotas DescribeUserScramCredentials AlterUserScramCredentials",
+    ),
+    ("ILLEGAL_SASL_STATE", "SaslHandshake SaslAuthenticate"),
+    (
+        "error_code: NONE",
+        "ApiVersions DescribeCluster ListGroups ListTransactions",
+    ),
+];
+
+/// Served without a login.
+const PUBLIC: &str = "public";
+const ANY_USER: &str = "any user";
+
+/// The permission that is checked first, by text request or HTTP path.
+#[rustfmt::skip]
+const REQUESTS: &[(&str, &[&str])] = &[
+    (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "/health"]),
+    (ANY_USER, &["TOPICS", "GROUPS", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
+    (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/none"]),
+    ("write on topic", &["PUT named x", "PRODUCE named -1 1\nx", "BATCH named 1 8\n\0\0\0\0\0\0\0\0"]),
+    ("read on topic", &["READ named 0", "FETCH named 0", "TAIL named", "TAIL named/*", "EXPLAIN named 0"]),
+    ("read on topic", &[
+        "/api/topics/named/records",
+        "/api/topics/named/partitions/0/index",
+        "/api/topics/named/partitions/0/lookup?offset=0",
+        "/api/topics/named/partitions/0/records/0/key",
+        "/api/topics/named/partitions/0/records/0/value",
+        "/api/topics/named/partitions/0/records/0/headers",
+    ]),
+    ("describe on topic", &["OFFSETS named", "AT named 0", "SEGMENTS named", "DESCRIBE named"]),
+    ("describe on topic", &["/api/topics/named", "/api/topics/named/partitions/0"]),
+    ("create on topic", &["CREATE named"]),
+    ("delete on topic", &["TRIM named 1", "DELETE named"]),
+    ("alter on topic", &["PARTITIONS named 2"]),
+    ("alter-configs on topic", &["ALTER named retention.ms=1"]),
+    ("read on group", &["CONSUME named named", "COMMIT named named 0"]),
+    ("describe on group", &["COMMITTED named named", "/api/groups/named"]),
+    ("delete on group", &["FORGET named"]),
+    ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
+    ("describe on cluster", &["STATS", "SECURITY", "/metrics"]),
+    ("alter on cluster", &["SECURITY user named"]),
+    ("alter-configs on cluster", &["SECURITY quota default - producer_byte_rate 1"]),
+];
+
+fn requests() -> impl Iterator<Item = (&'static str, &'static str)> {
+    REQUESTS
+        .iter()
+        .flat_map(|(needs, requests)| requests.iter().map(|request| (*needs, *request)))
+}
+
+async fn populate(root: &mut Connection) {
+    for line in [
+        "PUT named secret",
+        "PUT secret x",
+        "COMMIT named named 1",
+        "COMMIT named secret 1",
+        "COMMIT secret named 1",
+        "SECURITY user secret",
+        "TXN BEGIN id=named",
+        "TXN COMMIT",
+        "TXN BEGIN id=secret",
+        "PUT secret y",
+        "TXN COMMIT",
+        "SYNC",
+    ] {
+        root.must(line).await;
+    }
+    // Lets checkpoints be written.
+    root.sim.sleep(120_000).await;
+}
+
+/// All files, and what an admin sees.
+async fn state(root: &mut Connection) -> BTreeMap<PathBuf, Vec<u8>> {
+    let mut state = BTreeMap::new();
+    for line in [
+        "TOPICS",
+        "GROUPS",
+        "DESCRIBE named",
+        "COMMITTED named named",
+        "TXN LIST",
+        "SECURITY",
+    ] {
+        state.insert(
+            line.into(),
+            root.listing(line).await.unwrap().concat().into_bytes(),
+        );
+    }
+    let (files, mut directories) = (
+        root.sim.disk.borrow().files.clone(),
+        vec![PathBuf::from("/data")],
+    );
+    while let Some(directory) = directories.pop() {
+        for entry in files.read_dir(&directory).unwrap() {
+            let path = directory.join(entry.name);
+            if entry.is_dir {
+                directories.push(path);
+            } else {
+                state.insert(path.clone(), read_file(&files, &path, 1 << 30).unwrap());
+            }
+        }
+    }
+    state
+}
+
+async fn assert_unchanged(before: &BTreeMap<PathBuf, Vec<u8>>, root: &mut Connection) {
+    let after = state(root).await;
+    let changed: Vec<_> = before
+        .keys()
+        .chain(after.keys())
+        .filter(|key| before.get(*key) != after.get(*key))
+        .collect();
+    assert!(changed.is_empty(), "{changed:?}");
+}
+
+/// The response to a text request or HTTP path, on a connection of its own.
+async fn exchange(sim: &Sim, user: Option<&str>, request: &str) -> String {
+    let mut client = sim.connect("client").await;
+    if request.starts_with('/') {
+        client.send_line(&format!(
+            "GET {request} HTTP/1.0\r\n{}\r",
+            user.map_or_else(String::new, |user| basic(user, PASSWORD))
+        ));
+    } else {
+        if let Some(user) = user {
+            client.auth(user, PASSWORD).await.unwrap();
+        }
+        client.send_line(&format!("{request}\nQUIT"));
+    }
+    client.rest().await
+}
+
+/// The responses to requests whose strings are all `name` and whose numbers are all 0, 1 or 2, with and without their nullable fields.
+async fn call_variants(
+    mut client: Connection,
+    api: &Api,
+    version: i16,
+    name: &'static str,
+) -> String {
+    let call = Call {
+        version,
+        correlation_id: 0,
+    };
+    let variants = [1, 2, 0]
+        .into_iter()
+        .flat_map(|number| [(number, false), (number, true)]);
+    let (mut bytes, mut responses) = (Vec::new(), String::new());
+    for (number, is_full) in variants.clone() {
+        Request::sample(
+            api.key,
+            &mut Samples::uniform(version, is_full, name, number),
+        )
+        .encode(call, None, &mut bytes);
+    }
+    client.send(&bytes);
+    for _ in variants {
+        let Ok(size) = client.read_bytes(4).await else {
+            break;
+        };
+        let frame = client
+            .read_bytes(u32::from_be_bytes(size.try_into().unwrap()) as usize)
+            .await
+            .unwrap();
+        responses += &Request::debug_response(api.key, &frame, call);
+    }
+    responses
+}
+
+#[test]
+fn every_verb_and_path_has_a_row() {
+    for verb in all_verbs() {
+        assert!(
+            requests().any(|(_, request)| request.split(' ').next() == Some(verb.name)),
+            "{}",
+            verb.name
+        );
+    }
+    // The router matches path segments against byte string literals.
+    for literal in include_str!("../../../session/http/mod.rs")
+        .split("b\"")
+        .skip(1)
+    {
+        let segment = literal.split('"').next().unwrap();
+        assert!(
+            requests().any(|(_, request)| request.split(['/', '?']).any(|part| part == segment)),
+            "{segment}"
+        );
+    }
+}
+
+#[test]
+fn text_and_http_need_a_login_and_a_permission() {
+    scenario(async |sim, mut root| {
+        populate(&mut root).await;
+        let before = state(&mut root).await;
+        for (needs, request) in requests() {
+            for request in [request, &request.replace("named", "ghost")] {
+                let anonymous = exchange(&sim, None, request).await;
+                assert_eq!(
+                    anonymous.contains("AUTH_REQUIRED"),
+                    needs != PUBLIC,
+                    "{request}: {anonymous}"
+                );
+                let user = exchange(&sim, Some("ann"), request).await;
+                let is_refused = !matches!(needs, PUBLIC | ANY_USER);
+                assert_eq!(
+                    user.contains("NOT_AUTHORIZED"),
+                    is_refused,
+                    "{request}: {user}"
+                );
+                assert!(
+                    !is_refused || user.contains(&format!("ann needs {needs}")),
+                    "{request}: {user}"
+                );
+                assert!(!(anonymous + &user).contains("secret"), "{request}");
+            }
+        }
+        assert_unchanged(&before, &mut root).await;
+    });
+}
+
+#[test]
+fn every_kafka_api_needs_a_login_and_a_permission() {
+    scenario(async |sim, mut root| {
+        populate(&mut root).await;
+        let before = state(&mut root).await;
+        let mut wrong = Vec::new();
+        for api in APIS {
+            let row = KAFKA
+                .iter()
+                .find(|(_, names)| names.split(' ').any(|name| name == api.name));
+            let expected = row.map_or("a row in KAFKA", |(expected, _)| expected);
+            for version in api.served_from..=*api.advertised.end() {
+                let anonymous =
+                    call_variants(sim.connect("anonymous").await, api, version, "named").await;
+                assert_eq!(
+                    anonymous.is_empty(),
+                    api.name != "ApiVersions" && !api.name.starts_with("Sasl"),
+                    "{anonymous}"
+                );
+                let named = call_variants(sim.kafka_user("ann").await, api, version, "named").await;
+                let ghost = call_variants(sim.kafka_user("ann").await, api, version, "ghost").await;
+                if !named.contains(expected)
+                    || named.contains("secret")
+                    || named != ghost.replace("ghost", "named")
+                {
+                    wrong.push(format!(
+                        "{} v{version} lacks {expected} or leaks: {named}",
+                        api.name
+                    ));
+                    break;
+                }
+            }
+        }
+        assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+        assert_unchanged(&before, &mut root).await;
+    });
+}
+
+#[test]
+fn no_request_changes_a_directory_that_another_broker_has_taken() {
+    scenario(async |sim, mut root| {
+        populate(&mut root).await;
+        let mut producer = sim.kafka_user("root").await;
+        // The broker has just checked the directory, so its periodic check is not due.
+        root.must("ALTER secret retention.ms=-1").await;
+        let lock = sim
+            .disk
+            .borrow()
+            .files
+            .open(Path::new("/data/LOCK"), OpenMode::Write)
+            .unwrap();
+        lock.write_all_at(b"process 2", 0).unwrap();
+        let before = state(&mut root).await;
+        // The first batch would rewrite the topic's file.
+        producer.send_produce(
+            "named",
+            0,
+            &batch::encode(
+                &sim,
+                &[Message {
+                    key: None,
+                    value: None,
+                }],
+            ),
+        );
+        assert_eq!(
+            producer.read_produce().await,
+            Err(Error::Kafka(ErrorCode::KAFKA_STORAGE_ERROR))
+        );
+        for name in ["named", "ghost"] {
+            // FETCH only reads, and its response is not text.
+            for (_, request) in requests().filter(|(_, request)| !request.starts_with("FETCH")) {
+                exchange(&sim, Some("root"), &request.replace("named", name)).await;
+            }
+            // Readers may still join groups.
+            for api in APIS
+                .iter()
+                .filter(|api| !matches!(api.name, "JoinGroup" | "ConsumerGroupHeartbeat"))
+            {
+                call_variants(sim.kafka_user("root").await, api, api.served_from, name).await;
+            }
+        }
+        assert_unchanged(&before, &mut root).await;
+    });
+}
