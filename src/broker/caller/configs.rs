@@ -44,8 +44,9 @@ impl<F: Fs> Caller<'_, F> {
             .view(AlterConfigs, Cluster)?
             .altered_defaults(level, changes)?;
         if !validate_only {
-            self.authorize_change(AlterConfigs, Cluster)?
-                .set_defaults(defaults, now)?;
+            let broker = self.authorize_change(AlterConfigs, Cluster)?;
+            broker.look_at_owner(now)?;
+            broker.set_defaults(defaults, now)?;
         }
         Ok(())
     }

@@ -145,3 +145,7 @@ impl<F: Fs> Broker<F> {
         deadlines.into_iter().flatten().min()
     }
 }
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests;

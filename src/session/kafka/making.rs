@@ -72,7 +72,13 @@ impl Client {
         let topics = unique(&request.topics, |topic| topic.name).into_iter();
         let wanted = topics.map(|(topic, once)| Wanted {
             name: topic.name.into(),
-            growth: once.and_then(|()| new_topic(topic, context.shared)),
+            growth: once.and_then(|()| {
+                let allowed = context
+                    .caller
+                    .check(Operation::Create, Resource::Topic(topic.name.as_bytes()));
+                allowed.map_err(|error| super::errors::refused(&error))?;
+                new_topic(topic, context.shared)
+            }),
         });
         let making = Making {
             call: context.call,

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::api::{Request as Ask, RequestError, Response as Answer};
-use crate::auth::{Operation, Resource};
+use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::{Caller, is_internal};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::{
@@ -35,7 +35,7 @@ impl Client {
     ) -> Served {
         self.name_in_log(context);
         let asked = request.topics.as_deref().unwrap_or_default();
-        let mut unknown_ids = Vec::new();
+        let mut refused_ids = Vec::new();
         let mut found: Vec<Found> = Vec::new();
         if request.topics.is_none() {
             found = context
@@ -56,31 +56,25 @@ impl Client {
                 id => context.caller.topic_name(id),
             };
             match name.map(str::to_owned) {
+                Some(name) if topic.topic_id != NO_ID && name == HIDDEN_TOPIC => {
+                    refused_ids.push((topic.topic_id, ErrorCode::TOPIC_AUTHORIZATION_FAILED));
+                }
                 Some(name) => {
                     let may_create = request.allow_auto_topic_creation;
                     let partitions = find_or_create(&name, may_create, context);
                     found.push((name, partitions));
                 }
-                None => unknown_ids.push(topic.topic_id),
+                None => refused_ids.push((topic.topic_id, ErrorCode::UNKNOWN_TOPIC_ID)),
             }
         }
-        let mut topics: Vec<MetadataTopicResult<'_>> = Vec::with_capacity(found.len());
-        for (name, partitions) in &found {
-            let count = partitions.unwrap_or(0).cast_signed();
-            topics.push(MetadataTopicResult {
-                error_code: partitions.err().unwrap_or(ErrorCode::NONE),
-                name: Some(name),
-                topic_id: uuid_of(&context.caller, name),
-                is_internal: is_internal(name),
-                partitions: describe_partitions(
-                    count,
-                    &context.caller.offline_partitions(name.as_bytes()),
-                ),
-                ..MetadataTopicResult::default()
-            });
-        }
-        topics.extend(unknown_ids.into_iter().map(|topic_id| MetadataTopicResult {
-            error_code: ErrorCode::UNKNOWN_TOPIC_ID,
+        let with_operations = request.include_topic_authorized_operations;
+        let mut topics: Vec<_> = found
+            .iter()
+            .map(|topic| describe_topic(topic, with_operations, context))
+            .collect();
+        let refused_ids = refused_ids.into_iter();
+        topics.extend(refused_ids.map(|(topic_id, code)| MetadataTopicResult {
+            error_code: code,
             topic_id,
             ..MetadataTopicResult::default()
         }));
@@ -94,6 +88,10 @@ impl Client {
             }],
             cluster_id: Some(&cluster_id),
             controller_id: NODE_ID,
+            cluster_authorized_operations: context.operations(
+                request.include_cluster_authorized_operations,
+                Resource::Cluster,
+            ),
             topics,
             ..MetadataResponse::default()
         })
@@ -109,6 +107,27 @@ impl Client {
         if context.shared.is_news(&words) {
             log::info!("{words}; --advertise sets another");
         }
+    }
+}
+
+fn describe_topic<'a, F: Fs>(
+    (name, partitions): &'a Found,
+    with_operations: bool,
+    context: &Context<'_, F>,
+) -> MetadataTopicResult<'a> {
+    MetadataTopicResult {
+        error_code: partitions.err().unwrap_or(ErrorCode::NONE),
+        name: Some(name),
+        topic_id: uuid_of(&context.caller, name),
+        is_internal: is_internal(name),
+        partitions: describe_partitions(
+            partitions.unwrap_or(0).cast_signed(),
+            &context.caller.offline_partitions(name.as_bytes()),
+        ),
+        topic_authorized_operations: context.operations(
+            with_operations && *partitions != Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            Resource::Topic(name.as_bytes()),
+        ),
     }
 }
 
@@ -128,7 +147,10 @@ pub(super) fn delete_topics<F: Fs>(
     let responses = results.iter().map(|(topic, name, result)| {
         let error = result.as_ref().err();
         DeletableTopicResult {
-            name: name.as_deref(),
+            name: name
+                .as_deref()
+                .filter(|name| *name != HIDDEN_TOPIC)
+                .or(topic.name),
             topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
             error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
             error_message: error.map(|(_, message)| message.as_str()),

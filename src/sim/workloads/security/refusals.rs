@@ -32,9 +32,10 @@ const KAFKA: &[(&str, &str)] = &[
     ),
     (
         "CLUSTER_AUTHORIZATION_FAILED",
-        "DescribeAcls CreateAcls DeleteAcls DescribeLogDirs ElectLeaders ListPartitionReassignments DescribeQuorum ListConfigResources \
+        "DescribeAcls CreateAcls DeleteAcls ElectLeaders ListPartitionReassignments DescribeQuorum ListConfigResources \
          DescribeClientQuotas AlterClientQuotas DescribeUserScramCredentials AlterUserScramCredentials",
     ),
+    ("results: []", "DescribeLogDirs"),
     ("ILLEGAL_SASL_STATE", "SaslHandshake SaslAuthenticate"),
     (
         "error_code: NONE",
@@ -200,6 +201,14 @@ async fn call_variants(
     responses
 }
 
+/// Fetch session ids differ between connections.
+fn comparable(responses: &str) -> Vec<&str> {
+    responses
+        .split(", ")
+        .filter(|field| !field.starts_with("session_id"))
+        .collect()
+}
+
 #[test]
 fn every_verb_and_path_has_a_row() {
     for verb in all_verbs() {
@@ -276,7 +285,7 @@ fn every_kafka_api_needs_a_login_and_a_permission() {
                 let ghost = call_variants(sim.kafka_user("ann").await, api, version, "ghost").await;
                 if !named.contains(expected)
                     || named.contains("secret")
-                    || named != ghost.replace("ghost", "named")
+                    || comparable(&named) != comparable(&ghost.replace("ghost", "named"))
                 {
                     wrong.push(format!(
                         "{} v{version} lacks {expected} or leaks: {named}",
