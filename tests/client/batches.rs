@@ -348,10 +348,16 @@ fn a_consumer_begins_inside_a_batch_and_reads_every_codec() {
     }
 }
 
-/// The broker stores a compressed batch as it is, so what no codec can read is seen by its readers.
 #[test]
-fn a_batch_that_cannot_be_unpacked_is_told_and_reading_goes_on_behind_it() {
-    let broker = start(1, &[("retention.ms", "-1")]);
+fn an_undecodable_batch_is_refused_on_arrival_and_skipped_on_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || Broker::builder().directory(dir.path()).start().unwrap();
+    let broker = start();
+    let configs = [("record.version", "3"), ("retention.ms", "-1")];
+    Admin::connect(broker.addr())
+        .unwrap()
+        .create("t", Some(1), &configs)
+        .unwrap();
     append(&broker, Codec::None, 0, 2);
     let mut bytes = batch(Codec::None, 2, 2, 5);
     // It says that it is compressed with gzip, and its checksum is right.
@@ -359,8 +365,17 @@ fn a_batch_that_cannot_be_unpacked_is_told_and_reading_goes_on_behind_it() {
     let crc = crc32c::crc32c(&bytes[21..]);
     bytes[17..21].copy_from_slice(&crc.to_be_bytes());
     let line = format!("BATCH t/0 2 {} version=3", bytes.len());
-    assert_eq!(ask(&broker, &line, &bytes).0, "OK 0 2 3");
+    let (response, _) = ask(&broker, &line, &bytes);
+    assert!(response.starts_with("ERR INVALID_RECORD"), "{response}");
+    append(&broker, Codec::None, 2, 2);
     append(&broker, Codec::None, 4, 2);
+    broker.stop().unwrap();
+    // 0.2.0 stored it. All three batches have the same length.
+    let path = dir.path().join("t-0/00000000000000000000.log");
+    let mut log = std::fs::read(&path).unwrap();
+    log[bytes.len() + 17..2 * bytes.len()].copy_from_slice(&bytes[17..]);
+    std::fs::write(path, log).unwrap();
+    let broker = start();
     let mut consumer = Consumer::connect(broker.addr()).unwrap();
     consumer.assign("t", &[0], OffsetSpec::Earliest).unwrap();
     let (mut found, mut skips) = (Vec::new(), Vec::new());
