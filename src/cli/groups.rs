@@ -6,8 +6,8 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use crate::api::{ErrorCode, OffsetSpec, TimeSpec};
-use crate::client::{Admin, Committed};
+use crate::api::{ErrorCode, OffsetSpec, TimeSpec, quoted};
+use crate::client::{Admin, Committed, PartitionOffsets};
 
 use super::failure::failure;
 use super::online::{self, Cell, Connect, Rows};
@@ -24,16 +24,20 @@ pub struct Args {
 
 const EXAMPLES: &str = "\
 Examples:
-  mini-broker groups list
+  mini-broker groups list --long
   mini-broker groups describe billing
   mini-broker groups reset billing --topic orders --to-earliest --dry-run
   mini-broker groups reset billing --topic orders --to-time 2026-01-31T00:00:00Z
+  mini-broker groups reset billing --all-topics --shift-by -100
   mini-broker groups delete billing --if-exists";
 
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Print a line for each group: name, members, topics
     List {
+        /// Also print type, state and total lag
+        #[arg(short, long)]
+        long: bool,
         /// Print JSON, one object per line
         #[arg(long)]
         json: bool,
@@ -43,7 +47,6 @@ enum Action {
     /// Print a line for each partition: topic, partition, committed offset, latest, lag, owner
     Describe {
         /// Name of the group
-        #[arg(value_parser = online::group)]
         group: String,
         /// Only this topic
         #[arg(long, value_parser = online::topic)]
@@ -63,7 +66,7 @@ enum Action {
 #[derive(Debug, clap::Args)]
 struct Delete {
     /// Group names
-    #[arg(required = true, value_name = "GROUP", value_parser = online::group)]
+    #[arg(required = true, value_name = "GROUP")]
     groups: Vec<String>,
     /// Succeed if a group does not exist
     #[arg(long)]
@@ -88,13 +91,20 @@ impl Delete {
 }
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 struct Reset {
     /// Name of the group
-    #[arg(value_parser = online::group)]
     group: String,
     /// The topic, or one of its partitions
-    #[arg(long, value_name = "TOPIC[/PARTITION]")]
-    topic: String,
+    #[arg(
+        long,
+        value_name = "TOPIC[/PARTITION]",
+        required_unless_present = "all_topics"
+    )]
+    topic: Option<String>,
+    /// Every topic in which the group has committed offsets or consumers
+    #[arg(long, conflicts_with = "topic")]
+    all_topics: bool,
     #[command(flatten)]
     to: To,
     /// Print the result, but change nothing
@@ -125,6 +135,9 @@ struct To {
     /// Move to the first record at or after a time: milliseconds, RFC 3339, or `-<n>s|m|h|d`
     #[arg(long = "to-time", value_name = "TIME", value_parser = online::time, allow_hyphen_values = true)]
     time: Option<TimeSpec>,
+    /// Move by this many offsets, back if negative; stops at the ends of the log
+    #[arg(long = "shift-by", value_name = "N", allow_negative_numbers = true)]
+    shift: Option<i64>,
 }
 
 impl To {
@@ -145,7 +158,12 @@ impl To {
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     match &args.action {
-        Action::List { json, connect } => list(&mut connect.admin()?, *json)?,
+        Action::List {
+            long: true,
+            json,
+            connect,
+        } => list_long(&mut connect.admin()?, *json)?,
+        Action::List { json, connect, .. } => list(&mut connect.admin()?, *json)?,
         Action::Describe {
             group,
             topic,
@@ -170,31 +188,61 @@ fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
     rows.print()
 }
 
+fn list_long(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
+    let mut rows = Rows::new(is_json);
+    for ((name, members, topics), kind, state, lag) in admin.group_lags().map_err(failure)? {
+        rows.row(&[
+            ("group", Cell::Bytes(&name)),
+            ("members", members.into()),
+            ("topics", topics.into()),
+            ("type", kind.as_str().into()),
+            ("state", state.as_str().into()),
+            ("lag", lag.into()),
+        ]);
+    }
+    rows.print()
+}
+
+/// The topics in which the group has committed offsets or consumers, each with all its partitions.
+fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Committed>)>, Failure> {
+    let mut used = Vec::new();
+    for topic in admin.topics().map_err(failure)? {
+        let partitions = match admin.committed(group, &topic.name) {
+            // It was deleted since it was listed.
+            Err(error) if error.is_refusal(ErrorCode::UnknownTopic) => continue,
+            result => result.map_err(failure)?,
+        };
+        if partitions
+            .iter()
+            .any(|row| row.offset.is_some() || row.owner.is_some())
+        {
+            used.push((topic.name, partitions));
+        }
+    }
+    if used.is_empty() {
+        say(&format!(
+            "group {} has no committed offsets and no consumers",
+            quoted(group.as_bytes())
+        ));
+    }
+    Ok(used)
+}
+
 fn describe(
     admin: &mut Admin,
     group: &str,
     topic: Option<&str>,
     is_json: bool,
 ) -> Result<(), Failure> {
-    let topics: Vec<String> = if let Some(topic) = topic {
-        vec![topic.to_owned()]
-    } else {
-        let topics = admin.topics().map_err(failure)?;
-        topics.into_iter().map(|topic| topic.name).collect()
+    let topics = match topic {
+        Some(topic) => vec![(
+            topic.to_owned(),
+            admin.committed(group, topic).map_err(failure)?,
+        )],
+        None => used_topics(admin, group)?,
     };
     let mut rows = Rows::new(is_json);
-    let mut has_rows = false;
-    for name in &topics {
-        let partitions = match admin.committed(group, name) {
-            // It was deleted since it was listed.
-            Err(error) if topic.is_none() && error.is_refusal(ErrorCode::UnknownTopic) => continue,
-            result => result.map_err(failure)?,
-        };
-        let is_used = |row: &Committed| row.offset.is_some() || row.owner.is_some();
-        if topic.is_none() && !partitions.iter().any(is_used) {
-            continue;
-        }
-        has_rows = true;
+    for (name, partitions) in topics {
         for row in &partitions {
             rows.row(&[
                 ("topic", name.as_str().into()),
@@ -206,79 +254,108 @@ fn describe(
             ]);
         }
     }
-    if !has_rows {
-        say(&format!(
-            "group {group} has no committed offsets and no consumers"
-        ));
-    }
     rows.print()
+}
+
+/// One partition of a reset.
+struct Move {
+    topic: String,
+    partition: u32,
+    from: Option<i64>,
+    to: i64,
 }
 
 impl Reset {
     fn run(&self) -> Result<(), Failure> {
-        let (topic, only) = parse_target(&self.topic)?;
+        let target = self.topic.as_deref().map(parse_target).transpose()?;
         let mut admin = self.connect.admin()?;
-        let offsets = admin.offsets(topic).map_err(failure)?;
-        let before = match admin.committed(&self.group, topic) {
-            Err(error) if self.force && error.is_refusal(ErrorCode::UnknownGroup) => Vec::new(),
-            result => result.map_err(failure)?,
-        };
-        let partitions: Vec<u32> = offsets
-            .iter()
-            .map(|ends| ends.partition)
-            .filter(|partition| only.is_none_or(|only| only == *partition))
-            .collect();
-        if partitions.is_empty() {
-            let only = only.unwrap_or_default();
-            return Err(no_partition(topic, only, offsets.len()));
-        }
-        let held = before
-            .iter()
-            .find(|row| partitions.contains(&row.partition) && row.owner.is_some());
-        if let (Some(row), false) = (held, self.force || self.dry_run) {
-            return Err(Failure::Failed(format!(
-                "{} consumes {topic}/{} in group {}: stop the group's consumers, or use --force (their next ACK overwrites the new offset)",
-                row.owner.as_deref().unwrap_or_default(),
-                row.partition,
-                self.group
-            )));
-        }
-        self.reset(&mut admin, topic, &partitions, &before)
-    }
-
-    fn reset(
-        &self,
-        admin: &mut Admin,
-        topic: &str,
-        partitions: &[u32],
-        before: &[Committed],
-    ) -> Result<(), Failure> {
-        // All are found before the first is set: a refusal changes nothing.
-        let mut found = Vec::new();
-        for &partition in partitions {
-            let to = admin
-                .resolve(topic, partition, self.to.offset())
-                .map_err(failure)?;
-            found.push((partition, to));
+        // All are planned before the first is set, so that a refusal changes nothing.
+        let mut moves = Vec::new();
+        if let Some((topic, only)) = target {
+            moves = self.plan(&mut admin, topic, only)?;
+        } else {
+            for (topic, _) in used_topics(&mut admin, &self.group)? {
+                moves.extend(self.plan(&mut admin, &topic, None)?);
+            }
         }
         let mut rows = Rows::new(self.json);
-        for (partition, to) in found {
-            if !self.dry_run {
-                let next = OffsetSpec::Offset(to);
-                if let Err(error) = admin.commit(&self.group, topic, partition, next) {
-                    // Those before it are moved.
-                    rows.print()?;
-                    return Err(failure(error));
-                }
+        for Move {
+            topic,
+            partition,
+            from,
+            to,
+        } in moves
+        {
+            if !self.dry_run
+                && let Err(error) =
+                    admin.commit(&self.group, &topic, partition, OffsetSpec::Offset(to))
+            {
+                // Those before it are moved.
+                rows.print()?;
+                return Err(failure(error));
             }
-            let row = before.iter().find(|row| row.partition == partition);
             rows.row(&[
-                ("topic", topic.into()),
+                ("topic", topic.as_str().into()),
                 ("partition", partition.into()),
-                ("from", Cell::of(row.and_then(|row| row.offset))),
+                ("from", Cell::of(from)),
                 ("to", to.into()),
             ]);
         }
         rows.print()
     }
+
+    fn plan(
+        &self,
+        admin: &mut Admin,
+        topic: &str,
+        only: Option<u32>,
+    ) -> Result<Vec<Move>, Failure> {
+        let offsets = admin.offsets(topic).map_err(failure)?;
+        let before = match admin.committed(&self.group, topic) {
+            Err(error) if self.force && error.is_refusal(ErrorCode::UnknownGroup) => Vec::new(),
+            result => result.map_err(failure)?,
+        };
+        let mut moves = Vec::new();
+        for ends in offsets
+            .iter()
+            .filter(|ends| only.is_none_or(|only| only == ends.partition))
+        {
+            let row = before.get(ends.partition as usize);
+            if let Some(owner) = row.and_then(|row| row.owner.as_deref())
+                && !self.force
+                && !self.dry_run
+            {
+                return Err(Failure::Failed(format!(
+                    "{owner} consumes {topic}/{} in group {}: stop the group's consumers, or use --force (their next ACK overwrites the new offset)",
+                    ends.partition,
+                    quoted(self.group.as_bytes())
+                )));
+            }
+            let from = row.and_then(|row| row.offset);
+            let to = match self.to.shift {
+                Some(shift) => shifted(from, shift, ends),
+                None => admin
+                    .resolve(topic, ends.partition, self.to.offset())
+                    .map_err(failure)?,
+            };
+            moves.push(Move {
+                topic: topic.to_owned(),
+                partition: ends.partition,
+                from,
+                to,
+            });
+        }
+        if moves.is_empty() {
+            return Err(no_partition(topic, only.unwrap_or_default(), offsets.len()));
+        }
+        Ok(moves)
+    }
+}
+
+/// Without a committed offset, a shift starts at the earliest one, as lag does.
+fn shifted(from: Option<i64>, shift: i64, ends: &PartitionOffsets) -> i64 {
+    from.unwrap_or(ends.earliest)
+        .saturating_add(shift)
+        .min(ends.latest)
+        .max(ends.earliest)
 }

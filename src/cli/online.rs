@@ -101,17 +101,12 @@ pub(super) fn topic(text: &str) -> Result<String, String> {
 
 /// A group's name, for clap.
 pub(super) fn group(text: &str) -> Result<String, String> {
-    let is_wrong = |c: &char| *c == ' ' || *c == '=' || c.is_ascii_control();
-    let words = match text.chars().find(is_wrong) {
-        _ if text.is_empty() => "it is empty".to_owned(),
-        Some(c) => format!("'{}' is not allowed in it", c.escape_default()),
-        None if text.len() > GROUP_NAME_BYTES_MAX => {
-            format!("it has {}", counted(text.len(), "byte"))
-        }
-        None => return Ok(text.to_owned()),
-    };
+    if (1..=GROUP_NAME_BYTES_MAX).contains(&text.len()) {
+        return Ok(text.to_owned());
+    }
     Err(format!(
-        "{words}; the name of a group has 1 to {GROUP_NAME_BYTES_MAX} bytes without space, control character or ="
+        "it has {}; the name of a group has 1 to {GROUP_NAME_BYTES_MAX} bytes",
+        counted(text.len(), "byte")
     ))
 }
 

@@ -298,7 +298,7 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_GROUP`, `UNKNOWN_TOPIC`, or the broker cannot be reached.
     pub fn committed(&mut self, group: &str, topic: &str) -> Result<Vec<Committed>, Error> {
-        let line = group_line("COMMITTED", group, &format!(" {}", topic_word(topic)?))?;
+        let line = group_line("COMMITTED", group, &format!(" {}", topic_word(topic)?));
         self.with(|connection| {
             connection.list(&line, |fields| {
                 let [partition, committed, latest, lag, owner] = fields else {
@@ -331,7 +331,7 @@ impl Admin {
     ) -> Result<(), Error> {
         let (topic, next) = (topic_word(topic)?, offset_words(next_offset)?);
         let rest = format!(" {topic}/{partition} {next}");
-        self.done(group_line("COMMIT", group, &rest)?)
+        self.done(group_line("COMMIT", group, &rest))
     }
 
     /// Commits the next offsets of many partitions; returns those that were refused, and why.
@@ -345,7 +345,7 @@ impl Admin {
             let mut lines = Vec::new();
             for (topic, partition, next) in some {
                 let rest = format!(" {topic}/{partition} {next}\n");
-                lines.extend(group_line("COMMIT", group, &rest)?);
+                lines.extend(group_line("COMMIT", group, &rest));
             }
             self.with(|connection| {
                 connection.expect(Duration::ZERO);
@@ -393,12 +393,26 @@ impl Admin {
         })
     }
 
+    /// Every group with its type, state and total lag.
+    #[cfg(feature = "cli")]
+    pub(crate) fn group_lags(&mut self) -> Result<Vec<(GroupRow, String, String, u64)>, Error> {
+        self.with(|connection| {
+            connection.list("LAG", |fields| {
+                let [name, members, topics, kind, state, lag] = fields else {
+                    return None;
+                };
+                let group = (name.clone(), number_of(members)?, number_of(topics)?);
+                Some((group, text_of(kind)?, text_of(state)?, number_of(lag)?))
+            })
+        })
+    }
+
     /// Deletes a group that nobody consumes in, with all that it committed.
     ///
     /// # Errors
     /// `UNKNOWN_GROUP`, `BAD_ARGUMENT` where it has consumers, or the broker cannot be reached.
     pub fn delete_group(&mut self, group: &str) -> Result<(), Error> {
-        self.done(group_line("FORGET", group, "")?)
+        self.done(group_line("FORGET", group, ""))
     }
 
     /// The broker's counters, by name.

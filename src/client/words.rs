@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use crate::api::word::{EMPTY_GROUP, escape};
 use crate::api::{OffsetSpec, TimeSpec};
 
 use super::Error;
@@ -52,14 +53,30 @@ pub(super) fn topic_word(text: &str) -> Result<&str, Error> {
     word("topic", text)
 }
 
+/// The name of a group to consume in.
+pub(super) fn group_name(name: &str) -> Result<&str, Error> {
+    if name.is_empty() {
+        return Err(Error::Usage(
+            "the name of a group must not be empty".to_owned(),
+        ));
+    }
+    Ok(name)
+}
+
 /// A line with a group's name behind its verb. A name that is no UTF-8 is given as lists show it, with escapes.
-pub(super) fn group_line(verb: &str, group: &str, rest: &str) -> Result<Vec<u8>, Error> {
-    let text = word("group", group)?.as_bytes();
-    let bytes = unescape(text);
-    let is_word = bytes.iter().all(|&byte| byte > b' ' && byte != 0x7f);
-    let is_meant = is_word && std::str::from_utf8(&bytes).is_err();
-    let name = if is_meant { &bytes } else { text };
-    Ok([verb.as_bytes(), b" ", name, rest.as_bytes()].concat())
+pub(super) fn group_line(verb: &str, group: &str, rest: &str) -> Vec<u8> {
+    let bytes = unescape(group.as_bytes());
+    let name = if std::str::from_utf8(&bytes).is_err() {
+        &bytes
+    } else {
+        group.as_bytes()
+    };
+    let word = if name.is_empty() {
+        EMPTY_GROUP.into()
+    } else {
+        escape(name)
+    };
+    [verb.as_bytes(), b" ", &word, rest.as_bytes()].concat()
 }
 
 /// The bytes that a text field with the escapes of the protocol stands for (null is not told from the text `\N`, which no list has).
@@ -180,11 +197,12 @@ mod tests {
             ("a\\b", b"FORGET a\\b x"),
             ("a\\x41", b"FORGET a\\x41 x"),
             ("caf\\xe9", b"FORGET caf\xe9 x"),
-            ("\\xe9\\nPING", b"FORGET \\xe9\\nPING x"),
+            ("\\xe9\\nPING", b"FORGET \xe9=0APING x"),
+            ("a b=c", b"FORGET a=20b=3Dc x"),
+            ("", b"FORGET = x"),
         ] {
-            assert_eq!(group_line("FORGET", group, " x").unwrap(), line, "{group}");
+            assert_eq!(group_line("FORGET", group, " x"), line, "{group}");
         }
-        assert!(group_line("FORGET", "a b", "").is_err());
     }
 
     #[test]

@@ -338,7 +338,7 @@ fn what_is_the_groups_business_is_refused_and_so_is_an_unknown_topic() {
         Consumer::in_group(broker.addr(), group, topic, GroupOptions::default()).unwrap_err()
     };
     assert!(join("g", "none").is_refusal(ErrorCode::UnknownTopic));
-    assert!(matches!(join("a b", "t"), Error::Usage(_)));
+    assert!(matches!(join("", "t"), Error::Usage(_)));
     assert!(matches!(join("g", "a/0"), Error::Usage(_)));
 }
 

@@ -406,3 +406,43 @@ fn a_group_that_is_deleted_is_gone_after_a_start_too() {
     assert_eq!(run(&broker, &["groups", "list"]).good(), "");
     assert_eq!(run(&broker, &consume).good(), "one\n");
 }
+
+#[test]
+fn a_group_with_any_name_is_listed_with_its_lag_and_shifted_in_all_topics() {
+    const GROUP: &str = "Order Service=20";
+    let broker = filled();
+    for topic in ["u", "unread"] {
+        run_with_input(&broker, &["produce", topic], b"0\n").good();
+    }
+    for topic in ["t", "u"] {
+        run(&broker, &["consume", topic, "--group", GROUP]).good();
+    }
+    let shift = |by| {
+        run(
+            &broker,
+            &["groups", "reset", GROUP, "--all-topics", "--shift-by", by],
+        )
+        .good()
+    };
+    assert_eq!(shift("-2"), "t\t0\t5\t3\nt\t1\t5\t3\nu\t0\t1\t0\n");
+    assert_eq!(
+        run(&broker, &["groups", "list", "--long"]).good(),
+        format!("{GROUP}\t0\t2\tsimple\tempty\t5\n")
+    );
+    assert_eq!(shift("9"), "t\t0\t3\t5\nt\t1\t3\t5\nu\t0\t0\t1\n");
+    run(&broker, &["groups", "delete", GROUP]).good();
+    assert_eq!(run(&broker, &["groups", "list"]).good(), "");
+}
+
+#[test]
+fn a_loss_up_to_the_end_of_the_log_is_reported_once() {
+    let broker = Broker::start();
+    run_with_input(&broker, &["produce", "t"], b"0\n1\n2\n").good();
+    run(&broker, &["consume", "t", "--group", "g", "--count", "1"]).good();
+    Admin::connect(broker.addr())
+        .unwrap()
+        .trim("t", 0, 3)
+        .unwrap();
+    let consume = || run(&broker, &["consume", "t", "--group", "g"]).code;
+    assert_eq!([consume(), consume()], [1, 0]);
+}

@@ -108,7 +108,7 @@ impl Member {
             rest += &wait.max(1).to_string();
         }
         rest += self.endpoint.isolation_option();
-        connection.ask(group_line("CONSUME", &self.group, &rest)?)?;
+        connection.ask(group_line("CONSUME", &self.group, &rest))?;
         self.connection = Some(connection);
         self.assigned = None;
         // Of what was not acknowledged, another may have it by now; it comes again.

@@ -16,7 +16,7 @@ pub use records::{Fetched, Records};
 
 use super::Error;
 use super::admin::Position;
-use super::words::{offset_words, topic_word, word};
+use super::words::{group_name, offset_words, topic_word};
 use assigned::Assigned;
 use group::Member;
 
@@ -191,7 +191,7 @@ impl Consumer {
         topic: &str,
         options: GroupOptions,
     ) -> Result<Self, Error> {
-        let (group, topic) = (word("group", group)?, topic_word(topic)?);
+        let (group, topic) = (group_name(group)?, topic_word(topic)?);
         Ok(Self {
             source: Source::Group(Box::new(Member::join(endpoint, group, topic, options)?)),
         })
@@ -246,7 +246,7 @@ impl Consumer {
     /// # Errors
     /// [`Error::Usage`] for what is no group, and in a group.
     pub fn commit_to(&mut self, group: &str) -> Result<(), Error> {
-        self.chosen()?.group = Some(word("group", group)?.to_owned());
+        self.chosen()?.group = Some(group_name(group)?.to_owned());
         Ok(())
     }
 

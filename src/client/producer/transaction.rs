@@ -148,7 +148,7 @@ impl Transaction<'_> {
                 return Err(Error::Usage(format!("offset {next} is negative")));
             }
             let rest = format!(" {}/{partition} {next}\n", topic_word(topic)?);
-            buffer.extend(group_line("COMMIT", group, &rest)?);
+            buffer.extend(group_line("COMMIT", group, &rest));
             Ok(())
         })
     }

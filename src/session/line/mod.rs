@@ -1,6 +1,7 @@
 //! A session whose client speaks the text protocol.
 
 mod auth;
+mod lag;
 pub(crate) mod news;
 pub(super) mod stranger;
 mod transactions;
@@ -123,6 +124,10 @@ impl Session {
             SessionRequest::Security(changes) => self.security(changes, turn),
             SessionRequest::Stop => {
                 self.write_line("OK");
+                Ok(())
+            }
+            SessionRequest::Lag => {
+                lag::list(&turn.gate.caller(&self.identity), self.outbox.tail_mut());
                 Ok(())
             }
             SessionRequest::Txn(ref request) => self.transaction(request, turn),

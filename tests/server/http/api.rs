@@ -518,8 +518,8 @@ fn groups_show_who_has_what_and_how_far_it_is() {
     assert_eq!(
         groups["groups"],
         value!([
-            {"group": "b%2Fc", "protocol": "line", "state": "stable", "members": 1, "topics": ["t"], "lag": 2},
-            {"group": "idle", "protocol": null, "state": "empty", "members": 0, "topics": ["t"], "lag": 1},
+            {"group": "b%2Fc", "protocol": "line", "state": "stable", "members": 1, "topics": ["t"], "lag": 2, "type": "line"},
+            {"group": "idle", "protocol": null, "state": "empty", "members": 0, "topics": ["t"], "lag": 1, "type": "simple"},
         ])
     );
     let group = json(server.address, "/api/groups/b%252Fc");

@@ -1,6 +1,7 @@
 //! What the text protocol has beyond the public [`Codec`](crate::protocol::Codec), whose enums cannot grow.
 
 mod auth;
+pub(crate) mod lag;
 pub(crate) mod transactions;
 
 use crate::api::{ApiError, ErrorCode, RequestError};
@@ -17,6 +18,7 @@ pub(crate) enum SessionRequest<'a> {
     Security(&'a str),
     /// A STOP while nothing runs.
     Stop,
+    Lag,
     Txn(transactions::TxnRequest),
     Auth {
         user: &'a [u8],
@@ -32,7 +34,7 @@ struct SessionVerb {
 }
 
 /// In the order of HELP.
-const SESSION_VERBS: &[SessionVerb] = &[transactions::TXN, auth::AUTH, auth::SECURITY];
+const SESSION_VERBS: &[SessionVerb] = &[lag::LAG, transactions::TXN, auth::AUTH, auth::SECURITY];
 
 /// Defaults for [`SessionVerb::verb`]. Its `kind` is never read: [`verbs::find`] does not return session verbs.
 const DEFAULTS: Verb = Verb {

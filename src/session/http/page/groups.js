@@ -45,6 +45,7 @@ export function group({ main, parts: [, name], signal }) {
   const members = table(signal, 'Members', 'member', {
     Member: ({ member }) => member,
     Client: ({ client }) => client ?? '',
+    Host: ({ host }) => host,
     'Has partitions': ({ partitions }) => held(partitions) || 'none',
   });
   const places = table(signal, 'Partitions of the group', 'lag', {
@@ -61,7 +62,7 @@ export function group({ main, parts: [, name], signal }) {
     const now = await get(['groups', name], {}, signal);
     const lag = now.partitions.reduce((sum, each) => sum + each.lag, 0);
     const late = now.partitions.reduce((most, each) => Math.max(most, each.lag_ms ?? 0), 0);
-    figures.show([['State', now.state], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol ?? 'none'], now.assignor && ['Assignor', now.assignor],
+    figures.show([['State', now.state], ['Type', now.type], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol ?? 'none'], now.assignor && ['Assignor', now.assignor],
       ['Lag', many(lag, 'record')], ['Oldest unread', lag ? span(late) : 'none']].filter(Boolean));
     members.element.hidden = !now.members.length;
     members.show(now.members);
@@ -82,10 +83,11 @@ function commands(name, topics) {
 
 /** The arguments of `mini-broker` are text, and the lines of the protocol are any bytes. */
 function linesFor(name, topics) {
+  const word = name.replace(/[^!-<>-~\u0080-\uffff]/g, (special) => `=${special.charCodeAt(0).toString(16).padStart(2, '0')}`);
   const line = (words) => `printf '%s\\n' ${shell([words, 'QUIT'])} | ${netcat()}`;
   return [
     change('Reset offsets', [{ label: 'Partition', value: `${topics[0] ?? 'orders'}/0` }, { label: 'Offset or time', value: 'earliest' }],
-      (place, to) => line(`COMMIT ${name} ${place} ${to}`)),
-    change('Delete the group', [], () => line(`FORGET ${name}`)),
+      (place, to) => line(`COMMIT ${word} ${place} ${to}`)),
+    change('Delete the group', [], () => line(`FORGET ${word}`)),
   ];
 }

@@ -51,7 +51,7 @@ const ANY_USER: &str = "any user";
 #[rustfmt::skip]
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "/health"]),
-    (ANY_USER, &["TOPICS", "GROUPS", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
+    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
     (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/none"]),
     ("write on topic", &["PUT named x", "PRODUCE named -1 1\nx", "BATCH named 1 8\n\0\0\0\0\0\0\0\0"]),
     ("read on topic", &["READ named 0", "FETCH named 0", "TAIL named", "TAIL named/*", "EXPLAIN named 0"]),
@@ -111,6 +111,7 @@ async fn state(root: &mut Connection) -> BTreeMap<PathBuf, Vec<u8>> {
     for line in [
         "TOPICS",
         "GROUPS",
+        "LAG",
         "DESCRIBE named",
         "COMMITTED named named",
         "TXN LIST",
