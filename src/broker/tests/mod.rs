@@ -26,6 +26,7 @@ mod browse;
 mod cleaning;
 mod clocks;
 mod compaction_configs;
+mod consumer_groups;
 mod durability;
 mod figures;
 mod forecast;

@@ -2,6 +2,7 @@
 
 mod counter;
 mod defaults;
+mod membership;
 mod security;
 mod topics;
 mod transactions;
@@ -12,6 +13,7 @@ use super::world::Sim;
 pub(super) fn start(sim: &Sim) {
     counter::start(sim);
     defaults::start(sim);
+    membership::start(sim);
     topics::start(sim);
     transactions::start(sim);
 }

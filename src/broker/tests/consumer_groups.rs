@@ -1,0 +1,379 @@
+//! Groups of Kafka's consumer protocol, and what all Kafka groups keep across restarts.
+
+use std::collections::BTreeSet;
+
+use super::members::join;
+use super::*;
+use crate::api::{
+    CommittedOffset, GroupFault, GroupKind, GroupState, Heartbeat, HeartbeatFault, MemberAnswer,
+    Membership, PartitionSet,
+};
+
+/// The epoch, and the assigned partition numbers if they were sent.
+type Reply = Result<(i32, Option<Vec<u32>>), HeartbeatFault>;
+
+fn plain(member: &str, epoch: i32) -> Heartbeat<'_> {
+    Heartbeat {
+        group: "g",
+        member,
+        epoch,
+        ..Heartbeat::default()
+    }
+}
+
+fn first(member: &str) -> Heartbeat<'_> {
+    Heartbeat {
+        rebalance_timeout_ms: Some(10_000),
+        topics: Some(&["t"]),
+        owned: Some(PartitionSet::new()),
+        ..plain(member, 0)
+    }
+}
+
+fn membership(member: &str, generation: i32) -> Membership<'_> {
+    Membership {
+        group: "g",
+        member,
+        instance: None,
+        generation,
+    }
+}
+
+fn send(rig: &mut Rig, request: Heartbeat<'_>) -> Reply {
+    let reply =
+        rig.broker
+            .consumer_heartbeat(request, &BTreeSet::from(["t-secret".into()]), rig.now());
+    rig.turn();
+    let reply = reply.map_err(|(fault, _)| fault)?;
+    Ok((
+        reply.epoch,
+        reply
+            .assignment
+            .map(|set| set.iter().map(|(_, number)| *number).collect()),
+    ))
+}
+
+fn owning(rig: &mut Rig, member: &str, epoch: i32, numbers: &[u32]) -> Reply {
+    let id = rig.broker.find_topic(b"t").unwrap().1.uuid;
+    let owned = Some(numbers.iter().map(|&number| (id, number)).collect());
+    send(
+        rig,
+        Heartbeat {
+            owned,
+            ..plain(member, epoch)
+        },
+    )
+}
+
+fn commit(rig: &mut Rig, group: &str, target: &str, offset: i64) {
+    let committed = CommittedOffset {
+        offset,
+        epoch: -1,
+        metadata: "".into(),
+    };
+    rig.broker
+        .commit_offset(group, target_of(target), &committed, rig.now())
+        .unwrap();
+    rig.turn();
+}
+
+fn wait(rig: &mut Rig, seconds: u64) {
+    rig.pass(Duration::from_secs(seconds));
+    rig.next();
+    rig.settle();
+}
+
+fn with_topic() -> Rig {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("t", 2, &[]);
+    rig
+}
+
+/// Member `a` has been asked to give partition 1 to `b`.
+fn revoking() -> Rig {
+    let mut rig = with_topic();
+    assert_eq!(send(&mut rig, first("a")), Ok((2, Some(vec![0, 1]))));
+    assert_eq!(send(&mut rig, first("b")), Ok((3, Some(vec![]))));
+    assert_eq!(send(&mut rig, plain("a", 2)), Ok((2, Some(vec![0]))));
+    rig
+}
+
+#[test]
+fn a_partition_moves_only_after_its_revocation_is_confirmed() {
+    let rig = &mut revoking();
+    assert_eq!(owning(rig, "a", 2, &[0, 1]), Ok((2, None)));
+    assert_eq!(send(rig, plain("b", 3)), Ok((3, None)));
+    assert_eq!(rig.broker.group_summary(b"g").state_name(), "reconciling");
+    assert_eq!(owning(rig, "a", 2, &[0]), Ok((3, None)));
+    assert_eq!(send(rig, plain("b", 3)), Ok((3, Some(vec![1]))));
+    let rig = &mut rig.crashed();
+    assert_eq!(rig.broker.group_summary(b"g").state_name(), "stable");
+    assert_eq!(send(rig, plain("b", 3)), Ok((3, Some(vec![1]))));
+}
+
+#[test]
+fn an_old_epoch_counts_only_for_partitions_held_since_then() {
+    let rig = &mut revoking();
+    owning(rig, "a", 2, &[0]).unwrap();
+    send(rig, plain("b", 3)).unwrap();
+    assert_eq!(owning(rig, "a", 2, &[0]), Ok((3, None)), "a lost response");
+    assert_eq!(
+        owning(rig, "a", 2, &[0, 1]),
+        Err(HeartbeatFault::FencedEpoch)
+    );
+    assert_eq!(owning(rig, "a", 4, &[0]), Err(HeartbeatFault::FencedEpoch));
+    for (member, epoch, partition, is_valid) in [
+        ("a", 2, 0, true),
+        ("a", 2, 1, false),
+        ("a", 4, 0, false),
+        ("b", 2, 1, false),
+    ] {
+        let held = rig
+            .broker
+            .has_held_all(&membership(member, epoch), [("t", partition)].into_iter());
+        assert_eq!(held, is_valid, "{member} {epoch} {partition}");
+    }
+    assert_eq!(
+        rig.broker.check_commit(&membership("", -1), rig.now()),
+        Err(GroupFault::UnknownMember)
+    );
+}
+
+#[test]
+fn a_member_that_does_not_revoke_is_removed_despite_its_heartbeats() {
+    let rig = &mut revoking();
+    wait(rig, 9);
+    assert_eq!(send(rig, plain("a", 2)), Ok((2, None)));
+    wait(rig, 1);
+    assert_eq!(send(rig, plain("a", 2)), Err(HeartbeatFault::UnknownMember));
+    assert_eq!(send(rig, plain("b", 3)), Ok((4, Some(vec![0, 1]))));
+}
+
+#[test]
+fn a_static_member_hands_its_partitions_to_its_successor_without_a_new_epoch() {
+    let fixed = |request| Heartbeat {
+        instance: Some("i"),
+        ..request
+    };
+    let rig = &mut with_topic();
+    send(rig, fixed(first("a"))).unwrap();
+    assert_eq!(
+        send(rig, fixed(first("b"))),
+        Err(HeartbeatFault::UnreleasedInstance)
+    );
+    assert_eq!(send(rig, fixed(plain("a", -2))), Ok((-2, None)));
+    let rig = &mut rig.crashed();
+    assert_eq!(send(rig, fixed(first("b"))), Ok((2, Some(vec![0, 1]))));
+    assert_eq!(
+        send(rig, fixed(plain("a", 2))),
+        Err(HeartbeatFault::FencedInstance)
+    );
+}
+
+#[test]
+fn a_regex_follows_the_visible_topics_whose_whole_name_matches() {
+    let matching = |regex| Heartbeat {
+        regex: Some(regex),
+        topics: None,
+        ..first("a")
+    };
+    let rig = &mut with_topic();
+    assert_eq!(
+        send(rig, matching("a)(b")),
+        Err(HeartbeatFault::InvalidRegex)
+    );
+    assert_eq!(send(rig, matching("t-.*")), Ok((2, Some(vec![]))));
+    for topic in ["t-1", "not-1", "t-secret"] {
+        rig.create(topic, 1, &[]);
+    }
+    assert_eq!(send(rig, plain("a", 2)), Ok((3, Some(vec![0]))));
+    rig.reply(&Request::Partitions(b"t-1", 2));
+    assert_eq!(send(rig, plain("a", 3)), Ok((4, Some(vec![0, 1]))));
+    rig.reply(&Request::Delete(b"t-1"));
+    assert_eq!(send(rig, plain("a", 4)), Ok((4, Some(vec![]))));
+}
+
+#[test]
+fn group_configs_are_checked_and_durable_under_any_fsync() {
+    const SESSION: &str = "consumer.session.timeout.ms";
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    let mut alter = |name, value| {
+        rig.broker
+            .alter_group_configs("g", &[(name, value)], false, rig.now())
+            .is_ok()
+    };
+    assert!(alter(SESSION, "2000"));
+    assert!(
+        !alter(SESSION, "999")
+            && !alter("other", "1")
+            && !alter("consumer.heartbeat.interval.ms", "2000")
+    );
+    let rig = &mut rig.crashed();
+    send(rig, first("a")).unwrap();
+    wait(rig, 2);
+    assert_eq!(send(rig, plain("a", 2)), Err(HeartbeatFault::UnknownMember));
+}
+
+#[test]
+fn only_an_empty_group_changes_its_kind_and_it_keeps_the_last_one() {
+    let rig = &mut with_topic();
+    send(rig, first("a")).unwrap();
+    assert!(matches!(
+        rig.broker.join_group(ALICE, &join("g"), rig.now()),
+        Some(Err(_))
+    ));
+    send(rig, plain("a", -1)).unwrap();
+    assert_eq!(
+        rig.crashed().broker.group_summary(b"g").kind,
+        GroupKind::Consumer
+    );
+    rig.broker.join_group(ALICE, &join("g"), rig.now());
+    rig.broker.take_member_answers();
+    assert_eq!(send(rig, first("a")), Err(HeartbeatFault::OtherKind));
+    wait(rig, 10);
+    let rig = &mut rig.crashed();
+    let group = rig.broker.group_summary(b"g");
+    assert_eq!(
+        (group.kind, group.state, group.protocol_type),
+        (GroupKind::Classic, GroupState::Empty, "consumer")
+    );
+    rig.broker.join_group(ALICE, &join("g"), rig.now());
+    let answers = rig.broker.take_member_answers();
+    assert!(
+        matches!(&answers[0].1, MemberAnswer::Joined(Ok(joined)) if joined.generation == 3),
+        "{answers:?}"
+    );
+    wait(rig, 10);
+    wait(rig, 600);
+    assert_eq!(rig.crashed().broker.group_count(), 0);
+}
+
+#[test]
+fn a_member_joins_on_a_full_disk_and_is_stored_later() {
+    let rig = &mut with_topic();
+    commit(rig, "g", "t/0", 0);
+    rig.fail_at(0, FaultKind::NoSpace);
+    assert_eq!(send(rig, first("a")), Ok((2, Some(vec![0, 1]))));
+    assert_eq!(rig.crashed().broker.group_summary(b"g").members, 0);
+    wait(rig, 2);
+    assert_eq!(rig.crashed().broker.group_summary(b"g").members, 1);
+}
+
+#[test]
+fn a_restart_moves_an_offset_back_only_if_its_log_lost_records() {
+    let rig = &mut Rig::new(FsyncPolicy::Never);
+    rig.create("t", 2, &[]);
+    send(rig, first("a")).unwrap();
+    rig.put("t/0", "lost");
+    commit(rig, "g", "t/0", 1);
+    commit(rig, "g", "t/1", 100);
+    rig.broker
+        .sync_state(coordinator::offsets_topic::OFFSETS, i64::MAX, rig.now())
+        .unwrap();
+    let rig = &mut rig.crashed();
+    assert_eq!(
+        [0, 1].map(|n| rig.broker.committed_offset("g", "t", n).unwrap().offset),
+        [0, 100]
+    );
+    assert_eq!(send(rig, plain("a", 2)), Err(HeartbeatFault::UnknownMember));
+}
+
+#[test]
+fn a_live_group_loses_only_the_old_offsets_of_topics_that_it_does_not_read() {
+    let configs = vec![("offsets.retention.minutes".to_owned(), "2".to_owned())];
+    let rig = &mut Rig::with(Settings {
+        configs,
+        ..settings(FsyncPolicy::Never)
+    });
+    for topic in ["old", "t"] {
+        rig.create(topic, 1, &[]);
+        commit(rig, "g", topic, 0);
+        wait(rig, 1);
+    }
+    send(rig, first("a")).unwrap();
+    for _ in 0..8 {
+        wait(rig, 30);
+        send(rig, plain("a", 2)).unwrap();
+    }
+    assert!(rig.broker.committed_offsets("g").keys().eq(["t"]));
+}
+
+#[test]
+fn every_view_has_the_same_lag_for_deleted_records_and_missing_commits() {
+    let rig = &mut with_topic();
+    for target in ["t/0", "t/0", "t/0", "t/1"] {
+        rig.put(target, "x");
+    }
+    send(rig, first("a")).unwrap();
+    for expected in [[3, 1], [1, 1]] {
+        let Response::Committed(rows) = rig.reply(&Request::Committed {
+            group: b"g",
+            target: target_of("t"),
+        }) else {
+            panic!("COMMITTED failed");
+        };
+        assert!(rows.iter().map(|row| row.lag).eq(expected));
+        assert!(
+            rig.broker
+                .lags_from((b"", ""), 0)
+                .map(|row| row.lag)
+                .eq(expected)
+        );
+        assert_eq!(
+            [0, 1].map(|n| rig.broker.group_progress(b"g", "t", n).unwrap().lag()),
+            expected
+        );
+        commit(rig, "g", "t/0", 1);
+        rig.trim("t/0", 2);
+    }
+}
+
+#[test]
+fn many_groups_are_deleted_durably_with_one_sync() {
+    let rig = &mut with_topic();
+    for group in ["a", "b", "c"] {
+        send(
+            rig,
+            Heartbeat {
+                group,
+                ..first("m")
+            },
+        )
+        .unwrap();
+        commit(rig, group, "t/0", 0);
+    }
+    wait(rig, 45);
+    let before = rig.broker.stats.fsyncs;
+    for group in [b"a", b"b", b"c"] {
+        rig.broker.drop_group(group);
+    }
+    rig.broker.sync_deletions(rig.now()).unwrap();
+    assert_eq!(rig.broker.stats.fsyncs, before + 1);
+    assert_eq!(rig.crashed().broker.group_count(), 0);
+}
+
+#[test]
+fn members_beyond_the_memory_limit_are_refused() {
+    let rig = &mut with_topic();
+    let name = "x".repeat(1 << 20);
+    let topics = vec![name.as_str(); 64];
+    assert_eq!(
+        send(
+            rig,
+            Heartbeat {
+                topics: Some(&topics),
+                ..first("a")
+            }
+        ),
+        Err(HeartbeatFault::Full)
+    );
+    // Its rebalance keeps the others waiting.
+    rig.broker.join_group(ALICE, &join("g"), rig.now());
+    let mut large = join("g");
+    large.protocols = vec![("range", name.as_bytes()); 40];
+    assert_eq!(rig.broker.join_group(BOB, &large, rig.now()), None);
+    let refused = rig.broker.join_group(CAROL, &large, rig.now());
+    assert_eq!(refused.unwrap().unwrap_err().fault, GroupFault::Full);
+    rig.broker.forget(BOB);
+    assert_eq!(rig.broker.join_group(CAROL, &large, rig.now()), None);
+}
