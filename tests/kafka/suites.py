@@ -4,6 +4,7 @@ import connect
 import differential
 import dumps
 import franz_go
+import groups
 import kafka_python_tests
 import kills
 import librdkafka
@@ -39,6 +40,8 @@ ALL = {
     "franz-go-tests": Suite(franz_go.run),
     "rust-rdkafka-tests": Suite(rust_tests.rdkafka),
     "rskafka-tests": Suite(rust_tests.rskafka),
+    "groups-classic": Suite(lambda: groups.run("classic")),
+    "groups-consumer": Suite(lambda: groups.run("consumer")),
     "kill-librdkafka": Suite(kills.librdkafka),
     "kill-java": Suite(kills.java),
     "transactions": Suite(transactions.librdkafka),
