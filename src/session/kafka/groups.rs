@@ -28,6 +28,8 @@ use super::{Client, Context, Served, Waiting, once};
 const JOIN_WITH_ID: i16 = 4;
 /// From this version on a leader understands that an assignment stands already.
 const JOIN_WITH_SKIP: i16 = 9;
+/// From this version on a sync must name the protocol and its type.
+const SYNC_WITH_PROTOCOL: i16 = 5;
 
 /// A join or sync that is parked.
 #[derive(Debug)]
@@ -93,6 +95,12 @@ impl Client {
             .map(|share| (share.member_id, share.assignment))
             .collect();
         let said = (request.protocol_type, request.protocol_name);
+        if context.call.version >= SYNC_WITH_PROTOCOL && said.0.and(said.1).is_none() {
+            return context.answer(&SyncGroupResponse {
+                error_code: ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
+                ..SyncGroupResponse::default()
+            });
+        }
         let asked = Asked {
             call: context.call,
             kind: request.protocol_type.map(Into::into),
