@@ -29,23 +29,24 @@ FAILURES = {
 SKIPS = {}
 
 
-def run():
+def run(protocol="classic"):
     directory = runner()
     numbers = os.environ.get("TESTS", TESTS).replace(",", " ").split()
     results = {}
     with broker.Broker(["--config", "num.partitions=4"]) as address, tempfile.NamedTemporaryFile("w") as settings, ThreadPoolExecutor(6) as threads:
         settings.write(f"metadata.broker.list={address}\nbroker.address.family=v4\ntest.topic.random=true\n")
         settings.flush()
-        for found in threads.map(lambda number: run_test(directory, settings.name, number), numbers):
+        for found in threads.map(lambda number: run_test(directory, settings.name, number, protocol), numbers):
             results |= found
     judge("librdkafka", results, FAILURES, SKIPS)
 
 
-def run_test(directory, settings, number):
+def run_test(directory, settings, number, protocol):
     """The outcome of a test, and of each subtest that passed or skipped itself."""
     # One at a time, on plain connections, and nothing that needs no broker. Not -Q, which drops subtests silently.
     command = ["./test-runner", "-p1", "-E", "-L"]
     env = {"TESTS": number, "TEST_KAFKA_VERSION": "3.4.0", "RDKAFKA_TEST_CONF": settings, "LD_LIBRARY_PATH": "../src:../src-cpp"}
+    env["TEST_CONSUMER_GROUP_PROTOCOL"] = protocol
     if number == "0098":
         env["KAFKA_PATH"] = java_producer(directory)
     try:

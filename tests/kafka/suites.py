@@ -37,6 +37,7 @@ ALL = {
     "mirror-maker": Suite(mirror.run),
     "kafka-python-tests": Suite(kafka_python_tests.run),
     "librdkafka": Suite(librdkafka.run),
+    "librdkafka-consumer": Suite(lambda: librdkafka.run("consumer")),
     "franz-go-tests": Suite(franz_go.run),
     "rust-rdkafka-tests": Suite(rust_tests.rdkafka),
     "rskafka-tests": Suite(rust_tests.rskafka),
