@@ -103,11 +103,12 @@ impl Memory {
 
     /// Brings an account up to date with its session's buffers.
     pub(super) fn update(&mut self, account: &mut Account, session: &mut Session) {
-        if session.input().take_consumed() || session.input().is_empty() {
+        let retained = session.retained_bytes();
+        if retained == 0 && (session.input().take_consumed() || session.input().is_empty()) {
             self.set_reserved(account, 0);
         }
         let shared = if account.reserved == 0 {
-            session.input().capacity()
+            session.input().capacity() + retained
         } else {
             0
         };

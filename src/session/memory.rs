@@ -26,6 +26,14 @@ impl Session {
         &mut self.input
     }
 
+    /// The size of a request that has left the input, but is kept in decoded form while it waits.
+    pub(crate) fn retained_bytes(&self) -> usize {
+        match &self.protocol {
+            Protocol::Kafka(Some(client)) if self.is_waiting() => client.retained_bytes,
+            _ => 0,
+        }
+    }
+
     /// The size of the partly received request, if it has announced one.
     pub(crate) fn declared_request_bytes(&self) -> Option<usize> {
         let pending = self.input.pending();

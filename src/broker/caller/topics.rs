@@ -73,6 +73,31 @@ impl<F: Fs> Caller<'_, F> {
             .deletes_old(target)?)
     }
 
+    /// Whether a change of the topic should wait: it would have to finish a pending creation or deletion within one turn.
+    #[inline]
+    pub(crate) fn is_topic_busy(&self, topic: &[u8]) -> bool {
+        self.general().is_topic_busy(topic) && self.sees(Topic(topic))
+    }
+
+    pub(crate) fn sync_before_trim(
+        &mut self,
+        target: Target<'_>,
+        offset: i64,
+    ) -> Result<(), RequestError> {
+        let now = self.now();
+        Ok(self
+            .authorize_change(Delete, Topic(target.topic))?
+            .sync_before_trim(target, offset, now)?)
+    }
+
+    /// Stores the log start offsets of many trims in one write. The trims themselves must follow in the same turn.
+    pub(crate) fn checkpoint_trims<'t>(&mut self, trims: impl Iterator<Item = (Target<'t>, i64)>) {
+        let allowed =
+            trims.filter(|(target, _)| self.authorize_change(Delete, Topic(target.topic)).is_ok());
+        let allowed: Vec<_> = allowed.collect();
+        self.general().checkpoint_trims(&allowed);
+    }
+
     pub(crate) fn check_create(
         &self,
         topic: &[u8],

@@ -142,7 +142,11 @@ impl<F: Fs> Broker<F> {
             min_bytes: portion.min_bytes.max(1),
             ..portion
         };
-        let parked = Parked::Fetch { at, portion };
+        let parked = Parked::Fetch {
+            at,
+            portion,
+            counted: (0, at.offset),
+        };
         self.answer_or_park(connection, parked, (wait, now))
     }
 
@@ -186,7 +190,11 @@ impl<F: Fs> Broker<F> {
                 max_records,
                 crc,
             } => self.try_read(isolation, at, *max_records, *crc, is_over),
-            Parked::Fetch { at, portion } => self.try_fetch(isolation, at, *portion, is_over),
+            Parked::Fetch {
+                at,
+                portion,
+                counted,
+            } => self.try_fetch(isolation, at, *portion, counted, is_over),
             Parked::Sync { round } => self.try_sync(*round),
             Parked::Made { number } => Ok(self.is_made(*number).then_some(Response::Done)),
         }
@@ -237,6 +245,7 @@ impl<F: Fs> Broker<F> {
         isolation: Isolation,
         at: &mut Position,
         portion: Portion,
+        counted: &mut (u64, i64),
         is_over: bool,
     ) -> Result<Option<Response>, ApiError> {
         let partition = self.written(at.key)?;
@@ -246,25 +255,28 @@ impl<F: Fs> Broker<F> {
             min_bytes,
             takes_batches,
         } = portion;
+        let is_in_range = (partition.log.log_start_offset()..=high_watermark).contains(&at.offset);
         let mut fetch = |offset| {
             partition
                 .log
                 .fetch_isolated(isolation, offset, max_bytes, takes_batches)
         };
-        let fetched = fetch(at.offset);
-        let is_enough = match &fetched {
-            Ok(_) | Err(_) if is_over => true,
-            Ok(fetched) => has_bytes(fetched, high_watermark, min_bytes.min(max_bytes), fetch),
-            Err(_) => true,
-        };
-        let fetched = fetched.map_err(|error| self.explain_error(at.key, &error))?;
+        let wanted = min_bytes.min(max_bytes);
+        if !is_over
+            && is_in_range
+            && wanted > 1
+            && !has_bytes(counted, high_watermark, wanted, &mut fetch)
+        {
+            return Ok(None);
+        }
+        let fetched = fetch(at.offset).map_err(|error| self.explain_error(at.key, &error))?;
         if fetched.range.is_none()
             && (at.offset.saturating_add(1)..high_watermark).contains(&fetched.next_offset)
         {
             at.offset = fetched.next_offset;
             return Ok(None);
         }
-        if !is_enough {
+        if !is_over && fetched.range.is_none() {
             return Ok(None);
         }
         let Fetched {
@@ -435,33 +447,23 @@ fn timestamp_of(time: TimeSpec, now: Now) -> i64 {
     }
 }
 
-/// Whether a FETCH finds so many bytes, in the first range and those behind it. A range ends with its segment.
+/// Whether a FETCH finds so many bytes, reading only what earlier calls have not counted. A range ends with its segment.
 fn has_bytes(
-    first: &Fetched,
+    (bytes, next_offset): &mut (u64, i64),
     high_watermark: i64,
     wanted: u64,
     mut fetch: impl FnMut(i64) -> Result<Fetched, Error>,
 ) -> bool {
-    let Some(range) = &first.range else {
-        return false;
-    };
-    let (mut bytes, mut next_offset) = (range.len, first.next_offset);
     for _ in 0..MIN_BYTES_RANGES {
-        if bytes >= wanted || next_offset >= high_watermark {
+        if *bytes >= wanted || *next_offset >= high_watermark {
             break;
         }
-        match fetch(next_offset) {
-            Ok(Fetched {
-                range: Some(range),
-                next_offset: next,
-                ..
-            }) => {
-                bytes += range.len;
-                next_offset = next;
-            }
-            // Waiting does not mend what cannot be read.
-            Ok(Fetched { range: None, .. }) | Err(_) => return true,
-        }
+        // Waiting does not fix an error.
+        let Ok(fetched) = fetch(*next_offset) else {
+            return true;
+        };
+        *bytes += fetched.range.map_or(0, |range| range.len);
+        *next_offset = fetched.next_offset;
     }
-    bytes >= wanted || next_offset < high_watermark
+    *bytes >= wanted || *next_offset < high_watermark
 }

@@ -40,7 +40,12 @@ pub(in crate::broker) enum Parked {
         crc: CrcMode,
     },
     /// FETCH, until there are so many bytes.
-    Fetch { at: Position, portion: Portion },
+    Fetch {
+        at: Position,
+        portion: Portion,
+        /// The bytes found so far, and the offset after them.
+        counted: (u64, i64),
+    },
     /// SYNC, until this round is over.
     Sync { round: u64 },
     /// CREATE or PARTITIONS, until all partitions are made.

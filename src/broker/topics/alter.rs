@@ -240,6 +240,38 @@ impl<F: Fs> Broker<F> {
         }
     }
 
+    /// Syncs the records that a trim will delete: the log start offset must not get ahead of the log on disk.
+    pub(in crate::broker) fn sync_before_trim(
+        &mut self,
+        target: Target<'_>,
+        offset: i64,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        check_own_name(target.topic)?;
+        let (key, _) = self.find_partition(target)?;
+        let log = &mut self.written(key)?.log;
+        if offset <= log.durable_offset() || offset > log.high_watermark() {
+            return Ok(());
+        }
+        let before = Before::of(log);
+        let synced = log.sync();
+        self.note_work(key, before, now.mono);
+        synced.map_err(|error| self.explain_error(key, &error))
+    }
+
+    /// Stores the log start offsets of valid trims at once, so that each [`Self::trim`] finds its own stored already.
+    pub(in crate::broker) fn checkpoint_trims(&self, trims: &[(Target<'_>, i64)]) {
+        let starts = trims.iter().filter_map(|&(target, offset)| {
+            let topic = check_own_name(target.topic).ok()?;
+            let (key, number) = self.find_partition(target).ok()?;
+            let log = &self.partitions.get(key)?.log;
+            let end = log.durable_offset().min(log.high_watermark());
+            (log.log_start_offset() < offset && offset <= end).then_some((topic, number, offset))
+        });
+        // After a failure, each trim tries by itself and reports its error.
+        drop(self.context.checkpoints.move_log_starts(starts));
+    }
+
     /// TRIM.
     pub(in crate::broker) fn trim(
         &mut self,

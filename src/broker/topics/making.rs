@@ -108,6 +108,19 @@ impl<F: Fs> Broker<F> {
         makings.any(|making| making.before.is_none() && making.file.name.as_bytes() == topic)
     }
 
+    /// Whether background work is creating or removing files of the topic.
+    #[inline]
+    pub(in crate::broker) fn is_topic_busy(&self, topic: &[u8]) -> bool {
+        let created = self.making.iter().map(|making| making.file.name.as_str());
+        let deleted = self
+            .removals
+            .topics
+            .iter()
+            .filter(|_| self.removals.is_due())
+            .map(|removal| removal.deletion.topic());
+        created.chain(deleted).any(|name| name.as_bytes() == topic) && !self.ownership.is_refused()
+    }
+
     /// Makes all that is to be made.
     pub(in crate::broker) fn complete_makings(&mut self, now: Now) {
         while !self.making.is_empty() {

@@ -264,10 +264,10 @@ pub(super) fn alter_configs<F: Fs>(
     request: &AlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let mut results = Vec::new();
-    for (resource, once) in unique(&request.resources, |one| {
+    let resources = unique(&request.resources, |one| {
         (one.resource_type, one.resource_name)
-    }) {
+    });
+    let results = context.each(&resources, |(resource, once), context| {
         let place = (resource.resource_type, resource.resource_name);
         let wanted = |current: &[Setting], own| {
             let named = resource.configs.iter();
@@ -285,12 +285,15 @@ pub(super) fn alter_configs<F: Fs>(
             }
             Ok(changes)
         };
-        let result = once.and_then(|()| {
+        let result = once.clone().and_then(|()| {
             change(place, request.validate_only, &mut context.caller, wanted)
                 .map_err(|error| refused(&error))
         });
-        results.push((place, result));
-    }
+        ((place.0, place.1.to_owned()), result)
+    });
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
     context.answer(&AlterConfigsResponse {
         responses: results.iter().map(altered).collect(),
         ..AlterConfigsResponse::default()
@@ -301,10 +304,10 @@ pub(super) fn change_configs<F: Fs>(
     request: &IncrementalAlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let mut results = Vec::new();
-    for (resource, once) in unique(&request.resources, |one| {
+    let resources = unique(&request.resources, |one| {
         (one.resource_type, one.resource_name)
-    }) {
+    });
+    let results = context.each(&resources, |(resource, once), context| {
         let place = (resource.resource_type, resource.resource_name);
         let wanted = |current: &[Setting], _| {
             let changes = unique(&resource.configs, |change| change.name).into_iter();
@@ -317,12 +320,15 @@ pub(super) fn change_configs<F: Fs>(
             });
             changes.collect()
         };
-        let result = once.and_then(|()| {
+        let result = once.clone().and_then(|()| {
             change(place, request.validate_only, &mut context.caller, wanted)
                 .map_err(|error| refused(&error))
         });
-        results.push((place, result));
-    }
+        ((place.0, place.1.to_owned()), result)
+    });
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
     context.answer(&IncrementalAlterConfigsResponse {
         responses: results.iter().map(altered).collect(),
         ..IncrementalAlterConfigsResponse::default()
@@ -386,13 +392,13 @@ fn new_value(
     Ok(Some(items.join(",")))
 }
 
-fn altered<'a>((place, result): &'a ((i8, &str), Result<(), Refused>)) -> AlterConfigsResult<'a> {
+fn altered((place, result): &((i8, String), Result<(), Refused>)) -> AlterConfigsResult<'_> {
     let error = result.as_ref().err();
     AlterConfigsResult {
         error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
         error_message: error.map(|(_, message)| message.as_str()),
         resource_type: place.0,
-        resource_name: place.1,
+        resource_name: &place.1,
     }
 }
 

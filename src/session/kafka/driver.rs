@@ -51,6 +51,7 @@ impl Session {
             }
             let before = self.outbox.buffered();
             let is_consumed = if client.partial_produce.is_none()
+                && client.progress.is_none()
                 && client
                     .sasl
                     .intercepts(frame, &turn.gate.caller(&self.identity))
@@ -67,6 +68,8 @@ impl Session {
                 }
                 break;
             }
+            let keeps_copy = matches!(client.waiting, Some(kafka::Waiting::Making(_)));
+            client.retained_bytes = if keeps_copy { frame.len() } else { 0 };
             done += size_of::<i32>() + frame.len();
         }
         done
@@ -92,7 +95,8 @@ impl Session {
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
                 let caller = &mut turn.gate.caller(&self.identity);
-                let mut produce = client.produce(header.call, request, caller, turn.work.renewed());
+                let mut produce =
+                    client.produce(header.call, request, caller, turn.work.renewed(0));
                 if let Some(produce) = &mut produce {
                     produce.throttle_time_ms = self.throttle(
                         Direction::Produce,
@@ -140,10 +144,16 @@ impl Session {
                 Served::Answered
             }
             Ok((header, request)) => {
-                let with = (turn.gate.caller(&self.identity), &mut *turn.kafka);
+                let with = (
+                    turn.gate.caller(&self.identity),
+                    &mut *turn.kafka,
+                    turn.work,
+                );
                 let start = self.outbox.tail_mut().len();
                 let served = client.serve(header, request, with, &mut self.outbox);
-                if is_listing(header.key) && self.defer_if_too_large(start) {
+                if served == Served::Unfinished
+                    || is_listing(header.key) && self.defer_if_too_large(start)
+                {
                     return false;
                 }
                 served
@@ -229,7 +239,7 @@ impl Session {
     fn served(&mut self, served: &Served) {
         self.note_owed();
         match served {
-            Served::Answered => self.state = State::Open,
+            Served::Answered | Served::Unfinished => self.state = State::Open,
             Served::Parked => self.state = State::Parked,
             Served::Close => self.finish(),
         }

@@ -20,6 +20,7 @@ mod groups;
 mod making;
 mod offsets;
 mod produce;
+mod progress;
 mod quotas;
 mod replication;
 mod sasl;
@@ -42,6 +43,7 @@ use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, Refusal, Request, Response};
 use crate::session::tls_info::TlsInfo;
+use crate::work::Budget;
 
 pub(super) use offsets::{Committing, commit};
 pub(super) use produce::Producing;
@@ -165,6 +167,8 @@ pub(super) enum Served {
     Answered,
     /// The answer comes later.
     Parked,
+    /// The request is served again in the next turn.
+    Unfinished,
     /// The connection is to be closed, as Kafka does.
     Close,
 }
@@ -190,6 +194,9 @@ pub(super) struct Client {
     fetcher_id: String,
     sasl: sasl::Sasl,
     waiting: Option<Waiting>,
+    /// The size of the last request, if a copy of it is kept while it waits.
+    pub(super) retained_bytes: usize,
+    progress: progress::Progress,
     /// A Produce that continues in the next turn.
     pub(super) partial_produce: Option<Box<Producing>>,
     /// Between its requests.
@@ -200,6 +207,8 @@ pub(super) struct Client {
 struct Context<'a, F: Fs> {
     caller: Caller<'a, F>,
     shared: &'a mut Shared,
+    work: Budget,
+    progress: progress::Progress,
     call: Call,
     out: &'a mut Outbox,
 }
@@ -259,6 +268,8 @@ impl Client {
             fetcher_id: String::new(),
             sasl: sasl::Sasl::default(),
             waiting: None,
+            retained_bytes: 0,
+            progress: None,
             partial_produce: None,
             fetch_session: None,
         }
@@ -269,16 +280,31 @@ impl Client {
         &mut self,
         header: &Header<'_>,
         request: &Request<'_>,
-        (caller, shared): (Caller<'a, F>, &'a mut Shared),
+        (caller, shared, work): (Caller<'a, F>, &'a mut Shared, Budget),
         out: &'a mut Outbox,
     ) -> Served {
+        if self.progress.is_none() && progress::awaits_topic(request, &caller) {
+            return Served::Unfinished;
+        }
         let mut context = Context {
+            work,
+            progress: self.progress.take(),
             caller,
             shared,
             call: header.call,
             out,
         };
-        let context = &mut context;
+        let served = self.dispatch(header, request, &mut context);
+        self.progress = context.progress.filter(|_| served == Served::Unfinished);
+        served
+    }
+
+    fn dispatch<F: Fs>(
+        &mut self,
+        header: &Header<'_>,
+        request: &Request<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
         match request {
             // The session serves logins, and requests that wait for the flush.
             Request::SaslHandshake(_)

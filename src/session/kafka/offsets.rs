@@ -19,9 +19,9 @@ use crate::protocol::wire::messages::offsets::{
     OffsetFetchTopicResult,
 };
 use crate::protocol::wire::messages::produce_fetch::{
-    EpochEndOffset, ListOffsetsPartitionResult, ListOffsetsRequest, ListOffsetsResponse,
-    ListOffsetsTopicResult, OffsetForLeaderEpochRequest, OffsetForLeaderEpochResponse,
-    OffsetForLeaderTopicResult,
+    EpochEndOffset, ListOffsetsPartition, ListOffsetsPartitionResult, ListOffsetsRequest,
+    ListOffsetsResponse, ListOffsetsTopicResult, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
 use crate::record::Isolation;
@@ -56,6 +56,30 @@ pub(crate) struct Committing {
 /// A partition of them, and what the flush decides on or why it was refused.
 type Commit = (i32, Result<Ticket, ErrorCode>);
 
+/// Each partition of the request, with how often it is named; `None` for repetitions.
+fn count_mentions<'a>(
+    request: &'a ListOffsetsRequest<'_>,
+) -> Vec<(&'a str, &'a ListOffsetsPartition, Option<u32>)> {
+    let mut named: HashMap<(&str, i32), u32> = HashMap::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let place = (topic.name, partition.partition_index);
+            *named.entry(place).or_default() += 1;
+        }
+    }
+    let mut wanted = Vec::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            wanted.push((
+                topic.name,
+                partition,
+                named.remove(&(topic.name, partition.partition_index)),
+            ));
+        }
+    }
+    wanted
+}
+
 pub(super) fn list_offsets<F: Fs>(
     request: &ListOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
@@ -64,26 +88,30 @@ pub(super) fn list_offsets<F: Fs>(
         1 => Isolation::Committed,
         _ => Isolation::Uncommitted,
     });
-    let mut named: HashMap<(&str, i32), u32> = HashMap::new();
-    for topic in &request.topics {
-        for partition in &topic.partitions {
-            let place = (topic.name, partition.partition_index);
-            *named.entry(place).or_default() += 1;
-        }
-    }
+    let wanted = count_mentions(request);
+    let results = context.each(&wanted, |&(topic, partition, count), context| {
+        Some(match count? {
+            1 => check_epoch(partition.current_leader_epoch).and_then(|()| {
+                look_up(
+                    target(topic, partition.partition_index),
+                    partition.timestamp,
+                    context,
+                )
+            }),
+            // Kafka refuses it once, too. Each look-up may read a file.
+            _ => Err(ErrorCode::INVALID_REQUEST),
+        })
+    });
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
+    let mut results = results.into_iter();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
-        for partition in &topic.partitions {
+        for (partition, found) in topic.partitions.iter().zip(&mut results) {
             let index = partition.partition_index;
-            let found = match named.remove(&(topic.name, index)) {
-                Some(1) => check_epoch(partition.current_leader_epoch).and_then(|()| {
-                    look_up(target(topic.name, index), partition.timestamp, context)
-                }),
-                // Kafka refuses it once, too. Each look-up may read a file.
-                Some(_) => Err(ErrorCode::INVALID_REQUEST),
-                None => continue,
-            };
+            let Some(found) = found else { continue };
             let mut result = ListOffsetsPartitionResult {
                 partition_index: index,
                 ..ListOffsetsPartitionResult::default()

@@ -14,7 +14,8 @@ use crate::protocol::wire::messages::produce_fetch::{
 };
 use crate::protocol::wire::messages::topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
-    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
+    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic,
+    MetadataTopicResult,
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 use crate::record::Isolation;
@@ -44,27 +45,22 @@ impl Client {
                 .map(|(name, n)| (name.to_owned(), Ok(n)))
                 .collect();
         }
-        for topic in once(asked, |topic| {
+        let asked = once(asked, |topic| {
             (
                 topic.name.filter(|_| topic.topic_id == NO_ID),
                 topic.topic_id,
             )
-        }) {
-            // Java's admin client sends an empty name with an id.
-            let name = match topic.topic_id {
-                NO_ID => topic.name,
-                id => context.caller.topic_name(id),
-            };
-            match name.map(str::to_owned) {
-                Some(name) if topic.topic_id != NO_ID && name == HIDDEN_TOPIC => {
-                    refused_ids.push((topic.topic_id, ErrorCode::TOPIC_AUTHORIZATION_FAILED));
-                }
-                Some(name) => {
-                    let may_create = request.allow_auto_topic_creation;
-                    let partitions = find_or_create(&name, may_create, context);
-                    found.push((name, partitions));
-                }
-                None => refused_ids.push((topic.topic_id, ErrorCode::UNKNOWN_TOPIC_ID)),
+        });
+        let results = context.each(&asked, |topic, context| {
+            find_requested(topic, request.allow_auto_topic_creation, context)
+        });
+        let Some(results) = results else {
+            return Served::Unfinished;
+        };
+        for (topic, result) in asked.iter().zip(results) {
+            match result {
+                Ok(result) => found.push(result),
+                Err(code) => refused_ids.push((topic.topic_id, code)),
             }
         }
         let with_operations = request.include_topic_authorized_operations;
@@ -135,27 +131,35 @@ pub(super) fn delete_topics<F: Fs>(
     request: &DeleteTopicsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let mut results = Vec::new();
-    for (topic, once) in unique(&request.topics, |topic| (topic.name, topic.topic_id)) {
+    let topics = unique(&request.topics, |topic| (topic.name, topic.topic_id));
+    let results = context.each(&topics, |(topic, once), context| {
         let name = topic
             .name
             .or_else(|| context.caller.topic_name(topic.topic_id))
             .map(str::to_owned);
-        let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
-        results.push((topic, name, result));
-    }
-    let responses = results.iter().map(|(topic, name, result)| {
-        let error = result.as_ref().err();
-        DeletableTopicResult {
-            name: name
-                .as_deref()
-                .filter(|name| *name != HIDDEN_TOPIC)
-                .or(topic.name),
-            topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
-            error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
-            error_message: error.map(|(_, message)| message.as_str()),
-        }
+        let result = once
+            .clone()
+            .and_then(|()| delete_topic(topic, name.as_deref(), context));
+        (name, result)
     });
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
+    let responses = topics
+        .iter()
+        .zip(&results)
+        .map(|((topic, _), (name, result))| {
+            let error = result.as_ref().err();
+            DeletableTopicResult {
+                name: name
+                    .as_deref()
+                    .filter(|name| *name != HIDDEN_TOPIC)
+                    .or(topic.name),
+                topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
+                error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
+                error_message: error.map(|(_, message)| message.as_str()),
+            }
+        });
     context.answer(&DeleteTopicsResponse {
         responses: responses.collect(),
         ..DeleteTopicsResponse::default()
@@ -190,12 +194,37 @@ pub(super) fn delete_records<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     context.caller.set_isolation(Isolation::Uncommitted);
+    let wanted = request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(|partition| (topic.name, partition.partition_index, partition.offset))
+    });
+    let wanted: Vec<_> = wanted.collect();
+    let results = context.each(&wanted, |&(topic, index, offset), context| {
+        prepare_trim(topic, index, offset, context)
+    });
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
+    let prepared = wanted.iter().zip(&results);
+    context.caller.checkpoint_trims(
+        prepared
+            .filter_map(|(&(topic, index, _), offset)| Some((target(topic, index), offset.ok()?))),
+    );
+    let mut results = results.into_iter();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
-        for partition in &topic.partitions {
+        for (partition, offset) in topic.partitions.iter().zip(&mut results) {
             let index = partition.partition_index;
-            let low = trim(topic.name, index, partition.offset, context);
+            let low = offset.and_then(|offset| {
+                match context.ask(&Ask::Trim(target(topic.name, index), offset)) {
+                    Ok(Answer::Trimmed { earliest, .. }) => Ok(earliest),
+                    Ok(_) => Ok(offset),
+                    Err(error) => Err(code_of(&error)),
+                }
+            });
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: index,
                 low_watermark: low.unwrap_or(-1),
@@ -213,9 +242,9 @@ pub(super) fn delete_records<F: Fs>(
     })
 }
 
-/// Deletes the records below an offset, -1 for all; gives the first offset that is left. Unlike TRIM, it spares topics that are only compacted: clients
+/// Returns the offset below which to delete records, -1 meaning all, and syncs the log up to it. Unlike TRIM, it spares topics that are only compacted: clients
 /// expect that of Kafka.
-fn trim<F: Fs>(
+fn prepare_trim<F: Fs>(
     topic: &str,
     index: i32,
     offset: i64,
@@ -234,16 +263,35 @@ fn trim<F: Fs>(
         },
         offset => offset,
     };
-    let trimmed = context.ask(&Ask::Trim(target, offset));
-    match trimmed.map_err(code)? {
-        Answer::Trimmed { earliest, .. } => Ok(earliest),
-        _ => Ok(offset),
-    }
+    context
+        .caller
+        .sync_before_trim(target, offset)
+        .map_err(code)?;
+    Ok(offset)
 }
 
 /// The topic's id; zeros where there is no such topic.
 pub(super) fn uuid_of<F: Fs>(caller: &Caller<'_, F>, topic: &str) -> Uuid {
     caller.topic_uuid(topic.as_bytes()).unwrap_or_default()
+}
+
+/// Fails for a topic id that is unknown, or hidden from the caller.
+fn find_requested<F: Fs>(
+    topic: &MetadataTopic<'_>,
+    may_create: bool,
+    context: &mut Context<'_, F>,
+) -> Result<Found, ErrorCode> {
+    // Java's admin client sends an empty name with an id.
+    let name = match topic.topic_id {
+        NO_ID => topic.name,
+        id => context.caller.topic_name(id),
+    };
+    let name = name.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?.to_owned();
+    if topic.topic_id != NO_ID && name == HIDDEN_TOPIC {
+        return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    }
+    let partitions = find_or_create(&name, may_create, context);
+    Ok((name, partitions))
 }
 
 /// How many partitions the topic has. It is created where that is allowed; while it is being made, clients are to ask again.

@@ -36,6 +36,7 @@ impl Session {
             }
             work::charge(work::ITEM * 4);
             match self.codec.decode(pending) {
+                Decoded::Request { request, .. } if self.awaits_topic(&request, turn) => break,
                 Decoded::Request {
                     request: Request::Append(target, payload),
                     used,
@@ -142,6 +143,20 @@ impl Session {
         }
         self.note_owed();
         !is_pending
+    }
+
+    /// Whether the request changes a topic whose files are still being created or removed. It stays in the input meanwhile.
+    #[inline]
+    fn awaits_topic<F: Fs>(&self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
+        let topic = match *request {
+            Request::Append(target, _) => target.topic,
+            Request::Create { topic, .. }
+            | Request::Alter { topic, .. }
+            | Request::Delete(topic)
+            | Request::Partitions(topic, _) => topic,
+            _ => return false,
+        };
+        turn.gate.caller(&self.identity).is_topic_busy(topic)
     }
 
     fn ask<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) {

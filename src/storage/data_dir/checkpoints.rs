@@ -135,13 +135,30 @@ impl<F: Fs> Checkpoints<F> {
     /// # Errors
     /// What the system says; it has not moved then, though a start before the next write of the file may find that it has.
     pub fn move_log_start(&self, topic: &str, partition: u32, offset: i64) -> Result<(), Error> {
-        let before = self.log_start(topic, partition);
-        self.set_log_start(topic, partition, offset);
-        let result = self.write_log_start();
+        self.move_log_starts([(topic, partition, offset)])
+    }
+
+    /// [`Self::move_log_start`] for many partitions, with one write.
+    pub(crate) fn move_log_starts<'a>(
+        &self,
+        starts: impl IntoIterator<Item = (&'a str, u32, i64)>,
+    ) -> Result<(), Error> {
+        let mut before = Vec::new();
+        for (topic, partition, offset) in starts {
+            before.push((topic, partition, self.log_start(topic, partition)));
+            self.set_log_start(topic, partition, offset);
+        }
+        let result = if before.is_empty() {
+            Ok(())
+        } else {
+            self.write_log_start()
+        };
         if result.is_err() {
             let mut table = self.start.borrow_mut();
-            if let Some(partitions) = table.offsets.get_mut(topic) {
-                partitions.insert(partition, before);
+            for (topic, partition, offset) in before.into_iter().rev() {
+                if let Some(partitions) = table.offsets.get_mut(topic) {
+                    partitions.insert(partition, offset);
+                }
             }
             table.is_dirty = true;
         }

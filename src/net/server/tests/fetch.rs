@@ -151,3 +151,31 @@ fn a_response_at_the_tail_is_one_write_and_reads_no_file() {
     assert!(!budget.is_spent());
     assert_eq!(client.stream.borrow().writes, 1);
 }
+
+#[test]
+fn a_waiting_fetch_does_not_reread_what_it_has_counted() {
+    let kafka = FetchRequest {
+        min_bytes: 400_000,
+        max_wait_ms: 1000,
+        ..request(-1, &[(0, 0)])
+    };
+    let put = format!("PUT t {}\n", "x".repeat(50_000));
+    for (version, fetch) in [
+        (2, encoded(&kafka, 12)),
+        (3, b"FETCH t 0 min_bytes=400000 wait=1000\n".to_vec()),
+    ] {
+        let mut rig = Rig::new();
+        rig.lines(format!(
+            "CREATE t record.version={version}\n{}",
+            put.repeat(7)
+        ));
+        let client = rig.connect(fetch);
+        rig.settle();
+        let budget = Budget::new(crate::work::SYNC + 250_000);
+        rig.lines("PUT t x\n");
+        assert!(!budget.is_spent(), "version {version}");
+        assert_eq!(client.text(), "");
+        rig.lines(&put);
+        assert!(client.text().len() > 400_000);
+    }
+}

@@ -1,8 +1,12 @@
 //! The work budget of a turn.
 
 use super::*;
+use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::client::decode_response;
-use crate::protocol::wire::messages::produce_fetch::ProduceResponse;
+use crate::protocol::wire::messages::produce_fetch::{
+    DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, ProduceResponse,
+};
+use crate::protocol::wire::messages::topics::{DeleteTopicsRequest, DeleteTopicsResponse};
 
 #[test]
 fn a_burst_of_segment_rolls_takes_many_turns() {
@@ -59,4 +63,64 @@ fn a_long_produce_continues_in_later_turns_and_stores_each_batch_once() {
             .collect::<Vec<_>>()
     );
     assert_eq!(rig.lines("PUT t/0 x\nPUT t/7 x\n"), "OK 0 1\nOK 7 1\n");
+}
+
+#[test]
+fn deleting_many_topics_takes_many_turns_and_deletes_each_once() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE a\nCREATE b\nCREATE c\n");
+    let request = DeleteTopicsRequest {
+        topic_names: vec!["a", "b", "c"],
+        ..DeleteTopicsRequest::default()
+    };
+    let admin = rig.connect(encoded(&request, 3));
+    rig.turn();
+    assert_eq!(admin.text(), "");
+    rig.settle();
+    let frame = admin.frame();
+    let response: DeleteTopicsResponse<'_> = decode_response(&frame, call(3)).unwrap();
+    let codes: Vec<_> = response
+        .responses
+        .iter()
+        .map(|topic| topic.error_code)
+        .collect();
+    assert_eq!(codes, [ErrorCode::NONE; 3]);
+    assert_eq!(rig.lines("TOPICS\n"), "OK 0\n");
+}
+
+#[test]
+fn deleting_records_of_many_partitions_shares_one_checkpoint() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=20 record.version=3\n");
+    rig.lines(produce(20, 1).repeat(2));
+    let partitions = (0..20).map(|partition_index| DeleteRecordsPartition {
+        partition_index,
+        offset: 1,
+    });
+    let topics = vec![DeleteRecordsTopic {
+        name: "t",
+        partitions: partitions.collect(),
+    }];
+    let budget = Budget::new(5 * crate::work::SYNC);
+    rig.lines(encoded(
+        &DeleteRecordsRequest {
+            topics,
+            timeout_ms: 0,
+        },
+        1,
+    ));
+    assert!(!budget.is_spent());
+    assert_eq!(rig.lines("OFFSETS t\n").matches("\t1\t2\n").count(), 20);
+}
+
+#[test]
+fn an_append_waits_for_its_topic_instead_of_creating_the_rest_at_once() {
+    let mut rig = Rig::new();
+    rig.connect("CREATE t partitions=60\n");
+    let producer = rig.connect("PUT t/59 x\n");
+    rig.turn();
+    rig.turn();
+    assert_eq!(producer.text(), "");
+    rig.settle();
+    assert_eq!(producer.text(), "OK 59 0\n");
 }
