@@ -39,6 +39,8 @@ pub struct LogContext<F: Fs> {
     /// Active segments.
     pub(super) files: Rc<OpenFiles<F>>,
     pub(super) tails: TailCache,
+    /// Memory for reading a log file, kept from read to read.
+    pub(super) read_buffer: RefCell<Vec<u8>>,
     ages: RefCell<Ages>,
     buffers: RefCell<Vec<Vec<u8>>>,
     /// Records of a batch that is appended, unpacked.
@@ -68,6 +70,7 @@ impl<F: Fs> LogContext<F> {
             handles,
             files: Rc::new(files),
             tails: TailCache::default(),
+            read_buffer: RefCell::default(),
             ages: RefCell::default(),
             buffers: RefCell::default(),
             unpacked: RefCell::default(),

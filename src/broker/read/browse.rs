@@ -131,6 +131,7 @@ impl<F: Fs> Broker<F> {
             found.map(|(key, _)| key)
         });
         let keys = keys.collect::<Result<Vec<PartitionKey>, ApiError>>()?;
+        self.waiters.check_room(keys.len())?;
         self.waiters.park(connection, Wait::News(keys), Some(until));
         Ok(())
     }

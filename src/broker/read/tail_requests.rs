@@ -41,6 +41,7 @@ impl<F: Fs> Broker<F> {
             }
             TailFrom::All(topic, spec) => {
                 let keys = self.find_topic(topic)?.1.partitions.clone();
+                self.waiters.check_room(keys.len())?;
                 for (number, key) in (0..).zip(keys) {
                     let offset = self.offset_of(key, spec, isolation, now)?;
                     self.check_range(key, offset)?;

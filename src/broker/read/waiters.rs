@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::api::{ApiError, ConnectionId, CrcMode, PartitionKey, Portion};
+use crate::api::{ApiError, ConnectionId, CrcMode, ErrorCode, PartitionKey, Portion};
 
 use super::batch_fetch::Fetches;
 use super::tail::{Position, Tail};
@@ -82,6 +82,9 @@ impl Waiter {
 /// How often a read that found no file descriptor is tried again.
 const DESCRIPTOR_RETRY: Duration = Duration::from_millis(20);
 
+/// Partitions that all readers together may follow, at about 128 bytes each.
+const FOLLOWED_MAX: usize = 1_000_000;
+
 /// All connections that wait.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Waiters {
@@ -129,6 +132,18 @@ impl Waiters {
         self.deadlines
             .extend(deadline.map(|deadline| (deadline, connection)));
         self.connections.insert(connection, waiter);
+    }
+
+    /// Refuses a reader of so many partitions if it would exceed the limit.
+    pub(super) fn check_room(&self, partitions: usize) -> Result<(), ApiError> {
+        let total = self.by_partition.len() + partitions;
+        if partitions > 1 && total > FOLLOWED_MAX {
+            let message = format!(
+                "the number of partitions that readers follow would be {total}, above {FOLLOWED_MAX}; follow one partition, or stop other readers"
+            );
+            return Err(ApiError::new(ErrorCode::BadArgument, message));
+        }
+        Ok(())
     }
 
     /// Ends the waiting of a connection and gives what it waited for.

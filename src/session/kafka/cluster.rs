@@ -46,7 +46,7 @@ impl Client {
             });
         }
         if !name.is_empty() {
-            self.software = format!("{name}-{version}");
+            self.software = format!("{name:.100}-{version:.100}");
         }
         let supported = FEATURES.iter().map(|&(name, level)| SupportedFeature {
             name,

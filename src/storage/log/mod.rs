@@ -74,8 +74,6 @@ pub struct Log<F: Fs> {
     pub(super) buffer: Vec<u8>,
     /// The last of them, where it still grows.
     pub(super) open_batch: Option<OpenBatch>,
-    /// Memory for reading a log file, kept from read to read.
-    pub(super) scratch: Vec<u8>,
     pub(super) unsynced: Unsynced<F>,
     pub(super) renames: Renames<F>,
     /// How far compaction has come.

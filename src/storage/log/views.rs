@@ -96,11 +96,11 @@ impl<F: Fs> Log<F> {
         base: i64,
         look: impl FnOnce(&Self, &View<'_, F>, &mut Window<'_>) -> io::Result<T>,
     ) -> Result<T, Error> {
-        let buffer = std::mem::take(&mut self.scratch);
+        let buffer = self.context.read_buffer.take();
         let (result, buffer) = self.look(base, buffer, |view, window| look(self, view, window));
         // A large entry does not keep its memory.
         if buffer.capacity() <= 16 * LOOKUP_CHUNK_BYTES {
-            self.scratch = buffer;
+            self.context.read_buffer.replace(buffer);
         }
         result.map_err(|error| Error::io("read", &segment_file(&self.dir, base, "log"))(error))
     }

@@ -467,7 +467,6 @@ impl<F: Fs> Opening<'_, F> {
             marks: Marks::new(end, durable),
             buffer: Vec::new(),
             open_batch: None,
-            scratch: Vec::new(),
             unsynced: Unsynced::default(),
             renames: Renames::default(),
             cleaned,

@@ -1,7 +1,6 @@
 //! Tests of the order in which waiters wake.
 
 use super::*;
-use crate::api::ErrorCode;
 
 const A: PartitionKey = PartitionKey(1);
 const B: PartitionKey = PartitionKey(2);
@@ -151,4 +150,12 @@ fn a_tail_is_named_with_the_partition_that_moved() {
     {
         assert_eq!(tail.news, [1]);
     }
+}
+
+#[test]
+fn followed_partitions_have_an_overall_limit() {
+    let mut waiters = Waiters::default();
+    waiters.park(ConnectionId(1), tail(&[A, B]), None);
+    assert!(waiters.check_room(FOLLOWED_MAX - 2).is_ok());
+    assert!(waiters.check_room(FOLLOWED_MAX - 1).is_err());
 }
