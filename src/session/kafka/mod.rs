@@ -17,6 +17,7 @@ mod errors;
 mod fetch;
 mod fetch_session;
 mod groups;
+mod list_offsets;
 mod making;
 mod offsets;
 mod produce;
@@ -340,8 +341,8 @@ impl Client {
             Request::DescribeClientQuotas(request) => quotas::describe(request, context),
             Request::AlterClientQuotas(request) => quotas::alter(request, context),
             Request::Fetch(request) => self.fetch(request, context),
-            Request::ListOffsets(request) => offsets::list_offsets(request, context),
-            Request::OffsetForLeaderEpoch(request) => offsets::leader_epochs(request, context),
+            Request::ListOffsets(request) => list_offsets::list_offsets(request, context),
+            Request::OffsetForLeaderEpoch(request) => list_offsets::leader_epochs(request, context),
             Request::DescribeProducers(request) => transaction_admin::producers(request, context),
             Request::DescribeTransactions(request) => transaction_admin::describe(request, context),
             Request::ListTransactions(request) => transaction_admin::list(request, context),

@@ -1,0 +1,185 @@
+//! Where partitions begin and end, and which offset belongs to a time.
+
+use std::collections::HashMap;
+
+use crate::api::{Request as Ask, RequestError, Response as Answer, Target, TimeSpec};
+use crate::fs::Fs;
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::produce_fetch::{
+    EpochEndOffset, ListOffsetsPartition, ListOffsetsPartitionResult, ListOffsetsRequest,
+    ListOffsetsResponse, ListOffsetsTopicResult, OffsetForLeaderEpochRequest,
+    OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
+};
+use crate::record::Isolation;
+
+use super::errors::code_of;
+use super::offsets::{EPOCH, check_epoch, target};
+use super::{Context, Served};
+
+/// What `ListOffsets` asks for instead of a time.
+const LATEST: i64 = -1;
+const EARLIEST: i64 = -2;
+const LARGEST_TIMESTAMP: i64 = -3;
+const LOCAL_EARLIEST: i64 = -4;
+const TIERED: i64 = -5;
+const PENDING_UPLOAD: i64 = -6;
+
+/// Each partition of the request, with how often it is named; `None` for repetitions.
+fn count_mentions<'a>(
+    request: &'a ListOffsetsRequest<'_>,
+) -> Vec<(&'a str, &'a ListOffsetsPartition, Option<u32>)> {
+    let mut named: HashMap<(&str, i32), u32> = HashMap::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let place = (topic.name, partition.partition_index);
+            *named.entry(place).or_default() += 1;
+        }
+    }
+    let mut wanted = Vec::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            wanted.push((
+                topic.name,
+                partition,
+                named.remove(&(topic.name, partition.partition_index)),
+            ));
+        }
+    }
+    wanted
+}
+
+pub(super) fn list_offsets<F: Fs>(
+    request: &ListOffsetsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    context.caller.set_isolation(match request.isolation_level {
+        1 => Isolation::Committed,
+        _ => Isolation::Uncommitted,
+    });
+    let wanted = count_mentions(request);
+    let results = context.each(&wanted, |&(topic, partition, count), context| {
+        Some(match count? {
+            1 => check_epoch(partition.current_leader_epoch).and_then(|()| {
+                look_up(
+                    target(topic, partition.partition_index),
+                    partition.timestamp,
+                    context,
+                )
+            }),
+            // Kafka refuses it once, too. Each look-up may read a file.
+            _ => Err(ErrorCode::INVALID_REQUEST),
+        })
+    });
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
+    let mut results = results.into_iter();
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        for (partition, found) in topic.partitions.iter().zip(&mut results) {
+            let index = partition.partition_index;
+            let Some(found) = found else { continue };
+            let mut result = ListOffsetsPartitionResult {
+                partition_index: index,
+                ..ListOffsetsPartitionResult::default()
+            };
+            match found {
+                Ok(Some((offset, timestamp))) => {
+                    result.offset = offset;
+                    result.timestamp = timestamp;
+                    result.leader_epoch = EPOCH;
+                }
+                Ok(None) => {}
+                Err(code) => result.error_code = code,
+            }
+            partitions.push(result);
+        }
+        topics.push(ListOffsetsTopicResult {
+            name: topic.name,
+            partitions,
+        });
+    }
+    context.answer(&ListOffsetsResponse {
+        topics,
+        ..ListOffsetsResponse::default()
+    })
+}
+
+/// The offset and timestamp that `ListOffsets` asks for; `None` where no record is that young.
+fn look_up<F: Fs>(
+    target: Target<'_>,
+    timestamp: i64,
+    context: &mut Context<'_, F>,
+) -> Result<Option<(i64, i64)>, ErrorCode> {
+    let code = |error: RequestError| code_of(&error);
+    let first_version = match timestamp {
+        LARGEST_TIMESTAMP => 7,
+        LOCAL_EARLIEST => 8,
+        TIERED => 9,
+        PENDING_UPLOAD => 11,
+        EARLIEST.. => 0,
+        _ => i16::MAX,
+    };
+    if context.call.version < first_version {
+        return Err(ErrorCode::UNSUPPORTED_VERSION);
+    }
+    let ends = match context.ask(&Ask::Offsets(target)).map_err(code)? {
+        Answer::Offsets(offsets) => offsets.first().map(|&(_, first, next)| (first, next)),
+        _ => None,
+    };
+    let (earliest, latest) = ends.ok_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION)?;
+    let at = match timestamp {
+        LATEST => return Ok(Some((latest, -1))),
+        EARLIEST | LOCAL_EARLIEST => return Ok(Some((earliest, -1))),
+        TIERED | PENDING_UPLOAD => return Ok(None),
+        LARGEST_TIMESTAMP => match context.caller.largest_timestamp(target).map_err(code)? {
+            Some(largest) => largest,
+            None => return Ok(None),
+        },
+        timestamp => timestamp,
+    };
+    let at = Ask::At(target, TimeSpec::At(at));
+    match context.ask(&at).map_err(code)? {
+        Answer::At(found) => Ok(found),
+        _ => Ok(None),
+    }
+}
+
+pub(super) fn leader_epochs<F: Fs>(
+    request: &OffsetForLeaderEpochRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    context.caller.set_isolation(Isolation::Uncommitted);
+    let mut topics = Vec::new();
+    for topic in &request.topics {
+        let mut partitions = Vec::new();
+        for partition in &topic.partitions {
+            let mut result = EpochEndOffset {
+                partition: partition.partition,
+                ..EpochEndOffset::default()
+            };
+            let end = check_epoch(partition.current_leader_epoch).and_then(|()| {
+                let target = target(topic.topic, partition.partition);
+                look_up(target, LATEST, context)
+            });
+            match end {
+                Ok(Some((end, _))) if partition.leader_epoch == EPOCH => {
+                    result.leader_epoch = EPOCH;
+                    result.end_offset = end;
+                }
+                Ok(_) => {}
+                Err(code) => result.error_code = code,
+            }
+            partitions.push(result);
+        }
+        topics.push(OffsetForLeaderTopicResult {
+            topic: topic.topic,
+            partitions,
+        });
+    }
+    context.answer(&OffsetForLeaderEpochResponse {
+        topics,
+        ..OffsetForLeaderEpochResponse::default()
+    })
+}
