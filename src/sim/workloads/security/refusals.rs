@@ -52,7 +52,7 @@ const ANY_USER: &str = "any user";
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "/health"]),
     (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
-    (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/none"]),
+    (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/api/transactions", "/none"]),
     ("write on topic", &["PUT named x", "PRODUCE named -1 1\nx", "BATCH named 1 8\n\0\0\0\0\0\0\0\0"]),
     ("read on topic", &["READ named 0", "FETCH named 0", "TAIL named", "TAIL named/*", "EXPLAIN named 0"]),
     ("read on topic", &[
@@ -219,14 +219,16 @@ fn every_verb_and_path_has_a_row() {
             verb.name
         );
     }
-    // The router matches path segments against byte string literals.
+    // The router matches path segments against byte string literals. Those with a space are methods.
     for literal in include_str!("../../../session/http/mod.rs")
         .split("b\"")
         .skip(1)
     {
         let segment = literal.split('"').next().unwrap();
         assert!(
-            requests().any(|(_, request)| request.split(['/', '?']).any(|part| part == segment)),
+            segment.contains(' ')
+                || requests()
+                    .any(|(_, request)| request.split(['/', '?']).any(|part| part == segment)),
             "{segment}"
         );
     }
