@@ -106,7 +106,7 @@ fn a_second_transaction_with_the_same_id_fences_the_first() {
             .unwrap()
             .committed("my group", "t")
             .unwrap()[0]
-            .committed,
+            .offset,
         Some(1)
     );
 }
