@@ -92,7 +92,7 @@ fn a_second_transaction_with_the_same_id_fences_the_first() {
             .unwrap();
         txn.send(&Message::to("t").value(&next.to_string()))
             .unwrap();
-        txn.commit_offset("my group", "t", 0, next).unwrap();
+        txn.commit_offset("my=20group", "t", 0, next).unwrap();
         txn.flush().unwrap();
         txn
     });
@@ -104,7 +104,7 @@ fn a_second_transaction_with_the_same_id_fences_the_first() {
     assert_eq!(
         Admin::connect(broker.addr())
             .unwrap()
-            .committed("my group", "t")
+            .committed("my=20group", "t")
             .unwrap()[0]
             .offset,
         Some(1)

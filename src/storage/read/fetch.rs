@@ -50,7 +50,7 @@ impl<F: Fs> Log<F> {
         self.fetch_isolated(Isolation::Committed, offset, max_bytes, takes_batches)
     }
 
-    /// [`Log::fetch`] at an isolation level. Its clients cannot filter, so a committed fetch holds no aborted batch.
+    /// [`Log::fetch`] at an isolation level. Its clients know neither markers nor aborts, so segments with transactions are converted.
     pub(crate) fn fetch_isolated(
         &mut self,
         isolation: Isolation,
@@ -91,15 +91,9 @@ impl<F: Fs> Log<F> {
         let Some((file, end, next_offset)) = stored else {
             return self.fetch_converted(isolation, offset, max_bytes);
         };
-        let mut stop = latest;
-        if isolation == Isolation::Committed {
-            let aborted = self.aborted_in(offset, next_offset);
-            stop = aborted.fold(stop, |stop, aborted| stop.min(aborted.first_offset));
-        }
-        if stop <= found.head.first_offset {
+        if self.producers.transactions.may_overlap(offset, next_offset) {
             return self.fetch_converted(isolation, offset, max_bytes);
         }
-        let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
         let range = self.range_for_reader((base, file), found.position..end, u64::MAX);
         Ok(Fetched {
             range: Some(range),

@@ -255,6 +255,14 @@ async fn fetch_text(
     let bytes = client
         .read_bytes(usize::try_from(reply[0]).unwrap())
         .await?;
+    let mut rest = bytes.as_slice();
+    while let Ok((head, batch)) = frame(rest) {
+        assert!(
+            !head.attributes.is_control(),
+            "the library takes a marker for a record"
+        );
+        rest = &rest[batch.len()..];
+    }
     Ok((batch::decode(&bytes, from).0, reply[2], reply[3]))
 }
 

@@ -155,6 +155,13 @@ impl Transactions {
             .is_some_and(|(_, index)| index.last_offset >= offset)
     }
 
+    /// Whether the offsets `from..to` may hold a transactional batch or marker.
+    pub(in crate::storage) fn may_overlap(&self, from: i64, to: i64) -> bool {
+        let last = self.indexes.range(..to).next_back();
+        self.is_used && from < self.floor
+            || last.is_some_and(|(_, index)| index.last_offset >= from)
+    }
+
     /// Whether a stored batch holds records of an aborted transaction.
     pub(in crate::storage) fn is_aborted(&self, head: &BatchHead) -> bool {
         let (id, offset) = (head.producer_id, head.base_offset);
