@@ -47,6 +47,7 @@ ALL = {
     "kill-java": Suite(kills.java),
     "transactions": Suite(transactions.librdkafka),
     "transactions-tool": Suite(transactions.tool),
+    "transactions-flink": Suite(transactions.flink),
     "transactions-spring": Suite(transactions.spring),
     "transactions-streams": Suite(transactions.kafka_streams),
 }

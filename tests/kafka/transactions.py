@@ -69,6 +69,26 @@ def kafka_streams():
         running.run("verify", os.path.join(running.directory, "data"))
 
 
+def flink():
+    """The sink keeps its transaction open until a checkpoint is complete, so it must survive each kill."""
+    artifacts = {"flink-clients": "2.2.1", "flink-connector-base": "2.2.1", "flink-connector-kafka": "5.0.0-2.2"}
+    jars = installs.jars("flink-2.2.1", [("org.apache.flink", *artifact) for artifact in artifacts.items()])
+    command = [*programs.JVM, "-cp", jars, os.path.join(streams.CLIENTS, "java", "FlinkCopy.java")]
+    values = [str(number) for number in range(5000)]
+    running = broker.Broker()
+    with running as address:
+        for topic in ("in", "out"):
+            running.ask(f"CREATE {topic}")
+        with programs.Program("flink", [*command, address], running.directory) as program:
+            for start in range(0, len(values), 1000):
+                running.run("produce", "in", text="\n".join(values[start:start + 1000]))
+                program.wait_for("a write", lambda: stat(running, "transactions_open") + stat(running, "transactions_committed_total"), 300)
+                running.kill()
+                running.restart()
+            program.wait_for("all is copied", lambda: values[-1] in running.run("consume", "out"))
+        expect(running.run("consume", "out"), values, "the copy")
+
+
 def spring():
     running = broker.Broker()
     with running as address:
