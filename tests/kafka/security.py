@@ -186,7 +186,7 @@ class Secured:
 
 
 def run():
-    server = broker.Broker(["--plaintext", "none", "--config", "group.initial.rebalance.delay.ms=0"])
+    server = broker.Broker(["--plaintext", "none"])
     with server:
         secured = Secured(server)
         others = {"mechanisms": secured.check_mechanisms, "tools": secured.check_tools}
