@@ -18,8 +18,13 @@ use super::errors::code_and_message;
 
 const PLAIN: &str = "PLAIN";
 
+/// The time between an error response and the close. kafka-python discards a response that it reads together with the EOF.
+const CLOSE_DELAY: Duration = Duration::from_millis(250);
+
 #[derive(Debug, Default)]
 pub(super) struct Sasl {
+    /// An error was sent; the connection closes after [`CLOSE_DELAY`].
+    has_failed: bool,
     exchange: Option<Box<Exchange>>,
     login: Option<Login>,
 }
@@ -49,7 +54,8 @@ impl Sasl {
     pub(super) fn intercepts<F: Fs>(&self, frame: &[u8], caller: &Caller<'_, F>) -> bool {
         let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
         let expires = self.login.as_ref().and_then(|login| login.expires);
-        caller.lacks_tls()
+        self.has_failed
+            || caller.lacks_tls()
             || self.exchange.is_some()
             || matches!(
                 key,
@@ -67,7 +73,27 @@ impl Sasl {
         gate: &mut Gate<'_, F>,
         out: &mut Vec<u8>,
     ) -> Poll<Served> {
-        if frame.len() > LOGIN_BYTES_MAX || gate.caller(identity).check_tls().is_err() {
+        let before = out.len();
+        let served = ready!(self.serve_now(frame, identity, gate, out));
+        if served == Served::Close && out.len() > before {
+            self.has_failed = true;
+            gate.caller(identity).wake_after(CLOSE_DELAY);
+            return Poll::Pending;
+        }
+        Poll::Ready(served)
+    }
+
+    fn serve_now<F: Fs>(
+        &mut self,
+        frame: &[u8],
+        identity: &mut Identity,
+        gate: &mut Gate<'_, F>,
+        out: &mut Vec<u8>,
+    ) -> Poll<Served> {
+        if self.has_failed
+            || frame.len() > LOGIN_BYTES_MAX
+            || gate.caller(identity).check_tls().is_err()
+        {
             return Poll::Ready(Served::Close);
         }
         let mut caller = gate.caller(identity);
