@@ -139,7 +139,7 @@ class Secured:
     def add_user(self, name, *grants):
         """Also creates a topic of that name. The password needs escaping in Java's file."""
         self.server.run("topics", "create", name, "--connect", f"file:{self.admin.conf}")
-        self.local("users", "add", name, *grants, "--password-stdin", "--out", str(self.root / name), text='secret "q" \\=#:;x\n')
+        self.local("users", "add", name, *grants, "--password-stdin", "--out", str(self.root / name), text='secret "q" \\x=#:;x\n')
         return Files(self.root / name)
 
     def check_client(self, name):

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use crate::cli::Failure;
+use crate::cli::{Failure, say};
 use crate::client::Endpoint;
 use crate::client::endpoint::PemSource;
 use crate::net::tls::certificate::Certificate;
@@ -120,6 +120,11 @@ impl ClientFiles {
         }
         folder.write("client.conf", &conf, SECRET)?;
         folder.write("java.properties", &java, SECRET)?;
+        if password.trim() != password || password.contains("\\=") {
+            say(
+                "mini-broker: kcat misreads a password with \\= or outer spaces in client.conf; pass it with -X sasl.password",
+            );
+        }
         let (dir, server) = (
             shell_word(&folder.path.to_string_lossy()),
             shell_word(server),

@@ -15,13 +15,13 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const JAVA_PREFIXES: [&str; 3] = ["sasl.jaas.", "ssl.truststore.", "ssl.keystore."];
 
 /// A client's configuration file. Settings that do not concern the connection are ignored.
-pub(crate) struct ClientFile {
+pub(super) struct ClientFile {
     path: PathBuf,
     properties: Properties,
 }
 
 impl ClientFile {
-    pub(crate) fn read(path: &Path) -> Result<Self, String> {
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
         let name = path.display();
         let mut text = String::new();
         let len = File::open(path)
@@ -50,7 +50,7 @@ impl ClientFile {
     }
 
     /// The trimmed value of a setting, unless it is missing or empty.
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+    fn get(&self, name: &str) -> Option<&str> {
         self.untrimmed(name)
             .map(str::trim)
             .filter(|value| !value.is_empty())
@@ -62,7 +62,7 @@ impl ClientFile {
     }
 
     /// The first bootstrap server.
-    pub(crate) fn endpoint(&self) -> Result<Endpoint, String> {
+    pub(super) fn endpoint(&self) -> Result<Endpoint, String> {
         let servers = self
             .get("bootstrap.servers")
             .or(self.get("metadata.broker.list"));
@@ -71,7 +71,7 @@ impl ClientFile {
     }
 
     /// `server` with the file's TLS settings and credentials.
-    pub(crate) fn endpoint_at(&self, server: &str) -> Result<Endpoint, String> {
+    fn endpoint_at(&self, server: &str) -> Result<Endpoint, String> {
         let (scheme, address) = server
             .trim()
             .split_once("://")
@@ -150,5 +150,39 @@ impl ClientFile {
 
     fn error(&self, message: &str) -> String {
         format!("{}: {message}", self.path.display())
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_invalid_file_is_named_with_the_cause_but_without_its_password() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("client.conf");
+        for (line, cause) in [
+            ("bootstrap.servers=", "bootstrap.servers is missing"),
+            ("bootstrap.servers=a,b:1", "not an address"),
+            ("security.protocol=tls", "SASL_SSL"),
+            ("sasl.password=secret", "sasl.username"),
+            ("sasl.password secret", "line 3"),
+            ("ssl.key.location=a.key", "ssl.certificate.location"),
+        ] {
+            std::fs::write(
+                &path,
+                format!("bootstrap.servers=a:1\r\nsecurity.protocol = sasl_ssl\r\n{line}"),
+            )
+            .unwrap();
+            let error = ClientFile::read(&path)
+                .and_then(|file| file.endpoint())
+                .unwrap_err();
+            assert!(
+                error.contains("client.conf") && error.contains(cause),
+                "{error}"
+            );
+            assert!(!error.contains("secret"), "{error}");
+        }
     }
 }
