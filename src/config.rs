@@ -8,6 +8,7 @@
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use crate::api::units::{DURATIONS, SIZES};
 use crate::broker::Settings;
 use crate::broker::configs::{InForce, Overrides};
 use crate::storage::FsyncPolicy;
@@ -24,20 +25,18 @@ const FSYNC_MS_MAX: u32 = 3_600_000;
 impl FromStr for FsyncPolicy {
     type Err = String;
 
-    /// `always`, `never`, or a number of milliseconds from 1 to 3,600,000 as `<n>ms`.
+    /// `always`, `never`, or a duration from `1ms` to `1h`.
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
             "always" => Ok(Self::Always),
             "never" => Ok(Self::Never),
-            _ => text
-                .strip_suffix("ms")
-                .and_then(plain_number)
+            _ => DURATIONS.parse(text)
                 .and_then(|ms| u32::try_from(ms).ok())
                 .filter(|ms| (1..=FSYNC_MS_MAX).contains(ms))
                 .map(Self::EveryMs)
                 .ok_or_else(|| {
                     format!(
-                        "{text:?} is not a policy: always, never, or an interval of 1ms to {FSYNC_MS_MAX}ms, as in 100ms"
+                        "{text:?} is not a policy: always, never, or an interval of 1ms to {FSYNC_MS_MAX}ms, as in 100ms or 1s"
                     )
                 }),
         }
@@ -158,7 +157,7 @@ impl Limit {
     /// Words that name the range, where it is not a plain number in it.
     pub fn parse(&self, text: &str) -> Result<u64, String> {
         let value = if self.is_bytes {
-            byte_size(text)
+            plain_number(text).or_else(|| SIZES.parse(text))
         } else {
             plain_number(text)
         };
@@ -166,7 +165,7 @@ impl Limit {
             .filter(|value| (self.min..=self.max).contains(value))
             .ok_or_else(|| {
                 let units = if self.is_bytes {
-                    ", with or without the unit KiB, MiB or GiB"
+                    ", with or without a unit such as MB or GiB"
                 } else {
                     ""
                 };
@@ -197,17 +196,6 @@ impl Limit {
 fn plain_number(text: &str) -> Option<u64> {
     let is_plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     is_plain.then(|| text.parse().ok())?
-}
-
-/// A plain number of bytes, or of the unit behind it.
-fn byte_size(text: &str) -> Option<u64> {
-    let units = [("KiB", 1 << 10), ("MiB", 1 << 20), ("GiB", 1 << 30)];
-    for (suffix, factor) in units {
-        if let Some(number) = text.strip_suffix(suffix) {
-            return plain_number(number)?.checked_mul(factor);
-        }
-    }
-    plain_number(text)
 }
 
 /// Splits and checks one `--config name=value`.
@@ -287,7 +275,7 @@ mod tests {
             "-5ms",
             "5",
             "5 ms",
-            "5s",
+            "2h",
             "Always",
             "99999999999999999999ms",
         ] {

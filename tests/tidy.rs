@@ -43,7 +43,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("protocol", &["api", "format", "json", "outbox", "record", "text"]),
     ("dump", &["api", "auth", "format", "fs", "json", "record", "storage"]),
     ("compat", &["api", "broker", "format", "fs", "storage"]),
-    ("config", &["broker", "storage"]),
+    ("config", &["api", "broker", "storage"]),
     ("session", &["addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "format", "json", "murmur2", "properties", "record", "tls"]),

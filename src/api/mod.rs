@@ -18,6 +18,7 @@ mod listings;
 mod members;
 mod text;
 mod transactions;
+pub(crate) mod units;
 pub(crate) mod word;
 
 use std::fmt;

@@ -96,8 +96,9 @@ impl Overrides {
     ) -> Result<Self, ApiError> {
         let mut overrides = Self::default();
         for (name, text) in configs {
-            let entry = find(name, place)?;
-            let value = entry.parse(text).ok_or_else(|| {
+            let (exact_name, exact_text) = in_milliseconds(name, text, place);
+            let entry = find(exact_name, place)?;
+            let value = entry.parse(&exact_text).ok_or_else(|| {
                 refuse(format!(
                     "{name}={} is not allowed; {name} takes {}",
                     quoted(text.as_bytes()),
@@ -319,6 +320,39 @@ impl InForce<'_> {
     fn small(&self, config: Config) -> u32 {
         u32::try_from(self.value(config)).unwrap_or(u32::MAX)
     }
+}
+
+/// Kafka's broker settings in larger units: the name, the setting that it stands for, and the unit.
+const COARSE: [(&str, &str, &str); 4] = [
+    ("log.retention.hours", "retention.ms", "h"),
+    ("log.retention.minutes", "retention.ms", "m"),
+    ("log.roll.hours", "segment.ms", "h"),
+    ("log.roll.jitter.hours", "segment.jitter.ms", "h"),
+];
+
+fn in_milliseconds<'a>(name: &'a str, text: &str, place: Scope) -> (&'a str, String) {
+    match COARSE
+        .iter()
+        .find(|(coarse, ..)| *coarse == name && place == Scope::Broker)
+    {
+        Some((_, exact, unit)) => (
+            exact,
+            match text.trim().parse::<i64>() {
+                Ok(..0) => "-1".to_owned(),
+                Ok(number) => format!("{number}{unit}"),
+                Err(_) => text.to_owned(),
+            },
+        ),
+        None => (name, text.to_owned()),
+    }
+}
+
+/// Every name that `--config` takes.
+pub(crate) fn broker_names() -> impl Iterator<Item = &'static str> {
+    let names = TABLE
+        .iter()
+        .flat_map(|entry| entry.broker_name.into_iter().chain([entry.name]));
+    names.chain(COARSE.map(|(name, ..)| name))
 }
 
 fn find(name: &str, place: Scope) -> Result<&'static Entry, ApiError> {

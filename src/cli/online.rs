@@ -9,6 +9,7 @@ use std::os::fd::AsFd;
 
 use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
 
+use crate::api::units::DURATIONS;
 use crate::api::{OffsetSpec, TimeSpec, counted, escape};
 use crate::client::{Admin, Endpoint};
 use crate::config::LISTEN;
@@ -122,7 +123,20 @@ pub(super) fn plain_offset(text: &str) -> Result<i64, String> {
     number.ok_or_else(|| "an offset is a whole number, 0 or more".to_owned())
 }
 
-/// A number of records or milliseconds.
+/// A duration in milliseconds, for clap.
+pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
+    let duration = DURATIONS.parse(text).filter(|ms| *ms >= 1);
+    duration.map_or_else(
+        || {
+            count(text).map_err(|expected| {
+                format!("{expected}, of milliseconds or with a unit ({DURATIONS})")
+            })
+        },
+        Ok,
+    )
+}
+
+/// A number of records.
 pub(super) fn count(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| *number >= 1);
     number.ok_or_else(|| "it takes a whole number, 1 or more".to_owned())

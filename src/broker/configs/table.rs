@@ -2,9 +2,10 @@
 
 #![forbid(unsafe_code)]
 
+use crate::api::units::{DURATIONS, SIZES, Units};
 use crate::record::PAYLOAD_BYTES_DEFAULT;
 
-use super::value::{Kind, Value, is_digits};
+use super::value::{Kind, Value};
 
 /// A config that this broker acts on, or that Kafka clients may set without effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -201,24 +202,6 @@ pub(super) const TABLE: &[Entry] = &[
 /// 0.5, as a ratio is kept.
 const HALF: i64 = 0.5_f64.to_bits().cast_signed();
 
-/// Units of time in milliseconds.
-const TIMES_MS: &[(&str, i64)] = &[
-    ("ms", 1),
-    ("s", 1000),
-    ("m", 60_000),
-    ("h", 3_600_000),
-    ("d", DAY_MS),
-];
-/// Units of time in minutes.
-const TIMES_MINUTES: &[(&str, i64)] = &[("m", 1), ("h", 60), ("d", 24 * 60)];
-/// Units of size in bytes.
-const SIZES: &[(&str, i64)] = &[
-    ("KiB", 1 << 10),
-    ("MiB", 1 << 20),
-    ("GiB", 1 << 30),
-    ("TiB", 1 << 40),
-];
-
 impl Entry {
     const fn is(self, config: Config) -> Self {
         Self {
@@ -246,33 +229,27 @@ impl Entry {
         let text = text.trim();
         let plain = self.kind.parse(text);
         plain.or_else(|| {
-            let (digits, factor) = self.units().iter().find_map(|(unit, factor)| {
-                let digits = text.strip_suffix(unit)?;
-                is_digits(digits).then_some((digits, factor))
-            })?;
-            let value = digits.parse::<i64>().ok()?.checked_mul(*factor)?;
+            let (units, step) = self.units()?;
+            let value = units.parse(text).filter(|value| value % step == 0)? / step;
             self.kind.parse(&value.to_string())
         })
     }
 
-    /// The units that a value may have; without one it counts what the name says.
-    fn units(&self) -> &'static [(&'static str, i64)] {
-        match self.name.rsplit_once('.').map(|(_, last)| last) {
-            Some("ms") => TIMES_MS,
-            Some("minutes") => TIMES_MINUTES,
-            Some("bytes" | "size") => SIZES,
-            Some(_) | None => &[],
+    /// The units that a value may have, and what a bare number counts in them.
+    fn units(&self) -> Option<(Units, u64)> {
+        match self.name.rsplit_once('.')?.1 {
+            "ms" => Some((DURATIONS, 1)),
+            "minutes" => Some((DURATIONS, 60_000)),
+            "bytes" | "size" => Some((SIZES, 1)),
+            _ => None,
         }
     }
 
     /// What is allowed, for a person.
     pub(super) fn allowed(&self) -> String {
-        let units: Vec<&str> = self.units().iter().map(|(unit, _)| *unit).collect();
-        let with = if units.is_empty() {
-            String::new()
-        } else {
-            format!(", with or without a unit ({})", units.join(", "))
-        };
-        self.kind.allowed() + &with
+        let with = self
+            .units()
+            .map(|(units, _)| format!(", with or without a unit ({units})"));
+        self.kind.allowed() + &with.unwrap_or_default()
     }
 }

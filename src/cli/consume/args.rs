@@ -63,8 +63,8 @@ pub struct Args {
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["form", "json"])]
     pub(super) format: Option<Template>,
 
-    /// Exit with 1 if no record arrives for this many milliseconds
-    #[arg(long, value_name = "MS", value_parser = online::count)]
+    /// Exit with 1 if no record arrives for this long, such as 5s; a bare number is milliseconds
+    #[arg(long, value_name = "DURATION", value_parser = online::milliseconds)]
     pub(super) timeout: Option<u64>,
 
     /// `uncommitted` also prints the records of open and aborted transactions

@@ -4,6 +4,7 @@
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::api::units::DURATIONS;
 use crate::api::{ApiError, OffsetSpec, TimeSpec, quoted};
 
 use super::lexer::{bad, check_clean, plain};
@@ -89,15 +90,7 @@ pub fn other_unit(number: u64) -> Option<String> {
 
 /// `<n>s|m|h|d` in milliseconds.
 fn milliseconds_ago(field: &[u8]) -> Option<i64> {
-    let (unit, digits) = field.split_last()?;
-    let unit_ms: i64 = match unit {
-        b's' => 1_000,
-        b'm' => 60 * 1_000,
-        b'h' => 60 * 60 * 1_000,
-        b'd' => 24 * 60 * 60 * 1_000,
-        _ => return None,
-    };
-    i64::try_from(plain(digits)?).ok()?.checked_mul(unit_ms)
+    i64::try_from(DURATIONS.parse(str::from_utf8(field).ok()?)?).ok()
 }
 
 /// The first millisecond that is not before that time.

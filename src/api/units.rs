@@ -1,0 +1,46 @@
+//! Durations and sizes with a unit, for flags, settings and requests alike.
+
+/// Suffixes and their factors.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Units(&'static [(&'static str, u64)]);
+
+/// Durations, in milliseconds.
+pub(crate) const DURATIONS: Units = Units(&[
+    ("ms", 1),
+    ("s", 1000),
+    ("m", 60_000),
+    ("h", 3_600_000),
+    ("d", 86_400_000),
+]);
+
+/// Sizes, in bytes.
+pub(crate) const SIZES: Units = Units(&[
+    ("B", 1),
+    ("KB", 1000),
+    ("MB", 1_000_000),
+    ("GB", 1_000_000_000),
+    ("TB", 1_000_000_000_000),
+    ("KiB", 1 << 10),
+    ("MiB", 1 << 20),
+    ("GiB", 1 << 30),
+    ("TiB", 1 << 40),
+]);
+
+impl Units {
+    /// Parses digits followed by a unit. What a bare number means is up to the caller.
+    pub(crate) fn parse(self, text: &str) -> Option<u64> {
+        let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
+        // Sizes take any case; durations do not, because `1M` may mean a month.
+        let is_unit =
+            |name: &str| name == unit || (name.ends_with('B') && name.eq_ignore_ascii_case(unit));
+        let (_, factor) = self.0.iter().find(|(name, _)| is_unit(name))?;
+        digits.parse::<u64>().ok()?.checked_mul(*factor)
+    }
+}
+
+impl std::fmt::Display for Units {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let names: Vec<_> = self.0.iter().map(|(name, _)| *name).collect();
+        f.write_str(&names.join(", "))
+    }
+}
