@@ -41,7 +41,20 @@ impl<F: Fs> Broker<F> {
             topic.is_doubtful = false;
         }
         self.put_in_force(id, overrides, now);
-        log::info!("altered topic={}", new.name);
+        let changes = configs.iter().map(|(name, _)| {
+            let [before, after] = [&old, &new].map(|file| {
+                file.configs
+                    .iter()
+                    .find(|(set, _)| set == name)
+                    .map_or("default", |(_, value)| value)
+            });
+            format!("{}={after} (was {before})", name.escape_debug())
+        });
+        log::info!(
+            "altered topic={} {}",
+            new.name,
+            changes.collect::<Vec<_>>().join(" ")
+        );
         Ok(Response::Done)
     }
 
