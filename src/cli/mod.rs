@@ -13,6 +13,7 @@ pub mod dump;
 mod failure;
 pub mod groups;
 pub mod import;
+mod launch;
 mod limits;
 mod old_records;
 mod online;
@@ -51,7 +52,7 @@ use crate::api::{OffsetSpec, counted};
 pub use failure::Failure;
 pub use stderr::say;
 
-/// A log broker for a single machine, with a plain-text protocol.
+/// A Kafka-compatible broker for one machine. Kafka clients, nc and a browser use the same port.
 ///
 /// Without a subcommand, mini-broker runs the broker.
 #[derive(Debug, Parser)]
@@ -65,14 +66,14 @@ struct Cli {
     #[command(subcommand)]
     command: Option<Command>,
     #[command(flatten)]
-    serve: serve::Args,
+    serve: launch::Launch,
 }
 
 /// The doc comment of each `Args` is what `--help` says of the command.
 #[derive(Debug, Subcommand)]
 enum Command {
     #[command(after_long_help = serve::EXAMPLES)]
-    Serve(serve::Args),
+    Serve(launch::Launch),
     Import(import::Args),
     Dump(dump::Args),
     Verify(verify::Args),
@@ -98,8 +99,8 @@ enum Command {
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure> {
     signals::prepare();
     let args = connect_last(args.into_iter().collect());
-    let cli = match parse(&args) {
-        Ok(cli) => cli,
+    let (cli, matches) = match parse(&args) {
+        Ok(parsed) => parsed,
         Err(error) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {
             return Ok(print_help_of(&args));
         }
@@ -110,8 +111,11 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Err(answer) => return Ok(print(&answer)),
     };
     match cli.command {
-        None => serve::run(&cli.serve),
-        Some(Command::Serve(args)) => serve::run(&args),
+        None => launch::run(&cli.serve, &matches),
+        Some(Command::Serve(args)) => launch::run(
+            &args,
+            matches.subcommand_matches("serve").unwrap_or(&matches),
+        ),
         Some(Command::Import(args)) => import::run(&args),
         Some(Command::Dump(args)) => dump::run(&args),
         Some(Command::Verify(args)) => verify::run(&args),
@@ -169,7 +173,7 @@ fn connect_last(mut args: Vec<OsString>) -> Vec<OsString> {
     args
 }
 
-fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
+fn parse(args: &[OsString]) -> Result<(Cli, clap::ArgMatches), clap::Error> {
     let matches = match command().try_get_matches_from(args) {
         // `help --help` means what `help` means.
         Err(error) if error.kind() == ErrorKind::InvalidSubcommand && is_help_of_help(args) => {
@@ -177,8 +181,8 @@ fn parse(args: &[OsString]) -> Result<Cli, clap::Error> {
             command().try_get_matches_from(without)
         }
         result => result,
-    };
-    Cli::from_arg_matches(&matches?)
+    }?;
+    Ok((Cli::from_arg_matches(&matches)?, matches))
 }
 
 fn is_help_of_help(args: &[OsString]) -> bool {
@@ -371,7 +375,7 @@ mod tests {
     fn serve_is_what_is_meant_where_nothing_is_named() {
         let bare = ["mini-broker", "--listen", "127.0.0.1:0"].map(OsString::from);
         let named = ["mini-broker", "serve", "--listen", "127.0.0.1:0"].map(OsString::from);
-        let (bare, named) = (parse(&bare).unwrap(), parse(&named).unwrap());
+        let (bare, named) = (parse(&bare).unwrap().0, parse(&named).unwrap().0);
         let Some(Command::Serve(named)) = named.command else {
             panic!("serve was named")
         };

@@ -37,6 +37,7 @@ Examples:
   mini-broker --listen 127.0.0.1:9092 --listen unix:/run/mini-broker.sock
   mini-broker --fsync 100ms --data-dir /srv/log  faster; a power cut can lose 100 ms
   mini-broker --config segment.bytes=64MiB       a default for topics; names are Kafka's
+  mini-broker --config-file server.properties --check
   printf 'PUT orders hello\\nREAD orders 0\\nQUIT\\n' | nc 127.0.0.1 9092
 
 What OK means for a record. A killed broker process loses no record under any policy.
@@ -44,7 +45,7 @@ What OK means for a record. A killed broker process loses no record under any po
   --fsync <n>ms   the record is written; a power cut can lose the last n ms, plus the time of one sync
   --fsync never   the record is written; a power cut can lose all records that the kernel has not yet put on disk
 
-Flags that take BYTES accept KiB, MiB and GiB, as in 64MiB. So do sizes of --config; its times accept units such as ms, h and d, as in retention.ms=7d.
+Flags that take BYTES accept units, as in 64MiB or 10GB. So do sizes of --config; its times accept units such as ms, h and d, as in retention.ms=7d.
 
 When the broker accepts connections, it prints one line to stdout:
   mini-broker <version> ready on <ip>:<port>, data in <dir>
@@ -74,9 +75,13 @@ pub struct Args {
     #[arg(long, value_name = "DIR", default_value = DATA_DIR)]
     data_dir: PathBuf,
 
-    /// When to sync records to disk: always (before OK), at an interval of 1ms to 3600000ms, or never (left to the kernel)
+    /// When to sync records to disk: always (before OK), at an interval of 1ms to 1h, or never (left to the kernel)
     #[arg(long, value_name = "always|never|<n>ms", default_value = "always")]
     fsync: FsyncPolicy,
+
+    /// Format of the log on stderr
+    #[arg(long, value_name = "text|json", default_value = "text")]
+    log_format: stderr::LogFormat,
 
     /// A setting of the broker, or the default of a topic setting; repeat for more
     #[arg(long, value_name = "NAME=VALUE", value_parser = config::parse_config)]
@@ -135,6 +140,23 @@ pub struct Args {
 }
 
 impl Args {
+    /// Refuses a data directory without the users or the certificate that a setting requires.
+    pub(super) fn check_protection(
+        &self,
+        needs_users: Option<&str>,
+        needs_tls: Option<&str>,
+    ) -> Result<(), Failure> {
+        if let Some(cause) = needs_users.or(self.require_auth.then_some("--require-auth")) {
+            check_has_users(cause, &self.data_dir).map_err(Failure::Failed)?;
+        }
+        match (needs_tls, self.tls.has_certificate(&self.data_dir)?) {
+            (Some(cause), false) => Err(Failure::Failed(format!(
+                "{cause}: there is no certificate; give --tls-cert and --tls-key, or run `mini-broker secure`"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     fn settings(&self) -> Settings {
         Settings {
             data_dir: self.data_dir.clone(),
@@ -169,13 +191,28 @@ impl Args {
 /// # Errors
 /// The address or the data directory cannot be had, or the stop was not in order.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
-    stderr::start_log(LevelFilter::Info);
-    let result = serve(args);
+    check(args)?;
+    args.check_protection(None, None)?;
+    run_with(args, &[], "")
+}
+
+/// Serves with arguments that were checked. Logs `warnings` first, and prints `banner` after the ready line.
+pub(super) fn run_with(
+    args: &Args,
+    warnings: &[String],
+    banner: &str,
+) -> Result<ExitCode, Failure> {
+    stderr::start_log(LevelFilter::Info, args.log_format);
+    for warning in warnings {
+        log::warn!("{warning}");
+    }
+    let result = serve(args, banner);
     stderr::finish_log();
     result
 }
 
-fn serve(args: &Args) -> Result<ExitCode, Failure> {
+/// Checks that the flags fit together.
+pub(super) fn check(args: &Args) -> Result<(), Failure> {
     config::check_configs(&args.config, args.max_partitions).map_err(Failure::Usage)?;
     if args.listen.len() > LISTENERS_MAX {
         return Err(Failure::Usage(format!(
@@ -183,7 +220,10 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
             counted(args.listen.len(), "time")
         )));
     }
-    check_advertised(args)?;
+    check_advertised(args)
+}
+
+fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
     let max_descriptors = sys::raise_descriptor_limit().unwrap_or_else(|e| {
         log::warn!("the limit of file descriptors cannot be raised: {e}");
         DESCRIPTORS_UNKNOWN
@@ -192,9 +232,6 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
     let clock = Box::new(SystemClock::new());
     let mut listeners = Vec::new();
     let broker = Broker::open(DiskFs, args.settings(), &*clock, || {
-        if args.require_auth {
-            check_has_users(&args.data_dir)?;
-        }
         listeners = net::bind_all(&args.listen)?;
         Ok(())
     });
@@ -219,18 +256,18 @@ fn serve(args: &Args) -> Result<ExitCode, Failure> {
             hosts: args.http_host.clone(),
         });
     limits::check_left(max_descriptors).map_err(Failure::Failed)?;
-    announce(addresses, &args.data_dir);
+    announce(addresses, &args.data_dir, banner);
     serving.run().map_err(Failure::Failed)?;
     log::info!("stopped");
     Ok(ExitCode::SUCCESS)
 }
 
-fn check_has_users(data_dir: &Path) -> Result<(), String> {
+fn check_has_users(cause: &str, data_dir: &Path) -> Result<(), String> {
     if policy_store::load(&DiskFs, data_dir)?.is_protected() {
         return Ok(());
     }
     Err(format!(
-        "--require-auth: {} has no users; add the first with `mini-broker secure`",
+        "{cause}: {} has no users; add the first with `mini-broker secure`",
         data_dir.display()
     ))
 }
@@ -294,11 +331,11 @@ fn advertised(advertise: &[Address], listening: &[Address]) -> Vec<(SocketAddr, 
 
 /// The one line on stdout, for whoever started the broker and waits for it: first the TCP addresses, then the others, each in the order they were
 /// given.
-fn announce(mut addresses: Vec<Address>, data_dir: &Path) {
+fn announce(mut addresses: Vec<Address>, data_dir: &Path, banner: &str) {
     addresses.sort_by_key(|address| address.unix_path().is_some());
     let addresses: Vec<String> = addresses.iter().map(Address::to_string).collect();
     let line = format!(
-        "mini-broker {} ready on {}, data in {}\n",
+        "mini-broker {} ready on {}, data in {}\n{banner}",
         env!("CARGO_PKG_VERSION"),
         addresses.join(", "),
         data_dir.display()

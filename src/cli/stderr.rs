@@ -15,7 +15,7 @@ use std::thread;
 use std::time::Duration;
 
 use env_logger::Target;
-use log::LevelFilter;
+use log::{Level, LevelFilter};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -30,9 +30,44 @@ const END_WAIT: Duration = Duration::from_secs(1);
 /// The queue of this process; none where stderr is a file, which never waits for a reader.
 static QUEUE: OnceLock<Arc<Queue>> = OnceLock::new();
 
+/// The format of this process's log, once it has one.
+static FORMAT: OnceLock<LogFormat> = OnceLock::new();
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(super) enum LogFormat {
+    Text,
+    Json,
+}
+
+fn is_json() -> bool {
+    FORMAT.get() == Some(&LogFormat::Json)
+}
+
+fn json_line(level: Level, target: &str, message: &str) -> String {
+    let time = OffsetDateTime::now_utc()
+        .format(&Rfc3339)
+        .unwrap_or_default();
+    let mut line = Vec::new();
+    crate::json::object(&mut line, |object| {
+        object
+            .text("time", &time)
+            .text("level", level.as_str())
+            .text("target", target)
+            .text("message", message);
+    });
+    format!("{}\n", String::from_utf8_lossy(&line))
+}
+
 /// Starts the log of a broker: to stderr, and without waiting for its reader. A panic is told the same way.
-pub(super) fn start_log(level: LevelFilter) {
+pub(super) fn start_log(level: LevelFilter, format: LogFormat) {
     let mut builder = log_builder(level);
+    if *FORMAT.get_or_init(|| format) == LogFormat::Json {
+        builder.format(|out, record| {
+            out.write_all(
+                json_line(record.level(), record.target(), &record.args().to_string()).as_bytes(),
+            )
+        });
+    }
     if !is_file() {
         let queue = Arc::new(Queue::default());
         let writer = Arc::clone(&queue);
@@ -58,7 +93,11 @@ pub(super) fn start_log(level: LevelFilter) {
 
 /// Writes a line to stderr for the person who started the process. Behind a log it waits for that to be written, but not for ever.
 pub fn say(line: &str) {
-    let line = format!("{line}\n");
+    let line = if is_json() {
+        json_line(Level::Error, "mini_broker", line)
+    } else {
+        format!("{line}\n")
+    };
     if let Some(queue) = QUEUE.get() {
         queue.push(line.as_bytes());
         queue.finish(END_WAIT);
@@ -146,10 +185,14 @@ impl Queue {
 
 /// A line in the form of the log that stands for those that were dropped.
 fn missing(lines: u64) -> String {
+    let message = format!("nobody read this log; lines missing: {lines}");
+    if is_json() {
+        return json_line(Level::Warn, "mini_broker", &message);
+    }
     let now = OffsetDateTime::now_utc();
     let seconds = now.replace_nanosecond(0).unwrap_or(now);
     let time = seconds.format(&Rfc3339).unwrap_or_default();
-    format!("[{time} WARN  mini_broker] nobody read this log; lines missing: {lines}\n")
+    format!("[{time} WARN  mini_broker] {message}\n")
 }
 
 /// Takes the lines that the logger writes, each in one piece.

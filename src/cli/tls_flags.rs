@@ -31,10 +31,16 @@ pub(super) struct TlsFlags {
 impl TlsFlags {
     /// Loads the certificate, if there is one.
     pub(super) fn acceptor(&self, data_dir: &Path) -> Result<Acceptor, Failure> {
+        Ok(Acceptor::new(self.files(data_dir)?, self.plaintext))
+    }
+
+    pub(super) fn has_certificate(&self, data_dir: &Path) -> Result<bool, Failure> {
+        Ok(self.files(data_dir)?.is_loaded())
+    }
+
+    fn files(&self, data_dir: &Path) -> Result<IdentityFiles, Failure> {
         let pair = self.tls_cert.clone().zip(self.tls_key.clone());
-        let files = IdentityFiles::open(data_dir, pair, self.tls_client_ca.clone())
-            .map_err(Failure::Failed)?;
-        Ok(Acceptor::new(files, self.plaintext))
+        IdentityFiles::open(data_dir, pair, self.tls_client_ca.clone()).map_err(Failure::Failed)
     }
 }
 

@@ -10,6 +10,7 @@ mod harness;
 
 mod backup;
 mod completions;
+mod configuration;
 mod dump;
 mod import;
 mod setup;

@@ -123,6 +123,10 @@ impl IdentityFiles {
     }
 
     /// Reports each invalid state of the files once.
+    pub(crate) fn is_loaded(&self) -> bool {
+        self.identity.is_some()
+    }
+
     fn reload(&mut self) -> Result<(), String> {
         if let Some(dir) = &self.optional_dir {
             let is_off = match self.identity {

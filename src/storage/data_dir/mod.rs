@@ -46,7 +46,8 @@ pub use checkpoints::{Checkpoints, read_checkpoint};
 pub(super) use checkpoints::{remove_if_there, replace_whole};
 pub use cleaned::{cleaned_end, may_have_gaps};
 pub use deletion::{BIG_BYTES, Deletion, shortened};
-use parents::{create_with_parents, sync_parent_of};
+pub(crate) use parents::create_with_parents;
+use parents::sync_parent_of;
 pub use topic_file::{Found, TopicFault, TopicFile, TopicUuid, derived_id, topics_of};
 pub use topic_files::{CreateError, Loaded};
 
@@ -67,13 +68,15 @@ pub const PARTITIONS_MAX: u32 = 100_000;
 pub(super) const TEXT_BYTES_MAX: usize = 64 << 20;
 
 const LOCK: &str = "LOCK";
-pub(super) const PROPERTIES: &str = "broker.properties";
+pub(crate) const PROPERTIES: &str = "broker.properties";
 /// The line of broker.properties that says that no time index relies on an unvalidated batch header. Older versions skip it as a comment.
 pub(super) const TIMESTAMPS_CHECKED: &str = "# batch.timestamps=checked\n";
 pub(crate) const SECURITY: &str = "security";
 const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 /// The broker-wide topic defaults that were set at runtime.
 pub(crate) const DEFAULTS: &str = "defaults";
+/// Marks a directory that the container created when it already applied all of Kafka's variables.
+pub(crate) const KAFKA_VARIABLES: &str = "kafka-variables";
 const TOPICS: &str = "topics";
 
 /// The data directory, locked until this is dropped.

@@ -9,7 +9,7 @@ use crate::fs::Fs;
 use crate::storage::Error;
 
 /// Makes a directory where it is missing, and those above it, whose names are then durable.
-pub(super) fn create_with_parents<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
+pub(crate) fn create_with_parents<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
     match fs.create_dir(dir) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => {
             let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());

@@ -376,7 +376,7 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 12] = [
+const OURS: [&str; 13] = [
     "tls",
     "tls",
     super::SECURITY,
@@ -385,6 +385,7 @@ const OURS: [&str; 12] = [
     super::CLEAN_SHUTDOWN,
     super::TOPICS,
     super::DEFAULTS,
+    super::KAFKA_VARIABLES,
     RECOVERY_POINT,
     LOG_START,
     SPARE,

@@ -1,0 +1,179 @@
+//! What each property means here: a flag, a setting, nothing, or a protection that cannot be honoured and prevents the start.
+
+use clap::ArgAction;
+
+use crate::broker::configs::broker_names;
+
+use super::plan::{Origin, Plan, Rank};
+use super::properties::{Properties, items, matches};
+
+/// Settings of clusters, `ZooKeeper` and the JVM. Those on security protect traffic that does not exist here.
+#[rustfmt::skip]
+const CLUSTER: &[&str] = &[
+    "*inter.broker*", "*controller*", "zookeeper.*", "kraft.*", "enable.kraft", "metadata.*", "internal.metadata.*", "jmx.*", "rest.*", "log4j.*",
+    "opts", "*.opts", "offsets.retention.check.interval.ms", "ssl.endpoint.identification.algorithm",
+];
+
+/// Settings that must not be dropped, and what replaces them.
+#[rustfmt::skip]
+const PROTECTIONS: &[(&[&str], &str)] = &[
+    (&["ssl.*", "*.ssl.*", "tls.*", "certificate.*"], "use PEM files with --tls-cert, --tls-key and --tls-client-ca, or `mini-broker secure`"),
+    (&["*sasl*", "*jaas*", "*users", "*password*", "*principal*", "delegation.*"],
+        "logins use PLAIN or SCRAM, with the users of `mini-broker users`"),
+    (&["*auth*", "*.acl.*", "*security*", "*.policy.class.name", "delete.topic.enable"], "use `mini-broker acls`"),
+    (&["*retention*", "*cleanup.policy", "log.cleaner.enable", "remote.log.storage.system.enable"],
+        "log.retention.ms, log.retention.bytes and log.cleanup.policy decide what is kept"),
+];
+
+/// Values of such settings that describe what this broker does anyway.
+const ALWAYS: &[(&str, &str)] = &[
+    ("allow.everyone.if.no.acl.found", "false"),
+    ("delete.topic.enable", "true"),
+    ("log.cleaner.enable", "true"),
+    ("remote.log.storage.system.enable", "false"),
+    ("ssl.client.auth", "none"),
+    ("ssl.keystore.type", "PEM"),
+];
+
+/// Kafka's remaining settings: replication, threads, buffers and the tuning of its coordinators.
+#[rustfmt::skip]
+const NO_EFFECT: &[&str] = &[
+    "*replica*", "*leader*", "*threads*", "*purgatory*", "*quota*", "*metric*", "*.topic.*", "*.checkpoint.interval.ms", "add.partitions.*", "broker.*",
+    "cluster.id", "config.providers*", "confluent.*", "connections.max.idle.ms", "controlled.*", "cordoned.*", "early.start.listeners",
+    "fetch.max.bytes", "follower.*", "group.*", "initial.broker.*", "log.cleaner.io.*", "log.dir.failure.timeout.ms", "log.flush.scheduler.interval.ms",
+    "log.message.downconversion.enable", "log.message.format.version", "max.connection.creation.rate", "max.connections.per.ip.overrides",
+    "max.incremental.*", "max.request.*", "node.id", "offset.metadata.max.bytes", "offsets.commit.*", "offsets.load.*", "process.roles", "producer.id.*",
+    "queued.*", "remote.*", "request.timeout.ms", "reserved.*", "server.*", "share.*", "socket.*", "telemetry.*", "tools.*", "transaction.*", "unstable.*",
+];
+
+/// Names that have a translation of their own.
+const TRANSLATED: &[&str] = &[
+    "log.dirs",
+    "authorizer.class.name",
+    "listeners",
+    "advertised.listeners",
+    "listener.security.protocol.map",
+];
+
+/// How many typing errors a name may have to get a suggestion.
+const TYPOS_MAX: usize = 2;
+
+/// # Errors
+/// Every property that prevents the start, one per line. A value that may be a secret is never quoted.
+pub(super) fn translate(found: &Properties, plan: &mut Plan) -> Result<(), String> {
+    let flags = super::flags();
+    let (mut ignored, mut errors) = (Vec::new(), Vec::new());
+    // In the order of the names, `.ms` replaces `.minutes` and `.hours`, and `log.dirs` replaces `log.dir`, as in Kafka.
+    for (name, (value, origin)) in found {
+        match apply(name, value, origin, (found, &flags), plan) {
+            Ok(true) => continue,
+            Ok(false) => {}
+            Err(error) => {
+                errors.push(format!("{origin}: {error}"));
+                continue;
+            }
+        }
+        let meant = suggestion(name, &flags);
+        let advice = replacement(name);
+        let is_kafkas = advice.is_none() && meant.is_none() && matches(name, NO_EFFECT);
+        if matches(name, CLUSTER) || is_kafkas {
+            ignored.push(name.replace(char::is_control, "?"));
+        } else if let Some(meant) = meant {
+            // The environment also holds other programs' variables.
+            let is_fatal = origin.rank == Rank::File || replacement(&meant).is_some();
+            let lines = if is_fatal {
+                &mut errors
+            } else {
+                &mut plan.warnings
+            };
+            lines.push(format!(
+                "{origin}: unknown setting; did you mean '{meant}'?"
+            ));
+        } else if let Some(advice) = advice {
+            errors.push(format!(
+                "{origin} is not supported, and must not be ignored; remove it: {advice}"
+            ));
+        } else {
+            plan.warnings
+                .push(format!("{origin}: unknown setting, ignored"));
+        }
+    }
+    if !ignored.is_empty() {
+        plan.warnings.push(format!(
+            "Kafka settings without effect here: {}",
+            ignored.join(", ")
+        ));
+    }
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(errors.join("\n"))
+    }
+}
+
+/// Returns whether the property is honoured.
+fn apply(
+    name: &str,
+    value: &str,
+    origin: &Origin,
+    (found, flags): (&Properties, &clap::Command),
+    plan: &mut Plan,
+) -> Result<bool, String> {
+    let long = name.replace('.', "-");
+    let may_be_flag = origin.rank != Rank::KafkaVariable || name.starts_with("max.connections");
+    if let Some(flag) = flags
+        .get_arguments()
+        .find(|flag| may_be_flag && flag.get_long() == Some(&long))
+    {
+        match flag.get_action() {
+            ArgAction::Append => plan.set(&long, items(value), origin),
+            // Kafka's value for "unlimited".
+            _ if name == "max.connections" && value.parse() == Ok(i32::MAX) => {}
+            _ => plan.set(&long, [value], origin),
+        }
+        return Ok(true);
+    }
+    let is_pem = found
+        .get("ssl.keystore.type")
+        .is_some_and(|(kind, _)| kind == "PEM");
+    match name {
+        "log.dirs" | "log.dir" => plan.set("data-dir", items(value), origin),
+        "ssl.keystore.location" if is_pem => {
+            plan.set("tls-cert", [value], origin);
+            plan.set("tls-key", [value], origin);
+        }
+        "authorizer.class.name" if value.is_empty() => {}
+        "authorizer.class.name" if matches(value, &["*.StandardAuthorizer", "*.AclAuthorizer"]) => {
+            plan.needs_users = Some(origin.to_string())
+        }
+        _ if broker_names().any(|known| known == name) => {
+            plan.set_settings([(name, value)], origin)?
+        }
+        _ => {
+            return Ok(ALWAYS
+                .iter()
+                .any(|(known, always)| *known == name && always.eq_ignore_ascii_case(value)));
+        }
+    }
+    Ok(true)
+}
+
+fn replacement(name: &str) -> Option<&'static str> {
+    PROTECTIONS
+        .iter()
+        .find(|(patterns, _)| matches(name, patterns))
+        .map(|(_, advice)| *advice)
+}
+
+fn suggestion(name: &str, flags: &clap::Command) -> Option<String> {
+    let flags = flags.get_arguments().filter_map(clap::Arg::get_long);
+    let known = broker_names()
+        .chain(TRANSLATED.iter().copied())
+        .map(str::to_owned)
+        .chain(flags.map(|long| long.replace('-', ".")));
+    let near = known.filter(|known| known.len().abs_diff(name.len()) <= TYPOS_MAX);
+    let (distance, meant) = near
+        .map(|known| (strsim::osa_distance(name, &known), known))
+        .min()?;
+    (1..=TYPOS_MAX).contains(&distance).then_some(meant)
+}

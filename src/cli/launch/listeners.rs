@@ -1,0 +1,176 @@
+//! Kafka's named listeners as `--listen` and `--advertise`. All ports here have the same protection: that of the strictest listener.
+
+use crate::api::quoted;
+
+use super::plan::{Origin, Plan, Rank};
+use super::properties::{Properties, items};
+
+/// A name in upper case, and `host:port`.
+type Listener = (String, String);
+
+/// Takes the properties about listeners out of `found`.
+pub(super) fn translate(
+    found: &mut Properties,
+    is_container: bool,
+    plan: &mut Plan,
+) -> Result<(), String> {
+    let mut take_names = |name: &str| {
+        found
+            .remove(name)
+            .map(|(value, _)| value.to_ascii_uppercase())
+    };
+    let controllers =
+        take_names("controller.listener.names").unwrap_or_else(|| "CONTROLLER".to_owned());
+    let protocols = take_names("listener.security.protocol.map").unwrap_or_default();
+    let (own, public) = (
+        found.remove("listeners"),
+        found.remove("advertised.listeners"),
+    );
+    let Some((_, origin)) = own.as_ref().or(public.as_ref()) else {
+        let origin = Origin::new(Rank::File, "listener.security.protocol.map");
+        return require_protection(
+            &[("PLAINTEXT".to_owned(), String::new())],
+            &protocols,
+            &origin,
+            plan,
+        );
+    };
+    let advertised = parse(public.as_ref(), &controllers)?;
+    let mut listeners = parse(own.as_ref(), &controllers)?;
+    if own.is_none() {
+        listeners = implied(&advertised, is_container);
+    }
+    if listeners.is_empty() {
+        return Err(format!(
+            "{origin} has no listener for clients; add one, such as PLAINTEXT://:9092"
+        ));
+    }
+    require_protection(
+        &[listeners.as_slice(), &advertised].concat(),
+        &protocols,
+        origin,
+        plan,
+    )?;
+    // Without a host, clients get the address that they connected to.
+    let address_of = |name: &str| {
+        advertised
+            .iter()
+            .find(|(other, address)| other == name && !address.starts_with(':'))
+            .map(|(_, address)| address)
+    };
+    // The n-th --advertise belongs to the n-th --listen.
+    listeners.sort_by_key(|(name, _)| address_of(name).is_none());
+    let with_host = |address: &str| {
+        address
+            .strip_prefix(':')
+            .map_or_else(|| address.to_owned(), |port| format!("0.0.0.0:{port}"))
+    };
+    plan.set(
+        "listen",
+        listeners.iter().map(|(_, address)| with_host(address)),
+        origin,
+    );
+    if let Some((_, origin)) = &public {
+        plan.set(
+            "advertise",
+            listeners.iter().filter_map(|(name, _)| address_of(name)),
+            origin,
+        );
+    }
+    Ok(())
+}
+
+/// Advertised addresses from the file do not belong to listeners that replace the file's.
+pub(super) fn drop_orphaned_addresses(plan: &mut Plan) {
+    let is_kafkas = plan
+        .flags
+        .get("advertise")
+        .is_some_and(|(_, origin)| origin.label.starts_with("advertised.listeners"));
+    if is_kafkas && plan.rank("listen") > Some(Rank::File) {
+        plan.flags.remove("advertise");
+        plan.warnings.push("advertised.listeners is ignored because --listen replaces the listeners; use --advertise".to_owned());
+    }
+}
+
+fn parse(property: Option<&(String, Origin)>, controllers: &str) -> Result<Vec<Listener>, String> {
+    let Some((list, origin)) = property else {
+        return Ok(Vec::new());
+    };
+    let mut listeners = Vec::new();
+    for item in items(list) {
+        let (name, address) = item.split_once("://").ok_or_else(|| {
+            format!(
+                "{origin}: '{}' is not a listener; write NAME://HOST:PORT",
+                quoted(item.as_bytes())
+            )
+        })?;
+        let name = name.to_ascii_uppercase();
+        if items(controllers).all(|controller| controller != name) {
+            listeners.push((name, address.to_owned()));
+        }
+    }
+    Ok(listeners)
+}
+
+fn require_protection(
+    listeners: &[Listener],
+    protocols: &str,
+    origin: &Origin,
+    plan: &mut Plan,
+) -> Result<(), String> {
+    let mut used = std::collections::BTreeSet::new();
+    for (name, _) in listeners {
+        let mapped = items(protocols)
+            .filter_map(|item| item.split_once(':'))
+            .find(|(key, _)| key.trim() == name);
+        let protocol = mapped.map_or(name.as_str(), |(_, protocol)| protocol.trim());
+        let shown = quoted(protocol.as_bytes());
+        if mapped.is_some()
+            && !matches!(
+                protocol,
+                "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL"
+            )
+        {
+            return Err(format!(
+                "listener.security.protocol.map: '{shown}' is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
+            ));
+        }
+        let (has_tls, has_login) = (
+            protocol.contains("SSL") || protocol.contains("TLS"),
+            protocol.contains("SASL"),
+        );
+        used.insert((has_tls, has_login));
+        let cause = format!("{origin} ({shown})");
+        if has_tls {
+            plan.needs_tls = Some(cause.clone());
+        }
+        if has_login {
+            plan.needs_users = Some(cause);
+        }
+    }
+    if used.len() > 1 {
+        plan.warnings.push(format!(
+            "{origin} mixes security protocols; all ports get the strictest"
+        ));
+    }
+    if plan.needs_users.is_some() && plan.needs_tls.is_none() {
+        plan.set("plaintext", ["any"], origin);
+    }
+    Ok(())
+}
+
+/// Without `listeners`, Kafka listens on 9092, and its images on each advertised port.
+fn implied(advertised: &[Listener], is_container: bool) -> Vec<Listener> {
+    let mut listeners: Vec<Listener> = Vec::new();
+    let ports = advertised
+        .iter()
+        .filter(|_| is_container)
+        .filter_map(|(name, address)| Some((name.as_str(), address.rsplit_once(':')?.1)));
+    for (name, port) in ports.chain([("PLAINTEXT", "9092")]) {
+        let address = format!(":{port}");
+        if listeners.iter().all(|(_, taken)| *taken != address) {
+            listeners.push((name.to_owned(), address));
+        }
+    }
+    listeners
+}

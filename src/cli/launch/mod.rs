@@ -1,0 +1,226 @@
+//! Starts the broker from all sources of its configuration: flags, the environment and a properties file.
+//!
+//! Every source is translated into the flags of `serve`, which clap then parses, so a new flag needs no code here.
+
+mod container;
+mod kafka;
+mod listeners;
+mod plan;
+mod properties;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::parser::ValueSource;
+use clap::{ArgMatches, Args as _, FromArgMatches};
+
+use crate::broker::configs::{Defaults, InForce, Overrides};
+use crate::fs::disk::DiskFs;
+use crate::storage::data_dir::PROPERTIES;
+
+use super::online::Rows;
+use super::{Failure, serve, usage_line};
+use plan::{Origin, Plan, Rank};
+
+/// Run the broker; this is the default without a subcommand.
+#[derive(Debug, PartialEq, clap::Args)]
+pub(super) struct Launch {
+    /// Java properties with flags and settings, such as Kafka's server.properties; flags win, then `MINI_BROKER_*` variables, then the file
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<PathBuf>,
+
+    /// Print each effective setting with its source, and exit without changing anything
+    #[arg(long)]
+    check: bool,
+
+    /// Take the variables of Kafka's container images, and print the lines that Testcontainers waits for
+    #[arg(long, hide = true)]
+    container: bool,
+
+    #[command(flatten)]
+    flags: serve::Args,
+}
+
+/// The flags of `serve` that every source can set.
+fn flags() -> clap::Command {
+    let command = clap::Command::new("mini-broker")
+        .no_binary_name(true)
+        .disable_help_flag(true);
+    let mut command = serve::Args::augment_args(command);
+    command.build();
+    command
+}
+
+pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Failure> {
+    let plan = launch.plan(matches).map_err(Failure::Usage)?;
+    let args = parse(&plan)?;
+    serve::check(&args)?;
+    let data_dir = plan.data_dir();
+    refuse_kafka_directory(&data_dir).map_err(Failure::Failed)?;
+    args.check_protection(plan.needs_users.as_deref(), plan.needs_tls.as_deref())?;
+    if launch.check {
+        for warning in &plan.warnings {
+            super::say(warning);
+        }
+        return print(&plan).map(|()| ExitCode::SUCCESS);
+    }
+    let mut banner = "";
+    if launch.container {
+        container::prepare(&data_dir)?;
+        banner = container::BANNER;
+    }
+    serve::run_with(&args, &plan.warnings, banner)
+}
+
+impl Launch {
+    fn plan(&self, matches: &ArgMatches) -> Result<Plan, String> {
+        let file = self
+            .config_file
+            .clone()
+            .or_else(|| properties::variable("MINI_BROKER_CONFIG_FILE").map(PathBuf::from));
+        let mut found = file
+            .map(|path| properties::from_file(&path))
+            .transpose()?
+            .unwrap_or_default();
+        let mut plan = Plan::default();
+        if self.container {
+            container::set_defaults(&mut plan);
+            found.extend(properties::from_environment("KAFKA_", Rank::KafkaVariable)?);
+        }
+        found.extend(properties::from_environment(
+            "MINI_BROKER_",
+            Rank::Variable,
+        )?);
+        listeners::translate(&mut found, self.container, &mut plan)?;
+        kafka::translate(&found, &mut plan)?;
+        let origin = Origin::new(Rank::Flag, "flag");
+        for flag in flags().get_arguments() {
+            let (id, name) = (flag.get_id().as_str(), flag.get_long().unwrap_or_default());
+            if matches.value_source(id) != Some(ValueSource::CommandLine) {
+                continue;
+            }
+            // In the container, these flags add to the listeners.
+            let adds = self.container && matches!(name, "listen" | "advertise");
+            let mut values = if adds {
+                plan.flag(name).to_vec()
+            } else {
+                Vec::new()
+            };
+            values.extend(
+                matches
+                    .get_raw(id)
+                    .into_iter()
+                    .flatten()
+                    .map(OsString::from),
+            );
+            plan.set_flag(name, values, &origin)?;
+        }
+        if self.container {
+            container::protect_existing_data(&mut plan);
+        } else {
+            listeners::drop_orphaned_addresses(&mut plan);
+        }
+        Ok(plan)
+    }
+}
+
+fn parse(plan: &Plan) -> Result<serve::Args, Failure> {
+    let command = flags();
+    let mut words: Vec<OsString> = Vec::new();
+    for flag in command.get_arguments() {
+        let name = flag.get_long().unwrap_or_default();
+        for value in plan.flag(name) {
+            let is_switch = !flag.get_action().takes_values();
+            if is_switch && (value.eq_ignore_ascii_case("true") || value == "1") {
+                words.push(format!("--{name}").into());
+            } else if !is_switch || !(value.eq_ignore_ascii_case("false") || value == "0") {
+                words.push(
+                    [format!("--{name}=").as_ref(), value.as_os_str()]
+                        .into_iter()
+                        .collect(),
+                );
+            }
+        }
+    }
+    words.extend(
+        plan.settings
+            .iter()
+            .map(|(name, (value, _))| format!("--config={name}={value}").into()),
+    );
+    let args = command
+        .try_get_matches_from(words)
+        .and_then(|matches| serve::Args::from_arg_matches(&matches));
+    args.map_err(|error| {
+        let flag = error
+            .get(clap::error::ContextKind::InvalidArg)
+            .map(ToString::to_string)
+            .unwrap_or_default();
+        let name = flag
+            .trim_start_matches('-')
+            .split(' ')
+            .next()
+            .unwrap_or_default();
+        let origin = plan
+            .flags
+            .get(name)
+            .map(|(_, origin)| format!("{origin}: "));
+        Failure::Usage(origin.unwrap_or_default() + &usage_line(&error))
+    })
+}
+
+fn refuse_kafka_directory(data_dir: &Path) -> Result<(), String> {
+    if data_dir.join("meta.properties").exists() && !data_dir.join(PROPERTIES).exists() {
+        return Err(format!(
+            "{} is a data directory of Apache Kafka, and nothing in it was changed; choose another with --data-dir, and copy the topics from the running Kafka with `mini-broker mirror`",
+            data_dir.display()
+        ));
+    }
+    Ok(())
+}
+
+/// `--check`.
+fn print(plan: &Plan) -> Result<(), Failure> {
+    let mut rows = Rows::new(false);
+    let mut row = |name: &str, value: &str, source: &str| {
+        rows.row(&[
+            ("name", name.into()),
+            ("value", value.into()),
+            ("source", source.into()),
+        ])
+    };
+    for flag in flags()
+        .get_arguments()
+        .filter(|flag| flag.get_id() != "config")
+    {
+        let name = flag.get_long().unwrap_or_default();
+        let (values, source): (Vec<_>, _) = match plan.flags.get(name) {
+            Some((values, origin)) => (
+                values.iter().map(|value| value.to_string_lossy()).collect(),
+                origin.label.as_str(),
+            ),
+            None => (
+                flag.get_default_values()
+                    .iter()
+                    .map(|value| value.to_string_lossy())
+                    .collect(),
+                "default",
+            ),
+        };
+        row(name, &values.join(","), source);
+    }
+    let stored =
+        Defaults::load(&DiskFs, &plan.data_dir(), Overrides::default()).map_err(Failure::Failed)?;
+    let in_force = InForce {
+        broker: &stored.merged(),
+        topic: None,
+    };
+    for (name, value, source) in in_force.describe_all() {
+        match (source, plan.settings.get(name)) {
+            (crate::api::ConfigSource::Broker, _) => row(name, &value, "kafka-configs"),
+            (_, Some((value, origin))) => row(name, value, &origin.label),
+            (_, None) => row(name, &value, "default"),
+        }
+    }
+    rows.print()
+}

@@ -1,0 +1,130 @@
+//! The effective flags and settings, each with its source.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::PathBuf;
+
+use crate::broker::configs::Overrides;
+use crate::config::DATA_DIR;
+
+/// The sources; a later one wins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Rank {
+    Image,
+    File,
+    KafkaVariable,
+    Variable,
+    Flag,
+}
+
+/// Where a value comes from.
+#[derive(Debug, Clone)]
+pub(super) struct Origin {
+    pub(super) rank: Rank,
+    /// The variable, or the file and the name in it.
+    pub(super) label: String,
+}
+
+impl Origin {
+    pub(super) fn new(rank: Rank, label: &str) -> Self {
+        Self {
+            rank,
+            label: label.replace(char::is_control, "?"),
+        }
+    }
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.label)
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// By long name, without the dashes.
+    pub(super) flags: BTreeMap<String, (Vec<OsString>, Origin)>,
+    /// What `--config` sets, in canonical form.
+    pub(super) settings: BTreeMap<&'static str, (String, Origin)>,
+    /// The setting that requires users.
+    pub(super) needs_users: Option<String>,
+    /// The setting that requires a certificate.
+    pub(super) needs_tls: Option<String>,
+    /// Lines for the log.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn flag(&self, name: &str) -> &[OsString] {
+        self.flags.get(name).map_or(&[], |(values, _)| values)
+    }
+
+    pub(super) fn rank(&self, flag: &str) -> Option<Rank> {
+        self.flags.get(flag).map(|(_, origin)| origin.rank)
+    }
+
+    pub(super) fn data_dir(&self) -> PathBuf {
+        self.flag("data-dir")
+            .first()
+            .map_or_else(|| DATA_DIR.into(), PathBuf::from)
+    }
+
+    /// Sets a flag other than `--config`, unless a higher source has.
+    pub(super) fn set(
+        &mut self,
+        name: &str,
+        values: impl IntoIterator<Item = impl Into<OsString>>,
+        origin: &Origin,
+    ) {
+        if self.rank(name) <= Some(origin.rank) {
+            self.flags.insert(
+                name.to_owned(),
+                (values.into_iter().map(Into::into).collect(), origin.clone()),
+            );
+        }
+    }
+
+    /// Sets any flag. The values of `--config` merge by setting.
+    pub(super) fn set_flag(
+        &mut self,
+        name: &str,
+        values: Vec<OsString>,
+        origin: &Origin,
+    ) -> Result<(), String> {
+        if name != "config" {
+            self.set(name, values, origin);
+            return Ok(());
+        }
+        let pairs = values
+            .iter()
+            .map(|pair| crate::config::parse_config(&pair.to_string_lossy()));
+        let pairs: Vec<_> = pairs.collect::<Result<_, _>>()?;
+        self.set_settings(
+            pairs
+                .iter()
+                .map(|(name, value)| (name.as_str(), value.as_str())),
+            origin,
+        )
+    }
+
+    pub(super) fn set_settings<'a>(
+        &mut self,
+        pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
+        origin: &Origin,
+    ) -> Result<(), String> {
+        for (name, value) in Overrides::of_broker(pairs)
+            .map_err(|error| error.message)?
+            .iter()
+        {
+            if self
+                .settings
+                .get(name)
+                .is_none_or(|(_, set)| set.rank <= origin.rank)
+            {
+                self.settings.insert(name, (value, origin.clone()));
+            }
+        }
+        Ok(())
+    }
+}

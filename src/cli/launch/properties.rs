@@ -1,0 +1,119 @@
+//! Reads a properties file or the environment into names in Kafka's spelling.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io::Read;
+use std::path::Path;
+
+use crate::properties::parse_java;
+use crate::text::without_mark;
+
+use super::plan::{Origin, Rank};
+
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Variables that are no settings of a broker: those of our clients, and those that Kubernetes derives from the name of a service.
+const OTHER_VARIABLES: &[&str] = &[
+    "ca",
+    "config.file",
+    "connect",
+    "password",
+    "user",
+    "port",
+    "port.*",
+    "*.port",
+    "*.port.*",
+    "service.*",
+    "*.service.host",
+];
+
+/// Values and their origins, by name in lower case with dots.
+pub(super) type Properties = BTreeMap<String, (String, Origin)>;
+
+pub(super) fn variable(name: &str) -> Option<OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}
+
+/// Whether a name matches one of these patterns, which may begin or end with `*`.
+pub(super) fn matches(name: &str, patterns: &[&str]) -> bool {
+    patterns.iter().any(|pattern| {
+        let part = pattern.trim_matches('*');
+        match (pattern.starts_with('*'), pattern.ends_with('*')) {
+            (true, true) => name.contains(part),
+            (true, false) => name.ends_with(part),
+            (false, true) => name.starts_with(part),
+            (false, false) => name == part,
+        }
+    })
+}
+
+/// The items of a comma-separated value.
+pub(super) fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+}
+
+fn dotted(name: &str) -> String {
+    name.trim_start_matches('-')
+        .to_ascii_lowercase()
+        .replace(['_', '-'], ".")
+}
+
+pub(super) fn from_file(path: &Path) -> Result<Properties, String> {
+    let file = path.display();
+    let mut bytes = Vec::new();
+    File::open(path)
+        .and_then(|opened| opened.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
+        .map_err(|error| format!("cannot read {file}: {error}"))?;
+    if bytes.len() as u64 > FILE_BYTES_MAX {
+        return Err(format!(
+            "{file} is larger than {FILE_BYTES_MAX} bytes; expected Java properties"
+        ));
+    }
+    let bytes = without_mark(&bytes)
+        .map_err(|encoding| format!("{file} is {encoding}; save it as UTF-8"))?;
+    // Java's own encoding for properties is ISO 8859-1.
+    let text = String::from_utf8(bytes.to_vec())
+        .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect());
+    let pairs = parse_java(&text.replace("\r\n", "\n").replace('\r', "\n"))
+        .map_err(|error| format!("{file}: {error}"))?;
+    let mut found = Properties::new();
+    for (name, value) in pairs {
+        let origin = Origin::new(Rank::File, &format!("{name} in {file}"));
+        insert(&mut found, dotted(&name), &value, origin);
+    }
+    Ok(found)
+}
+
+pub(super) fn from_environment(prefix: &str, rank: Rank) -> Result<Properties, String> {
+    let mut found = Properties::new();
+    for (variable, value) in std::env::vars_os().collect::<BTreeMap<_, _>>() {
+        let variable = variable.to_string_lossy();
+        let Some(name) = variable.strip_prefix(prefix) else {
+            continue;
+        };
+        // Bitnami's variables begin with KAFKA_CFG_.
+        let name = dotted(name.strip_prefix("CFG_").unwrap_or(name));
+        if !value.is_empty() && !matches(&name, OTHER_VARIABLES) {
+            let value = value
+                .to_str()
+                .ok_or_else(|| format!("{variable} is not UTF-8"))?;
+            insert(&mut found, name, value, Origin::new(rank, &variable));
+        }
+    }
+    Ok(found)
+}
+
+/// `config` holds `name=value` pairs separated by spaces. Each becomes a property, so that a second `config` does not replace the first.
+fn insert(found: &mut Properties, name: String, value: &str, origin: Origin) {
+    if name != "config" || origin.rank == Rank::KafkaVariable {
+        found.insert(name, (value.trim().to_owned(), origin));
+        return;
+    }
+    for pair in value.split_whitespace() {
+        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        found.insert(dotted(name), (value.to_owned(), origin.clone()));
+    }
+}

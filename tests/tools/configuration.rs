@@ -1,0 +1,229 @@
+//! Flags and settings from a properties file and from the environment.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use crate::harness::BINARY;
+
+/// `serve` in a directory with this file and these variables, separated by spaces.
+fn command(directory: &Path, file: &[u8], variables: &str, flags: &str) -> Command {
+    fs::write(directory.join("f"), file).unwrap();
+    let mut command = Command::new(BINARY);
+    command.current_dir(directory).env_clear().envs(
+        variables
+            .split_whitespace()
+            .filter_map(|pair| pair.split_once('=')),
+    );
+    command
+        .args(["--config-file", "f"])
+        .args(flags.split_whitespace());
+    command
+}
+
+/// Runs `--check`, and expects this exit code and each of these texts in its output.
+fn check_in(
+    directory: &Path,
+    (file, variables, flags): (&[u8], &str, &str),
+    code: i32,
+    expected: &[&str],
+) {
+    let output = command(directory, file, variables, flags)
+        .arg("--check")
+        .output()
+        .unwrap();
+    let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    assert!(!text.contains("hunter2"), "a secret is quoted: {text}");
+    for part in expected {
+        assert!(text.contains(part), "no {part:?} in:\n{text}");
+    }
+}
+
+fn check(sources: (&[u8], &str, &str), code: i32, expected: &[&str]) {
+    let directory = tempfile::tempdir().unwrap();
+    check_in(directory.path(), sources, code, expected);
+    assert_eq!(
+        fs::read_dir(&directory).unwrap().count(),
+        1,
+        "--check wrote a file"
+    );
+}
+
+#[test]
+fn kafkas_file_works_as_people_save_it() {
+    let lines = [
+        "log.retention.hours : 2 ",
+        "# caf\u{e9}",
+        "! node",
+        "node.id=1",
+        "num.io.threads 8",
+        "listeners=A://:1,\\",
+        "   CONTROLLER://:2, B://127.0.0.1:3",
+        "advertised.listeners=B://b:4",
+        "log.dirs=logs",
+        "message.max.bytes=2MB",
+    ];
+    let latin1: Vec<u8> = lines
+        .join("\n")
+        .chars()
+        .map(|c| u8::try_from(c).unwrap())
+        .collect();
+    for file in [
+        format!("\u{feff}{}", lines.join("\r\n")).as_bytes(),
+        lines.join("\r").as_bytes(),
+        &latin1,
+    ] {
+        check(
+            (file, "", ""),
+            0,
+            &[
+                "\nretention.ms\t7200000\tlog.retention.hours in f\n",
+                "listen\t127.0.0.1:3,0.0.0.0:1\t",
+                "advertise\tb:4\t",
+                "data-dir\tlogs\t",
+                "max.message.bytes\t2000000\t",
+                "without effect here: node.id, num.io.threads\n",
+            ],
+        );
+    }
+}
+
+#[test]
+fn flags_win_then_the_environment_then_the_file() {
+    let file = b"fsync=never\nmax-topics=1\nmax.partitions=7\npublic-metrics=true\nlog.roll.ms=5\nlog.roll.hours=1\nretention.ms=1\nflush.ms=1";
+    let variables = "MINI_BROKER_FSYNC=2s MINI_BROKER_MAX_TOPICS=2 MINI_BROKER_CONFIG=flush.ms=1s KAFKA_NUM_PARTITIONS=3";
+    check(
+        (
+            file,
+            variables,
+            "--fsync 1s --config log.retention.hours=-1",
+        ),
+        0,
+        &[
+            "fsync\t1s\tflag",
+            "max-topics\t2\tMINI_BROKER_MAX_TOPICS",
+            "max-partitions\t7\t",
+            "public-metrics\ttrue\t",
+            "segment.ms\t5\t",
+            "\nretention.ms\t-1\tflag",
+            "flush.ms\t1000\t",
+            "num.partitions\t1\tdefault",
+        ],
+    );
+    check(
+        (b"", "MINI_BROKER_FSYNC=soon", ""),
+        2,
+        &["MINI_BROKER_FSYNC: ", "'soon'"],
+    );
+}
+
+#[test]
+fn no_retention_or_security_setting_is_dropped() {
+    for (file, code, expected) in [
+        (
+            "log.retension.hours=1",
+            2,
+            "did you mean 'log.retention.hours'?",
+        ),
+        ("log.retention.days=90", 2, "log.retention.ms"),
+        ("log.cleaner.enable=false", 2, "not supported"),
+        ("delete.topic.enable=false", 2, "mini-broker acls"),
+        ("ssl.keystore.password=hunter2", 2, "--tls-cert"),
+        ("ssl.client.auth=required", 2, "--tls-client-ca"),
+        (
+            "listener.name.a.plain.sasl.jaas.config=hunter2",
+            2,
+            "mini-broker users",
+        ),
+        ("listeners=SASL_SSL://:1", 1, "has no users"),
+        (
+            "listeners=a://:1\nlistener.security.protocol.map=A:ssl",
+            1,
+            "no certificate",
+        ),
+        (
+            "advertised.listeners=SASL_PLAINTEXT://a:1",
+            1,
+            "has no users",
+        ),
+        (
+            "authorizer.class.name=a.StandardAuthorizer",
+            1,
+            "has no users",
+        ),
+    ] {
+        check((file.as_bytes(), "", ""), code, &[expected]);
+        let variables = file.lines().map(|line| {
+            let (name, value) = line.split_once('=').unwrap();
+            format!(
+                "KAFKA_CFG_{}={value}",
+                name.to_uppercase().replace('.', "_")
+            )
+        });
+        let variables = variables.collect::<Vec<_>>().join(" ");
+        check(
+            (b"", &variables, "--container --data-dir data"),
+            code,
+            &[expected],
+        );
+    }
+}
+
+#[test]
+fn a_directory_of_kafka_is_refused() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("meta.properties"), "version=1\n").unwrap();
+    check_in(
+        directory.path(),
+        (b"log.dirs=.", "", ""),
+        1,
+        &["Apache Kafka", "irror"],
+    );
+}
+
+#[test]
+fn a_variable_shortens_no_retention_in_a_volume_of_an_earlier_release() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("broker.properties"), "format=2\n").unwrap();
+    for (variable, expected) in [
+        (
+            "KAFKA_LOG_RETENTION_HOURS=1",
+            "\nretention.ms\t604800000\tdefault",
+        ),
+        (
+            "KAFKA_LOG_RETENTION_BYTES=5",
+            "set MINI_BROKER_RETENTION_BYTES=5",
+        ),
+        ("KAFKA_LOG_CLEANUP_POLICY=compact", "cleanup.policy\tdelete"),
+        ("KAFKA_LOG_RETENTION_HOURS=-1", "\nretention.ms\t-1\t"),
+        ("MINI_BROKER_RETENTION_BYTES=5", "\nretention.bytes\t5\t"),
+    ] {
+        check_in(
+            directory.path(),
+            (b"", &format!("DATA_DIR=. {variable}"), "--container"),
+            0,
+            &[expected],
+        );
+    }
+}
+
+#[test]
+fn a_json_log_holds_only_objects_and_the_error_that_ended_the_broker() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = b"log-format=json\nnode.id=1\nlisten=unix:missing/socket";
+    let output = command(directory.path(), file, "", "")
+        .stdout(Stdio::null())
+        .output()
+        .unwrap();
+    let log = String::from_utf8(output.stderr).unwrap();
+    let lines: Vec<serde_json::Value> = log
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    assert_eq!(
+        lines[0]["message"],
+        "Kafka settings without effect here: node.id"
+    );
+    assert_eq!(lines.last().unwrap()["level"], "ERROR");
+}
