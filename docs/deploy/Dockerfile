@@ -9,6 +9,7 @@ RUN cargo build --release --locked \
 FROM scratch
 COPY --from=build /image /
 COPY --from=build --chown=10001:10001 /image/data /data
+COPY --from=build --chown=10001:10001 /image/var/lib/kafka /var/lib/kafka
 ENV PATH=/bin
 USER 10001:10001
 VOLUME /data
