@@ -365,10 +365,15 @@ impl<F: Fs> Log<F> {
         };
         self.read_chunk(merge.at, budget_bytes, chunk, &ask)?;
         let log_start = self.earliest;
-        let producers = &self.producers;
+        // Takes the result of a finished snapshot. Startup rebuilds the producers from the batch headers after it.
+        self.is_storing_producers();
+        let (producers, snapshot_end) = (&self.producers, self.snapshots.indexed);
         let judge = Judge {
             stays: |seen: &Seen| keys.keeps(seen, log_start),
-            is_last: |head: &BatchHead| producers.is_last(head),
+            is_last: |head: &BatchHead| {
+                producers.is_last(head)
+                    || head.base_sequence >= 0 && head.base_offset >= snapshot_end
+            },
         };
         let is_look = merge.stage == Stage::Look;
         if is_look && merge.at.position == 0 {

@@ -106,6 +106,8 @@ struct Opening<'o, F: Fs> {
     appended_ms: BTreeMap<i64, i64>,
     /// Sealed segments that were not synced and lack their end.
     short: Vec<Short>,
+    /// Whether a scanned segment holds batches, and so may have producers.
+    has_batches: bool,
     report: OpenReport,
     health: Health,
 }
@@ -305,6 +307,7 @@ impl<F: Fs> Opening<'_, F> {
             new_layout: self.config.record_version,
         };
         let scanned = scan.run(&file)?;
+        self.has_batches |= scanned.layout == Layout::V3;
         self.report.scanned_bytes += scanned.read_bytes;
         for damage in &scanned.damaged {
             self.report.damaged += 1;
@@ -476,7 +479,10 @@ impl<F: Fs> Opening<'_, F> {
             health,
         };
         log.active.must_roll |= next_offset > last.end;
-        log.recover_producers(listing.has_producers, listing.has_txn_index, self.now_ms)?;
+        let has_batches = self.has_batches || log.active.layout == Layout::V3;
+        if has_batches || listing.has_producers || listing.has_txn_index {
+            log.recover_producers(listing.has_producers, listing.has_txn_index, self.now_ms)?;
+        }
         if !log.health.is_unwritable {
             log.cut_or_roll(self.now_ms, self.is_synced)?;
         }

@@ -198,6 +198,7 @@ impl<'o, F: Fs> Opening<'o, F> {
             written_ms: BTreeMap::new(),
             appended_ms: BTreeMap::new(),
             short: Vec::new(),
+            has_batches: false,
             report: OpenReport::default(),
             health: Health::default(),
         }

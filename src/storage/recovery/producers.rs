@@ -33,9 +33,6 @@ impl<F: Fs> Log<F> {
         has_txn_index: bool,
         now_ms: i64,
     ) -> Result<(), Error> {
-        if !has_file && !has_txn_index && self.active.layout != Layout::V3 {
-            return Ok(());
-        }
         let end = self.marks.next();
         let from = if has_file {
             self.read_producers(self.first_base()..=end)?
