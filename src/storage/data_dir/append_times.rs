@@ -16,7 +16,7 @@ use crate::storage::{Error, LogConfig};
 const FILE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The last append to a segment, as its file tells: when it was last written. Whoever restored the file may have given it any time: one from before
-/// the newest record could have been appended (`message.timestamp.after.max.ms`) is none, and that record's time counts, unless it is yet to come.
+/// the newest record could have been appended (`message.timestamp.after.max.ms`) is none, and that record's time counts, unless it is too far ahead even now.
 pub(in crate::storage) fn last_append_by_file(
     written_ms: Option<i64>,
     newest: Option<i64>,
@@ -27,7 +27,8 @@ pub(in crate::storage) fn last_append_by_file(
     if written_ms >= earliest {
         written_ms
     } else {
-        newest.filter(|newest| *newest <= now_ms).or(written_ms)
+        let possible = newest.filter(|_| earliest <= Some(now_ms));
+        possible.map(|newest| newest.min(now_ms)).or(written_ms)
     }
 }
 
