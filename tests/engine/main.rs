@@ -9,7 +9,6 @@
 mod batches;
 mod claims;
 mod cleaning;
-mod crowd;
 mod faults;
 mod format_golden;
 mod fuzz;

@@ -42,7 +42,6 @@ mod read_only;
 mod readers;
 mod recovery;
 mod retention;
-mod sim;
 mod slow_disk;
 mod space;
 mod start;
