@@ -263,6 +263,7 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.load_commits(now);
+        self.note_rewinds(is_clean);
         self.load_transactions(clock);
     }
 

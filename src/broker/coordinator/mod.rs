@@ -13,5 +13,6 @@ mod offsets;
 pub(super) mod offsets_topic;
 mod overview;
 pub(super) mod requests;
+mod rewinds;
 pub(super) mod state_log;
 mod transactions;

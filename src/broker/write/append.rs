@@ -79,6 +79,9 @@ impl<F: Fs> Broker<F> {
             self.last_heard = now.mono;
             self.check_appends(now)?;
         }
+        if self.durability.rewinds.is_some() {
+            self.store_rewinds(now)?;
+        }
         let route = resolve(self)?;
         self.add_to_flush(route.key).map(|_| route)
     }

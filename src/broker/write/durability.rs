@@ -17,6 +17,8 @@ pub(in crate::broker) struct Durability {
     pub(in crate::broker) dirty: Vec<PartitionKey>,
     /// When partitions with unsynced records are synced.
     pub(in crate::broker) due: BTreeSet<(Duration, PartitionKey)>,
+    /// Records of `__consumer_offsets` that must be durable before the first append.
+    pub(in crate::broker) rewinds: Option<Vec<(Box<[u8]>, String)>>,
     /// The rounds that SYNC asks for.
     pub(in crate::broker) rounds: SyncRounds,
     /// Chooses between one sync for all partitions of a turn and one for each.

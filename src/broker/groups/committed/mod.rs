@@ -330,6 +330,15 @@ impl Committed {
         count
     }
 
+    /// The keys and values of the commits that the next flush writes.
+    pub(in crate::broker) fn pending_records(&self) -> Vec<(Box<[u8]>, String)> {
+        let record = |pending: &Pending| {
+            let key = offset_record::key(pending.place()?);
+            Some((key, offset_record::value(&pending.commit)))
+        };
+        self.pending.iter().filter_map(record).collect()
+    }
+
     fn set_lost(&mut self, place: Place<'_>, end: i64) {
         let entry = self.entry_mut(place);
         if let Some(commit) = entry.and_then(|entry| entry.commit.as_mut()) {
