@@ -91,6 +91,10 @@ impl<F: Fs> Broker<F> {
         topic: &str,
         now: Now,
     ) -> Result<(), ApiError> {
+        if !crate::broker::is_internal(topic) {
+            // Offsets that could not be read may belong to an earlier topic of this name.
+            self.check_commits()?;
+        }
         self.write_forgotten(topic, now).map_err(|mut error| {
             error.message = format!(
                 "{topic} cannot be made before what groups had committed of the topic that had its name is forgotten: {}",
