@@ -36,6 +36,12 @@ use std::path::{Path, PathBuf};
 
 use task::Task;
 
+/// Whether a file that failed to be read may be intact: EIO, or no descriptor.
+pub(crate) fn may_be_transient(error: &io::Error) -> bool {
+    const EIO: i32 = 5;
+    error.raw_os_error() == Some(EIO) || is_out_of_descriptors(error)
+}
+
 /// Whether there was no file descriptor left: EMFILE and ENFILE of Linux, which std has no kind for.
 #[must_use]
 pub fn is_out_of_descriptors(error: &io::Error) -> bool {

@@ -45,6 +45,8 @@ pub(super) struct Disk {
     pub(super) crash: Option<(u64, Crash)>,
     pub(super) next_sync_ms: i64,
     pub(super) has_failed: bool,
+    /// The last start of the broker after which the disk was full; 0 for none.
+    pub(super) last_full_start: u32,
     /// A change or sync has failed since the last start began.
     pub(super) has_failed_to_write: bool,
     /// That happened during the start.
@@ -82,6 +84,9 @@ impl Sim {
         }
         let kind = burst.kind;
         burst.failures -= 1;
+        if matches!(kind, FaultKind::NoSpace | FaultKind::NoSpaceAtSync) {
+            disk.last_full_start = self.starts.get();
+        }
         disk.bursts.pop_front_if(|burst| burst.failures == 0);
         drop(disk);
         self.trace(format_args!("FAULT {operation:?} {kind:?}"));

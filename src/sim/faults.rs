@@ -25,19 +25,21 @@ const INJECTORS: &[Injector] = &[
     (1500, turn_read_only),
     (300, fill_disk),
     (150, |Machine { sim, .. }| {
-        sim.disk.borrow_mut().next_sync_ms = sim.pick(&[50, 1500, 8000, 61_000])
+        sim.disk.borrow_mut().next_sync_ms = sim.pick(&[50, 1500, 8000, 61_000]);
     }),
     (200, |Machine { sim, .. }| {
-        sim.wall_clock_error.set(sim.pick(&[0, 3 * RETENTION_MS]))
+        // Each jump is shorter than the last: one that passes a record's future timestamp does age that record.
+        let ahead = 3 * RETENTION_MS - 10 * sim.time();
+        sim.wall_clock_error.set(sim.pick(&[0, ahead.max(0)]));
     }),
     (30, |Machine { sim, fs, .. }| {
-        fs.put_off(sim.pick(&[0, 1, 3, 20]))
+        fs.put_off(sim.pick(&[0, 1, 3, 20]));
     }),
     (50, |Machine { sim, fs, .. }| {
-        fs.inner().set_cold(sim.random(0..4))
+        fs.inner().set_cold(sim.random(0..4));
     }),
     (50, |Machine { sim, fs, .. }| {
-        fs.inner().write_back(&mut |n| sim.random(0..n))
+        fs.inner().write_back(&mut |n| sim.random(0..n));
     }),
     (30, |machine| {
         if let Some(server) = &machine.server {
@@ -179,6 +181,7 @@ fn disturb_connection(Machine { sim, .. }: &mut Machine) {
 
 fn fill_disk(Machine { sim, fs, .. }: &mut Machine) {
     sim.trace(format_args!("FAULT the disk is full"));
+    sim.disk.borrow_mut().last_full_start = sim.starts.get();
     sim.disk.borrow_mut().has_failed = true;
     fs.inner()
         .set_capacity(Some(fs.inner().used_bytes() + sim.random(0..10_000)));

@@ -77,6 +77,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Route, ApiError> {
         if self.durability.dirty.is_empty() || self.ownership.is_refused() {
             self.last_heard = now.mono;
+            self.context.note_time(now);
             self.check_appends(now)?;
         }
         if self.durability.rewinds.is_some() {

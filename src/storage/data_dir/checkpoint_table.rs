@@ -13,6 +13,8 @@ pub(super) struct Table {
     pub(super) removed: BTreeSet<String>,
     /// The number of lines at the last write; 0 before the first.
     pub(super) written_lines: usize,
+    /// Why the file could not be read, if it may be intact.
+    pub(super) read_error: Option<std::io::Error>,
 }
 
 impl Table {

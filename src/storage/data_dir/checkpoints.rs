@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::fs::{File, Fs, OpenMode, is_read_only};
+use crate::fs::{File, Fs, OpenMode, is_read_only, may_be_transient};
 use crate::storage::Error;
 
 use super::checkpoint_table::{Offsets, Table};
@@ -59,6 +59,14 @@ impl<F: Fs> Checkpoints<F> {
             durable_format: Cell::new(0),
             is_format_doubtful: Cell::new(false),
         }
+    }
+
+    /// Fails if log-start-offset may be intact but could not be read. Without it, trimmed records would reappear for good.
+    pub(super) fn check_log_starts(&self) -> Result<(), Error> {
+        let error = self.start.borrow_mut().read_error.take();
+        error
+            .map_or(Ok(()), Err)
+            .map_err(Error::io("read", &self.root.join(LOG_START)))
     }
 
     /// Whether the file system of the data directory can only be read.
@@ -364,8 +372,14 @@ impl<F: Fs> Checkpoints<F> {
 /// # Errors
 /// Why it cannot be read; it then counts as 0 everywhere.
 pub fn read_checkpoint<F: Fs>(fs: &F, path: &Path) -> Result<Offsets, String> {
-    let text = read_text(fs, path).map_err(|error| error.to_string())?;
-    text.map_or_else(|| Ok(Offsets::new()), |text| parse(&text))
+    read_offsets(fs, path).map_err(|error| error.to_string())
+}
+
+fn read_offsets<F: Fs>(fs: &F, path: &Path) -> io::Result<Offsets> {
+    read_text(fs, path)?.map_or_else(
+        || Ok(Offsets::new()),
+        |text| parse(&text).map_err(io::Error::other),
+    )
 }
 
 /// Nothing but what [`Table::text`] writes is understood, with the LF of its last line.
@@ -392,20 +406,21 @@ fn parse_line(line: &str) -> Option<(&str, u32, i64)> {
 }
 
 fn load_table<F: Fs>(fs: &F, path: &Path) -> Table {
-    match read_checkpoint(fs, path) {
+    match read_offsets(fs, path) {
         Ok(offsets) => Table {
             offsets,
             is_dirty: false,
             ..Table::default()
         },
-        Err(words) => {
+        Err(error) => {
             log::error!(
-                "{} cannot be read and counts as 0 everywhere: {words}",
+                "{} cannot be read and counts as 0 everywhere: {error}",
                 path.display()
             );
             // The next write of it puts a whole one there.
             Table {
                 is_dirty: true,
+                read_error: Some(error).filter(may_be_transient),
                 ..Table::default()
             }
         }

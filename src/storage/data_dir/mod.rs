@@ -158,6 +158,7 @@ impl<F: Fs> DataDir<F> {
         })?;
         let identity = read_identity(&fs, &root.join(PROPERTIES))?;
         let checkpoints = Rc::new(Checkpoints::load(fs.clone(), root));
+        checkpoints.check_log_starts()?;
         Ok(Self {
             root: root.to_owned(),
             fs,

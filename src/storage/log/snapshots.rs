@@ -43,6 +43,8 @@ pub(in crate::storage) struct Snapshots {
     writing: Option<(i64, Task<Result<(), Error>>)>,
     /// The offset of the last text that was written, or that the disk had no room for: retention has to go on then, for it makes room.
     settled: i64,
+    /// The last write failed for another reason than a full disk.
+    has_failed: bool,
     /// The `.txnindex` files are complete below this offset.
     pub(in crate::storage) indexed: i64,
 }
@@ -82,8 +84,11 @@ impl Snapshots {
     /// Waits for the write that is under way, if there is one.
     pub(super) fn wait(&mut self) {
         if let Some((end, work)) = self.writing.take() {
-            self.settled = end;
             let written = work.wait();
+            self.has_failed = written.as_ref().is_err_and(|error| !error.is_disk_full());
+            if !self.has_failed {
+                self.settled = end;
+            }
             if written.is_ok() {
                 self.indexed = end;
             }
@@ -147,6 +152,16 @@ impl<F: Fs> Log<F> {
         if !self.snapshots.taken.is_empty() && !self.snapshots.is_writing() {
             // The sync of the last sealed segment leads to it.
             self.background();
+        }
+        if !self.snapshots.is_writing()
+            && self.snapshots.has_failed
+            && self.snapshots.taken.is_empty()
+        {
+            // The next retention pass writes it again.
+            if self.buffer.is_empty() {
+                self.take_producers_below(self.marks.next());
+            }
+            return self.snapshots.settled >= below;
         }
         let snapshots = &mut self.snapshots;
         snapshots.settled >= below || !snapshots.is_writing() && snapshots.taken.is_empty()

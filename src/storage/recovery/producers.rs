@@ -10,7 +10,7 @@ use std::ops::RangeInclusive;
 
 use crate::format::Layout;
 use crate::format::batch::{BATCH_BYTES_MAX, BatchHead};
-use crate::fs::{Fs, is_out_of_descriptors, read_file};
+use crate::fs::{Fs, may_be_transient, read_file};
 
 use crate::storage::Error;
 use crate::storage::data_dir::remove_if_there;
@@ -87,7 +87,7 @@ impl<F: Fs> Log<F> {
         let parsed = match read_file(fs, &path, SNAPSHOT_BYTES_MAX) {
             Ok(text) => Producers::parse(&String::from_utf8_lossy(&text)).map_err(str::to_owned),
             // The file may be good, and it may be all that is left of a producer's batches.
-            Err(error) if is_out_of_descriptors(&error) => {
+            Err(error) if may_be_transient(&error) => {
                 return Err(Error::io("read", &path)(error));
             }
             Err(error) => Err(error.to_string()),
