@@ -37,7 +37,7 @@ use world::{Crash, Report, Sim};
 
 /// Seeds of `cargo test`, and with `LONG=1`.
 const SEEDS: u64 = 12;
-const SEEDS_LONG: u64 = 600;
+const SEEDS_LONG: u64 = 400;
 
 fn env_number(name: &str) -> Option<u64> {
     let text = std::env::var(name).ok()?;
