@@ -443,8 +443,7 @@ impl<F: Fs> Opening<'_, F> {
         let sealed = sealed.filter(|(base, _)| *base != active_base);
         let sealed = sealed.map(|(base, bytes)| (base, cleaned.good_bytes(base, bytes)));
         let segments = Segments::new(sealed, append_times, torn);
-        let first = segments.first_key_value();
-        let first_base = first.map_or(active_base, |(base, _)| *base);
+        let first_base = segments.keys().next().copied().unwrap_or(active_base);
         let end = Mark {
             offset: next_offset,
             base: active_base,
