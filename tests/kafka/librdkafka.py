@@ -1,5 +1,6 @@
 """librdkafka's own test programs, as its npm package carries them: those that need a broker, but no TLS, SASL or Kafka scripts."""
 
+import glob
 import os
 import re
 import shlex
@@ -69,7 +70,7 @@ def run_test(directory, settings, number, protocol):
 def java_producer(directory):
     """Compiles the producer of test 0098. Returns a directory with the one script of Kafka's that it needs."""
     jars = installs.platform_jars()
-    installs.install(["javac", "-cp", jars, "TransactionProducerCli.java"], os.path.join(directory, "java"))
+    installs.install(["javac", "-proc:none", "-cp", jars, *glob.glob(os.path.join(directory, "java", "*.java"))])
     script = os.path.join(installs.place("librdkafka/bin"), "kafka-run-class.sh")
     with open(script, "w", encoding="utf-8") as file:
         file.write(f'#!/bin/sh\nexec java -XX:TieredStopAtLevel=1 -cp "$CLASSPATH":{shlex.quote(jars)} "$@"\n')

@@ -63,7 +63,7 @@ def kafka_streams():
                 kill_after_commit(running, program)
             program.wait_for(f"all words are counted, seed {seed}", lambda: streams.counts(running).total() >= expected.total(), 300)
             updates = len(running.run("consume", "counts"))
-            program.wait_for("the changelog is compacted", lambda: len(running.run("consume", "word-count-words-changelog")) < updates)
+            program.wait_for("the changelog is compacted", lambda: len(running.run("consume", "word-count-words-changelog", "--json")) < updates)
             program.stop()
         expect(streams.counts(running), expected, f"the counts, seed {seed}")
         running.run("verify", os.path.join(running.directory, "data"))

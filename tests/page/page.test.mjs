@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { createRequire } from 'node:module';
+import { connect } from 'node:net';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
 
 import { Broker } from './broker.mjs';
@@ -338,4 +339,18 @@ test('a lookup counts batches as batches', async () => {
 test('the broker view lists the settings', async () => {
   await open('#/broker');
   await page.getByRole('row', { name: 'num.partitions 1 default' }).waitFor();
+});
+
+test('open transactions are listed, and uncommitted records are marked on request', async () => {
+  await broker.say('PUT orders kept', 'TXN BEGIN', 'PUT orders gone', 'TXN ABORT');
+  const worker = connect(broker.port, '127.0.0.1').resume();
+  worker.write('TXN BEGIN id=<b>worker timeout=max\nPUT orders pending\n');
+  await open('#/transactions');
+  await page.getByRole('row', { name: /<b>worker .* orders\/0/ }).waitFor();
+  await open('#/topic/orders/records');
+  await page.getByText('1 record, newest first').waitFor();
+  await page.getByLabel('Show').selectOption('uncommitted');
+  await page.getByRole('button', { name: 'Read' }).click();
+  for (const name of ['aborted gone', 'open pending']) await page.getByRole('cell', { name }).waitFor();
+  worker.destroy();
 });
