@@ -159,7 +159,6 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
         offset: OffsetSpec,
     ) -> Result<(), RequestError> {
-        let group = &*crate::api::word::group_name(group)?;
         let (connection, now) = (self.connection(), self.now());
         let group = &group_name(group)?;
         self.authorize(Read, Group(group))?;
