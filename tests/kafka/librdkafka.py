@@ -29,6 +29,10 @@ FAILURES = {
 # Tests that skip themselves, and why. Any other skip fails the suite.
 SKIPS = {}
 
+# Further ones with group.protocol=consumer.
+CONSUMER_FAILURES = {"0045": "it expects the matches of a regex in a later assignment than named topics; here they come together"}
+CONSUMER_SKIPS = {"0113/g_incremental_assign_call_eager": "classic groups only", "0132": "classic groups only"}
+
 
 def run(protocol="classic"):
     directory = runner()
@@ -39,7 +43,8 @@ def run(protocol="classic"):
         settings.flush()
         for found in threads.map(lambda number: run_test(directory, settings.name, number, protocol), numbers):
             results |= found
-    judge("librdkafka", results, FAILURES, SKIPS)
+    failures, skips = (CONSUMER_FAILURES, CONSUMER_SKIPS) if protocol == "consumer" else ({}, {})
+    judge("librdkafka", results, FAILURES | failures, SKIPS | skips)
 
 
 def run_test(directory, settings, number, protocol):
