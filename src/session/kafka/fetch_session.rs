@@ -98,7 +98,8 @@ impl FetchSession {
             let entry = self.entries.get(slot)?;
             let checked = topics
                 .check(entry, caller)
-                .and_then(|()| check_epoch(entry.leader_epoch));
+                // In a Fetch, every negative epoch means none.
+                .and_then(|()| check_epoch(entry.leader_epoch.max(-1)));
             if let Err(code) = checked {
                 self.refused.insert(slot, code);
             }
