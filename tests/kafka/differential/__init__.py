@@ -67,6 +67,9 @@ class Side:
             if not TRANSIENT.search(repr(response)):
                 break
             time.sleep(0.1)
+        if api.startswith("Sasl"):
+            # The login is unfinished, so the connection serves nothing else.
+            self.connection.close()
         self.learn(api, request, response)
         return response
 
@@ -152,9 +155,8 @@ class Comparison:
         self.history.append("restart")
         for side in self.sides:
             side.await_coordinators()
-        for api, versions in self.versions.items():
-            for _ in range(3 * bool(READ_ONLY.match(api) or api.endswith("Heartbeat"))):
-                self.send_random(api, versions[-1], odd=0)
+        for api in [*filter(READ_ONLY.match, self.versions)] * 3 + ["Heartbeat", "EndTxn", "ConsumerGroupHeartbeat"]:
+            self.send_random(api, self.versions[api][-1], odd=0)
 
     def end_episode(self):
         unset = [{"Name": name, "ConfigOperation": 1} for name in ("log.retention.bytes", "colour")]
@@ -174,11 +176,11 @@ class Comparison:
         step = f"{api} {version} {request}".replace(self.prefix, "")[:700]
         lines = list(compare.differences(*responses, api))
         for line in lines:
-            if not any(re.match(pattern, f"{line} <- {step}") for patterns in KNOWN.values() for pattern in patterns):
+            if not any(re.match(pattern, " <- ".join([line, step, *self.history])) for patterns in KNOWN.values() for pattern in patterns):
                 example = [line, f"request: {step}", *(f"earlier: {earlier}" for earlier in reversed(self.history))]
                 self.found.setdefault(re.sub(r"\[.*?\]|-?\d+", "", line)[:150], "\n    ".join(example))
         if READ_ONLY.match(api):
             return True
         self.history.append(step)
         self.kafka.settle()
-        return not any(re.search(r"Connection|\bNONE\b|Offset:|Epoch:", line) for line in lines)
+        return not any(re.search(r"Connection|\bNONE\b|Offset:|Epoch:|^Produce|^Txn|^Join", line) for line in lines)

@@ -13,7 +13,7 @@ NOW = int(time.time() * 1000)
 SUBSCRIPTION = struct.pack(">hii", 0, 0, -1)
 
 # In other APIs, what Kafka does with a repeated topic, partition or group is an accident of its data structures.
-REFUSE_REPEATS = ("CreateTopics", "CreatePartitions", "AlterConfigs", "IncrementalAlterConfigs")
+REFUSE_REPEATS = ("CreateTopics", "CreatePartitions", "IncrementalAlterConfigs")
 
 # By field, or by API and field: usual values, then odd ones.
 VALUES = {
@@ -29,6 +29,7 @@ VALUES = {
     "ConfigOperation": ([0, 0, 1], [2, 3]),
     "ConfigurationKeys": ([None, ["cleanup.policy", "log.retention.bytes"]], [[], ["colour"]]),
     "Count": ([2, 3, 4], [0, -1]),
+    "CreateAcls.ResourceType": ([2, 3], []),
     "CreatePartitions.Assignments": ([None], [[], [{"BrokerIds": [0]}], [{"BrokerIds": [7]}]]),
     "CurrentLeaderEpoch": ([-1, 0], [1, -2]),
     "DescribeQuorum.TopicName": (["__cluster_metadata"], ["other"]),
@@ -46,14 +47,18 @@ VALUES = {
     "Metadata": ([SUBSCRIPTION], []),
     "NumPartitions": ([1, 2, -1], [0, -2]),
     "Offset": ([0, 1, -1], [-2, 1000]),
+    "Operation": ([3, 4], []),
     "PartitionMaxBytes": ([1 << 20], [0, 1]),
+    "PermissionType": ([2, 3], []),
     "ProtocolName": (["range", None], ["other"]),
     "ProtocolType": (["consumer"], ["", "other"]),
     "RebalanceTimeoutMs": ([300_000], []),
     "ReplicaId": ([-1], []),
     "ReplicationFactor": ([1, -1], [0, 3]),
+    "ResourceTypeFilter": ([1, 2], []),
     "ResourceTypes": ([[], [2], [4, 32]], [[16], [3]]),
     "ResponsePartitionLimit": ([1, 2, 2000], [0]),
+    "SaslHandshake.Mechanism": (["PLAIN", "SCRAM-SHA-256"], ["other"]),
     "ServerAssignor": ([None, "uniform", "range"], ["other"]),
     "SessionEpoch": ([-1], [0, 1]),
     "SessionTimeoutMs": ([300_000], [1, 2_000_000]),
@@ -176,6 +181,7 @@ class Generator:
 
     def value(self, field, parent):
         name, kind = field["name"][0].upper() + field["name"][1:], field["type"]
+        name = name.removeprefix("V3AndBelow")
         if choices := VALUES.get(f"{self.api}.{name}", VALUES.get(name)):
             return self.pick(*choices)
         if (kind.startswith("[]") or "fields" in field) and codec.is_nullable(field, self.version) and self.random.random() < 0.25:
