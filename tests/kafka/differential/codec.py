@@ -11,7 +11,15 @@ import zipfile
 
 import installs
 
-NUMBERS = {"bool": "?", "int8": "b", "int16": "h", "uint16": "H", "int32": "i", "int64": "q", "float64": "d"}
+NUMBERS = {
+    "bool": "?",
+    "int8": "b",
+    "int16": "h",
+    "uint16": "H",
+    "int32": "i",
+    "int64": "q",
+    "float64": "d",
+}
 NO_ID = "0" * 32
 
 
@@ -19,11 +27,21 @@ NO_ID = "0" * 32
 def definitions():
     """Every request and response by name, with common structures inlined."""
     found = {}
-    with zipfile.ZipFile(glob.glob(installs.platform_jars() + "kafka-clients-*")[0]) as jar:
+    with zipfile.ZipFile(
+        glob.glob(installs.platform_jars() + "kafka-clients-*")[0]
+    ) as jar:
         for name in jar.namelist():
             if re.fullmatch(r"common/message/\w+(Request|Response)\.json", name):
-                message = json.loads(re.sub(r"(?m)^\s*//.*", "", jar.read(name).decode()))
-                inline(message, {common["name"]: common["fields"] for common in message.get("commonStructs", [])})
+                message = json.loads(
+                    re.sub(r"(?m)^\s*//.*", "", jar.read(name).decode())
+                )
+                inline(
+                    message,
+                    {
+                        common["name"]: common["fields"]
+                        for common in message.get("commonStructs", [])
+                    },
+                )
                 found[message["name"]] = message
     return found
 
@@ -45,7 +63,11 @@ def within(versions, version):
 
 def fields(structure, version):
     """The untagged fields of a version."""
-    return [field for field in structure["fields"] if within(field["versions"], version) and "tag" not in field]
+    return [
+        field
+        for field in structure["fields"]
+        if within(field["versions"], version) and "tag" not in field
+    ]
 
 
 def is_nullable(field, version):
@@ -63,11 +85,17 @@ def default(field):
         return None
     if kind in NUMBERS:
         return text.lower() == "true" if kind == "bool" else int(text or "0", 0)
-    return {"string": text, "uuid": NO_ID, "bytes": b"", "records": b""}.get(kind, [] if kind.startswith("[]") else {})
+    return {"string": text, "uuid": NO_ID, "bytes": b"", "records": b""}.get(
+        kind, [] if kind.startswith("[]") else {}
+    )
 
 
 def varint(number):
-    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+    return (
+        bytes([number])
+        if number < 128
+        else bytes([number & 127 | 128]) + varint(number >> 7)
+    )
 
 
 def read_varint(stream):
@@ -95,11 +123,22 @@ class Codec:
         if kind in ("string", "bytes", "records") or kind.startswith("[]"):
             value = value.encode() if isinstance(value, str) else value
             length = -is_nullable(field, self.version) if value is None else len(value)
-            prefix = varint(length + 1) if self.flexible else struct.pack(">h" if kind == "string" else ">i", length)
-            return prefix + (value if isinstance(value, bytes) else b"".join(self.write(element(field), one) for one in value or []))
+            prefix = (
+                varint(length + 1)
+                if self.flexible
+                else struct.pack(">h" if kind == "string" else ">i", length)
+            )
+            return prefix + (
+                value
+                if isinstance(value, bytes)
+                else b"".join(self.write(element(field), one) for one in value or [])
+            )
         if value is None:
             return b"\xff"
-        body = b"".join(self.write(inner, value.get(inner["name"], default(inner))) for inner in fields(field, self.version))
+        body = b"".join(
+            self.write(inner, value.get(inner["name"], default(inner)))
+            for inner in fields(field, self.version)
+        )
         return b"\1" * is_nullable(field, self.version) + body + b"\0" * self.flexible
 
     def read(self, field, stream):
@@ -109,20 +148,37 @@ class Codec:
         if kind == "uuid":
             return stream.read(16).hex()
         if kind in ("string", "bytes", "records") or kind.startswith("[]"):
-            length = read_varint(stream) - 1 if self.flexible else unpack("h" if kind == "string" else "i", stream)
+            length = (
+                read_varint(stream) - 1
+                if self.flexible
+                else unpack("h" if kind == "string" else "i", stream)
+            )
             if length < 0:
-                assert is_nullable(field, self.version), f"{field['name']} cannot be null in version {self.version}"
+                assert is_nullable(field, self.version), (
+                    f"{field['name']} cannot be null in version {self.version}"
+                )
                 return None
             if kind.startswith("[]"):
                 return [self.read(element(field), stream) for _ in range(length)]
-            return stream.read(length).decode() if kind == "string" else stream.read(length)
+            return (
+                stream.read(length).decode()
+                if kind == "string"
+                else stream.read(length)
+            )
         if is_nullable(field, self.version) and unpack("b", stream) < 0:
             return None
-        value = {inner["name"]: self.read(inner, stream) for inner in fields(field, self.version)}
-        tagged = {int(inner["tag"]): inner for inner in field["fields"] if "tag" in inner}
+        value = {
+            inner["name"]: self.read(inner, stream)
+            for inner in fields(field, self.version)
+        }
+        tagged = {
+            int(inner["tag"]): inner for inner in field["fields"] if "tag" in inner
+        }
         for _ in range(read_varint(stream) if self.flexible else 0):
             inner = tagged[read_varint(stream)]
-            value[inner["name"]] = self.read(inner, io.BytesIO(stream.read(read_varint(stream))))
+            value[inner["name"]] = self.read(
+                inner, io.BytesIO(stream.read(read_varint(stream)))
+            )
         return value
 
 
@@ -143,15 +199,23 @@ class Connection:
         """The response, or `{"Connection": "closed"}` or `{"Connection": "silent"}`."""
         message = definitions()[api + "Request"]
         codec = Codec(message, version)
-        frame = struct.pack(">hhih4s", message["apiKey"], version, 7, 4, b"test") + b"\0" * codec.flexible + codec.write(message, request)
-        self.socket = self.socket or socket.create_connection(tuple(self.address.split(":")), self.seconds)
+        frame = (
+            struct.pack(">hhih4s", message["apiKey"], version, 7, 4, b"test")
+            + b"\0" * codec.flexible
+            + codec.write(message, request)
+        )
+        self.socket = self.socket or socket.create_connection(
+            tuple(self.address.split(":")), self.seconds
+        )
         try:
             self.socket.sendall(struct.pack(">i", len(frame)) + frame)
             with self.socket.makefile("rb") as incoming:
                 stream = io.BytesIO(incoming.read(unpack("i", incoming)))
         except (OSError, struct.error) as error:
             self.close()
-            return {"Connection": "silent" if isinstance(error, TimeoutError) else "closed"}
+            return {
+                "Connection": "silent" if isinstance(error, TimeoutError) else "closed"
+            }
         assert unpack("i", stream) == 7, f"{api} {version}: wrong correlation id"
         stream.read(codec.flexible and api != "ApiVersions")
         response = codec.read(definitions()[api + "Response"], stream)

@@ -9,12 +9,16 @@ from broker import ROOT
 
 from . import codec
 
-with open(os.path.join(ROOT, "tests/data/kafka/wire/errors.txt"), encoding="utf-8") as file:
+with open(
+    os.path.join(ROOT, "tests/data/kafka/wire/errors.txt"), encoding="utf-8"
+) as file:
     ERRORS = {int(code): name for code, name in map(str.split, file)}
 
 IGNORED = re.compile(r".*ErrorMessage|ThrottleTimeMs|FinalizedFeaturesEpoch")
 # Compared only as set or not set.
-OPAQUE = re.compile(r"ClusterId|Leader|LogDir|MemberId|Port|ProducerId|SessionId|TopicId|Last\w*Timestamp|TransactionStartTimeMs|(Total|Usable)Bytes")
+OPAQUE = re.compile(
+    r"ClusterId|Leader|LogDir|MemberId|Port|ProducerId|SessionId|TopicId|Last\w*Timestamp|TransactionStartTimeMs|(Total|Usable)Bytes"
+)
 # What identifies an element of an array. Kafka's order is often that of a hash table.
 KEYS = "ApiKey ResourceType ResourceName GroupId TransactionalId Key Name Topic TopicName TopicId Source Index Partition PartitionId PartitionIndex".split()
 
@@ -22,14 +26,30 @@ KEYS = "ApiKey ResourceType ResourceName GroupId TransactionalId Key Name Topic 
 def normalize(value, prefix, names, field=""):
     """Turns arrays of structures into dicts. Omits internal topics, topics without partitions, and what other episodes left. `names` has topic names by id."""
     if isinstance(value, dict):
-        return {name: normalize(inner, prefix, names, name) for name, inner in value.items() if not IGNORED.fullmatch(name)}
+        return {
+            name: normalize(inner, prefix, names, name)
+            for name, inner in value.items()
+            if not IGNORED.fullmatch(name)
+        }
     if isinstance(value, list) and all(isinstance(one, dict) for one in value):
         elements = {}
         for one in sorted((normalize(one, prefix, names) for one in value), key=repr):
-            parts = [str(one[name]) for name in KEYS if name in one and not (name == "TopicId" and one.get("Name"))]
+            parts = [
+                str(one[name])
+                for name in KEYS
+                if name in one and not (name == "TopicId" and one.get("Name"))
+            ]
             key = "[" + " ".join(parts) + "]"
-            is_empty = any(one.get(name) == {} for name in ("Partitions", "PartitionResponses", "PartitionResult")) and "ErrorCode" not in one
-            if not is_empty and not re.search(r"episode\d+-|__consumer_offsets|__\w+_state", key):
+            is_empty = (
+                any(
+                    one.get(name) == {}
+                    for name in ("Partitions", "PartitionResponses", "PartitionResult")
+                )
+                and "ErrorCode" not in one
+            )
+            if not is_empty and not re.search(
+                r"episode\d+-|__consumer_offsets|__\w+_state", key
+            ):
                 while key in elements:
                     key += "+"
                 elements[key] = one
@@ -37,7 +57,12 @@ def normalize(value, prefix, names, field=""):
     if field == "TopicId" and value in names:
         return names[value].removeprefix(prefix)
     if OPAQUE.fullmatch(field):
-        return "unset" if value in (None, "", -1, codec.NO_ID) or (field, value) == ("SessionId", 0) else "set"
+        return (
+            "unset"
+            if value in (None, "", -1, codec.NO_ID)
+            or (field, value) == ("SessionId", 0)
+            else "set"
+        )
     if field.endswith("ErrorCode"):
         return ERRORS[value]
     if field == "Records":
@@ -50,11 +75,17 @@ def normalize(value, prefix, names, field=""):
 def batches(data):
     """Offset, leader epoch, attributes, timestamps and records of each whole batch. Of a transaction marker, only the first three and its type."""
     while len(data) >= 61:
-        offset, length, epoch, attributes, first, last = struct.unpack_from(">qii5xh4xqq", data)
+        offset, length, epoch, attributes, first, last = struct.unpack_from(
+            ">qii5xh4xqq", data
+        )
         if len(data) < length + 12:
             return
         records, data = data[61 : length + 12], data[length + 12 :]
-        content = records[:9] if attributes & 32 else (first, last, gzip.decompress(records) if attributes & 1 else records)
+        content = (
+            records[:9]
+            if attributes & 32
+            else (first, last, gzip.decompress(records) if attributes & 1 else records)
+        )
         yield offset, epoch, attributes, content
 
 
@@ -65,10 +96,16 @@ def differences(kafka, ours, path):
             yield f"{path}: {brief(kafka)} / {brief(ours)}"
         return
     names = {**kafka, **ours}
-    failures = [name for name in names if name.endswith("ErrorCode") and {kafka.get(name), ours.get(name)} != {"NONE"}]
+    failures = [
+        name
+        for name in names
+        if name.endswith("ErrorCode") and {kafka.get(name), ours.get(name)} != {"NONE"}
+    ]
     for name in ["Connection"] if "Connection" in names else failures or names:
         inner = path + name if name.startswith("[") else f"{path}.{name}"
-        yield from differences(kafka.get(name, "absent"), ours.get(name, "absent"), inner)
+        yield from differences(
+            kafka.get(name, "absent"), ours.get(name, "absent"), inner
+        )
 
 
 def brief(value):

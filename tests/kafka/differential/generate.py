@@ -27,10 +27,16 @@ VALUES = {
     "CommittedMetadata": (["", "note", None], ["x" * 4097]),
     "CommittedOffset": ([0, 1, 2], [-1, -2, 1000]),
     "ConfigOperation": ([0, 0, 1], [2, 3]),
-    "ConfigurationKeys": ([None, ["cleanup.policy", "log.retention.bytes"]], [[], ["colour"]]),
+    "ConfigurationKeys": (
+        [None, ["cleanup.policy", "log.retention.bytes"]],
+        [[], ["colour"]],
+    ),
     "Count": ([2, 3, 4], [0, -1]),
     "CreateAcls.ResourceType": ([2, 3], []),
-    "CreatePartitions.Assignments": ([None], [[], [{"BrokerIds": [0]}], [{"BrokerIds": [7]}]]),
+    "CreatePartitions.Assignments": (
+        [None],
+        [[], [{"BrokerIds": [0]}], [{"BrokerIds": [7]}]],
+    ),
     "CurrentLeaderEpoch": ([-1, 0], [1, -2]),
     "DescribeQuorum.TopicName": (["__cluster_metadata"], ["other"]),
     "ElectionType": ([0, 1], []),
@@ -74,7 +80,10 @@ VALUES = {
 # Settings by resource type. None of the values lets a timer delete records during a run.
 SETTINGS = {
     2: {
-        "cleanup.policy": (["delete", "compact, delete", "compact", ""], ["Compact", "compact,", None]),
+        "cleanup.policy": (
+            ["delete", "compact, delete", "compact", ""],
+            ["Compact", "compact,", None],
+        ),
         "compression.zstd.level": (["-5", "22"], ["23"]),
         "leader.replication.throttled.replicas": (["*", "0:1, 1:1", ""], ["x"]),
         "local.retention.ms": (["-2"], ["-3"]),
@@ -85,7 +94,10 @@ SETTINGS = {
         "remote.storage.enable": (["False"], ["true", "no"]),
         "retention.ms": (["-1", " 864000000"], ["-2", "soon"]),
     },
-    4: {"log.retention.bytes": (["-1", "1000000000"], ["many"]), "num.partitions": (["1"], [])},
+    4: {
+        "log.retention.bytes": (["-1", "1000000000"], ["many"]),
+        "num.partitions": (["1"], []),
+    },
     32: {"consumer.session.timeout.ms": (["50000", "60000"], ["soon"])},
 }
 
@@ -112,14 +124,41 @@ class Batch:
 
     def resolve(self, learned):
         key = b"\1" if self.flaw == "no key" else b"\2k"
-        bodies = [bytes([0, 2 * index, 0 if self.flaw == "deltas" else 2 * index]) + key + b"\2v\0" for index in range(2)]
+        bodies = [
+            bytes([0, 2 * index, 0 if self.flaw == "deltas" else 2 * index])
+            + key
+            + b"\2v\0"
+            for index in range(2)
+        ]
         records = b"".join(bytes([2 * len(body)]) + body for body in bodies)
         first = NOW + {"future": 86_400_000, "old": -86_400_000}.get(self.flaw, 0)
-        producer = [learned.get((name, self.producer), -1) if self.sequence >= 0 else -1 for name in ("ProducerId", "ProducerEpoch")]
+        producer = [
+            learned.get((name, self.producer), -1) if self.sequence >= 0 else -1
+            for name in ("ProducerId", "ProducerEpoch")
+        ]
         last = -1 if self.flaw == "no maximum" else first + 1
-        tail = struct.pack(">hiqqqhii", self.attributes, 1, first, last, *producer, self.sequence, 2 + (self.flaw == "count"))
+        tail = struct.pack(
+            ">hiqqqhii",
+            self.attributes,
+            1,
+            first,
+            last,
+            *producer,
+            self.sequence,
+            2 + (self.flaw == "count"),
+        )
         tail += gzip.compress(records, mtime=0) if self.attributes & 1 else records
-        batch = struct.pack(">qiibI", 0, len(tail) + 9, -1, 2, crc32c(tail) ^ (self.flaw == "checksum")) + tail
+        batch = (
+            struct.pack(
+                ">qiibI",
+                0,
+                len(tail) + 9,
+                -1,
+                2,
+                crc32c(tail) ^ (self.flaw == "checksum"),
+            )
+            + tail
+        )
         return {"cut": batch[:-1], "twice": batch * 2}.get(self.flaw, batch)
 
 
@@ -150,11 +189,30 @@ class Generator:
     """Makes one request. All valid names start with `prefix`."""
 
     def __init__(self, random, prefix, api, version, odd=ODD):
-        self.random, self.prefix, self.api, self.version, self.odd = random, prefix, api, version, odd
-        kinds = {"Join": ["classic"], "Sync": ["classic"], "Hear": ["classic"], "Leav": ["classic"], "Cons": ["consumer"]}
-        usual = ["share"] if "Share" in api else kinds.get(api[:4], ["classic", "consumer", "simple"])
+        self.random, self.prefix, self.api, self.version, self.odd = (
+            random,
+            prefix,
+            api,
+            version,
+            odd,
+        )
+        kinds = {
+            "Join": ["classic"],
+            "Sync": ["classic"],
+            "Hear": ["classic"],
+            "Leav": ["classic"],
+            "Cons": ["consumer"],
+        }
+        usual = (
+            ["share"]
+            if "Share" in api
+            else kinds.get(api[:4], ["classic", "consumer", "simple"])
+        )
         self.group = prefix + self.pick(usual, ["simple", "missing"])
-        self.transaction = self.pick([prefix + "txn"] + [None] * 2 * (api in ("Produce", "InitProducerId")), [prefix + "missing"])
+        self.transaction = self.pick(
+            [prefix + "txn"] + [None] * 2 * (api in ("Produce", "InitProducerId")),
+            [prefix + "missing"],
+        )
         self.resource = self.pick([2, 2, 2, 4, 32], [])
         self.setting = None
 
@@ -169,14 +227,23 @@ class Generator:
         return self.random.choice(usual)
 
     def topic(self):
-        usual = ["new", "newer"] if self.api == "CreateTopics" else ["plain", "plain", "compact"]
+        usual = (
+            ["new", "newer"]
+            if self.api == "CreateTopics"
+            else ["plain", "plain", "compact"]
+        )
         return self.prefix + self.pick(usual, ["plain", "new", "missing", "bad name"])
 
     def structure(self, definition):
-        value = {field["name"]: self.value(field, definition["name"]) for field in codec.fields(definition, self.version)}
+        value = {
+            field["name"]: self.value(field, definition["name"])
+            for field in codec.fields(definition, self.version)
+        }
         if {"Name", "TopicId"} <= value.keys():
             by_id = [{"Name": None}] * (self.api != "Metadata" or self.version >= 12)
-            value.update(self.pick([{"TopicId": codec.NO_ID}, *by_id], [{}] * len(by_id)))
+            value.update(
+                self.pick([{"TopicId": codec.NO_ID}, *by_id], [{}] * len(by_id))
+            )
         return value
 
     def value(self, field, parent):
@@ -184,13 +251,24 @@ class Generator:
         name = name.removeprefix("V3AndBelow")
         if choices := VALUES.get(f"{self.api}.{name}", VALUES.get(name)):
             return self.pick(*choices)
-        if (kind.startswith("[]") or "fields" in field) and codec.is_nullable(field, self.version) and self.random.random() < 0.25:
+        if (
+            (kind.startswith("[]") or "fields" in field)
+            and codec.is_nullable(field, self.version)
+            and self.random.random() < 0.25
+        ):
             return None
         if kind.startswith("[]"):
-            is_rare = (self.api, name) in (("CreateTopics", "Assignments"), ("ConsumerGroupHeartbeat", "TopicPartitions"))
+            is_rare = (self.api, name) in (
+                ("CreateTopics", "Assignments"),
+                ("ConsumerGroupHeartbeat", "TopicPartitions"),
+            )
             count = self.pick([0], [1, 2]) if is_rare else self.pick([1], [0, 2, 2])
             elements = [self.value(codec.element(field), parent) for _ in range(count)]
-            return elements if self.api in REFUSE_REPEATS else list({identity(one): one for one in elements}.values())
+            return (
+                elements
+                if self.api in REFUSE_REPEATS
+                else list({identity(one): one for one in elements}.values())
+            )
         if "fields" in field:
             return self.structure(field)
         if parent == "Configs":
@@ -212,9 +290,20 @@ class Generator:
                 return self.batch()
             case "uuid", _:
                 return Assigned(("TopicId", self.topic()), "7" * 32)
-            case "string", "Name" | "Topic" | "TopicName" | "TopicNames" | "SubscribedTopicNames":
+            case (
+                "string",
+                "Name" | "Topic" | "TopicName" | "TopicNames" | "SubscribedTopicNames",
+            ):
                 return self.topic()
-            case "string", "GroupId" | "GroupIds" | "Groups" | "GroupsNames" | "Key" | "CoordinatorKeys":
+            case (
+                "string",
+                "GroupId"
+                | "GroupIds"
+                | "Groups"
+                | "GroupsNames"
+                | "Key"
+                | "CoordinatorKeys",
+            ):
                 return self.group
             case "string", "TransactionalId" | "TransactionalIds":
                 return self.transaction
@@ -226,16 +315,42 @@ class Generator:
                 return self.pick([Assigned(("Epoch", self.group), first)], [-1, 0, 99])
             case _, "ProducerId" | "ProducerEpoch":
                 return self.pick([Assigned((name, self.transaction), -1)], [-1, 32000])
-            case "int32", "Index" | "Partition" | "Partitions" | "PartitionIndex" | "PartitionIndexes":
+            case (
+                "int32",
+                "Index"
+                | "Partition"
+                | "Partitions"
+                | "PartitionIndex"
+                | "PartitionIndexes",
+            ):
                 return self.pick([0], [1, 1, 9, -1])
             case _, "ResourceType":
                 return self.resource
             case _, "ResourceName":
-                return {2: self.topic(), 4: self.pick(["", "0"], ["7", "x"]), 32: self.group}[self.resource]
+                return {
+                    2: self.topic(),
+                    4: self.pick(["", "0"], ["7", "x"]),
+                    32: self.group,
+                }[self.resource]
         return codec.default(field)
 
     def batch(self):
         sequence = self.pick([0, 0, 2] if self.transaction else [-1, -1, 0, 2], [9])
-        flaws = ["checksum", "count", "cut", "deltas", "future", "no key", "no maximum", "old", "twice"]
+        flaws = [
+            "checksum",
+            "count",
+            "cut",
+            "deltas",
+            "future",
+            "no key",
+            "no maximum",
+            "old",
+            "twice",
+        ]
         flaw = self.pick([""], flaws, weight=6)
-        return Batch(self.transaction, sequence, self.random.randrange(2) | 16 * bool(self.transaction), flaw)
+        return Batch(
+            self.transaction,
+            sequence,
+            self.random.randrange(2) | 16 * bool(self.transaction),
+            flaw,
+        )
