@@ -28,7 +28,7 @@ KAFKA_SETTINGS = {
 }
 READ_ONLY = re.compile(r".*Describe|List|Fetch|OffsetF|Find|ApiVersions|Elect|Sasl")
 # Errors after which clients retry: a partition or a coordinator is loading, or a transaction is ending.
-TRANSIENT = re.compile(r"ErrorCode': (6|14|15|16|51)\b")
+TRANSIENT = re.compile(r"ErrorCode': (6|14|15|16|19|51)\b")
 SOFTWARE = {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1"}
 
 

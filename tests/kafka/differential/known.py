@@ -35,14 +35,16 @@ KNOWN = {
         r"Sasl\w+\.ErrorCode: ILLEGAL_SASL_STATE / ",
         r"AlterUserScram.* / CLUSTER_AUTHORIZATION_FAILED",
     ],
-    "Group without members whose last offset is deleted": [
-        r"(ListGroups.*: present / absent|.*: Empty / Dead|.*: NONE / GROUP_ID_NOT_FOUND).* <- (DeleteTopics|OffsetDelete|TxnOffsetCommit)",
+    "Group without members or offsets": [
+        r"(ListGroups.*: present / absent|.*: Empty / Dead|.*: NONE / GROUP_ID_NOT_FOUND).* <- (DeleteTopics|OffsetDelete|TxnOffsetCommit|OffsetCommit [^<]*xxx)",
     ],
     "`DescribeGroups` during a rebalance": [
         r"DescribeGroups.*MemberAssignment: .* / b'' .* <- SyncGroup.* <- JoinGroup"
     ],
-    "`ConsumerGroupHeartbeat`": [
-        r"ConsumerGroupHeartbeat\.(HeartbeatIntervalMs|ErrorCode: GROUP_ID_NOT_FOUND / UNKNOWN_MEMBER_ID|MemberEpoch: \d+ / \d)"
+    "[Consumer protocol](groups.md#the-consumer-protocol)": [r"ConsumerGroupHeartbeat\.HeartbeatIntervalMs"],
+    "ConsumerGroupHeartbeat to an unknown group": [r"ConsumerGroupHeartbeat\.ErrorCode: GROUP_ID_NOT_FOUND / UNKNOWN_MEMBER_ID"],
+    "Change of a member's assignor": [
+        r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d"
     ],
     "Group settings": [
         r"DescribeConfigs\.Results\[32 \w+\]\.Configs\[(share|streams|consumer\.(assign|heartbeat))"
@@ -69,6 +71,13 @@ KNOWN = {
     "`ConsumerGroupDescribe` after a topic is deleted": [
         r"ConsumerGroupDescribe.*TopicPartitions[^<]*: absent / present.* <- DeleteTopics"
     ],
+    "Leader epoch": [r"[^<]*(LeaderEpoch: [1-9]\d* / 0|: FENCED_LEADER_EPOCH / |NodeEndpoints: present).* <- restart"],
+    "`ConsumerGroupDescribe` during a revocation": [
+        r"ConsumerGroupDescribe[^<]*\.Assignment\.[^<]*: present / absent(.* <- ConsumerGroupHeartbeat){2}",
+    ],
+    "Deleting an unknown setting": [r"Incremental[^<]*: NONE / INVALID_CONFIG <- [^<]*'colour', 'ConfigOperation': 1"],
+    "`ListOffsets` by time": [r"ListOffsets[^<]*: \d+ / -1 .* <- (EndTxn|InitProducerId)"],
+    "Response to a duplicate batch": [r"Produce[^<]*LogAppendTimeMs: \d+ / -1"],
     "Broker settings": [
         r"DescribeConfigs\.Results\[4 0?\]\.Configs\[(?!log\.retention\.bytes)",
         r"\w*AlterConfigs\.Responses\[4 .*: NONE / INVALID_REQUEST[^<]*<- [^<]*'(colour|num\.partitions)'",
