@@ -50,7 +50,7 @@ impl<F: Fs> Log<F> {
     /// once; a batch calls [`Log::after_rolls`] once at its end.
     ///
     /// # Errors
-    /// The active segment is still the same.
+    /// The active segment is still the same, unless a sync after the roll found the disk full.
     pub(in crate::storage) fn roll(&mut self, now_ms: i64, is_final: bool) -> Result<(), Error> {
         let base = self.active.base;
         let extent = self.active.written;
@@ -108,6 +108,9 @@ impl<F: Fs> Log<F> {
         }
         if is_final {
             self.after_rolls();
+            if self.health.is_full {
+                return Err(self.refusal());
+            }
         }
         Ok(())
     }
