@@ -123,7 +123,7 @@ fn report(options: &Options, halves: &[Vec<Half>; 2]) {
         );
         return;
     }
-    let mut table = Table::new(&["producers", "p50", "p99", "processor time for a record"]);
+    let mut table = Table::new(&["producers", "p50", "p99", "CPU time per record"]);
     for (name, row) in [("alone", alone), ("watched", watched)] {
         let cells = row.iter().map(|us| units::micros(*us));
         table.row([name.to_owned()].into_iter().chain(cells));

@@ -79,12 +79,12 @@ fn unix_path(path: &str) -> Result<PathBuf, String> {
     }
     if path.chars().any(char::is_control) {
         return Err(format!(
-            "the path {path:?} has a control character, which no line of a log can show: choose another"
+            "the path {path:?} has a control character: choose another path"
         ));
     }
     if path.len() > UNIX_PATH_BYTES_MAX {
         return Err(format!(
-            "the path {path:?} has {} bytes, and that of a socket at most {UNIX_PATH_BYTES_MAX}: choose a shorter or a relative one",
+            "the path {path:?} has {} bytes, and a socket path may have at most {UNIX_PATH_BYTES_MAX}: choose a shorter or a relative one",
             path.len()
         ));
     }
@@ -261,7 +261,10 @@ mod tests {
             ("host:http", "65535"),
             ("unix:", "has no path"),
             ("unix:a\nb", "control character"),
-            (&too_long, "108 bytes, and that of a socket at most 107"),
+            (
+                &too_long,
+                "108 bytes, and a socket path may have at most 107",
+            ),
         ] {
             let error = wrong.parse::<Address>().unwrap_err();
             assert!(error.contains(words), "{wrong:?}: {error}");

@@ -23,7 +23,7 @@ FILL_SIZE = 1024
 def note_machine(out, arguments, peers, missing, root):
     """Versions, settings and machine, for the head of the report."""
     with open("/proc/cpuinfo", encoding="utf-8") as info:
-        cpu = next((line.partition(":")[2].strip() for line in info if line.startswith("model name")), "unknown processor")
+        cpu = next((line.partition(":")[2].strip() for line in info if line.startswith("model name")), "unknown CPU")
     with open("/proc/meminfo", encoding="utf-8") as info:
         memory = int(info.readline().split()[1]) >> 20
     file_system = subprocess.run(["stat", "-f", "-c", "%T", out], check=True, text=True, capture_output=True).stdout.strip()

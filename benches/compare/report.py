@@ -194,7 +194,7 @@ def summary(results, peers):
         rates(f"{title}, 16 connections", kind, durability, 100, 16)
     for title, durability in (("Write 10 KiB values, 16 connections", NONE), ("Write 10 KiB values, fsync, 16 connections", FSYNC)):
         rates(title, "produce", durability, 10240, 16, ("thousand records/s", 1e3))
-    for title, durability in (("Time to arrive", NONE), ("Time to arrive, fsync", FSYNC)):
+    for title, durability in (("End-to-end latency", NONE), ("End-to-end latency, fsync", FSYNC)):
         for name, key in (("median", "p50_us"), ("p99", "p99_us"), ("p99.9", "p999_us")):
             figures = [median(results.cell(peer.name, durability, "latency", lambda r, k=key: r[k] / 1e3)) for peer in peers]
             rows.append((f"{title}, {name}", "ms", True, figures))
@@ -226,7 +226,7 @@ def summary_table(peers, rows):
 PANELS = (
     ("Write", "Write", "million records per second"),
     ("Read", "Read", "million records per second"),
-    ("Time to arrive, median", "Time to arrive", "milliseconds, less is better"),
+    ("End-to-end latency, median", "End-to-end latency", "milliseconds, less is better"),
     ("Memory after", "Memory in use", "MiB, less is better"),
 )
 TITLES = {"mini-broker": "mini-broker", "mini-broker-kafka": "mini-broker, Kafka clients", "kafka": "Kafka", "nats": "NATS", "redis": "Redis"}

@@ -113,7 +113,7 @@ pub(crate) fn run(plan: &Plan<'_>) -> Result<Fetched> {
             continue;
         }
         if progress.elapsed() > STALL {
-            return Err("nothing came for a minute".into());
+            return Err("no data for a minute".into());
         }
         poll.poll(&mut events, Some(Duration::from_secs(1)))
             .or_else(interrupted)?;

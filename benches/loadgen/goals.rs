@@ -385,26 +385,26 @@ impl Measured {
         };
         [
             row(
-                "Producer of the library: records/s, beside BATCH",
+                "Producer of the library: records/s, vs BATCH",
                 "0.8 of BATCH",
                 units::grouped(median(&|run| run.produced_per_s)),
                 units::grouped(median(&|run| run.batch_per_s)),
                 median(&|run| run.produced_per_s / run.batch_per_s),
             ),
             read_row(
-                "Consumer, checksums compared, beside a FETCH that only counts",
+                "Consumer, CRCs verified, vs a FETCH that only counts",
                 "0.8 of FETCH",
                 &|run| run.checked.consumer,
                 &|run| run.plain.fetch,
             ),
             read_row(
-                "Consumer, beside a FETCH, checksums compared by both",
+                "Consumer vs FETCH, both verify CRCs",
                 "0.8 of FETCH",
                 &|run| run.checked.consumer,
                 &|run| run.checked.fetch,
             ),
             read_row(
-                "Consumer, beside a FETCH, by neither",
+                "Consumer vs FETCH, neither verifies CRCs",
                 "0.8 of FETCH",
                 &|run| run.plain.consumer,
                 &|run| run.plain.fetch,
@@ -429,10 +429,10 @@ impl Measured {
             }
         };
         [
-            row("CONSUME, 4 in a group: records/s, beside TAIL", &|run| {
+            row("CONSUME, 4 in a group: records/s, vs TAIL", &|run| {
                 run.group
             }),
-            row("Consumer, 4 in a group: records/s, beside TAIL", &|run| {
+            row("Consumer, 4 in a group: records/s, vs TAIL", &|run| {
                 run.library
             }),
         ]

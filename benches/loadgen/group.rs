@@ -144,7 +144,7 @@ fn consume(address: &str, progress: &Progress) -> Result<Instant> {
             Ok(n) => len += n,
             Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
                 if last.elapsed() > STALL {
-                    return Err("nothing came for a minute".into());
+                    return Err("no data for a minute".into());
                 }
                 continue;
             }
@@ -198,12 +198,12 @@ fn poll(address: &str, progress: &Progress) -> Result<Instant> {
     while !progress.is_done() {
         let records = consumer.poll(LOOK)?;
         if records.is_empty() && last.elapsed() > STALL {
-            return Err("nothing came for a minute".into());
+            return Err("no data for a minute".into());
         }
         let mut nexts = [None; CONSUMERS as usize];
         for record in records.iter() {
             if record.value.map(<[u8]>::len) != Some(VALUE_BYTES) {
-                return Err(format!("record {} is another", record.offset).into());
+                return Err(format!("record {} does not match", record.offset).into());
             }
             nexts[record.partition as usize] = Some(record.offset + 1);
         }

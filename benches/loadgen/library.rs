@@ -129,7 +129,7 @@ fn consume(addr: SocketAddr, records: u64, check_crcs: bool) -> Result<f64> {
     while count < records {
         let polled = consumer.poll(STALL)?;
         if polled.is_empty() {
-            return Err("nothing came for a minute".into());
+            return Err("no data for a minute".into());
         }
         bytes += polled.stored_bytes() as u64;
         for record in polled.iter() {

@@ -31,47 +31,47 @@ pub(crate) struct Options {
     /// Records in a BATCH.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..), requires = "mode")]
     pub(crate) batch: u32,
-    /// Records to move; if left out, about a gigabyte of them, or 20,000 one at a time.
+    /// Number of records; if omitted, about a gigabyte of them, or 20,000 one at a time.
     #[arg(long, requires = "mode")]
     pub(crate) records: Option<u64>,
-    /// Bytes of a value.
+    /// Value size in bytes.
     #[arg(long, default_value_t = 100)]
     pub(crate) size: usize,
     /// Connections that write (and as many that read, in fetch).
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000))]
     pub(crate) connections: u32,
-    /// Partitions of the topic, written in turn.
+    /// Partitions of the topic, written round-robin.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=10_000), requires = "mode")]
     pub(crate) partitions: u32,
-    /// Requests in flight on each connection at most.
+    /// Maximum in-flight requests per connection.
     #[arg(long, default_value_t = 16_384, value_parser = clap::value_parser!(u64).range(1..), requires = "mode")]
     pub(crate) depth: u64,
-    /// The broker's --fsync: always, never, or <n>ms; with --mode never if left out, else always, as the broker itself.
+    /// The broker's --fsync: always, never, or <n>ms; with --mode never if omitted, else always, as the broker itself.
     #[arg(long)]
     pub(crate) fsync: Option<String>,
-    /// An open loop of so many records a second: each latency counts from the time at which the record was to be sent, so
+    /// An open loop of this many records per second: each latency counts from the time at which the record was to be sent, so
     /// that a stall is not hidden.
     #[arg(long, requires = "mode")]
     pub(crate) rate: Option<f64>,
-    /// Bytes of a FETCH at most.
+    /// Maximum bytes per FETCH.
     #[arg(long, default_value_t = 1 << 20, requires = "mode")]
     pub(crate) fetch_bytes: usize,
-    /// A running broker instead of one of its own (its process time is then not known).
+    /// A running broker instead of one of its own (its CPU time is then unknown).
     #[arg(long, requires = "mode")]
     pub(crate) addr: Option<SocketAddr>,
-    /// Every fetched record is decoded and its checksum compared, as a consumer does; without it, bodies are only counted.
+    /// Every fetched record is decoded and its CRC verified, as a consumer does; without it, bodies are only counted.
     #[arg(long, requires = "mode")]
     pub(crate) decode: bool,
     /// The broker's run alone, without the floor.
     #[arg(long, requires = "mode")]
     pub(crate) no_floor: bool,
-    /// The topic may be there and stays; produce adds to it, and fetch reads what it holds once, `--records` in all.
+    /// Reuse and keep the topic; produce adds to it, and fetch reads what it holds once, `--records` in all.
     #[arg(long, requires = "addr")]
     pub(crate) keep: bool,
-    /// Rounds of the goals table; 3 if left out.
+    /// Rounds of the goals table; 3 if omitted.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..), conflicts_with_all = ["size", "connections", "fsync"])]
     pub(crate) rounds: Option<u32>,
-    /// File of the chart, throughput and latency over time; without --mode and --goals, target/load.svg if left out.
+    /// File of the chart, throughput and latency over time; without --mode and --goals, target/load.svg if omitted.
     #[arg(long, value_name = "FILE")]
     pub(crate) svg: Option<PathBuf>,
     #[command(flatten)]
@@ -96,9 +96,9 @@ pub(crate) enum Mode {
 /// How records are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Verb {
-    /// A line a record.
+    /// One line per record.
     Put,
-    /// Counted bytes.
+    /// Length-prefixed bytes.
     Produce,
     /// Many records in one request.
     Batch,
@@ -129,7 +129,7 @@ impl Options {
         self.fsync.as_deref().unwrap_or(default)
     }
 
-    /// Records to move, given or by the size.
+    /// Number of records, given or by the size.
     pub(crate) fn records(&self) -> u64 {
         let by_size = match self.mode {
             Some(Mode::Latency) => 20_000 * u64::from(self.connections),

@@ -132,7 +132,7 @@ pub(crate) fn run(plan: &Plan<'_>) -> Result<Recorded> {
             continue;
         }
         if progress.elapsed() > STALL {
-            return Err("no reply came for a minute".into());
+            return Err("no response for a minute".into());
         }
         // In an open loop the generator spins: epoll's timeout counts milliseconds, and it has a core of its own.
         let timeout = if plan.rate.is_some() {

@@ -90,7 +90,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     println!("The limit is a minimal server that moves and stores the same bytes.");
     if let Some(arrival) = answers.last() {
         println!(
-            "\"Sending to arrival\" is the median at a steady {} records/s.",
+            "\"End-to-end latency\" is the median at a steady {} records/s.",
             units::grouped(arrival.workload.rate.unwrap_or_default())
         );
     }
@@ -106,7 +106,7 @@ fn measure(options: &Options, parent: Option<&Path>, bar: &ProgressBar) -> Resul
     let mut answers = Vec::new();
     // Arrivals first: behind gigabytes that were written and removed, a disk stalls for a tenth of a second and more.
     for (title, mode) in [
-        ("Sending to arrival", Mode::Tail),
+        ("End-to-end latency", Mode::Tail),
         ("Writing", Mode::Produce),
         ("Reading", Mode::Fetch),
     ] {

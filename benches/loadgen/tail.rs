@@ -108,7 +108,7 @@ fn record(
         let number = line.split(|&byte| byte == b' ').next().unwrap_or_default();
         if number != record.to_string().as_bytes() {
             let line = String::from_utf8_lossy(&line).into_owned();
-            return Err(format!("instead of record {record} came {line:?}").into());
+            return Err(format!("expected record {record}, got {line:?}").into());
         }
         let now = Instant::now();
         let latency = now.saturating_duration_since(schedule.time_of(record));

@@ -10,7 +10,7 @@ use super::Result;
 
 /// One line: processor, cores, memory, kernel, and the file system of `directory`.
 pub(crate) fn describe(directory: &Path) -> String {
-    let cpu = field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown processor".into());
+    let cpu = field("/proc/cpuinfo", "model name").unwrap_or_else(|| "unknown CPU".into());
     let cores = available_parallelism().map_or(1, std::num::NonZero::get);
     let memory_kib: u64 = field("/proc/meminfo", "MemTotal")
         .and_then(|v| v.split_whitespace().next()?.parse().ok())

@@ -355,7 +355,7 @@ impl Change {
             Self::SetCredential(_, credential) => {
                 if !ITERATIONS.contains(&credential.iterations) {
                     return Err(invalid(format!(
-                        "the iteration count {} is not from {} to {}",
+                        "the iteration count {} is out of range ({} to {})",
                         credential.iterations,
                         ITERATIONS.start(),
                         ITERATIONS.end()

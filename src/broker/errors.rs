@@ -21,11 +21,11 @@ pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> ApiError 
             earliest,
             latest,
         } => {
-            let range = format!("earliest {earliest} to latest {latest}");
+            let range = format!("{earliest} to {latest}");
             let words = if (*earliest..=*latest).contains(offset) {
-                format!("no record is at or behind offset {offset} of {place}, which has {range}")
+                format!("no record exists at or after offset {offset} of {place} ({range})")
             } else {
-                format!("offset {offset} of {place} is not from {range}")
+                format!("offset {offset} of {place} is out of range ({range})")
             };
             ApiError::new(ErrorCode::OffsetOutOfRange, words)
         }

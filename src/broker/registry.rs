@@ -181,9 +181,9 @@ pub(super) fn check_name(name: &[u8]) -> Result<&str, ApiError> {
     let words = match std::str::from_utf8(name) {
         _ if name.is_empty() => "is empty".to_owned(),
         _ if name.len() > NAME_BYTES_MAX => format!("has {}", counted(name.len(), "byte")),
-        Ok("." | "..") => "is a directory's".to_owned(),
+        Ok("." | "..") => "is reserved".to_owned(),
         Ok(good) if name.iter().copied().all(is_allowed) => return Ok(good),
-        Ok(_) | Err(_) => "has other characters".to_owned(),
+        Ok(_) | Err(_) => "has invalid characters".to_owned(),
     };
     Err(ApiError::new(
         ErrorCode::InvalidTopic,
@@ -206,7 +206,7 @@ pub(super) fn check_own_name(name: &[u8]) -> Result<&str, ApiError> {
     if is_internal(name) {
         return Err(ApiError::new(
             ErrorCode::InvalidTopic,
-            format!("{name} belongs to the broker; choose another name"),
+            format!("{name} is an internal topic; choose another name"),
         ));
     }
     Ok(name)

@@ -180,7 +180,7 @@ impl<F: Fs> Broker<F> {
         }
         if let Err(error) = self.in_force(Some(&overrides)).check() {
             log::warn!(
-                "topic={} has configs that do not go together: {}",
+                "topic={} has conflicting configs: {}",
                 file.name,
                 error.message
             );

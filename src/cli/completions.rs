@@ -129,7 +129,7 @@ pub fn man(args: &ManArgs) -> Result<ExitCode, Failure> {
         })?;
     }
     let page =
-        page(command).map_err(|e| Failure::Failed(format!("the page cannot be made: {e}")))?;
+        page(command).map_err(|e| Failure::Failed(format!("cannot generate the man page: {e}")))?;
     print(&page)
 }
 

@@ -252,7 +252,7 @@ impl<'a> Run<'a> {
                 && offsets.len() > 1
             {
                 return Err(Failure::Usage(format!(
-                    "{flag} {offset} is an offset in one partition, and topic {} has {}: name the one, as in {0}/0",
+                    "{flag} {offset} is an offset in one partition, and topic {} has {}: specify a partition, as in {0}/0",
                     self.topic,
                     offsets.len()
                 ))

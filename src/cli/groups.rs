@@ -57,7 +57,7 @@ enum Action {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Move a group to another offset, and print a line for each partition: topic, partition, committed offset before, and after
+    /// Reset a group's offsets, and print a line for each partition: topic, partition, committed offset before, and after
     Reset(Reset),
     /// Delete groups without consumers, with their committed offsets
     Delete(Delete),
@@ -123,19 +123,19 @@ struct Reset {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = false)]
 struct To {
-    /// Move to the earliest record
+    /// Reset to the earliest record
     #[arg(long = "to-earliest")]
     earliest: bool,
-    /// Move to the end
+    /// Reset to the end
     #[arg(long = "to-latest")]
     latest: bool,
-    /// Move to this offset
+    /// Reset to this offset
     #[arg(long = "to-offset", value_name = "N", value_parser = online::plain_offset)]
     offset: Option<i64>,
-    /// Move to the first record at or after a time: milliseconds, RFC 3339, or `-<n>s|m|h|d`
+    /// Reset to the first record at or after a time: milliseconds, RFC 3339, or `-<n>s|m|h|d`
     #[arg(long = "to-time", value_name = "TIME", value_parser = online::time, allow_hyphen_values = true)]
     time: Option<TimeSpec>,
-    /// Move by this many offsets, back if negative; stops at the ends of the log
+    /// Shift by this many offsets, back if negative; stops at the ends of the log
     #[arg(long = "shift-by", value_name = "N", allow_negative_numbers = true)]
     shift: Option<i64>,
 }

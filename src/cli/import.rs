@@ -146,7 +146,7 @@ fn report(
     if let Err(failure) = done {
         let (Failure::Usage(words) | Failure::Failed(words)) = failure;
         return Err(Failure::Failed(format!(
-            "{words}; of {file} were imported: {stored}"
+            "{words}; these records of {file} were imported: {stored}"
         )));
     }
     let count = stored.count;

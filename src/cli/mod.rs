@@ -54,7 +54,7 @@ pub use stderr::say;
 
 /// A Kafka-compatible broker for one machine. Kafka clients, nc and a browser use the same port.
 ///
-/// Without a subcommand, mini-broker runs the broker.
+/// Choose it when one machine is enough: it does not replicate. Without a subcommand, mini-broker runs the broker.
 #[derive(Debug, Parser)]
 #[command(
     name = "mini-broker",
@@ -258,7 +258,7 @@ fn meant(args: &[OsString], error: &clap::Error) -> Option<String> {
         }
         _ => return None,
     };
-    let line = format!("unexpected argument '{word}': {meant}; --help says more");
+    let line = format!("unexpected argument '{word}': {meant}; see --help");
     Some(line.replace(char::is_control, "?"))
 }
 
@@ -283,7 +283,7 @@ fn usage_line(error: &clap::Error) -> String {
             parts.push(words.to_owned());
         }
     }
-    parts.push("--help says more".to_owned());
+    parts.push("see --help".to_owned());
     let line = parts.join("; ");
     // What was typed may hold anything.
     line.replace(char::is_control, "?")
@@ -399,7 +399,7 @@ mod tests {
             assert_eq!(error.exit_code(), 2);
             let line = usage_line(&error);
             assert!(line.contains(words), "{words}: {line}");
-            assert!(line.ends_with("; --help says more"), "{line}");
+            assert!(line.ends_with("; see --help"), "{line}");
             assert!(!line.contains(char::is_control), "{line}");
         }
     }

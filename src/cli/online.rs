@@ -114,7 +114,7 @@ pub(super) fn group(text: &str) -> Result<String, String> {
 /// How many partitions, for clap; the most is the broker's to say.
 pub(super) fn partitions(text: &str) -> Result<u32, String> {
     let number = text.parse().ok().filter(|number| *number >= 1);
-    number.ok_or_else(|| format!("it takes a whole number from 1 to {}", u32::MAX))
+    number.ok_or_else(|| format!("expected a whole number from 1 to {}", u32::MAX))
 }
 
 /// A plain offset, for clap.
@@ -139,7 +139,7 @@ pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
 /// A number of records.
 pub(super) fn count(text: &str) -> Result<u64, String> {
     let number = text.parse().ok().filter(|number| *number >= 1);
-    number.ok_or_else(|| "it takes a whole number, 1 or more".to_owned())
+    number.ok_or_else(|| "expected a whole number, 1 or more".to_owned())
 }
 
 /// An offset in any form of the protocol, for clap.

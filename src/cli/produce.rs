@@ -212,7 +212,7 @@ impl<'t> Sink<'t> {
         }
         if lines.has_old_ends {
             self.progress.tell(
-                "the input has CR and no LF, so it is stored as one record: `tr '\\r' '\\n'` makes lines of it",
+                "the input has CR and no LF, so it is stored as one record: `tr '\\r' '\\n'` converts the line endings",
             );
         }
         if self.mistyped == 0 {
@@ -225,7 +225,7 @@ impl<'t> Sink<'t> {
     fn line(&mut self, args: &Args, place: Place, line: &[u8]) -> Result<(), Failure> {
         if self.is_typed && line.len() >= TERMINAL_LINE_BYTES {
             return Err(Failure::Failed(format!(
-                "{place} may be cut off: a terminal passes on no more than {TERMINAL_LINE_BYTES} bytes of a line. `mini-broker shell` and files take longer ones"
+                "{place} may be cut off: a terminal passes at most {TERMINAL_LINE_BYTES} bytes of a line. `mini-broker shell` and files take longer ones"
             )));
         }
         match &args.key_separator {
@@ -416,7 +416,7 @@ impl Lines {
         if self.number == 1 {
             line = without_mark(line).map_err(|encoding| {
                 Failure::Failed(format!(
-                    "stdin is {encoding} and not UTF-8: `iconv -f UTF-16 -t UTF-8` makes it that, and --file takes a file as it is"
+                    "stdin is {encoding} and not UTF-8: `iconv -f UTF-16 -t UTF-8` converts it, and --file takes a file as it is"
                 ))
             })?;
             self.has_cr = line.ends_with(b"\r\n");

@@ -67,7 +67,7 @@ pub struct Args {
     #[arg(long, value_name = "on|off", default_value = "on", value_parser = on_or_off, action = clap::ArgAction::Set)]
     page: bool,
 
-    /// Name of this broker that browsers may ask for, without a port; repeat for more
+    /// Host name that browsers may use for this broker, without a port; repeat for more
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     http_host: Vec<String>,
 
@@ -276,7 +276,7 @@ fn on_or_off(text: &str) -> Result<bool, String> {
     match text {
         "on" => Ok(true),
         "off" => Ok(false),
-        _ => Err("it is on or off".to_owned()),
+        _ => Err("expected on or off".to_owned()),
     }
 }
 

@@ -265,7 +265,7 @@ impl<W: Write> Shell<W> {
                 .and_then(|()| editor.save_history(path))
             {
                 println_quietly(&format!(
-                    "the history was not kept in {}: {error}",
+                    "the history was not saved to {}: {error}",
                     path.display()
                 ));
             }
@@ -372,7 +372,7 @@ impl<W: Write> Shell<W> {
                 break;
             }
             let left = missing.unwrap_or(0);
-            let prompt = format!("payload, {}; Ctrl-D gives it up> ", counted(left, "byte"));
+            let prompt = format!("payload, {}; Ctrl-D cancels> ", counted(left, "byte"));
             let Some(line) = self.next(source, &prompt)? else {
                 break;
             };

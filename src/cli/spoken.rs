@@ -55,7 +55,7 @@ impl Stdin {
         match without_mark(&line) {
             Ok(text) => Ok(text.to_vec()),
             Err(encoding) => Err(Failure::Failed(format!(
-                "stdin is {encoding} and not UTF-8: `iconv -f UTF-16 -t UTF-8` makes it that"
+                "stdin is {encoding} and not UTF-8: `iconv -f UTF-16 -t UTF-8` converts it"
             ))
             .into()),
         }
@@ -179,7 +179,7 @@ impl Spoken<'_> {
     fn say(&mut self, line: Vec<u8>, is_typed: bool) -> Option<Said> {
         if is_typed && line.len() >= TERMINAL_LINE_BYTES {
             return Some(Said::Wrong(format!(
-                "a terminal passes on no more than {TERMINAL_LINE_BYTES} bytes of a line here: it was not sent; the prompt takes longer ones"
+                "a terminal passes at most {TERMINAL_LINE_BYTES} bytes of a line here: it was not sent; the prompt takes longer ones"
             )));
         }
         if let Some((request, mut payload)) = self.begun.take() {

@@ -185,7 +185,7 @@ impl Queue {
 
 /// A line in the form of the log that stands for those that were dropped.
 fn missing(lines: u64) -> String {
-    let message = format!("nobody read this log; lines missing: {lines}");
+    let message = format!("stderr was not being read; lines missing: {lines}");
     if is_json() {
         return json_line(Level::Warn, "mini_broker", &message);
     }

@@ -24,16 +24,14 @@ pub(super) fn parse_target(target: &str) -> Result<(&str, Option<u32>), Failure>
             (
                 topic,
                 Some(number.ok_or_else(|| {
-                    Failure::Usage(format!(
-                        "'{digits}' is not the number of a partition: use TOPIC/0"
-                    ))
+                    Failure::Usage(format!("'{digits}' is not a partition number: use TOPIC/0"))
                 })?),
             )
         }
     };
     if !is_topic_name(topic) {
         return Err(Failure::Usage(format!(
-            "'{topic}' is not the name of a topic: 1 to 249 of A-Z a-z 0-9 . _ -"
+            "'{topic}' is not a valid topic name: 1 to 249 of A-Z a-z 0-9 . _ -"
         )));
     }
     Ok((topic, partition))

@@ -155,7 +155,7 @@ impl fmt::Display for Error {
                 write!(f, "the connection to {address} is lost: {source}")
             }
             Self::TimedOut { after, last } => {
-                write!(f, "not done within {} ms", after.as_millis())?;
+                write!(f, "timed out after {} ms", after.as_millis())?;
                 match last {
                     Some(last) => write!(f, ": {last}"),
                     None => Ok(()),

@@ -166,7 +166,7 @@ impl Connection {
 
     /// What is said of a broker that does not answer.
     pub(super) fn silent(&self, since: Instant) -> Error {
-        let words = format!("no answer came for {} s", since.elapsed().as_secs());
+        let words = format!("no response for {} s", since.elapsed().as_secs());
         self.lost(io::Error::new(io::ErrorKind::TimedOut, words))
     }
 
@@ -467,7 +467,7 @@ pub(super) fn write_all(stream: &mut Stream, bytes: &[u8]) -> io::Result<()> {
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
             Err(e) if !is_time_over(&e) => return Err(e),
             Ok(_) | Err(_) => {
-                let words = "the broker takes no more bytes";
+                let words = "the broker is not accepting data";
                 return Err(io::Error::new(io::ErrorKind::TimedOut, words));
             }
         }

@@ -46,7 +46,7 @@ pub(super) fn word<'a>(what: &str, text: &'a str) -> Result<&'a str, Error> {
 pub(super) fn topic_word(text: &str) -> Result<&str, Error> {
     if text.contains(['/', ':']) {
         return Err(Error::Usage(format!(
-            "'{}' is not the name of a topic: 1 to 249 of A-Z a-z 0-9 . _ -",
+            "'{}' is not a valid topic name: 1 to 249 of A-Z a-z 0-9 . _ -",
             crate::api::quoted(text.as_bytes())
         )));
     }
@@ -144,7 +144,7 @@ const LAST_MS: i64 = 253_402_300_799_999;
 
 /// The broker takes a plain number for milliseconds only where it cannot be seconds; this is always plain.
 fn rfc3339(ms: i64) -> Result<String, Error> {
-    let out_of_range = || Error::Usage(format!("{ms} ms is no time that can be written"));
+    let out_of_range = || Error::Usage(format!("{ms} ms is not a valid timestamp"));
     let nanos = i128::from(ms) * 1_000_000;
     time::OffsetDateTime::from_unix_timestamp_nanos(nanos)
         .map_err(|_| out_of_range())?

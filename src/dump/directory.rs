@@ -209,7 +209,7 @@ impl<'c, F: Fs> Check<'c, F> {
                 Ok(_) => return Ok(()),
                 Err(PropertiesFault::OtherFormat(format)) if format > FORMAT_3 => {
                     return Err(Error::Unfit(format!(
-                        "{} has format {format}, this program knows format {FORMAT_3}: use the newer one that made it",
+                        "{} has format {format}, this program knows format {FORMAT_3}: use the newer version that wrote it",
                         self.root.display()
                     )));
                 }

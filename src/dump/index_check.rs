@@ -16,7 +16,7 @@ fn shorten(faults: &mut Vec<RowFault>) {
     let more = faults.len().saturating_sub(FAULTS_MAX);
     if let Some(next) = faults.get(FAULTS_MAX).map(|fault| fault.row) {
         faults.truncate(FAULTS_MAX);
-        let what = format!("is wrong, and so are {} of the rows after it", more - 1);
+        let what = format!("is wrong, and so are {} of the entries after it", more - 1);
         faults.push(RowFault { row: next, what });
     }
 }

@@ -85,14 +85,14 @@ impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Magic(found) => write!(f, "magic is {found:04X}, not CAFE"),
-            Self::Version(found) => write!(f, "layout byte {found:#04x} is not known"),
+            Self::Version(found) => write!(f, "format byte {found:#04x} is unknown"),
             Self::Crc { stored, computed } => {
                 write!(f, "crc is {stored:08x}, the bytes have {computed:08x}")
             }
-            Self::Length(found) => write!(f, "length {found} is impossible"),
+            Self::Length(found) => write!(f, "length {found} is invalid"),
             Self::Attributes(found) => write!(f, "attribute bits {found:#04x} are not known"),
-            Self::Offset(found) => write!(f, "offset {found} is impossible here"),
-            Self::Headers => f.write_str("header bytes do not add up"),
+            Self::Offset(found) => write!(f, "offset {found} is invalid here"),
+            Self::Headers => f.write_str("header bytes are malformed"),
             Self::Codec(found) => write!(f, "compression type {found} is not known"),
             Self::Compressed(codec) => write!(f, "the records cannot be read as {codec}"),
             Self::TooLarge(limit) => {
@@ -101,9 +101,7 @@ impl fmt::Display for Reason {
                     "the records take more than {limit} bytes when decompressed"
                 )
             }
-            Self::Records => {
-                f.write_str("the records do not add up to the batch's count or length")
-            }
+            Self::Records => f.write_str("the records do not match the batch's count or length"),
             Self::Batch => f.write_str("the entry is a batch of records, not one"),
         }
     }

@@ -56,7 +56,7 @@ impl Drop for DiskLock {
     /// A process that another thread is about to start shares the open file until it runs its program: to close ours is not enough.
     fn drop(&mut self) {
         if let Err(e) = self.file.unlock() {
-            log::warn!("a lock was not given back: {e}");
+            log::warn!("a lock was not released: {e}");
         }
     }
 }

@@ -85,7 +85,7 @@ impl<T: Send + 'static> Task<T> {
                 Self(State::Running(thread))
             }
             Err(error) => {
-                log::debug!("no thread for work beside the loop: {error}");
+                log::debug!("cannot start a background thread: {error}");
                 Self::over(work())
             }
         }

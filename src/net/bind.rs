@@ -68,7 +68,7 @@ fn bind_beside(listen: &Address, all: &[Address]) -> Result<Bound, String> {
         Kind::Unix(listener, _) => SockRef::from(listener),
     };
     if let Err(e) = socket.listen(WAITING_MAX) {
-        log::warn!("few connections may wait to be accepted: {e}");
+        log::warn!("cannot raise the listen backlog: {e}");
     }
     Ok(bound)
 }
@@ -219,7 +219,7 @@ fn in_use(place: &str) -> String {
 
 fn unix_failure(path: &Path, error: &io::Error) -> String {
     let advice = match error.kind() {
-        io::ErrorKind::NotFound => "make its directory first",
+        io::ErrorKind::NotFound => "create its directory first",
         io::ErrorKind::PermissionDenied => "choose a path in a directory that you may write to",
         _ => "choose another path with --listen",
     };

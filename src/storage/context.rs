@@ -126,7 +126,7 @@ impl<F: Fs> LogContext<F> {
                 if by_ms < 0 { "back" } else { "ahead" },
             );
             log::warn!(
-                "the wall clock went {direction} by {seconds} s; what was stored before is not taken for older"
+                "the wall clock went {direction} by {seconds} s; the age of stored records is unaffected"
             );
         }
     }

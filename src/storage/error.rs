@@ -148,7 +148,7 @@ impl fmt::Display for Error {
             } => {
                 write!(
                     f,
-                    "offset {offset} is not between earliest {earliest} and latest {latest}"
+                    "offset {offset} is out of range ({earliest} to {latest})"
                 )
             }
             Self::Corrupt(damage) => write!(
@@ -182,7 +182,7 @@ impl fmt::Display for Error {
             ),
             Self::Fenced { producer, epoch } => write!(
                 f,
-                "producer {producer} has begun again since epoch {epoch}, that of the batch"
+                "producer {producer} has a newer epoch than the batch's epoch {epoch}"
             ),
             Self::NoKey => f.write_str("the topic is compacted, so a record needs a key"),
             Self::FutureTimestamp { timestamp, latest } => write!(

@@ -149,7 +149,7 @@ fn a_data_directory_is_made_with_those_above_it() {
     let file = dir.path().join("file");
     std::fs::write(&file, "x").unwrap();
     let start = Broker::builder().directory(file.join("a/b")).start();
-    let words = format!("{} failed: it is no directory", file.display());
+    let words = format!("{} failed: it is not a directory", file.display());
     assert!(start.unwrap_err().contains(&words));
 }
 

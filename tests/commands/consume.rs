@@ -123,7 +123,7 @@ fn every_partition_is_read_in_order_and_forms_say_which() {
     );
     let ended = run(&broker, &["consume", "t", "--from", "5"]);
     assert!(
-        ended.code == 2 && ended.err.contains("name the one, as in t/0"),
+        ended.code == 2 && ended.err.contains("specify a partition, as in t/0"),
         "{ended:?}"
     );
     let ended = run(&broker, &["consume", "t/3"]);

@@ -198,7 +198,7 @@ fn in_json_blank_lines_are_no_records_and_a_deletion_is_said() {
     assert!(
         ended
             .err
-            .contains("line 3 is not a JSON record (it has no value; null would be one)")
+            .contains("line 3 is not a JSON record (it has no value; use null for a tombstone)")
             && ended
                 .err
                 .ends_with("records produced: 1; the lines that are left: tail -n +3\n"),
@@ -398,8 +398,8 @@ fn what_is_typed_wrongly_is_a_usage_error() {
     // A tilde stands for a space in an argument, and '' for an empty one.
     refuse(&[
         ("produce", "TOPIC"),
-        ("produce a~b", "not the name of a topic"),
-        ("produce a/x", "not the number of a partition"),
+        ("produce a~b", "not a valid topic name"),
+        ("produce a/x", "not a partition number"),
         ("produce a --key-separator ''", "--key-separator"),
         ("produce a --json --key-separator :", "cannot be used with"),
         ("produce a --json --file f", "cannot be used with"),
@@ -418,7 +418,7 @@ fn what_is_typed_wrongly_is_a_usage_error() {
         ("consume a --last 1 --from 1", "cannot be used with"),
         ("consume a --as xml", "tsv, json, value"),
         ("consume a --json --as tsv", "cannot be used with"),
-        ("consume a/0 --group g", "name none"),
+        ("consume a/0 --group g", "omit the partition"),
         ("topics", "topics"),
         (
             "topics alter a",
@@ -438,7 +438,7 @@ fn an_argument_that_cannot_be_is_named_with_what_is_wrong() {
     refuse(&[
         (
             "consume a --count -1",
-            "'--count <N>': it takes a whole number, 1 or more",
+            "'--count <N>': expected a whole number, 1 or more",
         ),
         ("consume a --last -1", "'--last <N>': it takes"),
         ("consume a --timeout -1", "'--timeout <MS>': it takes"),

@@ -333,7 +333,7 @@ test('a lookup counts batches as batches', async () => {
   await broker.say('CREATE orders record.version=3');
   for (const from of [0, 5, 10]) await broker.say(...numbered('orders', from, from + 5));
   await open('#/topic/orders/0?offset=12');
-  await page.getByRole('list', { name: 'Steps of the lookup' }).getByText(/\d batches passed over/).waitFor();
+  await page.getByRole('list', { name: 'Steps of the lookup' }).getByText(/\d batches skipped/).waitFor();
 });
 
 test('the broker view lists the settings', async () => {

@@ -269,8 +269,7 @@ fn a_commit_says_where_a_group_goes_on() {
     for offset in ["5", "9223372036854775807"] {
         let reply = admin.ask(&format!("COMMIT g t {offset}"));
         assert!(
-            reply.starts_with("ERR OFFSET_OUT_OF_RANGE ")
-                && reply.contains("earliest 0 to latest 4"),
+            reply.starts_with("ERR OFFSET_OUT_OF_RANGE ") && reply.contains("(0 to 4)"),
             "{reply}"
         );
     }

@@ -351,7 +351,7 @@ fn a_path_that_is_in_use_is_named_and_what_is_there_stays() {
     assert!(directory.is_dir());
 
     let (code, line) = refused(&fresh, &[&place.unix("missing/a.sock")]);
-    assert!(code == 1 && line.contains("make its directory"), "{line}");
+    assert!(code == 1 && line.contains("create its directory"), "{line}");
 }
 
 #[test]

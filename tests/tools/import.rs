@@ -84,7 +84,7 @@ fn import_says_exactly_what_it_stored_where_a_record_is_refused() {
     assert!(
         err.starts_with("mini-broker: record 107 was refused: ERR MESSAGE_TOO_LARGE ")
             && err.ends_with(&format!(
-                "; of {original} were imported: 107 records, 1 to 106, 108\n"
+                "; these records of {original} were imported: 107 records, 1 to 106, 108\n"
             )),
         "{err}"
     );
@@ -138,7 +138,7 @@ fn import_says_what_is_not_known_where_the_broker_goes_away() {
     let (code, _, err) = tool(&["import", original, "t", "--connect", &address]);
     assert_eq!(code, 1);
     assert!(
-        err.contains("closed the connection; whether records 3 to 108 arrived is not known; of ")
+        err.contains("closed the connection; whether records 3 to 108 arrived is not known; these")
             && err.ends_with("were imported: 2 records, 1 to 2\n"),
         "{err}"
     );
@@ -196,8 +196,8 @@ fn import_takes_what_comes_before_damage_and_names_the_place() {
     let (code, _, _) = tool(&["verify", str(&dir.data)]);
     assert_eq!(code, 0);
     for (target, words) in [
-        ("a b", "not the name of a topic"),
-        ("a/x", "not the number of a partition"),
+        ("a b", "not a valid topic name"),
+        ("a/x", "not a partition number"),
         ("a/-1", ""),
     ] {
         let (code, _, err) = tool(&["import", str(&flat), target, "--data-dir", str(&dir.data)]);

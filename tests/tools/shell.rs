@@ -212,7 +212,7 @@ fn what_is_said_while_a_consume_runs_is_the_brokers_to_answer() {
     assert_eq!((code, answers.len()), (1, 6));
     assert!(answers[2].starts_with("ERR BAD_ARGUMENT offset 9"), "{out}");
     assert!(
-        answers[3].starts_with("ERR BAD_ARGUMENT 'PUT' is not possible"),
+        answers[3].starts_with("ERR BAD_ARGUMENT 'PUT' is not allowed"),
         "{out}"
     );
     assert_eq!(answers[4..], ["OK", "OK"]);
@@ -306,7 +306,7 @@ fn a_payload_belongs_to_its_request_whatever_it_reads_like() {
     assert_eq!((code, out.as_str()), (0, "OK 1\nOK\nOK 0 1\nOK PONG\n"));
     let (code, out, _) = shell(&[], "CONSUME g t\nPRODUCE t 0 4\nQUIT\nPING\n");
     assert!(
-        code == 1 && out.contains("'PRODUCE' is not possible"),
+        code == 1 && out.contains("'PRODUCE' is not allowed"),
         "{out}"
     );
     assert!(out.contains("OK PONG\n"), "{out}");

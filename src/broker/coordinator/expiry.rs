@@ -15,7 +15,7 @@ impl<F: Fs> Broker<F> {
         let age_ms = |time| context.age_ms(time, now.wall_ms, retention_ms);
         for name in self.groups.expire(retention_ms, now.mono, age_ms) {
             log::info!(
-                "forgot group={}, unused for minutes={}",
+                "expired group={}, unused for minutes={}",
                 quoted(&name),
                 retention_ms / 60_000
             );

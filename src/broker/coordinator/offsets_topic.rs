@@ -97,7 +97,7 @@ impl<F: Fs> Broker<F> {
         }
         self.write_forgotten(topic, now).map_err(|mut error| {
             error.message = format!(
-                "{topic} cannot be made before what groups had committed of the topic that had its name is forgotten: {}",
+                "{topic} cannot be created until the committed offsets of the deleted topic with that name are removed: {}",
                 error.message
             );
             error
@@ -150,7 +150,7 @@ impl<F: Fs> Broker<F> {
                 };
                 log::log!(
                     level,
-                    "a committed offset is not forgotten on the disk yet: {error}"
+                    "the deletion of a committed offset is not on disk yet: {error}"
                 );
                 self.groups.committed.forgotten.retry(forgotten, mono);
             }
@@ -218,7 +218,7 @@ None => (self.groups.committed.forgotten.due() > Some(mono)).then(|| ApiError::n
         let value = record.value.map(offset_record::parse_value);
         let (Some((group, topic, partition)), None | Some(Some(_))) = (key, &value) else {
             log::warn!(
-                "{TOPIC} has a record at offset {} that is no commit",
+                "{TOPIC} has a record at offset {} that is not a commit",
                 stored.offset
             );
             return;
@@ -233,7 +233,7 @@ None => (self.groups.committed.forgotten.due() > Some(mono)).then(|| ApiError::n
             None => committed.remove(place),
             Some(commit) => {
                 if let Err(error) = committed.set(place, commit, record.timestamp) {
-                    log::error!("a committed offset is left out: {error}");
+                    log::error!("a committed offset was skipped: {error}");
                 }
             }
         }

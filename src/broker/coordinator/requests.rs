@@ -152,7 +152,7 @@ impl<F: Fs> Broker<F> {
         let member = self.groups.member(connection);
         let Some(subscription) = member.map(|member| member.subscription) else {
             return Err(not_assigned(format!(
-                "partition {partition} is not this connection's: it consumes nothing"
+                "partition {partition} is not assigned to this connection: it is not consuming"
             )));
         };
         let committed = self.groups.latest(subscription, partition);
@@ -171,7 +171,7 @@ impl<F: Fs> Broker<F> {
                 let member = self.groups.member(connection);
                 let has = member.map_or_else(String::new, Member::numbers);
                 return Err(not_assigned(format!(
-                    "partition {partition} is not this connection's; it has {has}"
+                    "partition {partition} is not assigned to this connection; it has {has}"
                 )));
             }
             // The offset is committed already, so nothing has to be written.
@@ -180,7 +180,7 @@ impl<F: Fs> Broker<F> {
             }
             Acknowledged::NotSent(None) => {
                 return Err(not_assigned(format!(
-                    "nothing of partition {partition} was sent since this connection has it"
+                    "no record of partition {partition} was sent since it was assigned"
                 )));
             }
             Acknowledged::NotSent(Some(position)) => {
@@ -283,7 +283,7 @@ impl<F: Fs> Broker<F> {
             return Err(ApiError::new(
                 ErrorCode::BadArgument,
                 format!(
-                    "group {} has {}; it can be deleted when it has none",
+                    "group {} has {}; only an empty group can be deleted",
                     quoted(group),
                     counted(members, "consumer")
                 ),
@@ -334,7 +334,7 @@ impl<F: Fs> Broker<F> {
         let waited = member.ack_wait().as_millis();
         let had = member.numbers();
         let error = not_assigned(format!(
-            "the CONSUME ended: no ACK came for ack_wait={waited} ms; it had {had}"
+            "the CONSUME ended: no ACK arrived within ack_wait={waited} ms; it had {had}"
         ));
         self.waiters.end_one(connection, error);
         self.leave(connection, Leave::TimedOut);
@@ -365,7 +365,7 @@ impl<F: Fs> Broker<F> {
         let offset = next_offset.saturating_sub(1);
         if let Err(error) = self.acknowledge(connection, partition, offset, now) {
             log::debug!(
-                "connection={} what was taken is not committed: {error}",
+                "connection={} delivered records were not committed: {error}",
                 connection.0
             );
         }
@@ -394,8 +394,8 @@ fn not_assigned(words: impl Into<String>) -> ApiError {
 
 fn not_sent(partition: u32, offset: i64, position: i64) -> ApiError {
     let sent = match position.saturating_sub(1) {
-        last if last >= 0 => format!("{last} is the last offset that can be"),
-        _ => "nothing of it was sent yet".to_owned(),
+        last if last >= 0 => format!("{last} is the last offset delivered"),
+        _ => "no record was delivered yet".to_owned(),
     };
     ApiError::new(
         ErrorCode::BadArgument,

@@ -235,7 +235,7 @@ impl Groups {
             return Err(ApiError::new(
                 ErrorCode::BadArgument,
                 format!(
-                    "group {} in topic {topic} would be one too many: the broker remembers {SUBSCRIPTIONS_MAX} pairs of a group and a topic",
+                    "group {} in topic {topic} would exceed the limit of {SUBSCRIPTIONS_MAX} group-topic pairs",
                     quoted(group)
                 ),
             ));

@@ -148,7 +148,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<IndexRows, ApiError> {
         let rows = self.ask_log(target, |log| log.index_rows(segment, max))?;
         rows.ok_or_else(|| {
-            let words = format!("no segment begins at {segment}; SEGMENTS lists those there are");
+            let words = format!("no segment begins at {segment}; SEGMENTS lists the segments");
             ApiError::new(ErrorCode::OffsetOutOfRange, words)
         })
     }

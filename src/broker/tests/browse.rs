@@ -135,11 +135,8 @@ fn a_lookup_behind_the_last_record_says_that_there_is_none() {
     rig.create("a", 1, &[]);
     rig.put("a", "0");
     for (offset, words) in [
-        (
-            1,
-            "no record is at or behind offset 1 of a/0, which has earliest 0 to latest 1",
-        ),
-        (2, "offset 2 of a/0 is not from earliest 0 to latest 1"),
+        (1, "no record exists at or after offset 1 of a/0 (0 to 1)"),
+        (2, "offset 2 of a/0 is out of range (0 to 1)"),
     ] {
         let explain = Request::Explain(target_of("a"), OffsetSpec::Offset(offset));
         assert_eq!(rig.error(&explain).message, words);

@@ -355,7 +355,7 @@ fn a_topic_is_not_made_while_what_was_committed_of_its_name_cannot_be_forgotten(
     rig.fail_at(0, FaultKind::NoSpace);
     let error = rig.append("t", None, "x").expect_err("the disk is full");
     assert_eq!(error.code, ErrorCode::DiskFull);
-    assert!(error.message.starts_with("t cannot be made "), "{error}");
+    assert!(error.message.starts_with("t cannot be created "), "{error}");
     assert_eq!(rig.topic_names(), ["__consumer_offsets"]);
     rig.turn();
     rig.put("t", "x");

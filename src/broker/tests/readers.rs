@@ -73,7 +73,7 @@ fn an_offset_out_of_range_is_refused_with_both_ends() {
     ] {
         let error = rig.error(&request);
         assert_eq!(error.code, ErrorCode::OffsetOutOfRange, "{request:?}");
-        assert!(error.message.contains("earliest 0 to latest 2"), "{error}");
+        assert!(error.message.contains("(0 to 2)"), "{error}");
     }
     assert_eq!(rig.stat("errors_total"), 5);
 }

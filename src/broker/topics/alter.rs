@@ -160,7 +160,7 @@ impl<F: Fs> Broker<F> {
             return Err(ApiError::new(
                 ErrorCode::BadArgument,
                 format!(
-                    "{name} has {} already, and cannot have {count}: they never get fewer; {} or more would be",
+                    "{name} has {} already, and cannot have {count}: the count can only increase; use {} or more",
                     counted(from, "partition"),
                     from + 1
                 ),

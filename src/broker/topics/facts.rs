@@ -121,7 +121,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<(), ApiError> {
         let name = check_own_name(name)?;
         if self.topics.find(name.as_bytes()).is_some() {
-            let words = format!("topic {name} exists already; DESCRIBE {name} shows it");
+            let words = format!("topic {name} already exists; DESCRIBE {name} shows it");
             return Err(ApiError::new(ErrorCode::TopicExists, words));
         }
         let overrides = Overrides::of_topic(configs.iter().copied())?;

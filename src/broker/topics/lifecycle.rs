@@ -99,7 +99,7 @@ impl<F: Fs> Broker<F> {
     fn refuse_creation(&mut self, name: &str, error: CreateError) -> ApiError {
         match error {
             CreateError::Twin(_) => {
-                let words = format!("topic {name} cannot be made: {error}");
+                let words = format!("topic {name} cannot be created: {error}");
                 ApiError::new(ErrorCode::InvalidTopic, words)
             }
             CreateError::Stranger(_) | CreateError::Damaged(_) => {
@@ -173,7 +173,7 @@ impl<F: Fs> Broker<F> {
         let left = max_partitions.saturating_sub(self.partitions.len() + being_made);
         if more > left {
             return refuse(format!(
-                "{name} with partitions={partitions} would be too many: --max-partitions is {max_partitions}, {left} are left"
+                "{name} with partitions={partitions} would exceed the limit: --max-partitions is {max_partitions}, {left} are left"
             ));
         }
         Ok(())
@@ -348,7 +348,7 @@ impl<F: Fs> Broker<F> {
                 Ok(true) => return,
                 Err(error) => {
                     log::warn!(
-                        "topic={} is deleted, but files of it remain until the next start: {error}",
+                        "topic={} is deleted, but some of its files remain until the next start: {error}",
                         removal.deletion.topic()
                     );
                     self.removals.unfinished.push(removal.deletion);

@@ -47,7 +47,9 @@ impl<F: Fs> Broker<F> {
                 ensure_spare(&self.data_dir).inspect_err(|_| {
                     let deleted = self.delete_topic(target.topic, now);
                     if let Err(error) = deleted {
-                        log::warn!("topic={name} was made for a record that was refused: {error}");
+                        log::warn!(
+                            "topic={name} was created for a record that was refused: {error}"
+                        );
                     }
                 })?;
                 id

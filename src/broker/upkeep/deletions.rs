@@ -283,7 +283,9 @@ impl<F: Fs> Deletions<F> {
             (file, Ok(())) if len > 0 => self.files.push_front(BigFile { file, len, lent }),
             (_, Ok(())) => {}
             (_, Err(error)) => {
-                log::warn!("a deleted file could not be shortened, it goes in one piece: {error}");
+                log::warn!(
+                    "a deleted file could not be truncated, so it is removed in one step: {error}"
+                );
             }
         }
         Some(mono.saturating_sub(cut.begun))

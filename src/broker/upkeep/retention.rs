@@ -147,7 +147,7 @@ impl<F: Fs> Broker<F> {
         let keys = self.partitions.keys().into_iter();
         retention.left = keys.map(|key| (key, Rules::All)).collect();
         retention.is_pass = true;
-        log::debug!("retention looks at partitions={}", retention.left.len());
+        log::debug!("retention checks partitions={}", retention.left.len());
     }
 
     /// Applies a partition's own rules once.

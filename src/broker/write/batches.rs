@@ -50,7 +50,7 @@ impl<F: Fs> Broker<F> {
         has_transactional_id: bool,
     ) -> Result<((PartitionKey, u32), BatchHead), BatchRefusal> {
         if std::str::from_utf8(target.topic).is_ok_and(is_internal) {
-            let words = "only the broker writes to its own topics";
+            let words = "only the broker writes to internal topics";
             return Err(ApiError::new(ErrorCode::InvalidTopic, words).into());
         }
         let (key, number) = self.find_partition(target)?;

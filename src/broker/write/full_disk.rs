@@ -37,7 +37,7 @@ impl<F: Fs> Broker<F> {
         match partition.log.reopen(now.wall_ms) {
             Ok(has_lost) => {
                 let (topic, number) = self.place(key);
-                log::info!("topic={topic} partition={number} takes appends again");
+                log::info!("topic={topic} partition={number} accepts appends again");
                 if has_lost {
                     let lost = ApiError::new(
                         ErrorCode::Storage,

@@ -56,7 +56,7 @@ impl<F: Fs> Broker<F> {
             && let Err(reason) = self.data_dir.check_owner()
         {
             log::error!(
-                "{root} no longer belongs to this broker: {reason}. It takes no appends until a restart"
+                "{root} no longer belongs to this broker: {reason}. It refuses appends until a restart"
             );
             self.ownership.refusal = Some(ApiError::new(
                 ErrorCode::ReadOnly,

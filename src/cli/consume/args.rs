@@ -14,7 +14,7 @@ use super::template::Template;
 /// By default, prints everything from the earliest offset to the end of the topic at the start of the command, each partition in order. Exits
 /// with 1 if records could not be printed because of damage, deletion or a timeout.
 ///
-/// If the connection is lost, consume says so, reconnects and continues where it was: for two minutes, with --follow without limit. With
+/// If the connection is lost, consume says so, reconnects and resumes where it left off: for two minutes, with --follow without limit. With
 /// --follow, it also waits for a broker that is not running yet.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = EXAMPLES)]

@@ -157,7 +157,7 @@ impl Run<'_> {
             "there is none for this one"
         };
         self.progress.tell(&format!(
-            "other consumers of group {} have every partition of {topic}, which has {count}: {then}. `mini-broker topics alter {topic} --partitions {}` makes one more",
+            "other consumers of group {} have every partition of {topic}, which has {count}: {then}. `mini-broker topics alter {topic} --partitions {}` adds one",
             share.name,
             count + 1,
             topic = self.topic
@@ -168,7 +168,7 @@ impl Run<'_> {
     fn group_start(&self) -> Result<StartAt, Failure> {
         if self.partition.is_some() {
             return Err(Failure::Usage(format!(
-                "a group divides the partitions of {} itself: name none",
+                "a group divides the partitions of {} itself: omit the partition",
                 self.topic
             )));
         }

@@ -63,7 +63,7 @@ impl JsonRecord {
             return Err("it is marked as damaged".to_owned());
         }
         if fields.value.is_none() && fields.value_base64.is_none() {
-            return Err("it has no value; null would be one".to_owned());
+            return Err("it has no value; use null for a tombstone".to_owned());
         }
         let value = fields.value.and_then(|value| value.0);
         let headers = fields.headers.into_iter().map(header);
@@ -93,7 +93,7 @@ fn fault(error: &serde_json::Error, line: &[u8]) -> String {
     } else if what.starts_with("unknown field ") {
         "; without --json, each line is one value"
     } else if what.ends_with("expected a string") {
-        "; `jq -c '.value |= tostring'` makes text of any value"
+        "; `jq -c '.value |= tostring'` converts any value to a string"
     } else {
         ""
     };
@@ -171,7 +171,7 @@ mod tests {
             (r#"{"partition":-1}"#, "invalid value"),
             (r#"{"value":"x","value_base64":"eA=="}"#, "both value"),
             (r#"{"key_base64":"?","value":"x"}"#, "not base64"),
-            (r#"{"key":"a"}"#, "no value; null"),
+            (r#"{"key":"a"}"#, "no value; use null"),
             (r#"{"value":null,"headers":[["a"]]}"#, "a header is"),
             (r#"{"value":null,"headers":[[null,"x"]]}"#, "a header is"),
             (r#"{"value":"x","crc":"bad"}"#, "damaged"),

@@ -211,7 +211,7 @@ impl Member {
         Err(Error::Refused(Refusal {
             word: ErrorCode::NotAssigned.word().to_owned(),
             message: format!(
-                "the connection was lost before the commit, and the place in group {} with it: the next polls give again what was not committed",
+                "the connection was lost before the commit, and with it the membership of group {}: uncommitted records will be redelivered",
                 self.group
             ),
         }))

@@ -201,7 +201,8 @@ impl Consumer {
         match &mut self.source {
             Source::Assigned(chosen) => Ok(chosen),
             Source::Group(_) => Err(Error::Usage(
-                "this consumer is in a group: what it reads, and from where, is the group's business".to_owned(),
+                "this consumer is in a group: the group controls its assignment and position"
+                    .to_owned(),
             )),
         }
     }

@@ -308,7 +308,7 @@ impl Producer {
         drop(state);
         match (first, message.partition) {
             (None, Some(partition)) if partition >= partitions => Err(Error::Usage(format!(
-                "topic {} has no partition {partition}: it has {partitions}, and they count from 0",
+                "topic {} has no partition {partition}: it has {partitions}, numbered from 0",
                 message.topic
             ))),
             (first, _) => Ok(first),

@@ -139,7 +139,7 @@ fn serve(shared: &Arc<Shared>, connection: Connection) -> Option<Error> {
     // It ends the reader; a connection that is gone already is as good.
     let _ = stream.socket.shutdown(Shutdown::Both);
     if reader.join().is_err() {
-        log::error!("the thread that reads a producer's answers panicked");
+        log::error!("the thread that reads a producer's responses panicked");
     }
     error
 }

@@ -123,7 +123,9 @@ impl<F: Fs> Check<'_, F> {
         let path = dir.join(PRODUCERS);
         let fault = producers_fault(self.fs, dir).map_err(Error::read(&path))?;
         fault.map_or(Ok(()), |fault| {
-            let what = What::File(format!("{fault}; the next start-up makes it from the log"));
+            let what = What::File(format!(
+                "{fault}; the next start-up rebuilds it from the log"
+            ));
             self.found(Some((topic, Some(partition))), PRODUCERS, what)
         })
     }

@@ -59,10 +59,10 @@ impl fmt::Display for Refusal {
         match self {
             Self::NoBatch => f.write_str("there is no record batch"),
             Self::CutShort { needed, found } => {
-                write!(f, "the batch needs {needed} bytes, {found} came")
+                write!(f, "the batch needs {needed} bytes, {found} were received")
             }
             Self::OldMagic(magic) => {
-                write!(f, "message format {magic} is not taken; send version 2")
+                write!(f, "message format {magic} is not supported; send version 2")
             }
             Self::SecondBatch => f.write_str("more than one batch for a partition"),
             Self::Damaged(reason) => write!(f, "the batch is damaged: {reason}"),
@@ -84,7 +84,7 @@ impl fmt::Display for Refusal {
             Self::Attributes(attributes) => {
                 write!(
                     f,
-                    "attributes {attributes:#x} are not taken: a transactional batch needs a transactional id, and only compaction sets a delete horizon"
+                    "attributes {attributes:#x} are not allowed: a transactional batch needs a transactional id, and only compaction sets a delete horizon"
                 )
             }
             Self::Sequence(sequence) => {

@@ -31,7 +31,7 @@ pub fn encoded_len(record: &Record<'_>) -> Result<u32, EncodeError> {
 
 /// A batch that grows at the end of a buffer. Nothing else may be appended to the buffer until [`BatchBuilder::finish`].
 #[derive(Debug)]
-#[must_use = "the batch has no head before it is finished"]
+#[must_use = "the batch has no header before it is finished"]
 pub struct BatchBuilder {
     /// Where the batch begins in the buffer.
     start: usize,

@@ -310,7 +310,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             && self.strangers.is_due(self.now.mono)
         {
             log::warn!(
-                "peer={} sends no requests, so nothing of it is stored: its first line is '{line}'; `PUT <topic> <value>` would be one",
+                "peer={} sends no requests, so nothing is stored: its first line is '{line}'; use `PUT <topic> <value>`",
                 connection.peer
             );
         }

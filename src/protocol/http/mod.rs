@@ -102,7 +102,7 @@ pub(crate) fn authorization(head: &[u8]) -> Option<&[u8]> {
 fn too_long() -> Refusal {
     Refusal::new(
         Status::FIELDS_TOO_LARGE,
-        format!("the head of a request has at most {HEAD_BYTES_MAX} bytes"),
+        format!("request headers are limited to {HEAD_BYTES_MAX} bytes"),
     )
 }
 
@@ -143,7 +143,7 @@ fn request(head: &[u8]) -> Result<Request<'_>, Refusal> {
         Some("GET") => false,
         Some("HEAD") => true,
         _ => {
-            let words = "only GET and HEAD are served: HTTP reads, and writes nothing";
+            let words = "only GET and HEAD are served: the HTTP API is read-only";
             return Err(Refusal::new(Status::METHOD_NOT_ALLOWED, words));
         }
     };
@@ -151,7 +151,7 @@ fn request(head: &[u8]) -> Result<Request<'_>, Refusal> {
     let named = Fields::of(parsed.headers)?;
     let (authority, target) = split_target(parsed.path.unwrap_or_default())?;
     if named.host.is_none() && !is_old {
-        return Err(malformed("HTTP/1.1 asks for a Host field"));
+        return Err(malformed("HTTP/1.1 requires a Host header"));
     }
     Ok(Request {
         call: Call {
@@ -172,7 +172,7 @@ fn split_target(target: &str) -> Result<(Option<&str>, &str), Refusal> {
     let is_scheme = |scheme: &&str| scheme.eq_ignore_ascii_case("http://");
     let absolute = target.split_at_checked("http://".len());
     let rest = absolute.and_then(|(scheme, rest)| is_scheme(&scheme).then_some(rest));
-    let rest = rest.ok_or_else(|| malformed("its target is no path that begins with /"))?;
+    let rest = rest.ok_or_else(|| malformed("its target is not a path that begins with /"))?;
     let end = rest.find(['/', '?']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at(end);
     Ok((Some(authority), if path.is_empty() { "/" } else { path }))
@@ -193,7 +193,7 @@ impl<'a> Fields<'a> {
             let value = field.value.trim_ascii();
             if is("host") {
                 let host = std::str::from_utf8(value);
-                let host = host.map_err(|_| malformed("its Host is no text"))?;
+                let host = host.map_err(|_| malformed("its Host is not text"))?;
                 if named.host.replace(host).is_some() {
                     return Err(malformed("it has more than one Host"));
                 }
@@ -202,9 +202,9 @@ impl<'a> Fields<'a> {
                 named.closes |=
                     options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));
             } else if is("transfer-encoding") || is("content-length") && value != b"0" {
-                return Err(malformed("a GET has no body here"));
+                return Err(malformed("a GET must not have a body"));
             } else if is("expect") && !value.eq_ignore_ascii_case(b"100-continue") {
-                let words = "the only expectation that is known is 100-continue";
+                let words = "the only supported expectation is 100-continue";
                 return Err(Refusal::new(Status::EXPECTATION_FAILED, words));
             }
         }
@@ -215,7 +215,7 @@ impl<'a> Fields<'a> {
 fn malformed(why: &str) -> Refusal {
     Refusal::new(
         Status::BAD_REQUEST,
-        format!("this is no proper HTTP request: {why}"),
+        format!("malformed HTTP request: {why}"),
     )
 }
 

@@ -134,7 +134,7 @@ pub(super) fn is_batch_version(value: &[u8]) -> Result<bool, ApiError> {
         return Ok(true);
     }
     Err(bad(format!(
-        "version={} is not possible: it is 3, for record batches, or left out",
+        "version={} is not supported: use 3 for record batches, or omit it",
         quoted(value)
     )))
 }
@@ -231,7 +231,7 @@ impl<'a> Args<'a> {
         check_clean(field)?;
         let Some(equals) = memchr::memchr(b'=', field) else {
             return Err(bad(format!(
-                "'{}' is one field too many; usage: {}",
+                "'{}' is an unexpected argument; usage: {}",
                 quoted(field),
                 self.verb.usage
             )));
@@ -249,7 +249,7 @@ impl<'a> Args<'a> {
             None => Ok(()),
             Some(field) => Err(check_clean(field).err().unwrap_or_else(|| {
                 bad(format!(
-                    "'{}' is one field too many; usage: {}",
+                    "'{}' is an unexpected argument; usage: {}",
                     quoted(field),
                     self.verb.usage
                 ))
@@ -262,7 +262,7 @@ impl<'a> Args<'a> {
         let name = quoted(name);
         let verb = self.verb.name;
         if self.verb.options.is_empty() {
-            return bad(format!("{verb} has no options, so not '{name}'"));
+            return bad(format!("{verb} takes no options, but got '{name}'"));
         }
         bad(format!(
             "{verb} has no option '{name}'; it has: {}",

@@ -83,7 +83,7 @@ pub fn other_unit(number: u64) -> Option<String> {
     let meant = date(nanos)?;
     let read = date(i128::from(number) * 1_000_000).unwrap_or_else(|| "no date".to_owned());
     Some(format!(
-        "{number} is {read} in milliseconds, and {meant} in {unit}: write {} or the date that is meant",
+        "{number} is {read} in milliseconds, and {meant} in {unit}: write {} or the intended date",
         nanos / 1_000_000
     ))
 }

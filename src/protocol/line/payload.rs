@@ -105,7 +105,7 @@ fn checked_headers(block: &[u8]) -> Result<&[u8], ApiError> {
         return Ok(block);
     }
     Err(bad(format!(
-        "the {} header bytes do not add up: count u16, then for each nameLen i32, name (UTF-8), valueLen i32, \
+        "the {} header bytes are malformed: count u16, then for each nameLen i32, name (UTF-8), valueLen i32, \
          value, big-endian",
         block.len()
     )))
@@ -230,7 +230,7 @@ fn finish<'a>(to: &'a [u8], bytes: u64, max: usize, what: &str, shape: Shape) ->
             ApiError::new(
                 ErrorCode::MessageTooLarge,
                 format!(
-                    "the {what} has {}; at most {max} are taken (--max-batch-bytes)",
+                    "the {what} has {}; at most {max} are allowed (--max-batch-bytes)",
                     counted(bytes, "byte")
                 ),
             ),
@@ -274,7 +274,7 @@ fn headers_length(mut fields: &[u8]) -> Result<u64, ApiError> {
             Some(_) => return Err(framing("headers= is given twice; give it once")),
             None => {
                 return Err(framing(
-                    "headers=-1: headers are not null; 0 or none of it is no headers",
+                    "headers=-1: headers cannot be null; use 0 or omit the option",
                 ));
             }
         }

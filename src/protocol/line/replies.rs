@@ -381,7 +381,7 @@ fn in_batch(way: &Explanation) -> String {
 /// Says that the record is the next one, where the offset asked for is not there any more.
 fn removed(found: i64, asked: Option<i64>) -> String {
     match asked {
-        Some(asked) if asked < found => format!(", the next there is: {asked} was removed"),
+        Some(asked) if asked < found => format!(", the next available: {asked} was removed"),
         _ => String::new(),
     }
 }

@@ -48,7 +48,7 @@ impl LineCodec {
             return Decoded::Skip { used };
         };
         let refused = bad(format!(
-            "'{}' is not possible during a CONSUME, which takes ACK, STOP, PING and QUIT; STOP ends it",
+            "'{}' is not allowed during a CONSUME, which accepts ACK, STOP, PING and QUIT; STOP ends it",
             quoted(word)
         ));
         let Ok(verb) = verbs::find(word) else {

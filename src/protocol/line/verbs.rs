@@ -217,9 +217,7 @@ pub const VERBS: &[Verb] = &[
         reply: "OK, or OK held if a consumer has the partition: its next ACK overwrites this",
         shape: Shape::Line,
         options: &[],
-        about: &[
-            "Sets the offset at which a group continues in a partition; it may move backwards.",
-        ],
+        about: &["Sets the offset at which a group resumes in a partition; it may move backwards."],
     },
     Verb {
         kind: Kind::Committed,
@@ -397,7 +395,7 @@ pub const VERBS: &[Verb] = &[
         reply: "OK PONG",
         shape: Shape::Line,
         options: &[],
-        about: &["Checks that the broker answers."],
+        about: &["Checks that the broker responds."],
     },
     Verb {
         kind: Kind::Quit,

@@ -47,7 +47,7 @@ impl fmt::Display for Fault {
             Self::Short { needed, left } => {
                 write!(f, "needs {}, {left} left", counted(needed, "byte"))
             }
-            Self::Length(found) => write!(f, "length {found} is impossible"),
+            Self::Length(found) => write!(f, "length {found} is invalid"),
             Self::String(length) => {
                 write!(
                     f,

@@ -8,7 +8,7 @@ use super::messages::cluster::{ApiVersion, ApiVersionsResponse};
 use super::{APIS, Api, Call, ErrorCode, Fault, Header, Response, encode};
 
 /// Kafka 4 refuses the same versions. Clients built on sarama, for one, send them until they are told of a newer Kafka.
-const ADVICE: &str = "a client that has a setting for Kafka's version needs 2.1.0 or newer there";
+const ADVICE: &str = "if the client has a Kafka version setting, set it to 2.1.0 or newer";
 
 /// Why a frame is no request that the broker serves. Its text is for the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -343,7 +343,7 @@ fn a_refusal_says_what_is_wrong() {
         (0, "Produce 2 is not served, only 3 to 13"),
         (1, "Fetch 2 is not served, only 4 to 18"),
     ] {
-        let advice = "a client that has a setting for Kafka's version needs 2.1.0 or newer there";
+        let advice = "if the client has a Kafka version setting, set it to 2.1.0 or newer";
         assert_eq!(text(&head(key, 2)), format!("{name}; {advice}"));
     }
     // Topics that are counted and not there.

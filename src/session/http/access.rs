@@ -81,7 +81,7 @@ impl Access {
         Err(Refusal::new(
             Status::MISDIRECTED,
             format!(
-                "'{}' is not known as a name of this broker; start it with --http-host NAME, or ask by its IP address",
+                "'{}' is not known as a name of this broker; start it with --http-host NAME, or use its IP address",
                 quoted(name.as_bytes())
             ),
         ))

@@ -270,7 +270,7 @@ impl Client {
             _ => None,
         };
         found.map(Answer::File).ok_or_else(|| {
-            Fault::no_path("nothing is here; / is the page, /api/topics lists the topics, /health and /metrics are for monitors")
+            Fault::no_path("not found; / is the page, /api/topics lists the topics, /health and /metrics are for monitors")
         })
     }
 
@@ -337,7 +337,7 @@ impl Client {
 
 fn no_path() -> Fault {
     Fault::no_path(
-        "the API has no such path; /api/broker, /api/topics and /api/groups are where it begins",
+        "the API has no such path; /api/broker, /api/topics and /api/groups are its entry points",
     )
 }
 

@@ -41,9 +41,7 @@ pub(super) fn target<'a>(topic: &'a [u8], number: &[u8]) -> Result<Target<'a>, F
     let partition = text.parse().ok().filter(|_| is_plain);
     if partition.is_none() {
         let number = crate::api::quoted(number);
-        return Err(Fault::bad(format!(
-            "'{number}' is not the number of a partition"
-        )));
+        return Err(Fault::bad(format!("'{number}' is not a partition number")));
     }
     Ok(Target { topic, partition })
 }
@@ -186,7 +184,7 @@ pub(super) fn lookup<F: Fs>(
     let explained = context.ask(&Ask::Explain(target, OffsetSpec::Offset(asked)))?;
     let took = clock.now().mono.saturating_sub(start);
     let Response::Explained { explanation, .. } = explained else {
-        return Err(Fault::no_path("nothing tells the way of this lookup"));
+        return Err(Fault::no_path("this lookup has no trace"));
     };
     let probes = context
         .caller
@@ -302,7 +300,7 @@ pub(super) fn download<F: Fs>(
     let gone = |words: String| Fault::from(ApiError::new(ErrorCode::OffsetOutOfRange, words));
     let Some(stored) = browsed.records.iter().next() else {
         return Err(gone(format!(
-            "no record is at offset {offset}: it was removed, is damaged, or did not come yet"
+            "no record is at offset {offset}: it was removed, is damaged, or does not exist yet"
         )));
     };
     let record = &stored.record;

@@ -189,7 +189,7 @@ impl Asked {
         }
         if self.places.is_empty() || self.places.len() > PARTITIONS_MAX {
             return Err(Fault::bad(
-                "the cursor in from= does not fit to the partitions",
+                "the cursor in from= does not match the partitions",
             ));
         }
         for place in &self.places {
@@ -374,7 +374,7 @@ fn cursor(text: &[u8]) -> Option<Result<Vec<Place>, Fault>> {
         let is_twice = numbers.windows(2).any(|pair| pair.first() == pair.last());
         places.filter(|_| !is_twice).ok_or_else(|| {
             let words = format!(
-                "from '{}' is no cursor: pass the `next` of an answer unchanged, or a time with @ before it",
+                "from '{}' is not a cursor: pass the `next` of a response unchanged, or a time with @ before it",
                 quoted(text.as_bytes())
             );
             Fault::bad(words)
@@ -385,7 +385,9 @@ fn cursor(text: &[u8]) -> Option<Result<Vec<Place>, Fault>> {
 /// What `search=` or `search_hex=` looks for.
 fn needle(text: Value<'_>, hex: Value<'_>) -> Result<Option<Finder<'static>>, Fault> {
     let bytes = match (text, hex) {
-        (Some(_), Some(_)) => return Err(Fault::bad("search= and search_hex= do not go together")),
+        (Some(_), Some(_)) => {
+            return Err(Fault::bad("search= and search_hex= are mutually exclusive"));
+        }
         (Some(text), None) => text,
         (None, Some(hex)) => Cow::Owned(bytes_of_hex(&hex).ok_or_else(|| {
             Fault::bad(format!(

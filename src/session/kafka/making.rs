@@ -224,7 +224,7 @@ impl Wanted {
         let ask = match &self.growth {
             Err(refused) => return Some(Err(refused.clone())),
             Ok(Growth::Topic { .. }) if caller.is_being_made(topic) => {
-                let words = format!("topic {} is being made already", self.name);
+                let words = format!("topic {} is already being created", self.name);
                 return Some(Err((ErrorCode::TOPIC_ALREADY_EXISTS, words)));
             }
             Ok(Growth::Topic {
@@ -294,7 +294,7 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
     };
     if partitions == Some(0) {
         let words = format!(
-            "the number of partitions {} is impossible; at least 1, or -1 for the default",
+            "the number of partitions {} is invalid; use at least 1, or -1 for the default",
             topic.num_partitions
         );
         return Err((ErrorCode::INVALID_PARTITIONS, words));
@@ -310,7 +310,7 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
         }
         factor => {
             let words = format!(
-                "replication factor {factor} is impossible; at least 1, or -1 for the default"
+                "replication factor {factor} is invalid; use at least 1, or -1 for the default"
             );
             return Err((ErrorCode::INVALID_REPLICATION_FACTOR, words));
         }
@@ -373,7 +373,7 @@ fn check_growth<F: Fs>(
         return Ok(wanted);
     }
     let words = format!(
-        "the topic has {}; it can only get more, not {count}",
+        "the topic has {}; the count must increase, but got {count}",
         counted(before, "partition")
     );
     Err((ErrorCode::INVALID_PARTITIONS, words))

@@ -247,7 +247,7 @@ fn refusal(code: ErrorCode) -> RequestError {
         Word::InvalidRecord,
         match code {
             ErrorCode::UNKNOWN_TOPIC_ID => "no topic has this id".to_owned(),
-            _ => "acks is -1, 0 or 1".to_owned(),
+            _ => "acks must be -1, 0 or 1".to_owned(),
         },
     )
 }

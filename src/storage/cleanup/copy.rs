@@ -205,7 +205,7 @@ impl<F: Fs> Log<F> {
         }
         if let Err(error) = self.renames.withdraw(&self.context.fs, &self.dir) {
             let words = io::Error::other(error.to_string());
-            self.turn_read_only("take back the announcement of a replacement", &words);
+            self.turn_read_only("roll back a segment replacement", &words);
             return None;
         }
         for suffix in SEGMENT_SUFFIXES {

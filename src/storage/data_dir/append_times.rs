@@ -50,7 +50,7 @@ pub fn append_time_faults<F: Fs>(
             Some((base, ms))
         });
         let Some((base, ms)) = parsed else {
-            return Some(format!("'{line}' is no line of it, and is ignored"));
+            return Some(format!("'{line}' is not a valid line, and is ignored"));
         };
         let &(newest, written) = segments.get(&base)?;
         let (earliest, latest) = (newest.min(written), newest.max(written));

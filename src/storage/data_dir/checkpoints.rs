@@ -386,7 +386,7 @@ fn read_offsets<F: Fs>(fs: &F, path: &Path) -> io::Result<Offsets> {
 fn parse(text: &str) -> Result<Offsets, String> {
     let lines = text
         .strip_suffix('\n')
-        .ok_or("its last line has no LF: the file was cut")?;
+        .ok_or("its last line has no LF: the file is truncated")?;
     let mut offsets = Offsets::new();
     for (line, number) in lines.split('\n').zip(1..) {
         let (topic, partition, offset) = parse_line(line)

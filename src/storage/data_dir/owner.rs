@@ -76,7 +76,7 @@ impl<F: Fs> DataDir<F> {
         match self.fs.lock(&path) {
             Ok(lock) => {
                 self.lock.replace(Some(lock));
-                log::warn!("{} was removed, and is put back", path.display());
+                log::warn!("{} was removed, and has been restored", path.display());
                 if let Err(error) = self.write_mark() {
                     log::warn!("{} cannot be written: {error}", path.display());
                 }
@@ -86,7 +86,7 @@ impl<F: Fs> DataDir<F> {
                 Err("another broker has taken it over".to_owned())
             }
             Err(error) => {
-                log::warn!("{} cannot be put back: {error}", path.display());
+                log::warn!("{} cannot be restored: {error}", path.display());
                 Ok(())
             }
         }

@@ -22,7 +22,7 @@ pub(crate) fn create_with_parents<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error
             // What is in the way stands above it.
             let mut above = dir.ancestors().skip(1);
             let file = above.find(|path| fs.exists(path).is_ok_and(|exists| exists));
-            let error = io::Error::new(e.kind(), "it is no directory");
+            let error = io::Error::new(e.kind(), "it is not a directory");
             Err(Error::io("opening", file.unwrap_or(dir))(error))
         }
         Err(e) if e.kind() != io::ErrorKind::AlreadyExists => Err(Error::io("creation", dir)(e)),

@@ -77,7 +77,9 @@ impl<F: Fs> DataDir<F> {
                 Some(Found::Deleted(name, partitions)) => {
                     let mut deletion = self.deletion(&name, partitions)?;
                     if let Err(error) = self.finish(&mut deletion) {
-                        log::warn!("topic={name} is deleted, but files of it remain: {error}");
+                        log::warn!(
+                            "topic={name} is deleted, but some of its files remain: {error}"
+                        );
                         loaded.unfinished.push(deletion);
                     }
                 }
@@ -274,7 +276,7 @@ impl<F: Fs> DataDir<F> {
         for dir in dirs {
             self.fs.create_dir(dir).map_err(|error| {
                 let is_link = error.kind() == io::ErrorKind::AlreadyExists;
-                let words = "it is a link that leads nowhere";
+                let words = "it is a dangling symbolic link";
                 let error = if is_link {
                     io::Error::new(error.kind(), words)
                 } else {
@@ -317,7 +319,7 @@ impl<F: Fs> DataDir<F> {
         };
         if let Err(e) = undo() {
             log::error!(
-                "topic={}: its creation failed and could not be taken back: {e}",
+                "topic={}: its creation failed and could not be rolled back: {e}",
                 topic.name
             );
         }
@@ -404,7 +406,7 @@ impl fmt::Display for CreateError {
         match self {
             Self::Stranger(dir) => write!(
                 f,
-                "{} holds records of no topic that is known; move it away, or choose another name",
+                "{} holds records of an unknown topic; move it away, or choose another name",
                 dir.display()
             ),
             Self::Twin(twin) => write!(

@@ -125,7 +125,7 @@ impl<F: Fs> Log<F> {
                 self.marks.drop_unwritten();
                 self.producers.revert();
                 if let Err(error) = self.active.revert() {
-                    self.turn_read_only("cut back a failed write", &error);
+                    self.turn_read_only("truncate a failed write", &error);
                 }
                 Err(error)
             }
@@ -279,7 +279,7 @@ impl<F: Fs> Log<F> {
     pub(super) fn fail_sync(&mut self, operation: &str, error: &std::io::Error) {
         self.health.note_failed_sync(error);
         log::error!(
-            "{} takes no appends: {operation} failed: {error}",
+            "{} refuses appends: {operation} failed: {error}",
             self.label()
         );
     }

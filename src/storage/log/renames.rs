@@ -221,7 +221,7 @@ impl<F: Fs> Renames<F> {
             }
             Announcement::Durable => {}
             Announcement::Doubtful => {
-                let words = io::Error::other("an announcement could not be taken back");
+                let words = io::Error::other("a segment replacement could not be rolled back");
                 return Err(Error::io("replacement", dir)(words));
             }
         }

@@ -194,7 +194,7 @@ impl<F: Fs> Log<F> {
         self.open_batch = None;
         self.buffer.clear();
         if let Err(error) = self.reopen_savepoint(savepoint, now_ms) {
-            self.turn_read_only("going back behind a failed batch", &error);
+            self.turn_read_only("rolling back a failed batch", &error);
         }
         self.marks.cut_back(Mark {
             offset: savepoint.next_offset,

@@ -77,7 +77,7 @@ impl<F: Fs> Log<F> {
             self.copy_aside(cut.position, syncs)
         };
         let path = segment_file(&self.dir, self.active.base, "log");
-        copied.map_err(Error::io("put aside the torn end", &path))
+        copied.map_err(Error::io("quarantine the torn write", &path))
     }
 
     fn copy_aside(&self, position: u64, syncs: bool) -> io::Result<()> {
@@ -120,7 +120,7 @@ impl<F: Fs> Log<F> {
         let cut_off = log.set_len(cut.position);
         let cut_off = cut_off.and_then(|()| if syncs { log.sync_data() } else { Ok(()) });
         if let Err(error) = &cut_off {
-            self.turn_read_only("cut off a torn end", error);
+            self.turn_read_only("truncate a torn write", error);
         }
         let path = segment_file(&self.dir, self.active.base, "log");
         cut_off.map_err(Error::io("cut", &path))

@@ -43,7 +43,7 @@ impl<F: Fs> Log<F> {
         };
         match done {
             Err(error) if error.is_disk_full() => {
-                log::warn!("{}: {error}; appends wait for room", self.label());
+                log::warn!("{}: {error}; appends wait for free space", self.label());
             }
             other => other?,
         }

@@ -285,7 +285,7 @@ impl<F: Fs> Opening<'_, F> {
             Err(error) if is_read_only(&error) => return Err(error),
             Err(error) => {
                 log::error!(
-                    "{} takes no appends: fdatasync of {} failed: {error}",
+                    "{} refuses appends: fdatasync of {} failed: {error}",
                     self.label(),
                     path.display()
                 );
@@ -364,7 +364,7 @@ impl<F: Fs> Opening<'_, F> {
             Ok(is_changed) => self.note_rebuilt(base, is_changed),
             Err(error) => {
                 log::warn!(
-                    "{}: indexes of {base:020}.log: {error}; they are rebuilt when they are asked for",
+                    "{}: indexes of {base:020}.log: {error}; they are rebuilt on demand",
                     self.label()
                 );
                 for suffix in ["index", "timeindex"] {

@@ -236,7 +236,7 @@ fn rewrite<T: File>(file: &T, from: u64, left: &mut u64) -> io::Result<()> {
     let len = file.len()?.saturating_sub(from);
     *left = left
         .checked_sub(len)
-        .ok_or_else(|| io::Error::other("too much of it is not on the disk"))?;
+        .ok_or_else(|| io::Error::other("too much of it is unsynced"))?;
     let mut chunk = vec![0; REWRITE_CHUNK_BYTES];
     let mut position = from;
     loop {

@@ -27,7 +27,7 @@ impl<F: Fs> Opening<'_, F> {
             return point;
         }
         log::error!(
-            "{}: recovery-point says {point}, which is no offset of this log: all of it is checked",
+            "{}: recovery-point says {point}, which is outside this log: all of it is checked",
             self.label()
         );
         checkpoints.forget_recovery_point(self.topic, self.partition);
@@ -42,7 +42,7 @@ impl<F: Fs> Opening<'_, F> {
             return log_start;
         }
         log::error!(
-            "{}: log-start-offset says {log_start}, but the log ends at {log_end}: the line is dropped, and nothing deleted. Records that TRIM took away may be seen again",
+            "{}: log-start-offset says {log_start}, but the log ends at {log_end}: the line is dropped, and nothing deleted. Records deleted by TRIM may reappear",
             self.label()
         );
         if let Err(error) = checkpoints.forget_log_start(self.topic, self.partition) {
@@ -85,7 +85,7 @@ impl<F: Fs> Opening<'_, F> {
             );
         }
         if is_news && let Err(error) = cleaned.write_short(&self.context.checkpoints, &self.dir) {
-            log::warn!("the next start does not know of lost offsets: {error}");
+            log::warn!("the lost offsets could not be recorded: {error}");
         }
     }
 

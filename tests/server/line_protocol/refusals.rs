@@ -26,7 +26,7 @@ fn errors_name_the_value() {
         ),
         (
             "PING now",
-            "ERR BAD_ARGUMENT 'now' is one field too many; usage: PING\n",
+            "ERR BAD_ARGUMENT 'now' is an unexpected argument; usage: PING\n",
         ),
     ];
     for (line, expected) in cases {

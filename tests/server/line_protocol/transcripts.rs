@@ -133,7 +133,7 @@ fn explain_reads_as_specified() {
     );
     let reply = session("EXPLAIN orders/0 8512392\n");
     assert!(
-        reply.contains("crc ok, the next there is: 8512392 was removed\n"),
+        reply.contains("crc ok, the next available: 8512392 was removed\n"),
         "{reply}"
     );
 }

@@ -406,7 +406,7 @@ impl Committed {
         let partitions = offsets.and_then(|offsets| offsets.topics.get(place.topic));
         if partitions.is_none() && self.pairs >= PAIRS_MAX {
             return Err(refusal(format!(
-                "group {} in topic {} would be one too many: the broker remembers {PAIRS_MAX} pairs of a group and a topic",
+                "group {} in topic {} would exceed the limit of {PAIRS_MAX} group-topic pairs",
                 quoted(place.group),
                 place.topic
             )));
@@ -414,7 +414,7 @@ impl Committed {
         let is_new = partitions.is_none_or(|entries| !entries.contains_key(&place.partition));
         if is_new && self.entries >= COMMITS_MAX {
             return Err(refusal(format!(
-                "there are {COMMITS_MAX} committed offsets already, and no more are kept"
+                "there are {COMMITS_MAX} committed offsets already, which is the limit"
             )));
         }
         Ok(())

@@ -45,7 +45,7 @@ impl Committed {
                 }
                 if let Err(error) = self.commit(place, Commit::at(0)) {
                     log::warn!(
-                        "topic={topic} has new partitions, and not every group has a place in them: {error}"
+                        "topic={topic} has new partitions, and not every group has a committed offset for them: {error}"
                     );
                     return;
                 }

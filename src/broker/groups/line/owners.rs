@@ -101,7 +101,7 @@ impl Groups {
         first: i64,
     ) {
         if let Err(error) = self.commit(subscription, partition, first) {
-            log::warn!("where a group begins is not committed: {error}");
+            log::warn!("a group's initial offset was not committed: {error}");
         }
     }
 

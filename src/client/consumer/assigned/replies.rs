@@ -100,7 +100,7 @@ impl Assigned {
             }
             (None, wrong) => {
                 return Err(Error::Protocol(format!(
-                    "the record at offset {first} of {}/{} came damaged: {}",
+                    "the record at offset {first} of {}/{} arrived damaged: {}",
                     slot.topic,
                     slot.partition,
                     wrong.unwrap_or_default()

@@ -257,7 +257,7 @@ fn write_build(out: &mut Vec<u8>) {
     metric(
         name,
         Kind::Gauge,
-        "Always 1; the label tells the version.",
+        "Always 1; the label holds the version.",
         out,
     );
     number(
@@ -285,13 +285,13 @@ fn write_stats(stats: &HashMap<&str, u64>, out: &mut Vec<u8>) {
 }
 
 fn write_times(times: Times<'_>, out: &mut Vec<u8>) {
-    let help = "Time of each sync for which requests waited.";
+    let help = "Duration of each sync for which requests waited.";
     metric(FSYNCS, Kind::Histogram, help, out);
     histogram(FSYNCS, &[], times.fsyncs, out);
-    let help = "Time of each turn of the event loop: every client waits for it.";
+    let help = "Duration of each event loop iteration: every client waits for it.";
     metric(TURNS, Kind::Histogram, help, out);
     histogram(TURNS, &[], times.turns, out);
-    let help = "Time that the broker took for each request, without the time that a read waited for records.";
+    let help = "Request processing time, excluding the time that a read waited for records.";
     metric(REQUESTS, Kind::Histogram, help, out);
     for (asked, times) in Asked::ALL.into_iter().zip(times.requests) {
         let (protocol, request) = asked.names();

@@ -100,12 +100,12 @@ pub(super) const STATS: &[Metric<&str>] = &[
     counter(
         "corrupt_records_total",
         "mini_broker_corrupt_records_total",
-        "Damaged places met at start-up and by readers.",
+        "Corrupt ranges found at start-up and by readers.",
     ),
     gauge(
         "read_only_partitions",
         "mini_broker_read_only_partitions",
-        "Partitions that refuse records since a disk error.",
+        "Partitions that refuse records after a disk error.",
     ),
     gauge(
         "ready",
@@ -145,12 +145,12 @@ pub(super) const STATS: &[Metric<&str>] = &[
     counter(
         "cleaner_runs_total",
         "mini_broker_compaction_rounds_total",
-        "Rounds of compaction begun.",
+        "Compaction rounds started.",
     ),
     counter(
         "cleaner_slices_total",
         "mini_broker_compaction_slices_total",
-        "Steps of these rounds, each in a turn of the event loop.",
+        "Compaction steps, one per event loop iteration.",
     ),
     counter(
         "cleaner_records_before_total",
@@ -160,7 +160,7 @@ pub(super) const STATS: &[Metric<&str>] = &[
     counter(
         "cleaner_records_after_total",
         "mini_broker_compaction_output_records_total",
-        "Records that these rounds kept.",
+        "Records retained by finished compaction rounds.",
     ),
     counter(
         "cleaner_bytes_before_total",
@@ -170,7 +170,7 @@ pub(super) const STATS: &[Metric<&str>] = &[
     counter(
         "cleaner_bytes_after_total",
         "mini_broker_compaction_output_bytes_total",
-        "Bytes of the segments that these rounds wrote.",
+        "Segment bytes written by finished compaction rounds.",
     ),
     gauge(
         "uncleanable_partitions",
@@ -237,7 +237,7 @@ pub(super) const PARTITIONS: &[Metric<OfPartition>] = &[
     gauge(
         |partition| partition.info.earliest.into(),
         "mini_broker_partition_earliest_offset",
-        "First offset that readers can ask for.",
+        "Log start offset.",
     ),
     gauge(
         |partition| partition.info.latest.into(),
@@ -257,12 +257,12 @@ pub(super) const PARTITIONS: &[Metric<OfPartition>] = &[
     gauge(
         |partition| i128::from(partition.info.health == PartitionHealth::ReadOnly),
         "mini_broker_partition_read_only",
-        "1 if the partition refuses records since a disk error.",
+        "1 if the partition refuses records after a disk error.",
     ),
     gauge(
         |partition| i128::from(partition.info.health == PartitionHealth::Damaged),
         "mini_broker_partition_damaged",
-        "1 if damage was met in the partition.",
+        "1 if corruption was found in the partition.",
     ),
 ];
 

@@ -43,7 +43,7 @@ pub(super) fn write(started_ms: i64, out: &mut Vec<u8>) {
     }
     if let Some(time) = processor_time(&text("stat").unwrap_or_default()) {
         let name = "process_cpu_seconds_total";
-        let help = "Processor time that the broker used, in user and system mode.";
+        let help = "CPU time of the broker, in user and system mode.";
         metric(name, Kind::Counter, help, out);
         seconds(name, &[], time, out);
     }

@@ -33,7 +33,7 @@ export async function get(parts, parameters = {}, signal = undefined) {
   } catch (error) {
     if (signal?.aborted) throw error;
     link.connected(false);
-    throw new Offline('The broker does not answer.');
+    throw new Offline('The broker is not responding.');
   }
   link.connected(true);
   if (!response.ok) throw new Refusal(response.status, body.error);

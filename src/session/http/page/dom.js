@@ -37,7 +37,7 @@ export function resized(element, signal, draw) {
 
 /** Text of a user with its unseen characters in sight, as nodes. */
 const visible = (text, lines) => pieces(text, lines).map((piece) => (typeof piece === 'string' ? piece
-  : h('i.unseen', { title: 'a character that cannot be seen' }, piece.code)));
+  : h('i.unseen', { title: 'an invisible character' }, piece.code)));
 
 const said = new WeakMap();
 

@@ -127,7 +127,7 @@ export function drawing(signal, pick) {
       s('path.ticks', { d: index.rows.map(([, position]) => `M${(position * scale).toFixed(1)} ${SEGMENT}v${HIGH / 2}`).join('') }), ...damaged]);
     const drawn = index.rows.length < index.entries ? `, ${count(index.rows.length)} drawn` : '';
     const name = width > 560 ? `${String(segment.base_offset).padStart(20, '0')}.log   ` : '';
-    words.replaceChildren(text(0, SEGMENT - 8, `${name}${many(index.entries, 'index row')}${drawn}`, 'strong'),
+    words.replaceChildren(text(0, SEGMENT - 8, `${name}${many(index.entries, 'index entry', 'index entries')}${drawn}`, 'strong'),
       text(width, SEGMENT - 8, `${size(segment.bytes)}${segment.active ? ', growing' : ''}`));
   }
 
@@ -246,4 +246,4 @@ export function drawing(signal, pick) {
 }
 
 /** What a scan skipped: whole batches where the segment holds batches, else records. */
-export const passedOver = ({ passed_over: n }, record) => `${record?.in_batch ? many(n, 'batch', 'batches') : many(n, 'record')} passed over`;
+export const passedOver = ({ passed_over: n }, record) => `${record?.in_batch ? many(n, 'batch', 'batches') : many(n, 'record')} skipped`;

@@ -46,7 +46,7 @@ export function group({ main, parts: [, name], signal }) {
     Member: ({ member }) => member,
     Client: ({ client }) => client ?? '',
     Host: ({ host }) => host,
-    'Has partitions': ({ partitions }) => held(partitions) || 'none',
+    'Assigned partitions': ({ partitions }) => held(partitions) || 'none',
   });
   const places = table(signal, 'Partitions of the group', 'lag', {
     Partition: ({ topic, partition }) => `${topic} / ${partition}`,

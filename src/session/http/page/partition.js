@@ -14,7 +14,7 @@ function steps({ asked, time: by, segment, segments, index, scan, record, took_n
   const step = (name, ...words) => h('li', {}, h('b', {}, name), ...words);
   const batch = record?.in_batch ? `, record ${count(record.in_batch[0])} of ${count(record.in_batch[1])} in its batch` : '';
   return h('ol.steps', { 'aria-label': 'Steps of the lookup' },
-    isExample && h('li', {}, h('b', {}, 'Example'), `The way to offset ${count(asked)}. Type another one or a time, or click in the drawing.`),
+    isExample && h('li', {}, h('b', {}, 'Example'), `Lookup of offset ${count(asked)}. Type another one or a time, or click in the drawing.`),
     by && step('Time', `The first record at or after ${time(by.timestamp)} is offset ${count(asked)}`, by.entry != null && `, by entry ${count(by.entry)} of ${count(by.entries)} in the time index`, '.'),
     step('Segment', segment > asked ? `The records from ${count(asked)} on are gone. The next one is in segment ${count(segment)}.`
       : `${count(segment)} is the highest base offset not above ${count(asked)}, of ${many(segments, 'segment')}.`),
@@ -23,7 +23,7 @@ function steps({ asked, time: by, segment, segments, index, scan, record, took_n
     step('Scan', `${many(scan.bytes, 'byte')} from position ${count(scan.from)}, ${passedOver(scan, record)}.`),
     record && step('Record', `Offset ${count(record.offset)}, ${many(record.bytes, 'byte')} at position ${count(record.position)}${batch}: `,
       h(record.state === 'ok' ? 'span.good' : 'span.bad', {}, STATES[record.state] ?? record.state), '.'),
-    h('li.took', {}, `${count(Number((took / 1000).toPrecision(3)))} µs in all.`));
+    h('li.took', {}, `${count(Number((took / 1000).toPrecision(3)))} µs in total.`));
 }
 
 export function partition({ main, parts: [, topic, number], query, signal }) {
@@ -96,7 +96,7 @@ export function partition({ main, parts: [, topic, number], query, signal }) {
       answer.replaceChildren(steps(found, isExample), record);
       if (!found.record) return;
       const { records } = await insist(['topics', topic, 'records'], { partition: number, from: found.record.offset, max: 1 }, mine);
-      record.replaceWith(records.length ? card(topic, records[0]) : h('p.notice', {}, 'Readers pass over this record. mini-broker verify lists all damage.'));
+      record.replaceWith(records.length ? card(topic, records[0]) : h('p.notice', {}, 'Consumers skip this record. mini-broker verify lists all damage.'));
     } catch (error) {
       if (!mine.aborted && !(error instanceof Refusal)) throw error;
       if (!mine.aborted) wrong.say(error.message);

@@ -56,7 +56,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   const follow = h('button', { type: 'button', onclick: () => ask({ follow: 1 }) }, 'Follow');
   const stop = h('button', { type: 'button', hidden: true, onclick: () => run.abort() }, 'Stop');
   const more = h('button.copy', { type: 'button', hidden: true, onclick: () => go(state.query, state.cursor) }, 'Continue');
-  const done = h('progress', { max: 1, value: 0, 'aria-label': 'Part of the records looked at' });
+  const done = h('progress', { max: 1, value: 0, 'aria-label': 'Scan progress' });
   const words = h('p.quiet', { role: 'status' });
   const detail = h('aside', { 'aria-label': 'Record' }, h('p.quiet', {}, 'Choose a record to see all of it. The arrow keys move through the list.'));
   const open = (record) => {
@@ -139,7 +139,7 @@ export function records({ main, parts: [, topic], query, signal }) {
     done.value = covered.records + left ? covered.records / (covered.records + left) : 1;
     put(words, [
       asked.follow && isRunning && 'Following: ', asked.search && `${count(found)} found in `, `${many(covered.records, 'record')} (${size(covered.bytes)})`,
-      left > 0 && `, about ${count(left)} left`, skipped > 0 && `, ${count(skipped)} came too fast to show`, isEnd && !asked.follow && ', to the end',
+      left > 0 && `, about ${count(left)} left`, skipped > 0 && `, ${count(skipped)} arrived too fast to show`, isEnd && !asked.follow && ', to the end',
     ].filter(Boolean).join(''));
   }
 

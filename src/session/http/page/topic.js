@@ -103,7 +103,7 @@ function commands(name, settings, partitions) {
   return [
     change('Change a setting', [{ label: 'Setting', choices: settings }, { label: 'New value', value: 'default' }],
       (setting, value) => miniBroker(['topics', 'alter', '--config', `${setting}=${value}`], [name])),
-    change('Add partitions', [{ label: 'Partitions in all', value: partitions + 1, size: 4 }],
+    change('Add partitions', [{ label: 'Total partitions', value: partitions + 1, size: 4 }],
       (total) => miniBroker(['topics', 'alter', '--partitions', total], [name])),
     change('Delete the topic', [], () => miniBroker(['topics', 'delete'], [name])),
   ];

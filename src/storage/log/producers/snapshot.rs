@@ -54,7 +54,7 @@ impl Producers {
         if crc != format!("{:08x}", crc32fast::hash(covered.as_bytes())) {
             return Err("its checksum is wrong");
         }
-        parse_body(body).ok_or("it has a line of another form")
+        parse_body(body).ok_or("it has a malformed line")
     }
 }
 

@@ -169,7 +169,7 @@ fn a_damaged_text_is_not_believed() {
         "offset 3\n1 0 0 1,1,1\n",
         "offset 3\n1 0 0 0,0,0,0 1,1,1,0 2,2,2,0 3,3,3,0 4,4,4,0 5,5,5,0\n",
     ] {
-        assert_eq!(words(body), Err("it has a line of another form"), "{body}");
+        assert_eq!(words(body), Err("it has a malformed line"), "{body}");
     }
 }
 
