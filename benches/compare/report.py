@@ -126,7 +126,7 @@ def memory_table(results, peers):
                 row.append(spread(results.cell(peer.name, NONE, cell, lambda r, f=figure: r[f] * mib)))
         rows.append(row)
     filled = f"after {results.notes['arguments']['fill_bytes'] / 1e9:g} GB"
-    heads = ["start to first answer, ms", "RSS at rest, MiB", "of it anonymous", f"RSS {filled}, MiB", "of it anonymous"]
+    heads = ["start to first response, ms", "RSS at rest, MiB", "of it anonymous", f"RSS {filled}, MiB", "of it anonymous"]
     return table(["", *heads], rows)
 
 
@@ -199,10 +199,10 @@ def summary(results, peers):
             figures = [median(results.cell(peer.name, durability, "latency", lambda r, k=key: r[k] / 1e3)) for peer in peers]
             rows.append((f"{title}, {name}", "ms", True, figures))
     filled = f"Memory after {results.notes['arguments']['fill_bytes'] / 1e9:g} GB"
-    for title, cell in (("Memory at rest", "start"), (filled, "fill")):
+    for title, cell in (("Idle memory", "start"), (filled, "fill")):
         rows.append((title, "MiB", True, [median(results.cell(peer.name, NONE, cell, lambda r: r["rss"] / (1 << 20))) for peer in peers]))
     starts = [median(results.cell(peer.name, NONE, "start", lambda r: r["seconds"] * 1e3)) for peer in peers]
-    rows.append(("Start to first answer", "ms", True, starts))
+    rows.append(("Start to first response", "ms", True, starts))
     return rows
 
 
