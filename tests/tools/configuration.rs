@@ -126,6 +126,8 @@ fn no_retention_or_security_setting_is_dropped() {
             2,
             "did you mean 'log.retention.hours'?",
         ),
+        ("plaintxt=none", 2, "did you mean 'plaintext'?"),
+        ("max.connections.per.ip.overrides=a:0", 2, "--host"),
         ("log.retention.days=90", 2, "log.retention.ms"),
         ("log.cleaner.enable=false", 2, "not supported"),
         ("delete.topic.enable=false", 2, "mini-broker acls"),
@@ -226,4 +228,40 @@ fn a_json_log_holds_only_objects_and_the_error_that_ended_the_broker() {
         "Kafka settings without effect here: node.id"
     );
     assert_eq!(lines.last().unwrap()["level"], "ERROR");
+}
+
+#[test]
+fn log_dirs_names_one_directory() {
+    for file in ["log.dirs=", "log.dirs=a,b"] {
+        check((file.as_bytes(), "", ""), 2, &["exactly one directory"]);
+    }
+}
+
+#[test]
+fn a_volume_that_was_secured_before_its_first_start_takes_all_settings() {
+    let temp = tempfile::tempdir().unwrap();
+    let directory = temp.path();
+    let secure = Command::new(BINARY)
+        .current_dir(directory)
+        .args(["secure", "--data-dir", "d"])
+        .output();
+    assert!(secure.unwrap().status.success());
+    let variables = "DATA_DIR=d CLUSTER_ID=c KAFKA_LOG_RETENTION_HOURS=1 KAFKA_LISTENERS=SASL_PLAINTEXT://127.0.0.1:0";
+    let sources = (&b"plaintext=none"[..], variables, "--container");
+    let expected = ["\nretention.ms\t3600000\t", "plaintext\tnone\t"];
+    check_in(directory, sources, 0, &expected);
+
+    // This start prepares the directory, then fails to listen.
+    command(
+        directory,
+        b"",
+        variables,
+        "--container --listen unix:no/socket",
+    )
+    .output()
+    .unwrap();
+    fs::create_dir(directory.join("d/topics/t")).unwrap();
+    check_in(directory, sources, 0, &expected);
+    let properties = fs::read_to_string(directory.join("d/broker.properties")).unwrap();
+    assert!(properties.contains("security=on"), "{properties}");
 }

@@ -8,7 +8,7 @@ use crate::api::quoted;
 use crate::broker::configs::{InForce, Overrides};
 use crate::cli::Failure;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::{KAFKA_VARIABLES, PROPERTIES, create_with_parents};
+use crate::storage::data_dir::{KAFKA_VARIABLES, PROPERTIES, TOPICS, create_with_parents};
 
 use super::plan::{Origin, Plan, Rank};
 use super::properties::variable;
@@ -44,6 +44,12 @@ fn has_data(directory: &Path) -> bool {
     directory.join(PROPERTIES).exists()
 }
 
+/// False also for a directory that `secure` or `users` created before the first start.
+fn may_have_records(directory: &Path) -> bool {
+    has_data(directory)
+        && !fs::read_dir(directory.join(TOPICS)).is_ok_and(|mut topics| topics.next().is_none())
+}
+
 /// An upgrade must not hide or delete records by a variable that had no effect before.
 pub(super) fn protect_existing_data(plan: &mut Plan) {
     if plan.rank("data-dir") == Some(Rank::KafkaVariable)
@@ -55,7 +61,7 @@ pub(super) fn protect_existing_data(plan: &mut Plan) {
         plan.warnings.push(format!("{origin} is ignored because {VOLUME} holds data; to apply it, move the files and set DATA_DIR"));
     }
     let directory = plan.data_dir();
-    if !has_data(&directory) || directory.join(KAFKA_VARIABLES).exists() {
+    if !may_have_records(&directory) || directory.join(KAFKA_VARIABLES).exists() {
         return;
     }
     let defaults = InForce {
@@ -87,7 +93,7 @@ fn keeps_less(value: &str, default: &str) -> bool {
 
 /// Gives a new directory its cluster id, and marks it as one to which all variables apply.
 pub(super) fn prepare(directory: &Path) -> Result<(), Failure> {
-    if has_data(directory) {
+    if may_have_records(directory) {
         return Ok(());
     }
     let create = |name: &str, text: &str| -> io::Result<()> {
@@ -107,6 +113,7 @@ pub(super) fn prepare(directory: &Path) -> Result<(), Failure> {
     let Some(id) = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"]
         .into_iter()
         .find_map(variable)
+        .filter(|_| !has_data(directory))
     else {
         return Ok(());
     };

@@ -21,6 +21,8 @@ const PROTECTIONS: &[(&[&str], &str)] = &[
     (&["*sasl*", "*jaas*", "*users", "*password*", "*principal*", "delegation.*"],
         "logins use PLAIN or SCRAM, with the users of `mini-broker users`"),
     (&["*auth*", "*.acl.*", "*security*", "*.policy.class.name", "delete.topic.enable"], "use `mini-broker acls`"),
+    (&["plaintext"], "use --plaintext"),
+    (&["max.connections.per.ip.overrides"], "--max-connections-per-ip applies to all addresses, and `mini-broker acls deny --host` to one"),
     (&["*retention*", "*cleanup.policy", "log.cleaner.enable", "remote.log.storage.system.enable"],
         "log.retention.ms, log.retention.bytes and log.cleanup.policy decide what is kept"),
 ];
@@ -30,6 +32,7 @@ const ALWAYS: &[(&str, &str)] = &[
     ("allow.everyone.if.no.acl.found", "false"),
     ("delete.topic.enable", "true"),
     ("log.cleaner.enable", "true"),
+    ("max.connections.per.ip.overrides", ""),
     ("remote.log.storage.system.enable", "false"),
     ("ssl.client.auth", "none"),
     ("ssl.keystore.type", "PEM"),
@@ -41,7 +44,7 @@ const NO_EFFECT: &[&str] = &[
     "*replica*", "*leader*", "*threads*", "*purgatory*", "*quota*", "*metric*", "*.topic.*", "*.checkpoint.interval.ms", "add.partitions.*", "broker.*",
     "cluster.id", "config.providers*", "confluent.*", "connections.max.idle.ms", "controlled.*", "cordoned.*", "early.start.listeners",
     "fetch.max.bytes", "follower.*", "group.*", "initial.broker.*", "log.cleaner.io.*", "log.dir.failure.timeout.ms", "log.flush.scheduler.interval.ms",
-    "log.message.downconversion.enable", "log.message.format.version", "max.connection.creation.rate", "max.connections.per.ip.overrides",
+    "log.message.downconversion.enable", "log.message.format.version", "max.connection.creation.rate",
     "max.incremental.*", "max.request.*", "node.id", "offset.metadata.max.bytes", "offsets.commit.*", "offsets.load.*", "process.roles", "producer.id.*",
     "queued.*", "remote.*", "request.timeout.ms", "reserved.*", "server.*", "share.*", "socket.*", "telemetry.*", "tools.*", "transaction.*", "unstable.*",
 ];
@@ -137,6 +140,9 @@ fn apply(
         .get("ssl.keystore.type")
         .is_some_and(|(kind, _)| kind == "PEM");
     match name {
+        "log.dirs" | "log.dir" if items(value).count() != 1 => {
+            return Err("give exactly one directory".to_owned());
+        }
         "log.dirs" | "log.dir" => plan.set("data-dir", items(value), origin),
         "ssl.keystore.location" if is_pem => {
             plan.set("tls-cert", [value], origin);

@@ -154,7 +154,12 @@ fn require_protection(
         ));
     }
     if plan.needs_users.is_some() && plan.needs_tls.is_none() {
-        plan.set("plaintext", ["any"], origin);
+        // Only a default: an explicit value from any source wins.
+        plan.set(
+            "plaintext",
+            ["any"],
+            &Origin::new(Rank::Image, &origin.label),
+        );
     }
     Ok(())
 }
