@@ -152,14 +152,18 @@ impl Rule {
         let mut store = self.location.open()?;
         store.apply(&changes)?;
         if self.is_named_user()
-            && store
-                .policy()
-                .is_ok_and(|policy| !policy.users().contains_key(&*self.user))
+            && let Ok(policy) = store.policy()
         {
-            say(&format!(
-                "mini-broker: there is no user {} yet; the ACL applies once it is added",
-                quoted(self.user.as_bytes())
-            ));
+            let name = quoted(self.user.as_bytes());
+            match policy.users().get(&*self.user) {
+                None => say(&format!(
+                    "mini-broker: there is no user {name} yet; the ACL applies once it is added"
+                )),
+                Some(user) if user.is_admin => say(&format!(
+                    "mini-broker: {name} is an admin, so the ACL has no effect"
+                )),
+                Some(_) => {}
+            }
         }
         Ok(())
     }

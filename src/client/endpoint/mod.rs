@@ -111,6 +111,10 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        // Otherwise the password would reach the DNS resolver and error messages as part of the host.
+        if text.contains('@') && !text.starts_with("file:") && !text.starts_with("unix:") {
+            return Err("an address takes no user or password; use file:client.conf, or in commands MINI_BROKER_USER and MINI_BROKER_PASSWORD".to_owned());
+        }
         if let Some(address) = text.strip_prefix("tls://") {
             return Ok(Self {
                 is_tls: true,
