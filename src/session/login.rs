@@ -77,11 +77,14 @@ impl Session {
         self.is_paused = false;
     }
 
-    /// Applies a changed policy: ends a read that is no longer allowed, and the connection of a removed user.
+    /// Applies a changed policy: ends a read or transaction that is no longer allowed, and the connection of a removed user.
     pub(crate) fn recheck<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
         let is_removed =
             self.needs_login(gate) && matches!(self.identity.principal, Principal::User { .. });
         let mut caller = gate.caller(&self.identity);
+        if self.in_transaction {
+            caller.recheck_transaction();
+        }
         match &self.protocol {
             _ if !self.is_waiting() => {}
             Protocol::Kafka(Some(client)) if client.is_fetching() => caller.expire_wait(),
@@ -101,11 +104,16 @@ impl Session {
         self.settle(gate);
     }
 
-    /// Closes the connection if a peer that must still log in has sent more of one request than a login needs.
+    /// Closes the connection if a peer that must still log in has sent or announced a larger request than a login needs. The announcement
+    /// counts because memory is reserved for it.
     pub(super) fn limit_before_login<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
         if self.is_starved
             && self.undecided == 0
-            && self.input.pending().len() > LOGIN_BYTES_MAX + size_of::<i32>()
+            && !self.is_closing()
+            && self
+                .declared_request_bytes()
+                .unwrap_or(self.input.pending().len())
+                > LOGIN_BYTES_MAX + size_of::<i32>()
             && let Err(error) = gate.caller(&self.identity).check_admitted()
         {
             if self.is_of_lines() {

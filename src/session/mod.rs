@@ -348,6 +348,7 @@ impl Session {
             }
             State::Open | State::Parked | State::Tailing | State::Answering | State::Closing => {}
         }
+        self.limit_before_login(gate);
         self.settle(gate);
     }
 

@@ -115,6 +115,7 @@ fn users_and_acls_are_managed_while_the_broker_is_stopped() {
     );
     run(dir, "acls remove ann read,describe-configs --topic t*", 0);
     assert_eq!(run(dir, "acls list", 0), "allow\tann\tread\tgroup\tann\t*");
+    assert!(run(dir, "acls deny root read --topic t", 0).contains("no effect"));
     let password = run(dir, "users password ann", 0);
     log_in(&Server::start(dir, &["--require-auth"]), "ann", &password);
 }
@@ -147,4 +148,85 @@ fn a_damaged_or_missing_security_file_prevents_the_start() {
         .output()
         .unwrap();
     assert_eq!(verify.status.code(), Some(1));
+}
+
+/// A broker with the topic `t`, and a connection of `ann`, who may use it in any group.
+fn start_with_ann(dir: &Path) -> (Server, Client) {
+    run(dir, "users add root --admin", 0);
+    let password = run(dir, "users add ann --read t --write t --group *", 0);
+    let server = Server::start(dir, &[]);
+    let mut ann = log_in(&server, "ann", &password);
+    assert_eq!(ann.ask("PUT t x"), "OK 0 0");
+    (server, ann)
+}
+
+#[test]
+fn a_transaction_is_aborted_when_its_id_is_no_longer_allowed() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let (_server, mut ann) = start_with_ann(dir);
+    for (begin, change, outcome) in [
+        ("TXN BEGIN", "allow", "OK"),
+        ("TXN BEGIN id=x", "remove", "ERR TXN_ABORTED"),
+        ("TXN BEGIN", "allow", "OK"),
+    ] {
+        assert_eq!(ann.ask(begin), "OK");
+        assert!(ann.ask("PUT t x").starts_with("OK"));
+        run(
+            dir,
+            &format!("acls {change} ann write --transactional-id x"),
+            0,
+        );
+        let response = ann.ask("TXN COMMIT");
+        assert!(response.starts_with(outcome), "{begin}: {response}");
+    }
+    assert_eq!(ann.ask("TXN BEGIN id=x"), "OK");
+    let password = run(dir, "users add bob", 0);
+    assert_eq!(ann.ask(&format!("AUTH bob {password}")), "OK bob");
+    assert!(ann.ask("TXN COMMIT").contains("bob needs write"));
+}
+
+#[test]
+fn a_commit_in_a_transaction_unescapes_its_group_once() {
+    let temp = tempfile::tempdir().unwrap();
+    let (_server, mut ann) = start_with_ann(&temp.path().join("data"));
+    for line in ["TXN BEGIN", "COMMIT a=3D20b t 1", "TXN COMMIT"] {
+        assert_eq!(ann.ask(line), "OK");
+    }
+    assert_eq!(ann.list("GROUPS").1, ["a=20b\t0\t1"]);
+}
+
+#[test]
+fn groups_counts_no_hidden_topic() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let (_server, mut ann) = start_with_ann(dir);
+    assert_eq!(ann.ask("COMMIT g t 1"), "OK");
+    run(dir, "acls deny ann all --topic t", 0);
+    assert_eq!(ann.list("GROUPS").1, ["g\t0\t0"]);
+}
+
+#[test]
+fn announcing_a_large_request_before_the_login_closes_the_connection() {
+    let temp = tempfile::tempdir().unwrap();
+    let (server, _) = start_with_ann(&temp.path().join("data"));
+    for (bytes, refusals) in [
+        (&b"BATCH t 1 16777216\n"[..], 1),
+        (b"COMMIT g t 0\nPRODUCE t -1 900000\n", 2),
+        (&70_000_u32.to_be_bytes(), 0),
+    ] {
+        let mut client = server.client();
+        client.send(bytes);
+        assert_eq!(client.rest().matches("ERR AUTH_REQUIRED").count(), refusals);
+    }
+}
+
+#[test]
+fn a_password_in_an_address_is_refused_and_not_repeated() {
+    for address in ["tls://ann:hunter2@localhost:1", "ann:hunter2@localhost"] {
+        let error = address
+            .parse::<mini_broker::client::Endpoint>()
+            .unwrap_err();
+        assert!(error.contains("no user or password") && !error.contains("hunter2"));
+    }
 }

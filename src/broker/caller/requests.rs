@@ -130,7 +130,10 @@ impl<F: Fs> Caller<'_, F> {
             (_, Response::Topics(topics)) => {
                 topics.retain(|topic| self.sees(Topic(topic.name.as_bytes())))
             }
-            (_, Response::Groups(groups)) => groups.retain(|info| self.sees(Group(&info.group))),
+            (_, Response::Groups(groups)) => groups.retain_mut(|info| {
+                info.topics = self.topics_of_group(&info.group).count() as u64;
+                self.sees(Group(&info.group))
+            }),
             (Request::Describe(topic), Response::Described { configs, .. })
                 if !self.may(DescribeConfigs, Topic(topic)) =>
             {

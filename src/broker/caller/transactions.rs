@@ -179,6 +179,15 @@ impl<F: Fs> Caller<'_, F> {
             .fail_text(connection, why, now);
     }
 
+    /// Aborts the connection's transaction if the caller may no longer use its id.
+    pub(crate) fn recheck_transaction(&mut self) {
+        if let Some(id) = self.general().transactions.chosen_id(self.connection())
+            && let Err(error) = self.check(Write, TransactionalId(id.as_bytes()))
+        {
+            self.fail_transaction(&error.message);
+        }
+    }
+
     pub(crate) fn end_transaction(&mut self, outcome: TxnOutcome) -> Result<Rc<str>, RequestError> {
         let (connection, now) = (self.connection(), self.now());
         self.own_state()

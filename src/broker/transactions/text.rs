@@ -50,6 +50,12 @@ impl Transactions {
         })
     }
 
+    /// The id of a connection's open transaction, unless the broker generated it.
+    pub(in crate::broker) fn chosen_id(&self, connection: ConnectionId) -> Option<Rc<str>> {
+        let (id, producer) = self.of_connection(connection).ok()?;
+        (id != generated_id(producer)).then_some(id)
+    }
+
     /// Aborts a connection's transaction. Its writes are refused until it ends the transaction itself.
     pub(in crate::broker) fn fail_text(&mut self, connection: ConnectionId, why: &str, now: Now) {
         let entry = self

@@ -14,7 +14,6 @@ use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::FetchResponse;
 use crate::protocol::wire::{APIS, Api, Header, Refusal, Request, decode, encode};
 use crate::session::kafka::{self, Client, Frame, Served};
-use crate::session::login::LOGIN_BYTES_MAX;
 
 use crate::session::protocol::Protocol;
 use crate::session::{Append, Session, State, Turn, Undecided};
@@ -33,10 +32,6 @@ impl Session {
             let frame = match kafka::frame(bytes.get(done..).unwrap_or_default(), turn.kafka) {
                 Frame::Whole(frame) => frame,
                 Frame::Part => {
-                    self.limit_frame_before_login(
-                        bytes.get(done..).unwrap_or_default(),
-                        &mut turn.gate,
-                    );
                     self.is_starved = true;
                     break;
                 }
@@ -197,16 +192,6 @@ impl Session {
         gate.count_answers(Asked::KafkaOther, 1);
         self.served(&served);
         true
-    }
-
-    /// Closes the connection as soon as the size of an incomplete frame shows that it is too large for a login.
-    fn limit_frame_before_login<F: Fs>(&mut self, input: &[u8], gate: &mut Gate<'_, F>) {
-        let size = input
-            .first_chunk()
-            .map_or(0, |size| u32::from_be_bytes(*size));
-        if size as usize > LOGIN_BYTES_MAX && self.needs_login(gate) {
-            self.finish();
-        }
     }
 
     /// Gives a client above its quota an empty response, which also ends its fetch session. Returns whether it did.

@@ -38,6 +38,7 @@ impl Session {
             return Ok(());
         };
         self.identity.principal = result.inspect_err(|_| self.finish())?;
+        turn.gate.caller(&self.identity).recheck_transaction();
         self.write_line(&format!("OK {}", self.identity.principal.name()));
         Ok(())
     }
