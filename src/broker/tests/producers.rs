@@ -169,3 +169,24 @@ fn an_invalid_batch_does_not_change_the_record_version() {
     let file = crate::fs::read_file(&rig.mem, Path::new("/data/topics/a"), 1000).unwrap();
     assert!(!String::from_utf8(file).unwrap().contains("record.version"));
 }
+
+#[test]
+fn appends_before_a_failed_deletion_in_the_same_turn_are_acknowledged() {
+    let mut rig = rig();
+    let sent = send(&mut rig, 0, 0).unwrap();
+    // The topic file can be neither marked nor restored.
+    rig.fs.arm(Fault {
+        at: 0,
+        from_then_on: true,
+        kind: FaultKind::Io,
+        reads: false,
+    });
+    assert_eq!(rig.error(&Request::Delete(b"a")).code, ErrorCode::Storage);
+    assert!(send(&mut rig, 0, 2).is_err());
+    rig.fs.disarm();
+    rig.flush();
+    assert!(is_good(rig.broker.verdict(&sent.run), 1));
+    rig.broker.end_turn();
+    assert_eq!(rig.values("a"), ["value"; 2]);
+    assert_eq!(rig.killed().values("a"), ["value"; 2]);
+}

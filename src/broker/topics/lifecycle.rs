@@ -21,7 +21,6 @@ use crate::storage::{Error, Log, LogConfig, StartFrom};
 
 use super::making::Making;
 use crate::broker::configs::Overrides;
-use crate::broker::partition::Failure;
 use crate::broker::partitioner::partition_of_all;
 use crate::broker::registry::{TopicId, check_own_name, is_internal};
 use crate::broker::upkeep::deletions::Removal;
@@ -396,6 +395,8 @@ impl<F: Fs> Broker<F> {
 
     /// A deletion failed before its end was known, so the topic stays: whatever its file says now, it must not say that it is deleted,
     /// or the next start would remove what is acknowledged from here on.
+    ///
+    /// Earlier appends of this turn are flushed and acknowledged as usual: they precede the deletion, whether or not it takes effect.
     fn take_back_deletion(&mut self, id: TopicId, file: &TopicFile) {
         let result = self.data_dir.write_topic(file);
         if let Err(error) = &result {
@@ -406,23 +407,8 @@ impl<F: Fs> Broker<F> {
         }
         // The next append looks at the topic again.
         self.last = None;
-        let Some(topic) = self.topics.get_mut(id) else {
-            return;
-        };
-        topic.is_doubtful = result.is_err();
-        let Err(error) = result else { return };
-        let error = errors::of_system(&error);
-        // Nor may what this turn appended before be acknowledged.
-        for key in topic.partitions.clone() {
-            if let Some(partition) = self.partitions.get_mut(key)
-                && partition.is_dirty
-            {
-                let good_below = partition.turn_start;
-                partition.failure = Some(Box::new(Failure {
-                    good_below,
-                    error: error.clone(),
-                }));
-            }
+        if let Some(topic) = self.topics.get_mut(id) {
+            topic.is_doubtful = result.is_err();
         }
     }
 
