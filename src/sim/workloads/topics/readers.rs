@@ -204,9 +204,15 @@ pub(super) async fn read_all(topic: &Topic) -> Result<Vec<Message>> {
 
 /// Follows all partitions on two connections at once, which lets the broker share its output between them.
 pub(super) async fn tail(client: &mut Connection, topic: &Topic) -> Result {
+    let from = topic.sim.pick(&["earliest", "-1", "-3", "latest"]);
+    tail_from(client, topic, from).await.map(drop)
+}
+
+/// [`tail`] from a given position. Returns how many records the two connections received in total.
+pub(super) async fn tail_from(client: &mut Connection, topic: &Topic, from: &str) -> Result<usize> {
     let sim = &topic.sim;
     let mut second = sim.connect("tail").await;
-    let (from, requested) = (sim.pick(&["earliest", "-1", "-3", "latest"]), sim.step());
+    let (mut received, requested) = (0, sim.step());
     let clients = [client, &mut second];
     for client in &clients {
         client.send_line(&format!("TAIL {}/* {from}", topic.name));
@@ -232,7 +238,8 @@ pub(super) async fn tail(client: &mut Connection, topic: &Topic) -> Result {
                 .history
                 .borrow_mut()
                 .read(partition, position, &record, requested);
+            received += 1;
         }
     }
-    Ok(())
+    Ok(received)
 }

@@ -1,12 +1,15 @@
-//! Short scripts with a disk error at every file operation, for cases that random runs seldom reach.
+//! Short scripts for cases that random runs seldom reach, most with a disk error at every file operation.
 
 use std::rc::Rc;
 
-use super::producers::produce_batches;
+use super::history::Rule;
+use super::producers::{produce_batches, send_unencoded};
+use super::readers::{Protocol, offsets, read, tail_from};
 use super::{Topic, admin, final_check};
 use crate::fs::fault::FaultKind;
 use crate::sim::connection::Result;
 use crate::sim::fail_at_every_operation;
+use crate::sim::machine::Machine;
 use crate::sim::world::Sim;
 
 /// Runs a script on a new topic, and checks the topic after a restart.
@@ -59,17 +62,48 @@ fn a_refused_batch_that_spans_segments_leaves_no_record() {
                 .map(|_| topic.history.borrow_mut().new_message(0, true))
                 .collect();
             let mut client = sim.connect("producer").await;
-            super::producers::send_unencoded(&client, "a", &messages);
+            send_unencoded(&client, "a", &messages);
             let stored = if client.read_ok().await.is_ok() {
                 20
             } else {
                 0
             };
-            assert_eq!(
-                super::readers::offsets(&mut client, topic, 0).await?,
-                0..stored
-            );
+            assert_eq!(offsets(&mut client, topic, 0).await?, 0..stored);
             Ok(())
         });
     });
+}
+
+#[test]
+fn tails_get_each_record_once_when_compaction_has_emptied_another_partition() {
+    let sim = Sim::new(0);
+    sim.configure("log.initial.task.delay.ms", "100");
+    sim.configure("log.retention.check.interval.ms", "900");
+    sim.configure("log.cleaner.backoff.ms", "300");
+    on_topic(&sim, async |sim, topic| {
+        let client = &mut sim.connect("script").await;
+        client.command("PARTITIONS a 2").await?;
+        topic.partitions.set(2);
+        // Compaction removes the record of partition 0, which has no key.
+        for (partition, has_key) in [(0, false), (1, true)] {
+            let messages = [topic.history.borrow_mut().new_message(partition, has_key)];
+            send_unencoded(client, &format!("a/{partition}"), &messages);
+            let offset = client.read_ok().await?[1];
+            let mut history = topic.history.borrow_mut();
+            history.acknowledged(partition, offset, &messages);
+        }
+        topic.history.borrow_mut().enable(Rule::Compaction);
+        client
+            .command("ALTER a cleanup.policy=compact segment.ms=500 min.cleanable.dirty.ratio=0")
+            .await?;
+        sim.sleep(10_000).await;
+        let fetched = read(client, topic, Protocol::LineRead, (0, 0)).await?;
+        assert!(fetched.records.is_empty(), "{fetched:?}");
+        assert_eq!(offsets(client, topic, 0).await?, 0..1);
+        assert_eq!(tail_from(client, topic, "earliest").await?, 2);
+        Ok(())
+    });
+    let mut machine = Machine::new(&sim);
+    machine.run_clients();
+    machine.finish();
 }
