@@ -5,8 +5,8 @@ use std::rc::Rc;
 use super::Caller;
 use crate::api::word::group_name;
 use crate::api::{
-    CommittedOffset, Membership, OffsetSpec, Payload, ProducerDescription, RequestError, Run,
-    Target, TxnDescription, TxnProducer,
+    CommittedOffset, Membership, OffsetSpec, PartitionKey, Payload, ProducerDescription,
+    RequestError, Run, Target, TxnDescription, TxnProducer,
 };
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
@@ -39,13 +39,13 @@ impl<F: Fs> Caller<'_, F> {
         &self,
         id: &str,
         target: Target<'_>,
-    ) -> Result<u32, RequestError> {
+    ) -> Result<PartitionKey, RequestError> {
         self.check(Write, TransactionalId(id.as_bytes()))?;
-        let (_, number) = self
+        let (key, _) = self
             .view(Write, Topic(target.topic))?
             .find_partition(target)?;
         check_own_name(target.topic)?;
-        Ok(number)
+        Ok(key)
     }
 
     pub(crate) fn add_txn_partition(
@@ -54,16 +54,11 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
     ) -> Result<(), RequestError> {
         let (connection, now) = (self.connection(), self.now());
-        let number = self.check_txn_partition(sender.id, target)?;
-        let transactions = &mut self.authorize_txn(sender.id)?.transactions;
-        transactions.check_producer(sender)?;
-        transactions.add_partition(
-            sender.id,
-            &String::from_utf8_lossy(target.topic),
-            number,
-            now,
-        )?;
-        transactions.note_connection(sender.id, connection);
+        let key = self.check_txn_partition(sender.id, target)?;
+        let broker = self.authorize_txn(sender.id)?;
+        broker.transactions.check_producer(sender)?;
+        broker.add_to_transaction(sender.id, key, now)?;
+        broker.transactions.note_connection(sender.id, connection);
         Ok(())
     }
 

@@ -155,16 +155,14 @@ impl Transactions {
     pub(in crate::broker) fn add_partition(
         &mut self,
         id: &str,
-        topic: &str,
-        number: u32,
+        partition: (Rc<str>, u32),
         now: Now,
     ) -> Result<(), RequestError> {
-        let partition = (topic.into(), number);
         if !self
             .get(id)
             .is_some_and(|txn| txn.partitions.contains(&partition))
         {
-            self.reserve(id, topic.len())?;
+            self.reserve(id, partition.0.len())?;
             self.update(id, now, |txn| {
                 txn.begin(now.wall_ms);
                 txn.partitions.insert(partition);

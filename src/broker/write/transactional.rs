@@ -90,8 +90,7 @@ impl<F: Fs> Broker<F> {
                     TxnError::NotAdded.with("the partition was not added to the transaction")
                 );
             }
-            self.transactions
-                .add_partition(sender.id, &partition.0, number, now)?;
+            self.add_to_transaction(sender.id, key, now)?;
             self.expect_batch(
                 key,
                 &BatchHead {
@@ -132,8 +131,7 @@ impl<F: Fs> Broker<F> {
                 .map(|()| route)
         })?;
         let topic = String::from_utf8_lossy(target.topic);
-        self.transactions
-            .add_partition(&id, &topic, route.number, now)?;
+        self.add_to_transaction(&id, route.key, now)?;
         let partition = self.add_to_flush(route.key)?;
         let (first_offset, now_ms) = (partition.log.log_end_offset(), now.wall_ms);
         let appended = match *first {

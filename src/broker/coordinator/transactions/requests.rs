@@ -2,8 +2,8 @@
 
 use super::STATE;
 use crate::api::{
-    ApiError, CommittedOffset, ConnectionId, ErrorCode, Now, OffsetSpec, ProducerDescription,
-    RequestError, Target, TxnError, TxnProducer, quoted,
+    ApiError, CommittedOffset, ConnectionId, ErrorCode, Now, OffsetSpec, PartitionKey,
+    ProducerDescription, RequestError, Target, TxnError, TxnProducer, quoted,
 };
 use crate::broker::coordinator::offsets::as_commit;
 
@@ -110,6 +110,26 @@ impl<F: Fs> Broker<F> {
         }
         self.transactions.abort(id, "TXN ABORT named its id", now);
         Ok(())
+    }
+
+    /// Adds a partition to the transaction of an id, unless the transaction could then not end, which would block the id.
+    pub(in crate::broker) fn add_to_transaction(
+        &mut self,
+        id: &str,
+        key: PartitionKey,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        let log = &self
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?
+            .log;
+        let (topic, number) = self.place(key);
+        if log.is_offline() || log.has_failed() && self.has_unsynced_transaction(key) {
+            return Err(errors::of_partition(&log.refusal(), topic, number).into());
+        }
+        let partition = (topic.into(), number);
+        self.transactions.add_partition(id, partition, now)
     }
 
     /// Checks that a producer may commit offsets of a group in its transaction.

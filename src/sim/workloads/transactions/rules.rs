@@ -431,3 +431,25 @@ fn waiting_readers_get_what_their_isolation_level_allows() {
         );
     });
 }
+
+#[test]
+fn a_write_to_an_offline_partition_does_not_block_the_id() {
+    run(async |s| {
+        let files = s.sim.disk.borrow().files.clone();
+        let segment = Path::new("/data/txn-1/00000000000000000000.log");
+        files.remove_file(segment).unwrap();
+        files.create_dir(segment).unwrap();
+        files.sync_dir(segment.parent().unwrap()).unwrap();
+        s.restart(None).await;
+        s.sim.disk.borrow_mut().has_failed = true;
+        let lines = "TXN BEGIN id=w\nPUT txn/1 x\nTXN ABORT\nTXN BEGIN id=w\nTXN ABORT";
+        assert_eq!(s.pipeline(lines).await, "OK STORAGE OK OK OK");
+        s.send(FIRST, "aborted").await;
+        let refused = s.producer.send(&mut s.kafka, SECOND, "x").await;
+        assert!(refused.unwrap_err().is_storage());
+        s.end(Abort).await.unwrap();
+        s.send(FIRST, "committed").await;
+        s.end(Commit).await.unwrap();
+        assert_eq!(s.values(FIRST).await, "committed");
+    });
+}
