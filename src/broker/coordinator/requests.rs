@@ -193,7 +193,12 @@ impl<F: Fs> Broker<F> {
                     self.groups.take_back(subscription, partition);
                     self.renew_deadline(connection);
                 }
-                pending?
+                let pending = pending?;
+                if let Some((pending, found)) = pending.zip(self.groups.get(subscription)) {
+                    self.transactions
+                        .note_plain_commit(found.place(partition), pending);
+                }
+                pending
             }
         };
         Ok(Ticket {

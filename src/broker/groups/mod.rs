@@ -90,7 +90,7 @@ impl Subscription {
     }
 
     /// One of its partitions, as committed offsets name it.
-    fn place(&self, partition: u32) -> Place<'_> {
+    pub(super) fn place(&self, partition: u32) -> Place<'_> {
         Place {
             group: &self.group,
             topic: &self.topic,

@@ -453,3 +453,17 @@ fn a_write_to_an_offline_partition_does_not_block_the_id() {
         assert_eq!(s.values(FIRST).await, "committed");
     });
 }
+
+#[test]
+fn a_later_ack_wins_over_a_staged_offset() {
+    run(async |s| {
+        s.pipeline("PUT txn/0 x").await;
+        s.producer.stage(&mut s.kafka, 0).await.unwrap();
+        let mut consumer = s.sim.connect("consumer").await;
+        consumer.send_line("CONSUME a txn");
+        while !consumer.read_line().await.unwrap().contains('\t') {}
+        consumer.command("ACK 0 0").await.unwrap();
+        s.end(Commit).await.unwrap();
+        assert_eq!(committed(&mut s.text, "a").await, Some(1));
+    });
+}
