@@ -133,7 +133,7 @@ impl<F: Fs> Caller<'_, F> {
         self.check(Delete, Group(group.as_bytes()))?;
         Ok(self
             .authorize_change(Read, Topic(target.topic))?
-            .delete_offset(group, target)?)
+            .queue_offset_deletion(group.as_bytes(), target)?)
     }
 
     /// Makes the deletions of groups and offsets durable that this request was allowed to make.
@@ -151,7 +151,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.authorize_change(Delete, Group(group.as_bytes()))?;
         broker.check_commits()?;
         broker.check_group(group)?;
-        broker.drop_group(group.as_bytes());
+        broker.queue_group_deletion(group.as_bytes());
         Ok(())
     }
 

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod classic;
+mod deletion;
 mod deliver;
 mod expiry;
 mod group_metadata;

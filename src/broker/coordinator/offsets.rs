@@ -92,15 +92,8 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// That cannot be written.
     pub fn delete_group(&mut self, group: &[u8], now: Now) -> Result<(), ApiError> {
-        self.drop_group(group);
+        self.queue_group_deletion(group);
         self.sync_deletions(now)
-    }
-
-    /// Deletes a group without members in memory. [`Broker::sync_deletions`] makes that durable.
-    pub(in crate::broker) fn drop_group(&mut self, group: &[u8]) {
-        self.transactions.drop_offsets(|place| place.group == group);
-        self.groups.forget(group);
-        self.drop_empty_metadata(group);
     }
 
     /// An id for a producer that was never given before: 63 random bits.

@@ -52,7 +52,7 @@ impl<F: Fs> Broker<F> {
             commits: Vec::new(),
         };
         for forgotten in forgotten {
-            let appended = self.append_forgotten(&forgotten, now);
+            let appended = self.append_tombstone(&forgotten.1, now);
             written.forgotten.push((forgotten, appended));
         }
         for mut pending in pending {
@@ -75,7 +75,7 @@ impl<F: Fs> Broker<F> {
         Some(self.partitions.get(*key)?.log.log_end_offset())
     }
 
-    fn append_forgotten(&mut self, (_, key): &ForgottenKey, now: Now) -> Appended {
+    pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Appended {
         let appended = self.append_state(OFFSETS, key, None, now);
         let forgotten = &mut self.groups.committed.forgotten;
         appended.inspect(|run| forgotten.note_end(run.first_offset + 1))
@@ -113,21 +113,14 @@ impl<F: Fs> Broker<F> {
         self.sync_tombstones(forgotten, now)
     }
 
-    /// Makes all deletions of groups and offsets durable, with one sync. After a failure they are retried in the background.
-    pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), ApiError> {
-        let metadata = self.append_metadata_for_sync(now);
-        let forgotten = self.groups.committed.forgotten.take_all();
-        let result = self.sync_tombstones(forgotten, now);
-        let error = self.retry_metadata(metadata, now.mono, |_, appended| {
-            appended.err().or(result.clone().err())
-        });
-        error.map_or(result, Err)
-    }
-
-    fn sync_tombstones(&mut self, forgotten: Vec<ForgottenKey>, now: Now) -> Result<(), ApiError> {
+    pub(super) fn sync_tombstones(
+        &mut self,
+        forgotten: Vec<ForgottenKey>,
+        now: Now,
+    ) -> Result<(), ApiError> {
         let written = forgotten
             .iter()
-            .try_for_each(|key| self.append_forgotten(key, now).map(drop))
+            .try_for_each(|(_, key)| self.append_tombstone(key, now).map(drop))
             .and_then(|()| self.sync_state(OFFSETS, self.groups.committed.forgotten.end(), now));
         if written.is_err() {
             for key in forgotten {

@@ -13,6 +13,7 @@
 pub(super) mod classic;
 pub(super) mod committed;
 pub(super) mod configs;
+pub(super) mod deletions;
 mod events;
 mod expiry;
 pub(super) mod heartbeat;
@@ -148,6 +149,7 @@ pub(super) struct Groups {
     pub(super) configs: configs::GroupConfigs,
     /// Group metadata that is not stored yet.
     pub(super) backlog: metadata::Backlog,
+    pub(super) deletions: deletions::Deletions,
     /// Members that can go on from the next turn on.
     opening: Vec<ConnectionId>,
     /// When the next pass over unused groups begins, by the monotonic clock.
@@ -169,6 +171,7 @@ impl Groups {
             heartbeat: heartbeat::HeartbeatGroups::default(),
             configs: configs::GroupConfigs::default(),
             backlog: metadata::Backlog::default(),
+            deletions: deletions::Deletions::default(),
             opening: Vec::new(),
             next_expiry: started.saturating_add(EXPIRY_INTERVAL),
             wall_ms: i64::MIN,

@@ -345,7 +345,7 @@ fn many_groups_are_deleted_durably_with_one_sync() {
     wait(rig, 45);
     let before = rig.broker.stats.fsyncs;
     for group in [b"a", b"b", b"c"] {
-        rig.broker.drop_group(group);
+        rig.broker.queue_group_deletion(group);
     }
     rig.broker.sync_deletions(rig.now()).unwrap();
     assert_eq!(rig.broker.stats.fsyncs, before + 1);

@@ -86,3 +86,28 @@ fn a_group_keeps_its_place_where_a_start_could_not_read_something() {
         assert_eq!(committed(&mut next), Some(2), "behind operation {at}");
     }
 }
+
+#[test]
+fn a_deletion_that_cannot_be_written_changes_nothing_and_can_be_repeated() {
+    for is_group in [true, false] {
+        let delete = |rig: &mut Rig| {
+            let now = rig.now();
+            if is_group {
+                return rig.broker.delete_group(b"g", now);
+            }
+            rig.broker.queue_offset_deletion(b"g", target_of("t"))?;
+            rig.broker.sync_deletions(now)
+        };
+        let mut rig = rig_with(FsyncPolicy::Always, 3);
+        commit_at(&mut rig, "g", 2);
+        rig.fail_at(0, FaultKind::NoSpace);
+        assert_eq!(delete(&mut rig).unwrap_err().code, ErrorCode::DiskFull);
+        rig.turn();
+        rig.later(Duration::from_secs(5));
+        assert_eq!(committed(&mut rig), Some(2));
+        assert_eq!(committed(&mut rig.killed()), Some(2));
+        assert_eq!(delete(&mut rig), Ok(()));
+        assert_eq!(rig.broker.group_count(), 0);
+        assert_eq!(rig.crashed().broker.group_count(), 0);
+    }
+}

@@ -1,0 +1,82 @@
+//! Deletes groups and offsets on request. The tombstones are synced before memory changes, so a request that fails leaves the group in place.
+
+use crate::api::{ApiError, Now, Target};
+use crate::broker::Broker;
+use crate::broker::groups::classic::stored as classic;
+use crate::broker::groups::committed::offset_record;
+use crate::broker::groups::deletions::Deletions;
+use crate::broker::groups::{heartbeat, metadata};
+use crate::fs::Fs;
+
+impl<F: Fs> Broker<F> {
+    /// Selects a group without members for [`Broker::sync_deletions`].
+    pub(in crate::broker) fn queue_group_deletion(&mut self, group: &[u8]) {
+        let deletions = &mut self.groups.deletions;
+        deletions.groups.insert(group.into());
+        for (topic, partition, _) in self.groups.committed.of_group(group) {
+            deletions.add_offset(group, topic, partition);
+        }
+    }
+
+    /// Selects one offset for [`Broker::sync_deletions`].
+    pub(in crate::broker) fn queue_offset_deletion(
+        &mut self,
+        group: &[u8],
+        target: Target<'_>,
+    ) -> Result<(), ApiError> {
+        let (_, partition) = self.find_partition(target)?;
+        let topic = String::from_utf8_lossy(target.topic);
+        self.groups.deletions.add_offset(group, &topic, partition);
+        Ok(())
+    }
+
+    /// Deletes all that was selected, with one sync.
+    pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), ApiError> {
+        let deletions = std::mem::take(&mut self.groups.deletions);
+        self.store_deletions(&deletions, now)?;
+        self.transactions
+            .drop_offsets(|place| deletions.contains(place));
+        for place in deletions.offsets() {
+            self.groups.committed.remove(place);
+        }
+        for group in &deletions.groups {
+            self.groups.forget(group);
+            self.drop_empty_metadata(group);
+        }
+        Ok(())
+    }
+
+    /// Also stores the earlier changes that wait for a flush: without them, a restart could restore a part of a group.
+    fn store_deletions(&mut self, deletions: &Deletions, now: Now) -> Result<(), ApiError> {
+        let metadata = self.append_metadata_for_sync(now);
+        let result = self.append_tombstones(deletions, now).and_then(|()| {
+            let forgotten = self.groups.committed.forgotten.take_all();
+            self.sync_tombstones(forgotten, now)
+        });
+        let error = self.retry_metadata(metadata, now.mono, |_, appended| {
+            appended.err().or(result.clone().err())
+        });
+        error.map_or(result, Err)
+    }
+
+    fn append_tombstones(&mut self, deletions: &Deletions, now: Now) -> Result<(), ApiError> {
+        for place in deletions.offsets() {
+            if self.groups.committed.get(place).is_some() {
+                self.append_tombstone(&offset_record::key(place), now)?;
+            }
+        }
+        for id in deletions
+            .groups
+            .iter()
+            .filter_map(|group| std::str::from_utf8(group).ok())
+        {
+            if self.classic.view(id).is_some() && !self.classic.has_members(id) {
+                self.append_tombstone(&metadata::key(&[classic::GROUP_TAG, id]), now)?;
+            }
+            if self.groups.heartbeat.contains(id) && !self.groups.heartbeat.has_members(id) {
+                self.append_tombstone(&metadata::key(&[heartbeat::GROUP_TAG, id]), now)?;
+            }
+        }
+        Ok(())
+    }
+}
