@@ -57,6 +57,8 @@ pub mod format;
 pub mod fs;
 #[cfg(target_os = "linux")]
 pub mod json;
+#[cfg(all(target_os = "linux", feature = "cli"))]
+mod mirror;
 #[cfg(target_os = "linux")]
 pub mod murmur2;
 #[cfg(all(target_os = "linux", feature = "broker"))]

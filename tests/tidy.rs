@@ -47,16 +47,17 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("session", &["addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "format", "json", "murmur2", "properties", "record", "tls"]),
+    ("mirror", &["addr", "auth", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
-    ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "net", "properties", "protocol", "record", "storage", "sys", "text", "tls"]),
+    ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "storage", "sys", "text", "tls"]),
 ];
 
 /// Where a clock may be read: the edge, and the clients' side. Everything else is handed the time as a value.
-const CLOCK_READERS: &[&str] = &["clock", "net", "cli", "client"];
+const CLOCK_READERS: &[&str] = &["clock", "net", "cli", "client", "mirror"];
 
 /// Where threads may be: what is no part of the broker. A shell waits on a terminal and a socket at once, a producer writes while it
 /// reads, and a test has its broker beside it.
-const WITH_THREADS: &[&str] = &["cli", "client", "testing"];
+const WITH_THREADS: &[&str] = &["cli", "client", "mirror", "testing"];
 
 /// The one place of the broker that starts a thread: for syncs that no client waits for, with names and values of its own.
 const BESIDE_THE_LOOP: &str = "src/fs/task.rs";

@@ -91,7 +91,6 @@ impl ScramServer {
 
 /// The client's side of SCRAM: send [`Self::first`], then [`Self::prove`] for the response, then [`Self::verify`] the last response.
 #[derive(Debug)]
-#[allow(dead_code, reason = "the broker itself is never a client")]
 pub(crate) struct ScramClient {
     mechanism: Mechanism,
     first_bare: String,
@@ -99,7 +98,6 @@ pub(crate) struct ScramClient {
     verifier: Option<String>,
 }
 
-#[allow(dead_code, reason = "the broker itself is never a client")]
 impl ScramClient {
     /// `nonce` comes from [`random_text`](super::random_text).
     pub(crate) fn new(mechanism: Mechanism, user: &str, nonce: String) -> Self {

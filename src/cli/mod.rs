@@ -15,6 +15,7 @@ pub mod groups;
 pub mod import;
 mod launch;
 mod limits;
+mod mirror;
 mod old_records;
 mod online;
 pub mod produce;
@@ -83,6 +84,7 @@ enum Command {
     Consume(consume::Args),
     Topics(topics::Args),
     Groups(groups::Args),
+    Mirror(mirror::Args),
     Secure(secure::Args),
     Users(users::Args),
     Acls(acls::Args),
@@ -125,6 +127,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Consume(args)) => consume::run(&args),
         Some(Command::Topics(args)) => topics::run(&args),
         Some(Command::Groups(args)) => groups::run(&args),
+        Some(Command::Mirror(args)) => mirror::run(&args),
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::Users(args)) => users::run(&args),
         Some(Command::Acls(args)) => acls::run(&args),

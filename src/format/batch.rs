@@ -37,6 +37,8 @@ pub use build::{
     without_records,
 };
 pub use head::{Attributes, BatchHead, check, entry_head, frame};
+#[cfg(feature = "cli")]
+pub(crate) use marker::set_idempotent;
 pub(crate) use marker::{marker, marker_outcome, set_transactional};
 pub use records::{BatchRecords, Place, Unpacked, records, records_at, unpack_behind};
 #[cfg(feature = "broker")]

@@ -17,6 +17,7 @@ mod kafka;
 mod kills;
 mod limits;
 mod line_protocol;
+mod mirror;
 mod old_data;
 mod process;
 mod sockets;

@@ -15,13 +15,13 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 const JAVA_PREFIXES: [&str; 3] = ["sasl.jaas.", "ssl.truststore.", "ssl.keystore."];
 
 /// A client's configuration file. Settings that do not concern the connection are ignored.
-pub(super) struct ClientFile {
+pub(crate) struct ClientFile {
     path: PathBuf,
     properties: Properties,
 }
 
 impl ClientFile {
-    pub(super) fn read(path: &Path) -> Result<Self, String> {
+    pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let name = path.display();
         let mut text = String::new();
         let len = File::open(path)
@@ -50,7 +50,7 @@ impl ClientFile {
     }
 
     /// The trimmed value of a setting, unless it is missing or empty.
-    fn get(&self, name: &str) -> Option<&str> {
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.untrimmed(name)
             .map(str::trim)
             .filter(|value| !value.is_empty())
@@ -63,15 +63,18 @@ impl ClientFile {
 
     /// The first bootstrap server.
     pub(super) fn endpoint(&self) -> Result<Endpoint, String> {
-        let servers = self
-            .get("bootstrap.servers")
-            .or(self.get("metadata.broker.list"));
-        let first = servers.and_then(|servers| servers.split(',').next());
-        self.endpoint_at(first.ok_or_else(|| self.error("bootstrap.servers is missing"))?)
+        self.endpoint_at(self.servers()?.split(',').next().unwrap_or_default())
+    }
+
+    /// The bootstrap servers, separated by commas.
+    pub(crate) fn servers(&self) -> Result<&str, String> {
+        self.get("bootstrap.servers")
+            .or(self.get("metadata.broker.list"))
+            .ok_or_else(|| self.error("bootstrap.servers is missing"))
     }
 
     /// `server` with the file's TLS settings and credentials.
-    fn endpoint_at(&self, server: &str) -> Result<Endpoint, String> {
+    pub(crate) fn endpoint_at(&self, server: &str) -> Result<Endpoint, String> {
         let (scheme, address) = server
             .trim()
             .split_once("://")

@@ -1,6 +1,6 @@
 //! Where a broker is, and how to secure and authenticate the connection.
 
-mod file;
+pub(crate) mod file;
 mod stream;
 #[cfg(feature = "tls")]
 mod tls;

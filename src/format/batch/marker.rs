@@ -10,6 +10,17 @@ pub(crate) fn set_transactional(batch: &mut [u8], producer: ProducerEpoch) -> Op
     set_producer(batch, producer, Attributes::TRANSACTIONAL)
 }
 
+/// Turns a stored batch into one that an idempotent producer sends outside a transaction.
+pub(crate) fn set_idempotent(batch: &mut [u8], producer: ProducerEpoch, sequence: i32) {
+    if let Ok(mut head) = BatchHead::parse(batch) {
+        head.attributes.0 &= !Attributes::TRANSACTIONAL;
+        (head.base_offset, head.leader_epoch) = (0, -1);
+        (head.producer_id, head.producer_epoch) = (producer.id, producer.epoch);
+        head.base_sequence = sequence;
+        seal(head, batch);
+    }
+}
+
 fn set_producer(batch: &mut [u8], producer: ProducerEpoch, bits: i16) -> Option<BatchHead> {
     let mut head = BatchHead::parse(batch).ok()?;
     head.attributes.0 |= bits;

@@ -1,0 +1,124 @@
+//! `mini-broker mirror`: its arguments and its output.
+
+use std::process::ExitCode;
+
+use super::failure::Failure;
+use super::online::{self, Progress, Rows};
+use crate::mirror::{self, Bootstrap, Options, Report};
+
+/// Copy topics to or from a Kafka cluster or another mini-broker
+///
+/// Each committed record arrives exactly once, with its partition, key, headers and timestamp. Progress is stored on the target:
+/// run the same command again to continue.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Args {
+    /// The source: `HOST:PORT[,HOST:PORT...]`, or `file:client.conf` for TLS and SASL
+    #[arg(long, value_name = "ADDR")]
+    from: Bootstrap,
+    /// The target, in the same form
+    #[arg(long, value_name = "ADDR")]
+    to: Bootstrap,
+    /// Copy this topic, or all that start with PREFIX; repeatable; default: all user topics
+    #[arg(long, value_name = "NAME|PREFIX*", value_parser = pattern)]
+    topic: Vec<String>,
+    /// Put this before each topic's name on the target
+    #[arg(long, value_name = "TEXT", value_parser = online::topic)]
+    prefix: Option<String>,
+    /// The name under which progress is stored; default: the prefix, or "default"
+    #[arg(long, value_parser = online::topic)]
+    name: Option<String>,
+    /// Also copy the positions of consumer groups
+    #[arg(long)]
+    groups: bool,
+    /// Keep copying new records, topics and partitions, and wait out outages
+    #[arg(long)]
+    follow: bool,
+    /// Print the plan and write nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Compare the records of both sides and write nothing
+    #[arg(long, conflicts_with_all = ["dry_run", "follow", "groups"])]
+    verify: bool,
+    /// Print one JSON object for each topic
+    #[arg(long)]
+    json: bool,
+}
+
+const EXAMPLES: &str = "Examples:
+  mini-broker mirror --from kafka-1:9092 --to 127.0.0.1:9092 --groups
+  mini-broker mirror --from 127.0.0.1:9092 --to file:hub.conf --prefix shop7. --follow";
+
+fn pattern(text: &str) -> Result<String, String> {
+    if text != "*" {
+        online::topic(text.strip_suffix('*').unwrap_or(text))?;
+    }
+    Ok(text.to_owned())
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    super::start_words();
+    let options = Options {
+        from: args.from.clone(),
+        to: args.to.clone(),
+        topics: args.topic.clone(),
+        prefix: args.prefix.clone().unwrap_or_default(),
+        name: args
+            .name
+            .as_deref()
+            .or(args.prefix.as_deref())
+            .unwrap_or("default")
+            .to_owned(),
+        groups: args.groups,
+        follow: args.follow && !args.dry_run,
+    };
+    let failed = |error: mirror::Error| Failure::Failed(error.to_string());
+    let mut rows = Rows::new(args.json);
+    if args.dry_run {
+        for plan in mirror::plan(&options).map_err(failed)? {
+            let action = match plan.existing {
+                0 => "create",
+                existing if existing < plan.partitions => "extend",
+                _ => "continue",
+            };
+            let settings: Vec<_> = plan
+                .settings
+                .0
+                .iter()
+                .map(|(name, value)| format!("{name}={value}"))
+                .collect();
+            rows.row(&[
+                ("source", plan.source.as_str().into()),
+                ("target", plan.target.as_str().into()),
+                ("action", action.into()),
+                ("partitions", i64::from(plan.partitions).into()),
+                ("settings", settings.join(" ").as_str().into()),
+            ]);
+        }
+        return rows.print().map(|()| ExitCode::SUCCESS);
+    }
+    let (column, report) = if args.verify {
+        ("verified", mirror::verify(&options))
+    } else {
+        ("copied", copy(&options))
+    };
+    let report = report.map_err(failed)?;
+    for (topic, &count) in &report.records {
+        rows.row(&[("target", topic.as_str().into()), (column, count.into())]);
+    }
+    rows.print()?;
+    if report.has_losses {
+        return Err(Failure::Failed("the copy lacks records that the source had deleted; raise its retention, or mirror more often".to_owned()));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn copy(options: &Options) -> Result<Report, mirror::Error> {
+    let mut bar = None;
+    mirror::copy(options, &mut |left| {
+        let (total, bar) =
+            bar.get_or_insert_with(|| (left, Progress::new(Some(left), "offset", true)));
+        bar.reach(total.saturating_sub(left));
+    })
+}

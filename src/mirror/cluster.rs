@@ -1,0 +1,196 @@
+//! One side of the mirror: its nodes, topics and leaders.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::fmt;
+use std::rc::Rc;
+
+use super::connection::{Bootstrap, Connection};
+use super::error::{Error, Result};
+use crate::addr::Address;
+use crate::auth::Mechanism;
+use crate::client::endpoint::Endpoint;
+use crate::protocol::wire::Uuid;
+use crate::protocol::wire::messages::topics::MetadataRequest;
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Partition {
+    pub(super) topic: Rc<str>,
+    pub(super) index: i32,
+}
+
+impl Partition {
+    pub(super) fn new(topic: &str, index: i32) -> Self {
+        Self {
+            topic: topic.into(),
+            index,
+        }
+    }
+}
+
+impl fmt::Display for Partition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.topic, self.index)
+    }
+}
+
+pub(super) struct Topic {
+    id: Uuid,
+    leaders: BTreeMap<i32, i32>,
+}
+
+/// Values for partitions, grouped by topic as requests need them.
+pub(super) type ByTopic<'a, T> = Vec<(&'a str, Uuid, Vec<T>)>;
+
+pub(super) struct Cluster {
+    /// "the source" or "the target", for messages.
+    pub(super) side: &'static str,
+    pub(super) id: Option<String>,
+    pub(super) controller: i32,
+    pub(super) nodes: BTreeMap<i32, String>,
+    /// Without the broker's internal topics.
+    pub(super) topics: BTreeMap<String, Topic>,
+    /// For requests that any node can answer.
+    pub(super) any: Connection,
+    names: BTreeMap<Uuid, String>,
+    endpoint: Endpoint,
+    scram: Option<Mechanism>,
+    connections: BTreeMap<i32, Connection>,
+}
+
+impl Cluster {
+    pub(super) fn connect(side: &'static str, bootstrap: &Bootstrap) -> Result<Self> {
+        let mut failures = Vec::new();
+        for endpoint in &bootstrap.servers {
+            let any = match Connection::open(endpoint, bootstrap.scram) {
+                Err(Error::Retriable(message)) => {
+                    failures.push(message);
+                    continue;
+                }
+                result => result?,
+            };
+            let mut cluster = Self {
+                side,
+                id: None,
+                controller: -1,
+                nodes: BTreeMap::new(),
+                topics: BTreeMap::new(),
+                any,
+                names: BTreeMap::new(),
+                endpoint: endpoint.clone(),
+                scram: bootstrap.scram,
+                connections: BTreeMap::new(),
+            };
+            cluster.refresh()?;
+            return Ok(cluster);
+        }
+        Err(Error::Retriable(format!(
+            "cannot reach {side}: {}",
+            failures.join("; ")
+        )))
+    }
+
+    pub(super) fn refresh(&mut self) -> Result<()> {
+        let frame = self.any.call(&MetadataRequest {
+            topics: None,
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        })?;
+        let response = frame.response_to::<MetadataRequest>()?;
+        self.id = response.cluster_id.map(str::to_owned);
+        self.controller = response.controller_id;
+        self.nodes.clear();
+        for node in &response.brokers {
+            let (host, port) = (node.host, node.port);
+            let is_ipv6 = host.parse::<std::net::Ipv6Addr>().is_ok();
+            self.nodes.insert(
+                node.node_id,
+                if is_ipv6 {
+                    format!("[{host}]:{port}")
+                } else {
+                    format!("{host}:{port}")
+                },
+            );
+        }
+        self.topics.clear();
+        self.names.clear();
+        for topic in response.topics.iter().filter(|topic| !topic.is_internal) {
+            let (name, id) = (topic.name.unwrap_or_default(), topic.topic_id);
+            let leaders = topic
+                .partitions
+                .iter()
+                .map(|p| (p.partition_index, p.leader_id))
+                .collect();
+            self.topics.insert(name.to_owned(), Topic { id, leaders });
+            self.names.insert(id, name.to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn node(&mut self, id: i32) -> Result<&mut Connection> {
+        Ok(match self.connections.entry(id) {
+            Entry::Occupied(entry) => entry.into_mut(),
+            Entry::Vacant(entry) => {
+                let address = self.nodes.get(&id).ok_or_else(|| {
+                    Error::Retriable(format!("node {id} of {} is down", self.side))
+                })?;
+                let endpoint = Endpoint {
+                    address: Address::Tcp(address.clone()),
+                    ..self.endpoint.clone()
+                };
+                entry.insert(Connection::open(&endpoint, self.scram)?)
+            }
+        })
+    }
+
+    /// 0 if the topic does not exist.
+    pub(super) fn partition_count(&self, topic: &str) -> i32 {
+        let last = self
+            .topics
+            .get(topic)
+            .and_then(|topic| topic.leaders.last_key_value());
+        last.map_or(0, |(index, _)| index.saturating_add(1))
+    }
+
+    pub(super) fn topic_id(&self, topic: &str) -> Uuid {
+        self.topics
+            .get(topic)
+            .map(|topic| topic.id)
+            .unwrap_or_default()
+    }
+
+    /// The partition that a response means; its version has either the name or the id.
+    pub(super) fn resolve(&self, name: &str, id: Uuid, index: i32) -> Partition {
+        let by_id = self.names.get(&id).filter(|_| name.is_empty());
+        Partition::new(by_id.map_or(name, String::as_str), index)
+    }
+
+    /// Groups values by leader, then by topic in order of first appearance.
+    pub(super) fn route<'a, T>(
+        &self,
+        values: impl Iterator<Item = (&'a Partition, T)>,
+    ) -> Result<BTreeMap<i32, ByTopic<'a, T>>> {
+        let mut routes: BTreeMap<i32, ByTopic<'a, T>> = BTreeMap::new();
+        let mut positions = BTreeMap::new();
+        for (partition, value) in values {
+            let name = &*partition.topic;
+            let leader = self
+                .topics
+                .get(name)
+                .and_then(|topic| topic.leaders.get(&partition.index));
+            let Some(&leader @ 0..) = leader else {
+                return Err(Error::Retriable(format!(
+                    "{partition} has no leader on {}",
+                    self.side
+                )));
+            };
+            let topics = routes.entry(leader).or_default();
+            let position = *positions.entry((leader, name)).or_insert(topics.len());
+            match topics.get_mut(position) {
+                Some((_, _, values)) => values.push(value),
+                None => topics.push((name, self.topic_id(name), vec![value])),
+            }
+        }
+        Ok(routes)
+    }
+}

@@ -1,0 +1,235 @@
+//! One blocking, pipelined connection in Kafka's protocol, with TLS and SASL.
+
+use std::collections::VecDeque;
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::str::FromStr;
+use std::time::{Duration, Instant};
+
+use super::error::{Error, Result, check};
+use crate::auth::sasl::ScramClient;
+use crate::auth::{Mechanism, Named, random_text};
+use crate::client::endpoint::file::ClientFile;
+use crate::client::endpoint::{Endpoint, Stream};
+use crate::protocol::wire::client::{ApiRequest, common_version, decode_response, encode_request};
+use crate::protocol::wire::messages::cluster::{ApiVersion, ApiVersionsRequest};
+use crate::protocol::wire::messages::security::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use crate::protocol::wire::{Call, Response};
+
+/// How long a broker may work on a request.
+pub(super) const REQUEST_TIMEOUT_MS: i32 = 30_000;
+/// A connection that moves no byte for this long is dead.
+const IO_TIMEOUT: Duration = Duration::from_secs(40);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Below what the first bytes of a TLS alert or of text would mean as a size.
+const RESPONSE_BYTES_MAX: u32 = 256 << 20;
+
+/// How to reach a cluster and log in.
+#[derive(Debug, Clone)]
+pub(crate) struct Bootstrap {
+    pub(super) servers: Vec<Endpoint>,
+    /// `None` is PLAIN.
+    pub(super) scram: Option<Mechanism>,
+}
+
+impl FromStr for Bootstrap {
+    type Err = String;
+
+    fn from_str(text: &str) -> std::result::Result<Self, String> {
+        // A host may be called `file`.
+        let Some(path) = text
+            .strip_prefix("file:")
+            .filter(|path| path.parse::<u16>().is_err())
+        else {
+            let servers = text.split(',').map(|server| server.trim().parse());
+            return Ok(Self {
+                servers: servers.collect::<std::result::Result<_, _>>()?,
+                scram: None,
+            });
+        };
+        let file = ClientFile::read(Path::new(path))?;
+        let name = file
+            .get("sasl.mechanism")
+            .or(file.get("sasl.mechanisms"))
+            .unwrap_or("PLAIN");
+        let scram = Mechanism::all().find(|mechanism| mechanism.name() == name);
+        if scram.is_none() && name != "PLAIN" {
+            return Err(format!(
+                "{path}: sasl.mechanism is {name:?}; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
+            ));
+        }
+        let servers = file
+            .servers()?
+            .split(',')
+            .map(|server| file.endpoint_at(server));
+        Ok(Self {
+            servers: servers.collect::<std::result::Result<_, _>>()?,
+            scram,
+        })
+    }
+}
+
+/// The bytes of a response.
+pub(super) struct Frame {
+    bytes: Vec<u8>,
+    call: Call,
+}
+
+impl Frame {
+    pub(super) fn response_to<R: ApiRequest>(&self) -> Result<R::Response<'_>> {
+        decode_response(&self.bytes, self.call).map_err(|error| Error::Fatal(error.to_string()))
+    }
+}
+
+pub(super) struct Connection {
+    stream: Stream,
+    address: String,
+    versions: Vec<ApiVersion>,
+    in_flight: VecDeque<Call>,
+    correlation_id: i32,
+}
+
+impl Connection {
+    pub(super) fn open(endpoint: &Endpoint, scram: Option<Mechanism>) -> Result<Self> {
+        let address = endpoint.to_string();
+        let stream =
+            Stream::connect(endpoint, Instant::now() + CONNECT_TIMEOUT).and_then(|stream| {
+                stream.socket.set_read_timeout(Some(IO_TIMEOUT))?;
+                stream.socket.set_write_timeout(Some(IO_TIMEOUT))?;
+                Ok(stream)
+            });
+        let stream = stream.map_err(|error| io_error(&address, &error))?;
+        let mut connection = Self {
+            stream,
+            address,
+            versions: Vec::new(),
+            in_flight: VecDeque::new(),
+            correlation_id: 0,
+        };
+        connection.send_as(&ApiVersionsRequest::default(), 0)?;
+        connection.versions = connection
+            .receive()?
+            .response_to::<ApiVersionsRequest>()?
+            .api_keys;
+        if let Some((user, password)) = &endpoint.login {
+            connection.log_in(scram, user, password)?;
+        }
+        Ok(connection)
+    }
+
+    fn log_in(&mut self, scram: Option<Mechanism>, user: &str, password: &str) -> Result<()> {
+        let mechanism = scram.map_or("PLAIN", Named::name);
+        let frame = self.call(&SaslHandshakeRequest { mechanism })?;
+        let response = frame.response_to::<SaslHandshakeRequest>()?;
+        let offered = format!("it offers {:?}", response.mechanisms);
+        check(
+            response.error_code,
+            Some(&offered),
+            format_args!("use {mechanism} with {}", self.address),
+        )?;
+        let Some(scram) = scram else {
+            return self
+                .authenticate(&format!("\0{user}\0{password}"))
+                .map(drop);
+        };
+        let nonce = random_text().map_err(|error| Error::Fatal(error.to_string()))?;
+        let mut client = ScramClient::new(scram, user, nonce);
+        let challenge = self.authenticate(&client.first())?;
+        match client.prove(&challenge, password.as_bytes()) {
+            Some(proof) if client.verify(&self.authenticate(&proof)?) => Ok(()),
+            _ => Err(Error::Fatal(format!(
+                "{} did not prove that it knows the password of {user}",
+                self.address
+            ))),
+        }
+    }
+
+    fn authenticate(&mut self, message: &str) -> Result<Vec<u8>> {
+        let frame = self.call(&SaslAuthenticateRequest {
+            auth_bytes: message.as_bytes(),
+        })?;
+        let response = frame.response_to::<SaslAuthenticateRequest>()?;
+        check(
+            response.error_code,
+            response.error_message,
+            format_args!("log in to {}", self.address),
+        )?;
+        Ok(response.auth_bytes.to_vec())
+    }
+
+    pub(super) fn call<R: ApiRequest>(&mut self, request: &R) -> Result<Frame> {
+        self.call_up_to(request, i16::MAX)
+    }
+
+    /// For APIs whose messages change shape after `max_version`.
+    pub(super) fn call_up_to<R: ApiRequest>(
+        &mut self,
+        request: &R,
+        max_version: i16,
+    ) -> Result<Frame> {
+        self.send_as(request, self.version::<R>()?.min(max_version))?;
+        self.receive()
+    }
+
+    pub(super) fn send<R: ApiRequest>(&mut self, request: &R) -> Result<()> {
+        self.send_as(request, self.version::<R>()?)
+    }
+
+    fn version<R: ApiRequest>(&self) -> Result<i16> {
+        let (address, key) = (&self.address, <R::Response<'_>>::KEY);
+        common_version::<R>(&self.versions).ok_or_else(|| {
+            Error::Fatal(format!(
+                "{address} has no supported version of Kafka API {key}; upgrade it"
+            ))
+        })
+    }
+
+    fn send_as(&mut self, request: &impl ApiRequest, version: i16) -> Result<()> {
+        self.correlation_id = self.correlation_id.checked_add(1).unwrap_or(0);
+        let call = Call {
+            version,
+            correlation_id: self.correlation_id,
+        };
+        let mut bytes = Vec::new();
+        encode_request(request, call, Some("mini-broker-mirror"), &mut bytes);
+        self.in_flight.push_back(call);
+        self.stream
+            .write_all(&bytes)
+            .map_err(|error| io_error(&self.address, &error))
+    }
+
+    /// The response to the oldest request in flight.
+    pub(super) fn receive(&mut self) -> Result<Frame> {
+        self.read_frame()
+            .map_err(|error| io_error(&self.address, &error))
+    }
+
+    fn read_frame(&mut self) -> io::Result<Frame> {
+        let call = self
+            .in_flight
+            .pop_front()
+            .ok_or(io::ErrorKind::NotConnected)?;
+        let mut size = [0; 4];
+        self.stream.read_exact(&mut size)?;
+        let size = u32::from_be_bytes(size);
+        if size > RESPONSE_BYTES_MAX {
+            let message =
+                "the response is not in Kafka's protocol; check the port and security.protocol";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, message));
+        }
+        let mut bytes = vec![0; size as usize];
+        self.stream.read_exact(&mut bytes)?;
+        Ok(Frame { bytes, call })
+    }
+}
+
+fn io_error(address: &str, error: &io::Error) -> Error {
+    match error.kind() {
+        io::ErrorKind::InvalidData => Error::Fatal(format!("{address}: {error}")),
+        io::ErrorKind::UnexpectedEof => {
+            Error::Retriable(format!("{address} closed the connection"))
+        }
+        io::ErrorKind::WouldBlock => Error::Retriable(format!("{address} does not respond")),
+        _ => Error::Retriable(format!("{address}: {error}")),
+    }
+}

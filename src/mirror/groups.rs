@@ -1,0 +1,232 @@
+//! Committed offsets: those of consumer groups, and the mirror's own, which show its lag.
+
+use std::collections::BTreeMap;
+
+use super::cluster::{Cluster, Partition};
+use super::connection::Connection;
+use super::error::{Error, Result, check};
+use super::journal::{Key, Value};
+use super::{STATE_PREFIX, Session};
+use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
+use crate::protocol::wire::messages::groups::ListGroupsRequest;
+use crate::protocol::wire::messages::offsets::{
+    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic, OffsetFetchRequest,
+};
+
+/// Offsets with their metadata.
+pub(super) type Commits = BTreeMap<Partition, (i64, String)>;
+
+impl Session<'_> {
+    /// Nothing reads these offsets back, so a source that refuses them does not stop the copy.
+    pub(super) fn publish_lag(&mut self) -> Result<()> {
+        let commits: Commits = self
+            .cursors
+            .iter()
+            .map(|(source, cursor)| (source.clone(), (cursor.position, String::new())))
+            .collect();
+        if commits != self.published {
+            match self
+                .source
+                .commit(&self.state.journal.partition.topic, &commits)
+            {
+                Err(Error::Fatal(message)) => self
+                    .state
+                    .warn_once(format!("the mirror's lag is not shown: {message}")),
+                result => drop(result?),
+            }
+            self.published = commits;
+        }
+        Ok(())
+    }
+
+    pub(super) fn copy_groups(&mut self) -> Result<()> {
+        let on_target = self.target.groups()?;
+        for group in self.source.groups()?.into_keys() {
+            let mut commits = Commits::new();
+            for (source, (offset, metadata)) in self.source.committed(&group)? {
+                if let Some(cursor) = self.cursors.get(&source)
+                    && let Some(placement) = self.state.journal.placements.get(&cursor.target)
+                {
+                    commits.insert(
+                        cursor.target.clone(),
+                        (
+                            placement.map.to_target(offset).min(cursor.target_end),
+                            metadata,
+                        ),
+                    );
+                }
+            }
+            if !commits.is_empty()
+                && (on_target.get(&group) == Some(&true) || !self.copy_group(&group, commits)?)
+            {
+                self.state.warn_once(format!(
+                    "group {group:?} is active on the target; its offsets are left alone"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns false if the group has members.
+    fn copy_group(&mut self, group: &str, mut commits: Commits) -> Result<bool> {
+        let key = |partition: &Partition| {
+            Key::Commit(
+                group.to_owned(),
+                partition.topic.to_string(),
+                partition.index,
+            )
+        };
+        let current = self.target.committed(group)?;
+        commits.retain(|partition, commit| {
+            let Some(current) = current.get(partition) else {
+                return true;
+            };
+            // Only the mirror's own commit is moved back, never a consumer's.
+            let is_ahead = current.0 > commit.0
+                && self.state.journal.commits.get(&key(partition)) != Some(&current.0);
+            if is_ahead {
+                self.state.warn_once(format!(
+                    "group {group:?} has read further in {} on the target; it is not moved back",
+                    partition.topic
+                ));
+            }
+            !is_ahead && current != commit
+        });
+        if !commits.is_empty() && !self.target.commit(group, &commits)? {
+            return Ok(false);
+        }
+        let entries = commits
+            .iter()
+            .map(|(partition, (offset, _))| (key(partition), Some(Value::Commit(*offset))));
+        self.state
+            .journal
+            .append(&mut self.target, entries.collect())?;
+        Ok(true)
+    }
+}
+
+impl Cluster {
+    /// The groups that can have committed offsets, and whether each has members.
+    fn groups(&mut self) -> Result<BTreeMap<String, bool>> {
+        let mut groups = BTreeMap::new();
+        for node in self.nodes.clone().into_keys() {
+            let frame = self.node(node)?.call(&ListGroupsRequest::default())?;
+            let response = frame.response_to::<ListGroupsRequest>()?;
+            check(
+                response.error_code,
+                None,
+                format_args!("list the groups of {}", self.side),
+            )?;
+            for group in response.groups {
+                if !group.group_id.starts_with(STATE_PREFIX) && group.protocol_type != "share" {
+                    groups.insert(
+                        group.group_id.to_owned(),
+                        !matches!(group.group_state, "" | "Empty" | "Dead"),
+                    );
+                }
+            }
+        }
+        Ok(groups)
+    }
+
+    fn coordinator(&mut self, group: &str) -> Result<&mut Connection> {
+        let frame = self.any.call_up_to(
+            &FindCoordinatorRequest {
+                key: group,
+                ..Default::default()
+            },
+            3,
+        )?;
+        let response = frame.response_to::<FindCoordinatorRequest>()?;
+        check(
+            response.error_code,
+            None,
+            format_args!("find the coordinator of group {group:?} on {}", self.side),
+        )?;
+        self.node(response.node_id)
+    }
+
+    fn committed(&mut self, group: &str) -> Result<Commits> {
+        let action = format!("read the offsets of group {group:?} on {}", self.side);
+        let frame = self.coordinator(group)?.call_up_to(
+            &OffsetFetchRequest {
+                group_id: group,
+                topics: None,
+                ..Default::default()
+            },
+            7,
+        )?;
+        let response = frame.response_to::<OffsetFetchRequest>()?;
+        check(response.error_code, None, &action)?;
+        let mut commits = Commits::new();
+        for topic in response.topics {
+            for result in topic.partitions {
+                check(result.error_code, None, &action)?;
+                if result.committed_offset >= 0 {
+                    commits.insert(
+                        Partition::new(topic.name, result.partition_index),
+                        (
+                            result.committed_offset,
+                            result.metadata.unwrap_or_default().to_owned(),
+                        ),
+                    );
+                }
+            }
+        }
+        Ok(commits)
+    }
+
+    /// Returns false if the group has members.
+    fn commit(&mut self, group: &str, commits: &Commits) -> Result<bool> {
+        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        for (partition, (offset, metadata)) in commits {
+            topics
+                .entry(&partition.topic)
+                .or_default()
+                .push(OffsetCommitPartition {
+                    partition_index: partition.index,
+                    committed_offset: *offset,
+                    committed_metadata: Some(metadata),
+                    ..Default::default()
+                });
+        }
+        let topics = topics
+            .into_iter()
+            .map(|(name, partitions)| OffsetCommitTopic {
+                name,
+                partitions,
+                ..Default::default()
+            })
+            .collect();
+        let frame = self.coordinator(group)?.call_up_to(
+            &OffsetCommitRequest {
+                group_id: group,
+                topics,
+                ..Default::default()
+            },
+            9,
+        )?;
+        for result in frame
+            .response_to::<OffsetCommitRequest>()?
+            .topics
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+        {
+            if matches!(
+                result.error_code,
+                ErrorCode::UNKNOWN_MEMBER_ID
+                    | ErrorCode::ILLEGAL_GENERATION
+                    | ErrorCode::REBALANCE_IN_PROGRESS
+            ) {
+                return Ok(false);
+            }
+            check(
+                result.error_code,
+                None,
+                format_args!("commit offsets of group {group:?} on {}", self.side),
+            )?;
+        }
+        Ok(true)
+    }
+}

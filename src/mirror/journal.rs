@@ -1,0 +1,371 @@
+//! The mirror's state, in a compacted topic on the target. Memory changes only by applying entries that the topic holds.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use serde::{Deserialize, Serialize};
+
+use super::batches::{Batch, Fetched, Packer};
+use super::cluster::{Cluster, Partition};
+use super::error::{Error, Result, check};
+use super::offset_map::OffsetMap;
+use super::requests::{Bound, FETCH_BYTES};
+use crate::format::batch;
+use crate::protocol::wire::Uuid;
+use crate::protocol::wire::messages::produce_fetch::InitProducerIdRequest;
+use crate::record::{ProducerEpoch, Record};
+
+/// Keeps an entry far below the size limit of a batch.
+const ENTRY_RUNS_MAX: usize = 2048;
+
+/// An idempotent producer whose sequence numbers follow from offsets. The broker thus accepts a batch only at its intended offset.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Producer {
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+    /// The offset that has sequence number 0.
+    pub(super) origin: i64,
+}
+
+impl Producer {
+    pub(super) fn allocate(target: &mut Cluster, origin: i64) -> Result<Self> {
+        let frame = target.any.call(&InitProducerIdRequest::default())?;
+        let response = frame.response_to::<InitProducerIdRequest>()?;
+        check(
+            response.error_code,
+            None,
+            "get a producer id from the target",
+        )?;
+        Ok(Self {
+            id: response.producer_id,
+            epoch: response.producer_epoch,
+            origin,
+        })
+    }
+
+    /// The producer whose first write, at `origin`, fences this one.
+    pub(super) fn successor(self, target: &mut Cluster, origin: i64) -> Result<Self> {
+        match self.epoch.checked_add(1) {
+            Some(epoch) => Ok(Self {
+                epoch,
+                origin,
+                ..self
+            }),
+            None => Self::allocate(target, origin),
+        }
+    }
+
+    pub(super) fn sequence(self, offset: i64) -> i32 {
+        i32::try_from((offset - self.origin) & i64::from(i32::MAX)).unwrap_or_default()
+    }
+
+    pub(super) fn stamp(self, mut batch: Batch, offset: i64) -> Vec<u8> {
+        batch::set_idempotent(
+            &mut batch.bytes,
+            ProducerEpoch {
+                id: self.id,
+                epoch: self.epoch,
+            },
+            self.sequence(offset),
+        );
+        batch.bytes
+    }
+}
+
+/// What a target partition holds, or will hold once the batches in flight have arrived.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Placement {
+    pub(super) source_id: Uuid,
+    pub(super) target_id: Uuid,
+    pub(super) producer: Producer,
+    pub(super) map: OffsetMap,
+}
+
+impl Placement {
+    /// The entries that splice `tail` into the map.
+    pub(super) fn entries(
+        &self,
+        partition: &Partition,
+        producer: Producer,
+        tail: &OffsetMap,
+    ) -> Vec<Entry> {
+        // Starting at the previous run gives a partition without gaps a single key, which compaction keeps once.
+        let start = tail.target_start();
+        let mut whole = OffsetMap::at(0, start);
+        whole.runs.extend(self.map.runs_from(start - 1).first());
+        whole.splice(tail);
+        let entry = |map: OffsetMap| {
+            let key = Key::Placement(
+                partition.topic.to_string(),
+                partition.index,
+                map.target_start(),
+            );
+            (
+                key,
+                Some(Value::Placement(Self {
+                    producer,
+                    map,
+                    ..*self
+                })),
+            )
+        };
+        let mut entries = Vec::new();
+        let mut rest = whole.runs.as_slice();
+        while let Some((runs, later @ [next, ..])) = rest.split_at_checked(ENTRY_RUNS_MAX) {
+            entries.push(entry(OffsetMap {
+                runs: runs.to_vec(),
+                source_end: next.source,
+                target_end: next.target,
+            }));
+            rest = later;
+        }
+        entries.push(entry(OffsetMap {
+            runs: rest.to_vec(),
+            ..whole
+        }));
+        entries
+    }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Key {
+    Owner,
+    /// Target topic, partition, and the offset from which the entry replaces the map.
+    Placement(String, i32, i64),
+    /// Group, target topic and partition.
+    Commit(String, String, i32),
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Value {
+    /// A process's random id, and the producer with which it writes the journal.
+    Owner(String, Producer),
+    Placement(Placement),
+    /// The offset that the mirror last committed for a group.
+    Commit(i64),
+}
+
+pub(super) type Entry = (Key, Option<Value>);
+
+pub(super) struct Journal {
+    pub(super) partition: Partition,
+    /// By target partition.
+    pub(super) placements: BTreeMap<Partition, Placement>,
+    pub(super) commits: BTreeMap<Key, i64>,
+    /// The offsets in the keys of each partition's entries.
+    starts: BTreeMap<Partition, BTreeSet<i64>>,
+    process: String,
+    owner: Option<(String, Producer)>,
+    has_owned: bool,
+    topic_id: Uuid,
+    end: i64,
+}
+
+impl Journal {
+    pub(super) fn new(topic: &str, process: String) -> Self {
+        Self {
+            partition: Partition::new(topic, 0),
+            placements: BTreeMap::new(),
+            commits: BTreeMap::new(),
+            starts: BTreeMap::new(),
+            process,
+            owner: None,
+            has_owned: false,
+            topic_id: Uuid::default(),
+            end: 0,
+        }
+    }
+
+    /// The placement of a partition, unless its topic was deleted since.
+    pub(super) fn placement(&self, target: &Cluster, partition: &Partition) -> Option<&Placement> {
+        self.placements
+            .get(partition)
+            .filter(|placement| placement.target_id == target.topic_id(&partition.topic))
+    }
+
+    /// Reads new entries. Fails if another process has taken over from this one.
+    pub(super) fn catch_up(&mut self, target: &mut Cluster) -> Result<()> {
+        let partition = self.partition.clone();
+        let topic_id = target.topic_id(&partition.topic);
+        let exists = target.partition_count(&partition.topic) > 0;
+        let end = if exists {
+            target.offset(&partition, Bound::End)?
+        } else {
+            0
+        };
+        if topic_id != self.topic_id || end < self.end {
+            *self = Self {
+                topic_id,
+                ..Self::new(&partition.topic, self.process.clone())
+            };
+        }
+        if self.end < end {
+            self.end = self.end.max(target.offset(&partition, Bound::Start)?);
+        }
+        while self.end < end {
+            target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, |_, result| {
+                let fetched = Fetched::parse(&partition, result, self.end..end)?;
+                fetched.for_each(|offset, record| {
+                    self.apply(offset, decode(record).map_err(|error| {
+                        Error::Fatal(format!("offset {offset} of {partition} is not a mirror's state ({error}); use another --name"))
+                    })?);
+                    Ok(())
+                })?;
+                self.end = fetched.range.end;
+                Ok(())
+            })?;
+        }
+        if self.has_owned && self.own_producer().is_err() {
+            return Err(Error::Fatal(format!(
+                "another mirror has taken over {}; give each mirror its own --name",
+                partition.topic
+            )));
+        }
+        Ok(())
+    }
+
+    fn own_producer(&self) -> Result<Producer> {
+        match &self.owner {
+            Some((process, producer)) if *process == self.process => Ok(*producer),
+            _ => Err(self.contended()),
+        }
+    }
+
+    fn contended(&self) -> Error {
+        Error::Retriable(format!("another mirror writes to {}", self.partition.topic))
+    }
+
+    /// Fences the journal writes of all earlier sessions, and reads those that arrived.
+    pub(super) fn claim(&mut self, target: &mut Cluster) -> Result<()> {
+        self.catch_up(target)?;
+        let producer = match self.owner {
+            Some((_, previous)) => previous.successor(target, self.end)?,
+            None => Producer::allocate(target, self.end)?,
+        };
+        self.write(
+            target,
+            producer,
+            &[(
+                Key::Owner,
+                Some(Value::Owner(self.process.clone(), producer)),
+            )],
+        )?;
+        // A simultaneous claim has the same sequence number, so the acknowledgement proves nothing.
+        self.catch_up(target)?;
+        self.own_producer()?;
+        self.has_owned = true;
+        Ok(())
+    }
+
+    pub(super) fn append(&mut self, target: &mut Cluster, entries: Vec<Entry>) -> Result<()> {
+        self.write(target, self.own_producer()?, &entries)?;
+        for entry in entries {
+            self.apply(self.end, entry);
+        }
+        Ok(())
+    }
+
+    fn write(&self, target: &mut Cluster, producer: Producer, entries: &[Entry]) -> Result<()> {
+        let now = SystemTime::now()
+            .duration_since(UNIX_EPOCH)
+            .unwrap_or_default();
+        let timestamp = i64::try_from(now.as_millis()).unwrap_or_default();
+        let mut packer = Packer::new(usize::MAX);
+        for (key, value) in entries {
+            let value = value.as_ref().map(encode).transpose()?;
+            packer.push(&Record {
+                timestamp,
+                key: Some(&encode(key)?),
+                value: value.as_deref(),
+                headers: &[],
+            })?;
+        }
+        let mut end = self.end;
+        for batch in packer.finish() {
+            let count = batch.count;
+            let wave = vec![(self.partition.clone(), producer.stamp(batch, end))];
+            target.produce(&[wave], |_, offset| {
+                if offset == end {
+                    Ok(())
+                } else {
+                    Err(self.contended())
+                }
+            })?;
+            end += count;
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, offset: i64, entry: Entry) {
+        self.end = offset + 1;
+        match entry {
+            (_, Some(Value::Owner(process, producer))) => {
+                self.owner = Some((
+                    process,
+                    Producer {
+                        origin: offset,
+                        ..producer
+                    },
+                ));
+            }
+            (key, Some(Value::Commit(offset))) => {
+                self.commits.insert(key, offset);
+            }
+            (Key::Placement(topic, index, start), Some(Value::Placement(new))) => {
+                let partition = Partition::new(&topic, index);
+                let starts = self.starts.entry(partition.clone()).or_default();
+                starts.split_off(&start);
+                starts.insert(start);
+                let placement = self.placements.entry(partition).or_default();
+                let mut map = std::mem::take(&mut placement.map);
+                map.splice(&new.map);
+                *placement = Placement { map, ..new };
+            }
+            (Key::Placement(topic, index, start), None) => {
+                self.starts
+                    .entry(Partition::new(&topic, index))
+                    .or_default()
+                    .remove(&start);
+            }
+            _ => {}
+        }
+    }
+
+    /// Forgets the runs of records that the target has deleted.
+    pub(super) fn prune(&mut self, target: &mut Cluster, partitions: &[Partition]) -> Result<()> {
+        let mut tombstones = Vec::new();
+        for (partition, log_start) in partitions
+            .iter()
+            .zip(target.offsets(partitions, Bound::Start)?)
+        {
+            if let (Some(starts), Some(Placement { map, .. })) = (
+                self.starts.get(partition),
+                self.placements.get_mut(partition),
+            ) {
+                let obsolete = starts.range(..log_start).rev().skip(1);
+                tombstones.extend(obsolete.map(|&start| {
+                    (
+                        Key::Placement(partition.topic.to_string(), partition.index, start),
+                        None,
+                    )
+                }));
+                map.runs
+                    .drain(..map.runs.len() - map.runs_from(log_start - 1).len());
+            }
+        }
+        self.append(target, tombstones)
+    }
+}
+
+fn encode(value: &impl Serialize) -> Result<Vec<u8>> {
+    serde_json::to_vec(value).map_err(|error| Error::Fatal(error.to_string()))
+}
+
+fn decode(record: &Record<'_>) -> serde_json::Result<Entry> {
+    Ok((
+        serde_json::from_slice(record.key.unwrap_or_default())?,
+        record.value.map(serde_json::from_slice).transpose()?,
+    ))
+}

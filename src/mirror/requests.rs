@@ -1,0 +1,219 @@
+//! Requests to partition leaders: `ListOffsets`, `Fetch` and `Produce`.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::cluster::{Cluster, Partition};
+use super::connection::REQUEST_TIMEOUT_MS;
+use super::error::{Error, Result, check};
+use crate::protocol::wire::messages::produce_fetch::{
+    FetchPartition, FetchPartitionResult, FetchRequest, FetchTopic, ListOffsetsPartition,
+    ListOffsetsRequest, ListOffsetsTopic, ProducePartition, ProduceRequest, ProduceTopic,
+};
+
+/// A fetch size that amortizes a request.
+pub(super) const FETCH_BYTES: usize = 1 << 20;
+/// Unread responses to this many batches fit in socket buffers, so writing cannot deadlock.
+const BATCHES_IN_FLIGHT_MAX: usize = 1024;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Bound {
+    Start,
+    /// The last stable offset.
+    Stable,
+    End,
+}
+
+impl Cluster {
+    /// One offset for each partition, in their order.
+    pub(super) fn offsets(&mut self, partitions: &[Partition], bound: Bound) -> Result<Vec<i64>> {
+        let timestamp = if bound == Bound::Start { -2 } else { -1 };
+        let wanted = partitions.iter().map(|p| {
+            (
+                p,
+                ListOffsetsPartition {
+                    partition_index: p.index,
+                    timestamp,
+                    ..Default::default()
+                },
+            )
+        });
+        let mut offsets = BTreeMap::new();
+        for (node, topics) in self.route(wanted)? {
+            let frame = self.node(node)?.call(&ListOffsetsRequest {
+                replica_id: -1,
+                isolation_level: (bound == Bound::Stable).into(),
+                topics: topics
+                    .into_iter()
+                    .map(|(name, _, partitions)| ListOffsetsTopic { name, partitions })
+                    .collect(),
+                timeout_ms: REQUEST_TIMEOUT_MS,
+            })?;
+            for topic in frame.response_to::<ListOffsetsRequest>()?.topics {
+                for result in topic.partitions {
+                    let partition = Partition::new(topic.name, result.partition_index);
+                    check(
+                        result.error_code,
+                        None,
+                        format_args!("list the offsets of {partition} on {}", self.side),
+                    )?;
+                    offsets.insert(partition, result.offset);
+                }
+            }
+        }
+        partitions
+            .iter()
+            .map(|p| offsets.get(p).copied().ok_or_else(|| self.omitted(p)))
+            .collect()
+    }
+
+    pub(super) fn offset(&mut self, partition: &Partition, bound: Bound) -> Result<i64> {
+        self.offsets(std::slice::from_ref(partition), bound)?
+            .pop()
+            .ok_or_else(|| self.omitted(partition))
+    }
+
+    fn omitted(&self, partition: &Partition) -> Error {
+        Error::Retriable(format!("a response of {} omits {partition}", self.side))
+    }
+
+    /// Fetches about `max_bytes` in total with `read_committed`, from all leaders at once. Earlier partitions have priority.
+    pub(super) fn fetch(
+        &mut self,
+        positions: &[(Partition, i64)],
+        max_bytes: usize,
+        max_wait_ms: i32,
+        mut visit: impl FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let share = |count: usize| i32::try_from(max_bytes / count.max(1)).unwrap_or(i32::MAX);
+        let partition_max_bytes = share(positions.len().min(max_bytes / FETCH_BYTES));
+        let routes = self.route(positions.iter().map(|(p, offset)| {
+            (
+                p,
+                FetchPartition {
+                    partition: p.index,
+                    fetch_offset: *offset,
+                    partition_max_bytes,
+                    ..Default::default()
+                },
+            )
+        }))?;
+        let nodes: Vec<i32> = routes.keys().copied().collect();
+        for (node, topics) in routes {
+            let topics = topics
+                .into_iter()
+                .map(|(topic, topic_id, partitions)| FetchTopic {
+                    topic,
+                    topic_id,
+                    partitions,
+                })
+                .collect();
+            self.node(node)?.send(&FetchRequest {
+                max_wait_ms,
+                min_bytes: 1,
+                max_bytes: share(nodes.len()),
+                isolation_level: 1,
+                topics,
+                ..Default::default()
+            })?;
+        }
+        for node in nodes {
+            let frame = self.node(node)?.receive()?;
+            let response = frame.response_to::<FetchRequest>()?;
+            check(
+                response.error_code,
+                None,
+                format_args!("read from {}", self.side),
+            )?;
+            for topic in &response.responses {
+                for result in &topic.partitions {
+                    let partition =
+                        self.resolve(topic.topic, topic.topic_id, result.partition_index);
+                    check(
+                        result.error_code,
+                        None,
+                        format_args!("read {partition} on {}", self.side),
+                    )?;
+                    visit(&partition, result)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes waves of batches without waiting in between; a wave has at most one batch for each partition.
+    /// `acknowledge` gets the base offset of each batch, in order within a partition.
+    pub(super) fn produce(
+        &mut self,
+        waves: &[Vec<(Partition, Vec<u8>)>],
+        mut acknowledge: impl FnMut(&Partition, i64) -> Result<()>,
+    ) -> Result<()> {
+        let mut requests = VecDeque::new();
+        let mut in_flight = 0;
+        for wave in waves {
+            while in_flight + wave.len() > BATCHES_IN_FLIGHT_MAX
+                && let Some(node) = requests.pop_front()
+            {
+                in_flight = in_flight.saturating_sub(self.receive_acks(node, &mut acknowledge)?);
+            }
+            let batches = wave.iter().map(|(p, batch)| {
+                (
+                    p,
+                    ProducePartition {
+                        index: p.index,
+                        records: Some(batch),
+                    },
+                )
+            });
+            for (node, topics) in self.route(batches)? {
+                let topic_data = topics
+                    .into_iter()
+                    .map(|(name, topic_id, partition_data)| ProduceTopic {
+                        name,
+                        topic_id,
+                        partition_data,
+                    })
+                    .collect();
+                self.node(node)?.send(&ProduceRequest {
+                    transactional_id: None,
+                    acks: -1,
+                    timeout_ms: REQUEST_TIMEOUT_MS,
+                    topic_data,
+                })?;
+                requests.push_back(node);
+            }
+            in_flight += wave.len();
+        }
+        for node in requests {
+            in_flight = in_flight.saturating_sub(self.receive_acks(node, &mut acknowledge)?);
+        }
+        if in_flight > 0 {
+            return Err(Error::Retriable(format!(
+                "{} did not acknowledge every batch",
+                self.side
+            )));
+        }
+        Ok(())
+    }
+
+    fn receive_acks(
+        &mut self,
+        node: i32,
+        acknowledge: &mut impl FnMut(&Partition, i64) -> Result<()>,
+    ) -> Result<usize> {
+        let frame = self.node(node)?.receive()?;
+        let mut count = 0;
+        for topic in frame.response_to::<ProduceRequest>()?.responses {
+            for result in topic.partition_responses {
+                let partition = self.resolve(topic.name, topic.topic_id, result.index);
+                check(
+                    result.error_code,
+                    result.error_message,
+                    format_args!("write to {partition} on {}", self.side),
+                )?;
+                acknowledge(&partition, result.base_offset)?;
+                count += 1;
+            }
+        }
+        Ok(count)
+    }
+}

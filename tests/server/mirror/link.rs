@@ -1,0 +1,96 @@
+//! A proxy before the target that can hold a Produce request in flight.
+
+use std::io::{self, Read, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex, mpsc};
+use std::thread;
+
+/// A request that the target has not seen. Dropping it breaks its connection.
+pub(super) struct Held {
+    frame: Vec<u8>,
+    release: mpsc::Sender<()>,
+}
+
+impl Held {
+    pub(super) fn release(self) {
+        self.release.send(()).unwrap();
+    }
+
+    /// Lets the request arrive, and loses the response.
+    pub(super) fn deliver(&self, target: SocketAddr) {
+        let mut stream = TcpStream::connect(target).unwrap();
+        stream.write_all(&self.frame).unwrap();
+        read_frame(&mut stream).unwrap();
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Link {
+    pub(super) target: Mutex<Option<SocketAddr>>,
+    trap: Mutex<Option<(String, mpsc::Sender<Held>)>>,
+}
+
+impl Link {
+    pub(super) fn start() -> (Arc<Self>, String) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let link = Arc::<Self>::default();
+        let started = (link.clone(), listener.local_addr().unwrap().to_string());
+        thread::spawn(move || {
+            for client in listener.incoming() {
+                let (link, client) = (link.clone(), client.unwrap());
+                thread::spawn(move || {
+                    let _ = link.forward(&client);
+                    client.shutdown(Shutdown::Both)
+                });
+            }
+        });
+        started
+    }
+
+    /// Holds the next request that contains `text`.
+    pub(super) fn trap(&self, text: &str) -> mpsc::Receiver<Held> {
+        let (sender, receiver) = mpsc::channel();
+        *self.trap.lock().unwrap() = Some((text.to_owned(), sender));
+        receiver
+    }
+
+    fn forward(&self, mut client: &TcpStream) -> io::Result<()> {
+        let mut server = TcpStream::connect(
+            self.target
+                .lock()
+                .unwrap()
+                .ok_or(io::ErrorKind::NotConnected)?,
+        )?;
+        client.set_nodelay(true)?;
+        server.set_nodelay(true)?;
+        loop {
+            let frame = read_frame(&mut client)?;
+            let trap = self
+                .trap
+                .lock()
+                .unwrap()
+                .take_if(|(text, _)| String::from_utf8_lossy(&frame).contains(&**text));
+            if let Some((_, sender)) = trap {
+                let (release, released) = mpsc::channel();
+                sender
+                    .send(Held {
+                        frame: frame.clone(),
+                        release,
+                    })
+                    .unwrap();
+                released.recv().map_err(io::Error::other)?;
+            }
+            server.write_all(&frame)?;
+            client.write_all(&read_frame(&mut server)?)?;
+        }
+    }
+}
+
+fn read_frame(stream: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut size = [0; 4];
+    stream.read_exact(&mut size)?;
+    let mut frame = size.to_vec();
+    frame.resize(4 + u32::from_be_bytes(size) as usize, 0);
+    stream.read_exact(&mut frame[4..])?;
+    Ok(frame)
+}

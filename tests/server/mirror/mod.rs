@@ -1,0 +1,349 @@
+//! `mini-broker mirror` between two brokers.
+
+mod link;
+
+use std::io::Write;
+use std::ops::Range;
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::harness::{BINARY, Server};
+use link::{Held, Link};
+
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+/// A command that is killed when dropped.
+struct Running(Child);
+
+impl Running {
+    fn start(line: &str) -> Self {
+        let mut command = Command::new(BINARY);
+        command
+            .args(line.split_whitespace())
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
+        Self(command.spawn().unwrap())
+    }
+
+    fn output(mut self, code: i32) -> String {
+        drop(self.0.stdin.take());
+        let out = std::io::read_to_string(self.0.stdout.take().unwrap()).unwrap();
+        let err = std::io::read_to_string(self.0.stderr.take().unwrap()).unwrap();
+        assert_eq!(self.0.wait().unwrap().code(), Some(code), "{out}{err}");
+        if code == 0 { out } else { err }
+    }
+
+    fn fails_with(self, text: &str) {
+        let message = self.output(1);
+        assert!(message.contains(text), "{message}");
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+fn run(server: &Server, line: &str) -> String {
+    Running::start(&format!("{line} -b {}", server.address)).output(0)
+}
+
+fn produce(server: &Server, topic: &str, numbers: Range<i32>) {
+    let mut running = Running::start(&format!("produce {topic} --json -b {}", server.address));
+    for n in numbers {
+        let (stdin, key) = (running.0.stdin.as_mut().unwrap(), n % 3);
+        writeln!(
+            stdin,
+            r#"{{"key":"{key}","value":"value-{n}","headers":[["n","{n}"]]}}"#
+        )
+        .unwrap();
+    }
+    running.output(0);
+}
+
+struct Pair {
+    source: Server,
+    target: Server,
+    link: Arc<Link>,
+    to: String,
+    _directory: tempfile::TempDir,
+}
+
+impl Pair {
+    /// The source has five records in `t`.
+    fn start() -> Self {
+        let directory = tempfile::tempdir().unwrap();
+        let flags = [
+            "--fsync=never",
+            "--config=retention.ms=7776000000",
+            "--config=log.cleaner.backoff.ms=20",
+        ];
+        let source = Server::start(&directory.path().join("source"), &flags);
+        let (link, to) = Link::start();
+        let target = Server::start(
+            &directory.path().join("target"),
+            &["--fsync=never", "--advertise", &to],
+        );
+        *link.target.lock().unwrap() = Some(target.address);
+        produce(&source, "t", 0..5);
+        Self {
+            source,
+            target,
+            link,
+            to,
+            _directory: directory,
+        }
+    }
+
+    fn kill_target(mut self) -> Self {
+        let directory = self.target.data_dir.clone();
+        *self.link.target.lock().unwrap() = None;
+        self.target.kill();
+        self.target = Server::start(&directory, &["--fsync=never", "--advertise", &self.to]);
+        *self.link.target.lock().unwrap() = Some(self.target.address);
+        self
+    }
+
+    fn mirror(&self, flags: &str) -> Running {
+        Running::start(&format!(
+            "mirror --from {} --to {} {flags}",
+            self.source.address, self.to
+        ))
+    }
+
+    /// Starts a mirror and holds its first request that contains `text`.
+    fn hold(&self, text: &str) -> (Running, Held) {
+        let trap = self.link.trap(text);
+        (self.mirror(""), trap.recv_timeout(TIMEOUT).unwrap())
+    }
+
+    fn assert_equal(&self, partition: &str) {
+        let line = format!("consume {partition} --json --isolation uncommitted");
+        assert_eq!(run(&self.target, &line), run(&self.source, &line));
+    }
+
+    /// Adds a sixth record, and removes at least the first two.
+    fn compact_source(&self) {
+        run(
+            &self.source,
+            "topics alter t --config cleanup.policy=compact,delete --config segment.bytes=200",
+        );
+        produce(&self.source, "t", 5..6);
+        let deadline = Instant::now() + TIMEOUT;
+        while run(&self.source, "consume t").contains("value-1") {
+            assert!(Instant::now() < deadline, "the source does not compact");
+        }
+    }
+}
+
+#[test]
+fn records_offsets_and_effective_settings_are_copied_and_a_second_run_continues() {
+    let pair = Pair::start();
+    let plan = pair.mirror("--dry-run").output(0);
+    assert!(plan.starts_with("t\tt\tcreate\t1\t"), "{plan}");
+    pair.mirror("--verify")
+        .fails_with("t/0 has not been copied");
+    assert_eq!(run(&pair.target, "topics list"), "");
+    assert_eq!(pair.mirror("").output(0), "t\t5\n");
+    assert!(run(&pair.target, "topics describe t").contains("retention.ms\t7776000000"));
+    produce(&pair.source, "t", 5..7);
+    assert!(run(&pair.source, "groups describe _mirror.default").contains("t\t0\t5\t7\t2"));
+    pair.mirror("--verify")
+        .fails_with("offset 5 of t/0 is missing");
+    assert_eq!(
+        pair.mirror("--json").output(0),
+        "{\"target\":\"t\",\"copied\":2}\n"
+    );
+    pair.assert_equal("t");
+    assert_eq!(pair.mirror("--verify").output(0), "t\t7\n");
+    produce(&pair.source, "other", 0..1);
+    assert_eq!(
+        pair.mirror("--topic o* --prefix a.").output(0),
+        "a.other\t1\n"
+    );
+    pair.mirror("--topic o")
+        .fails_with("no topic on the source matches \"o\"");
+}
+
+#[test]
+fn a_group_resumes_at_the_same_record_after_trimmed_and_aborted_ones() {
+    let pair = Pair::start();
+    let mut client = pair.source.client();
+    for line in [
+        "TRIM t/0 2",
+        "TXN BEGIN",
+        "PUT t aborted",
+        "TXN ABORT",
+        "TXN BEGIN",
+        "PUT t kept",
+        "TXN COMMIT",
+        "PUT t last",
+    ] {
+        assert!(client.ask(line).starts_with("OK"), "{line}");
+    }
+    for offset in [9, 5] {
+        run(
+            &pair.source,
+            &format!("groups reset g --topic t --force --to-offset {offset}"),
+        );
+        pair.mirror("--groups").output(0);
+    }
+    assert_eq!(
+        run(&pair.target, "consume t --isolation uncommitted"),
+        run(&pair.source, "consume t")
+    );
+    assert_eq!(run(&pair.target, "consume t -g g"), "kept\nlast\n");
+    pair.mirror("--groups").output(0);
+    assert_eq!(run(&pair.target, "consume t -g g"), "");
+    assert_eq!(pair.mirror("--verify").output(0), "t\t5\n");
+}
+
+#[test]
+fn a_group_with_members_on_the_target_is_left_alone() {
+    let pair = Pair::start();
+    run(&pair.source, "consume t -g g --count 1");
+    pair.mirror("--groups").output(0);
+    let mut member = pair.target.client();
+    assert!(member.ask("CONSUME g t ack=manual").starts_with("OK"));
+    run(&pair.source, "consume t -g g");
+    pair.mirror("--groups").output(0);
+    assert!(run(&pair.target, "groups describe g").contains("t\t0\t1\t5"));
+}
+
+#[test]
+fn a_killed_mirrors_request_duplicates_nothing_whenever_it_arrives() {
+    for (text, added) in [("value-", 0), ("value-", 3), ("\"count\"", 3), ("owner", 0)] {
+        let pair = Pair::start();
+        let (_, delayed) = pair.hold(text);
+        produce(&pair.source, "t", 5..5 + added);
+        let (successor, request) = pair.hold(text);
+        delayed.deliver(pair.target.address);
+        request.release();
+        successor.output(0);
+        delayed.deliver(pair.target.address);
+        pair.assert_equal("t");
+    }
+}
+
+#[test]
+fn a_lost_response_and_a_killed_target_duplicate_nothing() {
+    let pair = Pair::start();
+    let (mirror, request) = pair.hold("value-");
+    request.deliver(pair.target.address);
+    let pair = pair.kill_target();
+    drop(request);
+    mirror.output(0);
+    pair.assert_equal("t");
+}
+
+#[test]
+fn compaction_between_crash_and_resume_neither_repeats_nor_skips() {
+    let pair = Pair::start();
+    let before = run(&pair.source, "consume t");
+    let (_, request) = pair.hold("value-");
+    request.deliver(pair.target.address);
+    pair.compact_source();
+    pair.mirror("").output(0);
+    assert_eq!(run(&pair.target, "consume t"), before + "value-5\n");
+}
+
+#[test]
+#[ignore = "the mirror waits 30 s for requests in flight"]
+fn a_request_whose_records_were_compacted_away_is_fenced() {
+    let pair = Pair::start();
+    let (_, request) = pair.hold("value-");
+    pair.compact_source();
+    pair.mirror("").output(0);
+    request.deliver(pair.target.address);
+    assert_eq!(
+        run(&pair.target, "consume t"),
+        run(&pair.source, "consume t")
+    );
+    pair.mirror("--verify").output(0);
+}
+
+#[test]
+fn records_deleted_before_the_copy_are_reported_once() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    produce(&pair.source, "t", 5..9);
+    run(&pair.source, "topics trim t --before 8");
+    pair.mirror("").fails_with("deleted offsets 5 to 7 of t/0");
+    assert_eq!(run(&pair.target, "consume t --from 5"), "value-8\n");
+    assert_eq!(pair.mirror("").output(0), "t\t0\n");
+}
+
+#[test]
+fn a_recreated_source_topic_stops_the_mirror_until_its_copy_is_deleted() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    run(&pair.source, "topics delete t");
+    produce(&pair.source, "t", 10..20);
+    pair.mirror("").fails_with("t was re-created");
+    run(&pair.target, "topics delete t");
+    pair.mirror("").output(0);
+    pair.assert_equal("t");
+}
+
+#[test]
+fn a_target_topic_with_shorter_retention_or_foreign_records_is_refused() {
+    let pair = Pair::start();
+    produce(&pair.target, "t", 0..1);
+    pair.mirror("")
+        .fails_with("set retention.ms=7776000000 (now 604800000)");
+    run(&pair.target, "topics alter t --config retention.ms=-1");
+    pair.mirror("").fails_with("did not write");
+    run(&pair.target, "topics delete t");
+    drop(pair.hold("value-"));
+    produce(&pair.target, "t", 3..4);
+    pair.mirror("").fails_with("did not write");
+    pair.mirror("--verify")
+        .fails_with("offset 0 of t/0 differs in its value");
+}
+
+#[test]
+fn follow_finds_new_topics_and_partitions_and_stops_for_a_second_mirror() {
+    let pair = Pair::start();
+    let first = pair.mirror("--follow");
+    run(
+        &pair.target,
+        "consume t --follow --count 5 --timeout 120000",
+    );
+    run(&pair.source, "topics alter t --partitions 2");
+    produce(&pair.source, "t/1", 0..2);
+    produce(&pair.source, "u", 0..2);
+    run(
+        &pair.target,
+        "consume u --follow --count 2 --timeout 120000",
+    );
+    run(
+        &pair.target,
+        "consume t/1 --follow --count 2 --timeout 120000",
+    );
+    pair.mirror("").output(0);
+    produce(&pair.source, "u", 2..3);
+    first.fails_with("another mirror has taken over");
+    pair.assert_equal("t/1");
+}
+
+#[test]
+fn copying_continues_after_the_target_has_deleted_all_records() {
+    let mut pair = Pair::start();
+    for value in ["a", "b", "c", "d"] {
+        let mut client = pair.source.client();
+        for line in ["TXN BEGIN", &format!("PUT t {value}"), "TXN COMMIT"] {
+            assert!(client.ask(line).starts_with("OK"), "{line}");
+        }
+        pair.mirror("").output(0);
+        run(&pair.target, "topics trim t --before latest");
+    }
+    pair = pair.kill_target();
+    produce(&pair.source, "t", 5..6);
+    pair.mirror("").output(0);
+    assert_eq!(run(&pair.target, "consume t"), "value-5\n");
+    assert!(run(&pair.target, "consume _mirror.default --json").contains("\"value\":null"));
+}
