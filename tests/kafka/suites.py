@@ -9,6 +9,7 @@ import kafka_python_tests
 import kills
 import librdkafka
 import mirror
+import mirror_command
 import rust_tests
 import security
 import streams
@@ -34,6 +35,7 @@ ALL = {
     "connect": Suite(connect.run),
     "streams": Suite(streams.kafka),
     "quix-streams": Suite(streams.quix),
+    "mirror": Suite(mirror_command.run),
     "mirror-maker": Suite(mirror.run),
     "kafka-python-tests": Suite(kafka_python_tests.run),
     "librdkafka": Suite(librdkafka.run),
