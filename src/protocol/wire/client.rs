@@ -2,17 +2,14 @@
 //!
 //! Messages have exactly the fields of their version here: nothing is moved to the shape of a newer one.
 
-#![cfg_attr(
-    not(test),
-    allow(dead_code, reason = "only the simulation and tests send requests")
-)]
+#![allow(dead_code, reason = "the broker itself sends no requests")]
 
 use std::fmt;
 
 use super::messages::cluster::ApiVersionsResponse;
 use super::reader::{Decode, Reader};
 use super::writer::{Encode, Tags};
-use super::{Call, Fault, Records, Response, write_frame};
+use super::{APIS, Api, Call, Fault, Records, Response, write_frame};
 
 /// A request of one of the APIs.
 pub(crate) trait ApiRequest: Encode {
@@ -92,6 +89,16 @@ pub(crate) fn decode_response<'a, R: Response + Decode<'a>>(
             .map_err(|fault| malformed("header", fault))?;
     }
     R::decode(&mut reader).map_err(|fault| malformed(reader.field, fault))
+}
+
+/// The newest version of `R` that both this codec and a broker with these APIs support.
+pub(crate) fn common_version<R: ApiRequest>(
+    theirs: &[super::messages::cluster::ApiVersion],
+) -> Option<i16> {
+    let ours = Api::find(APIS, <R::Response<'_>>::KEY)?;
+    let theirs = theirs.iter().find(|api| api.api_key == ours.key)?;
+    let version = theirs.max_version.min(*ours.advertised.end());
+    (version >= theirs.min_version && ours.serves(version)).then_some(version)
 }
 
 impl<'a> Records<'a> {
