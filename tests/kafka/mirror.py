@@ -16,9 +16,9 @@ COUNT = 3000
 
 
 def run():
-    first, second = broker.Broker(["--config", "retention.ms=-1"]), broker.Broker()
+    first, second = broker.Broker(), broker.Broker()
     with first, cluster.Kafka(first.directory) as kafka, second:
-        first.ask("CREATE orders partitions=3 record.version=3")
+        first.ask("CREATE orders partitions=3 retention.ms=-1 record.version=3")
         # Records that are gone already: the offsets of the copy differ.
         first.run("produce", "orders", "--key-separator", ":", text=lines(0, 600))
         for row in first.ask("DESCRIBE orders"):
@@ -34,7 +34,7 @@ def run():
         move(kafka.address, second.address, second.directory)
         read += call(second.address, "work", "midway")
         if not any("retention.ms\t-1" in row for row in second.ask("DESCRIBE orders")):
-            raise AssertionError("the broker-wide retention was not copied")
+            raise AssertionError("the topic's retention was not copied")
         missed = set(call(second.address, "records", "none")) - set(read)
         if missed:
             raise AssertionError(f"midway missed {len(missed)} records: {sorted(missed)[:3]}")
@@ -60,7 +60,6 @@ def move(source, target, directory):
         # There are no access control lists here.
         "sync.topic.acls.enabled": "false",
         "source.consumer.isolation.level": "read_committed",
-        "use.defaults.from": "source",
         "sync.group.offsets.enabled": "true",
         "sync.group.offsets.interval.seconds": 1,
         "emit.checkpoints.interval.seconds": 1,
