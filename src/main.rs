@@ -5,6 +5,12 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
+    // After a panic in any thread, no destructor may write, and no other thread may wait for that one.
+    let report = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        report(panic);
+        std::process::abort();
+    }));
     match mini_broker::cli::run(std::env::args_os()) {
         Ok(code) => code,
         Err(failure) => {

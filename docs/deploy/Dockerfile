@@ -3,8 +3,8 @@ FROM rust:1.95-alpine AS build
 RUN apk add --no-cache gcc musl-dev busybox-static
 WORKDIR /source
 COPY . .
-RUN cargo build --release --locked \
- && docs/deploy/tree /image target/release/mini-broker /bin/busybox.static
+RUN cargo build --profile archive --locked \
+ && docs/deploy/tree /image target/archive/mini-broker /bin/busybox.static
 
 FROM scratch
 COPY --from=build /image /

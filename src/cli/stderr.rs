@@ -88,6 +88,7 @@ pub(super) fn start_log(level: LevelFilter, format: LogFormat) {
             _ => format!("mini-broker {panic}"),
         };
         say(&words);
+        std::process::abort();
     }));
 }
 
