@@ -55,7 +55,7 @@ pub struct Args {
     #[arg(long, value_name = "DIR", default_value = DATA_DIR, conflicts_with = "connect")]
     data_dir: PathBuf,
 
-    /// Import through the broker at this address, HOST:PORT, `tls://HOST:PORT`, unix:PATH or file:CLIENT.CONF
+    /// Import through the broker at this address, HOST:PORT, `tls://HOST:PORT`, unix:PATH or `file:CLIENT.CONF`
     #[arg(long, value_name = "ADDR")]
     connect: Option<Endpoint>,
 }

@@ -31,7 +31,7 @@ const CONNECT_VARIABLE: &str = "MINI_BROKER_CONNECT";
 /// Where the broker is.
 #[derive(Debug, clap::Args)]
 pub(super) struct Connect {
-    /// Address of the broker, `HOST[:PORT]`, `tls://HOST[:PORT]`, unix:PATH or file:CLIENT.CONF; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
+    /// Address of the broker, `HOST[:PORT]`, `tls://HOST[:PORT]`, unix:PATH or `file:CLIENT.CONF`; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
     #[arg(short = 'b', long, visible_alias = "bootstrap-server", value_name = "ADDR", value_parser = endpoint)]
     connect: Option<Endpoint>,
 }

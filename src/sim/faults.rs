@@ -53,7 +53,7 @@ const INJECTORS: &[Injector] = &[
 
 pub(super) struct Faults {
     injectors: Vec<Injector>,
-    disk_faults: Vec<FaultKind>,
+    disk_errors: Vec<FaultKind>,
     crashes: bool,
     corrupts_checkpoints: bool,
     busy_step_ms: i64,
@@ -90,7 +90,7 @@ impl Faults {
                 .copied()
                 .filter(|_| sim.one_in(2))
                 .collect(),
-            disk_faults: kinds.into_iter().filter(|_| sim.one_in(4)).collect(),
+            disk_errors: kinds.into_iter().filter(|_| sim.one_in(4)).collect(),
             crashes: !sim.one_in(3),
             corrupts_checkpoints: sim.one_in(4),
             busy_step_ms: sim.pick(&[3, 20, 60]),
@@ -144,11 +144,11 @@ impl Faults {
 
     /// Schedules one or two bursts, the first within `operations`.
     fn schedule_bursts(&self, sim: &Sim, operations: u32) {
-        if self.disk_faults.is_empty() {
+        if self.disk_errors.is_empty() {
             return;
         }
         let bursts = [operations, 4].map(|within| Burst {
-            kind: sim.pick(&self.disk_faults),
+            kind: sim.pick(&self.disk_errors),
             includes_reads: !sim.one_in(3),
             skip: sim.random(0..sim.pick(&[within / 4, within, within])),
             failures: sim.pick(&[1, 1, 2, 3, u32::MAX]),

@@ -103,7 +103,7 @@ impl Producer {
             None | Some(Err(Error::Lost { .. })) => {
                 begin(Connection::open(&self.shared.endpoint)?)?
             }
-            Some(begun) => begun?,
+            Some(result) => result?,
         };
         Ok(Transaction {
             producer: self,

@@ -34,7 +34,7 @@ macro_rules! structure {
     )* }) => {
         $(#[$meta])*
         #[derive(Debug, Clone, PartialEq, Eq)]
-        #[allow(missing_docs, reason = "fields have the names of Kafka's message definitions, which explain them")]
+        #[allow(missing_docs, clippy::struct_field_names, reason = "fields have the names of Kafka's message definitions, which explain them")]
         pub struct $name $(<$life>)? {
             $( $(#[$about])* pub $field: $type, )*
         }

@@ -82,11 +82,11 @@ impl Group {
             Some(key) => self.members.range(key..=key),
             None => return,
         };
-        let mut matches = BTreeMap::new();
+        let mut by_regex = BTreeMap::new();
         let mut is_changed = false;
         for (&key, member) in members {
             let profile = &member.profile;
-            let matched = matches
+            let matched = by_regex
                 .entry(&profile.regex)
                 .or_insert_with(|| catalog.matching(&profile.regex));
             let named = profile

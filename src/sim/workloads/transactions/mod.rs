@@ -276,15 +276,14 @@ impl History {
                 let offset = committed(client, id).await;
                 let attempts = self.attempts.borrow();
                 let own = |all: &[usize]| {
-                    Vec::from_iter(
-                        all.iter()
-                            .copied()
-                            .filter(|number| attempts[*number].id == id),
-                    )
+                    all.iter()
+                        .copied()
+                        .filter(|number| attempts[*number].id == id)
+                        .collect::<Vec<_>>()
                 };
-                let mut expected = own(&Vec::from_iter(
-                    (0..attempts.len()).filter(|number| attempts[*number].has_committed),
-                ));
+                let mut expected = own(&(0..attempts.len())
+                    .filter(|number| attempts[*number].has_committed)
+                    .collect::<Vec<_>>());
                 expected.sort_by_key(|number| attempts[*number].offsets[&FIRST]);
                 assert_eq!(
                     [&own(first), &own(second)],
