@@ -22,7 +22,7 @@ TESTS = """
 
 # Failures that are understood. Another one fails the suite, and so does one of these that passes.
 FAILURES = {
-    "0081": "access control lists are not served; what comes before them passes",
+    "0081": "ACL requests need a broker with users; what comes before them passes",
     "0092": "it sets message.format.version, which Kafka 4 does not know either",
 }
 

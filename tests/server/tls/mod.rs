@@ -70,6 +70,7 @@ fn trusting(server: &Server, ca: &str) -> Endpoint {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn the_usual_key_formats_and_chains_load() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -103,6 +104,7 @@ fn the_usual_key_formats_and_chains_load() {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn an_unusable_pair_stops_the_start_and_names_file_and_cause() {
     let dir = tempfile::tempdir().unwrap();
     succeeds(dir.path(), "cert a; cert b; openssl genrsa -out weak.key 1024; cert weak; head -n 3 a.pem >cut.pem
@@ -138,6 +140,7 @@ fn an_unusable_pair_stops_the_start_and_names_file_and_cause() {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn a_command_says_why_it_rejects_a_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -166,6 +169,7 @@ fn a_command_says_why_it_rejects_a_certificate() {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn a_certificate_is_replaced_under_load_and_a_bad_pair_keeps_the_old_one() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -75,6 +75,7 @@ fn every_command_connects_with_a_file_or_the_environment() {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn a_second_run_renews_the_certificate_and_keeps_ca_names_and_passwords() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -118,6 +119,7 @@ fn a_second_run_renews_the_certificate_and_keeps_ca_names_and_passwords() {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn secure_changes_nothing_that_it_cannot_finish_or_did_not_create() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -151,6 +153,7 @@ fn secure_changes_nothing_that_it_cannot_finish_or_did_not_create() {
 }
 
 #[test]
+#[ignore = "needs openssl; .ci/run includes it"]
 fn a_client_certificate_logs_in_the_user_that_it_names() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
