@@ -22,7 +22,7 @@ const PATIENCE = 15000;
 const path = (parts) => parts.map((part) => encode(String(part))).join('/');
 
 /** `get(['topics', name], { limit: 5 }, signal)`; parameters that are null are left out. */
-export async function get(parts, parameters = {}, signal = undefined) {
+export async function get(parts, parameters = {}, /** @type {AbortSignal=} */ signal = undefined) {
   const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value != null && value !== ''));
   const patience = AbortSignal.timeout(PATIENCE + (parameters.wait ?? 0));
   let response;
