@@ -212,7 +212,8 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), RequestError> {
         let now = self.now();
-        self.authorize_txn(id)?.abort_transaction(id, now)
+        self.authorize_txn(id)?.abort_transaction(id, now);
+        Ok(())
     }
 
     pub(crate) fn describe_transaction(

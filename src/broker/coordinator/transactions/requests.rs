@@ -2,8 +2,8 @@
 
 use super::STATE;
 use crate::api::{
-    ApiError, CommittedOffset, ConnectionId, ErrorCode, Now, OffsetSpec, PartitionKey,
-    ProducerDescription, RequestError, Target, TxnError, TxnProducer, quoted,
+    ApiError, CommittedOffset, ConnectionId, Now, OffsetSpec, PartitionKey, ProducerDescription,
+    RequestError, Target, TxnError, TxnProducer,
 };
 use crate::broker::coordinator::offsets::as_commit;
 
@@ -94,22 +94,8 @@ impl<F: Fs> Broker<F> {
     }
 
     /// `TXN ABORT` with an id.
-    pub(in crate::broker) fn abort_transaction(
-        &mut self,
-        id: &str,
-        now: Now,
-    ) -> Result<(), RequestError> {
-        if self.transactions.get(id).is_none() {
-            return Err(RequestError::new(
-                ErrorCode::BadArgument,
-                format!(
-                    "there is no transaction {}; TXN LIST shows the open ones",
-                    quoted(id.as_bytes())
-                ),
-            ));
-        }
+    pub(in crate::broker) fn abort_transaction(&mut self, id: &str, now: Now) {
         self.transactions.abort(id, "TXN ABORT named its id", now);
-        Ok(())
     }
 
     /// Adds a partition to the transaction of an id, unless the transaction could then not end, which would block the id.

@@ -372,6 +372,7 @@ fn a_pipeline_never_stores_a_part() {
                 "BAD_ARGUMENT TXN_ABORTED TXN_ABORTED"
             );
         }
+        assert_eq!(s.pipeline("TXN ABORT id=unknown").await, "OK");
         assert_eq!(s.pipeline("TXN BEGIN\nPUT txn/0 x").await, "OK OK");
         s.text = s.sim.connect("text").await;
         s.send(FIRST, "x").await;
