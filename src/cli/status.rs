@@ -49,14 +49,14 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         json::object(&mut out, |status| {
             status.flag("healthy", problems.is_empty());
             status.value("problems", |out| {
-                json::list(&problems, out, |text, out| json::string(text, out))
+                json::list(&problems, out, |text, out| json::string(text, out));
             });
             status.value("stats", |out| {
                 json::object(out, |all| {
                     for (name, value) in &counters {
                         all.number(name, *value);
                     }
-                })
+                });
             });
         });
         out.push(b'\n');

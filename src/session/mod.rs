@@ -309,7 +309,7 @@ impl Session {
                 .codec
                 .encode_run(run, gate.verdict(run), &mut self.outbox),
             Append::Refused(error) | Append::Commit(Err(error)) => {
-                LineCodec::write_error(error, &mut self.outbox)
+                LineCodec::write_error(error, &mut self.outbox);
             }
             Append::Commit(Ok(ticket)) => {
                 let result = gate.commit_error(*ticket).map_or(Ok(ticket.answer), Err);

@@ -128,7 +128,7 @@ impl<F: Fs> Caller<'_, F> {
     fn omit_hidden(&self, request: &Request<'_>, response: &mut Response) {
         match (request, response) {
             (_, Response::Topics(topics)) => {
-                topics.retain(|topic| self.sees(Topic(topic.name.as_bytes())))
+                topics.retain(|topic| self.sees(Topic(topic.name.as_bytes())));
             }
             (_, Response::Groups(groups)) => groups.retain_mut(|info| {
                 info.topics = self.topics_of_group(&info.group).count() as u64;
@@ -137,7 +137,7 @@ impl<F: Fs> Caller<'_, F> {
             (Request::Describe(topic), Response::Described { configs, .. })
                 if !self.may(DescribeConfigs, Topic(topic)) =>
             {
-                configs.clear()
+                configs.clear();
             }
             _ => {}
         }

@@ -66,7 +66,7 @@ impl Template {
         for part in &self.0 {
             match part {
                 Part::Literal(character) => {
-                    out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes())
+                    out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
                 }
                 Part::Topic => out.extend_from_slice(topic.as_bytes()),
                 Part::Partition => integer(record.partition, out),

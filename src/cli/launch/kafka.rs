@@ -150,10 +150,10 @@ fn apply(
         }
         "authorizer.class.name" if value.is_empty() => {}
         "authorizer.class.name" if matches(value, &["*.StandardAuthorizer", "*.AclAuthorizer"]) => {
-            plan.needs_users = Some(origin.to_string())
+            plan.needs_users = Some(origin.to_string());
         }
         _ if broker_names().any(|known| known == name) => {
-            plan.set_settings([(name, value)], origin)?
+            plan.set_settings([(name, value)], origin)?;
         }
         _ => {
             return Ok(ALWAYS

@@ -187,7 +187,7 @@ fn print(plan: &Plan) -> Result<(), Failure> {
             ("name", name.into()),
             ("value", value.into()),
             ("source", source.into()),
-        ])
+        ]);
     };
     for flag in flags()
         .get_arguments()

@@ -183,7 +183,7 @@ impl Transaction<'_> {
             match connection.reply() {
                 // The response that names the cause may follow.
                 Err(Error::Refused(refusal)) if refusal.word == "TXN_ABORTED" => {
-                    result = Err(Error::Refused(refusal))
+                    result = Err(Error::Refused(refusal));
                 }
                 reply => drop(reply?),
             }

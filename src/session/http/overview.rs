@@ -65,7 +65,7 @@ pub(super) fn broker<F: Fs>(
             .value("times", |out| write_times(caller.times(), out));
         if caller.may(Operation::DescribeConfigs, Resource::Cluster) {
             answer.value("configs", |out| {
-                json::list(&caller.configs(), out, write_config)
+                json::list(&caller.configs(), out, write_config);
             });
         }
     })))

@@ -22,7 +22,7 @@ pub(super) fn list<F: Fs>(query: Query<'_>, caller: &Caller<'_, F>) -> Result<Ve
             .number("count", open.len())
             .value("transactions", |out| {
                 json::list(open.iter().take(LISTED_MAX), out, |txn, out| {
-                    write(txn, caller.now().wall_ms, out)
+                    write(txn, caller.now().wall_ms, out);
                 });
             });
     });

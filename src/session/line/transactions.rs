@@ -95,7 +95,7 @@ impl Session {
             } => caller
                 .commit_in_transaction(group, target, offset)
                 .inspect_err(|error| {
-                    caller.fail_transaction(&format!("a COMMIT was refused: {error}"))
+                    caller.fail_transaction(&format!("a COMMIT was refused: {error}"));
                 }),
             Request::Tail(_) | Request::Consume(_) => Err(RequestError::new(
                 ErrorCode::BadArgument,

@@ -28,7 +28,7 @@ fn count_to(sim: &Sim, last: i32) {
         }
     });
     sim.finally("defaults check", async move |sim| {
-        expect(&sim, &last.to_string()).await
+        expect(&sim, &last.to_string()).await;
     });
 }
 

@@ -77,7 +77,7 @@ fn spawn_members(sim: &Sim, has_churn: bool, rounds: usize) -> Rc<Group> {
         for index in 0..PARTITIONS {
             let group = Rc::clone(&shared);
             sim.spawn("member", async move |_| {
-                group.run_member(index, rounds).await
+                group.run_member(index, rounds).await;
             });
         }
         shared.run_classic_member(rounds).await;

@@ -78,7 +78,7 @@ impl<F: Fs> Broker<F> {
             match (id, stored.record.value.map(Transaction::decode)) {
                 (Some(id), None) => drop(states.remove(id)),
                 (Some(id), Some(Some(txn))) => {
-                    drop(states.insert(Rc::from(id), (txn, stored.record.timestamp)))
+                    drop(states.insert(Rc::from(id), (txn, stored.record.timestamp)));
                 }
                 _ => log::warn!(
                     "{} has an invalid record at offset {}",

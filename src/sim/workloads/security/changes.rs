@@ -78,7 +78,7 @@ fn start(sim: &Sim, last: u32) {
         }
     });
     sim.finally("security check", async move |sim| {
-        check_generation(&sim, last).await
+        check_generation(&sim, last).await;
     });
 }
 

@@ -92,7 +92,7 @@ impl Connection {
         loop {
             match self.read_line().await {
                 Ok(line) | Err(crate::sim::connection::Error::Text(line)) => {
-                    text.extend([&line, "\n"])
+                    text.extend([&line, "\n"]);
                 }
                 Err(_) => return text,
             }

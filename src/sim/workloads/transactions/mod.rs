@@ -200,7 +200,7 @@ impl History {
         match &result {
             Ok(()) => attempt().has_committed |= commits,
             Err(error) => {
-                attempt().may_commit &= !error.is("TXN_ABORTED", ErrorCode::INVALID_TXN_STATE)
+                attempt().may_commit &= !error.is("TXN_ABORTED", ErrorCode::INVALID_TXN_STATE);
             }
         }
         result
