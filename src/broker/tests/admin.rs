@@ -96,7 +96,8 @@ fn a_shorter_flush_interval_counts_for_what_waits_already() {
     assert_eq!(rig.deadline(), Some(now + Duration::from_millis(10)));
     rig.alter("a", &[("flush.ms", "default")]);
     rig.settle();
-    assert_eq!(rig.deadline(), None);
+    // The record was acknowledged with a deadline, and keeps it.
+    assert_eq!(rig.deadline(), Some(now + Duration::from_millis(10)));
 }
 
 #[test]

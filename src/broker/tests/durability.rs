@@ -473,3 +473,17 @@ fn a_failure_while_many_are_synced_loses_nothing_that_was_acknowledged() {
         }
     }
 }
+
+#[test]
+fn alter_can_advance_a_scheduled_sync_but_never_postpones_it() {
+    for (flush_ms, wait_ms) in [("default", 10), ("1000", 10), ("2", 2)] {
+        let mut rig = Rig::new(FsyncPolicy::EveryMs(50));
+        rig.create("a", 1, &[("flush.ms", "500")]);
+        rig.put("a", "x");
+        rig.pass(Duration::from_millis(40));
+        let response = rig.alter("a", &[("flush.ms", flush_ms)]);
+        assert!(matches!(response, Response::Done));
+        rig.later(Duration::from_millis(wait_ms));
+        assert_eq!(rig.crashed().values("a"), ["x"], "flush.ms={flush_ms}");
+    }
+}

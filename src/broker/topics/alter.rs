@@ -121,6 +121,7 @@ impl<F: Fs> Broker<F> {
         let in_force = self.in_force(Some(&overrides));
         let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
         let max_age_ms = in_force.max_age_ms();
+        let flush_due = flush.after.map(|after| now.mono.saturating_add(after));
         let Some(topic) = self.topics.get_mut(id) else {
             return;
         };
@@ -136,9 +137,13 @@ impl<F: Fs> Broker<F> {
                 continue;
             };
             partition.log.set_config(config);
-            if let Some(due) = partition.sync_due.take() {
-                self.durability.due.remove(&(due, key));
-                self.schedule_sync(key, now.mono);
+            // Records were acknowledged under the old deadline, so it can only become earlier.
+            if let Some((old, new)) = partition.sync_due.zip(flush_due)
+                && new < old
+            {
+                partition.sync_due = Some(new);
+                self.durability.due.remove(&(old, key));
+                self.durability.due.insert((new, key));
             }
         }
     }
