@@ -209,3 +209,31 @@ fn a_torn_end_is_put_aside_though_the_disk_is_full_at_a_sync_of_the_start() {
         assert!(is_kept, "{kind:?} at {at}");
     }
 }
+
+#[test]
+fn unsynced_records_stay_hidden_when_the_recovery_point_is_before_the_first_segment() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 1, &[("segment.ms", "1000")]);
+    rig.put("a", "trimmed");
+    rig.pass(RETRY * 2);
+    rig.put("a", "kept");
+    rig.trim("a/0", 1);
+    rig.later(RETRY * 100);
+    let files = rig.mem.kill();
+    files
+        .remove_file(Path::new("/data/recovery-point"))
+        .unwrap();
+    let fs = FaultFs::new(files);
+    fs.arm(Fault {
+        at: 0,
+        from_then_on: true,
+        kind: FaultKind::NoSpaceAtSync,
+        reads: false,
+    });
+    let mut rig = Rig::start_on(fs, rig.settings.clone(), rig.now().wall_ms).unwrap();
+    assert_eq!(rig.offsets("a"), [(0, 1, 1)]);
+    assert_eq!(refused(&mut rig, "refused"), ErrorCode::DiskFull);
+    rig.fs.disarm();
+    rig.later(RETRY);
+    assert_eq!(rig.offsets("a"), [(0, 1, 2)]);
+}

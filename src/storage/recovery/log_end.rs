@@ -14,12 +14,13 @@ use crate::storage::segment::lookup::Look;
 impl<F: Fs> Log<F> {
     /// After a start whose fsync failed, readers see what was durable before, and no more.
     fn hide_unsynced(&mut self) {
-        let durable = self.marks.durable().offset;
+        // Retention or compaction may have removed the record at the recovery point.
+        let durable = self.marks.durable().offset.max(self.first_base());
         if let Ok(Some((base, found))) = self.locate(durable, Look::Inside(CrcMode::Skip))
-            && found.head.first_offset == durable
+            && found.head.first_offset >= durable
         {
             let mark = Mark {
-                offset: durable,
+                offset: found.head.first_offset,
                 base,
                 position: found.position,
             };
