@@ -4,6 +4,7 @@ use super::*;
 use crate::api::{AppendedBatch, BatchFault, BatchRefusal};
 use crate::format::batch::{BatchBuilder, set_create_time};
 use crate::format::compression::Codec;
+use crate::fs::{File, OpenMode};
 use crate::record::Record;
 
 /// A batch of two records by producer 7.
@@ -189,4 +190,31 @@ fn appends_before_a_failed_deletion_in_the_same_turn_are_acknowledged() {
     rig.broker.end_turn();
     assert_eq!(rig.values("a"), ["value"; 2]);
     assert_eq!(rig.killed().values("a"), ["value"; 2]);
+}
+
+#[test]
+fn a_wrong_append_time_does_not_expire_a_producer_that_has_no_snapshot() {
+    let mut rig = rig();
+    rig.alter(
+        "a",
+        &[
+            ("message.timestamp.type", "LogAppendTime"),
+            ("segment.ms", "1"),
+        ],
+    );
+    rig.pass(Duration::from_hours(100));
+    send(&mut rig, 0, 0).unwrap();
+    rig.turn();
+    rig.pass(Duration::from_secs(1));
+    rig.put("a", "next segment");
+    rig.broker.close(&rig.clock).unwrap();
+    let files = rig.mem.kill();
+    files.remove_file(Path::new("/data/a-0/producers")).unwrap();
+    let times = files
+        .open(Path::new("/data/a-0/append-times"), OpenMode::Write)
+        .unwrap();
+    times.set_len(0).unwrap();
+    times.write_all_at(b"0 7\n", 0).unwrap();
+    let mut rig = Rig::start_at(files, rig.settings.clone(), rig.now().wall_ms).unwrap();
+    assert_eq!(send(&mut rig, 0, 0).unwrap().run.first_offset, 0);
 }

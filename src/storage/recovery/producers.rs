@@ -13,6 +13,7 @@ use crate::format::batch::{BATCH_BYTES_MAX, BatchHead};
 use crate::fs::{Fs, may_be_transient, read_file};
 
 use crate::storage::Error;
+use crate::storage::data_dir::append_times::last_append_by_file;
 use crate::storage::data_dir::remove_if_there;
 use crate::storage::log::Log;
 use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
@@ -50,11 +51,7 @@ impl<F: Fs> Log<F> {
             self.first_base()
         });
         if txn_from < end {
-            self.note_batches(
-                txn_from,
-                from.unwrap_or_else(|| self.first_recent(now_ms)),
-                now_ms,
-            )?;
+            self.note_batches(txn_from, from, now_ms)?;
         }
         self.drop_obsolete_aborts();
         // Retention may take these segments next.
@@ -119,37 +116,40 @@ impl<F: Fs> Log<F> {
         Ok(None)
     }
 
-    /// The base of the first segment with an append within the time for which a producer is remembered.
-    fn first_recent(&self, now_ms: i64) -> i64 {
-        let times = self.segments.append_times();
-        let is_recent = |base: &i64| {
-            let time = times.get(*base);
-            time.is_none_or(|time| now_ms.saturating_sub(time) < IDLE_MS)
-        };
-        let mut bases = self.segments.keys().copied();
-        bases.find(is_recent).unwrap_or(self.active.base)
-    }
-
-    /// Replays the transactions from the offset `from` on, and the sequence numbers from `sequences_from` on.
-    fn note_batches(&mut self, from: i64, sequences_from: i64, now_ms: i64) -> Result<(), Error> {
+    /// Replays the transactions from the offset `from` on, and the sequence numbers from `snapshot_end` on, or without a
+    /// snapshot from the first batch whose producer has not expired.
+    fn note_batches(
+        &mut self,
+        from: i64,
+        snapshot_end: Option<i64>,
+        now_ms: i64,
+    ) -> Result<(), Error> {
         let first = self.floor_base(from);
         let sealed = self.segments.range(first..).map(|(base, _)| *base);
         let bases: Vec<i64> = sealed.chain([self.active.base]).collect();
         let mut producers = std::mem::take(&mut self.producers);
         let mut result = Ok(());
         let durable = self.marks.durable().offset;
+        let config = self.config;
+        let mut sequences_from = snapshot_end.unwrap_or(self.active.base);
         for base in bases {
             let appended_ms = if base == self.active.base {
                 Some(self.active.last_append_ms)
             } else {
                 self.segments.append_times().get(base)
             };
-            let seen_ms = appended_ms.unwrap_or(now_ms).min(now_ms);
+            let appended_ms = appended_ms.or(Some(now_ms));
             let read = self.with_view(base, |view, window| {
                 each_batch(view, window, from, |head, batch| {
                     if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
                         producers.transactions.apply(event);
                         producers.transactions.publish(durable);
+                    }
+                    let seen_ms =
+                        last_append_by_file(appended_ms, Some(head.max_timestamp), &config, now_ms)
+                            .map_or(now_ms, |time| time.min(now_ms));
+                    if snapshot_end.is_none() && now_ms.saturating_sub(seen_ms) < IDLE_MS {
+                        sequences_from = sequences_from.min(head.base_offset);
                     }
                     if let Some(sequence) = Sequence::of(head)
                         && head.base_offset >= sequences_from
