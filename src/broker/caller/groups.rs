@@ -5,8 +5,9 @@ use std::iter::successors;
 use std::rc::Rc;
 
 use crate::api::{
-    CommitFigures, CommittedOffset, GroupDescription, GroupFault, GroupMember, GroupOverview,
-    GroupProgress, GroupState, GroupSummary, Join, MemberAnswer, Membership, RequestError, Target,
+    Code, CommitFigures, CommittedOffset, GroupDescription, GroupFault, GroupMember, GroupOverview,
+    GroupProgress, GroupState, GroupSummary, HeartbeatFault, Join, MemberAnswer, Membership,
+    RequestError, Target,
 };
 use crate::auth::Operation::{Delete, Describe, Read};
 use crate::auth::Resource::{Group, Topic};
@@ -16,6 +17,15 @@ use crate::fs::Fs;
 use super::Caller;
 
 impl<F: Fs> Caller<'_, F> {
+    /// Authorizes a request of a group member. While the stored groups are unreadable, members must retry and keep their ids.
+    fn coordinator(&mut self, group: &str) -> Result<&mut Broker<F>, RequestError> {
+        let broker = self.authorize(Read, Group(group.as_bytes()))?;
+        broker.check_commits().map_err(|error| {
+            RequestError::new(Code::Heartbeat(HeartbeatFault::Unavailable), error.message)
+        })?;
+        Ok(broker)
+    }
+
     pub(crate) fn join_group(
         &mut self,
         join: &Join<'_>,
@@ -23,7 +33,7 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         let connection = self.connection();
         Ok(self
-            .authorize(Read, Group(join.group.as_bytes()))?
+            .coordinator(join.group)?
             .join_group(connection, join, now)
             .map(MemberAnswer::Joined))
     }
@@ -37,7 +47,7 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         let connection = self.connection();
         Ok(self
-            .authorize(Read, Group(membership.group.as_bytes()))?
+            .coordinator(membership.group)?
             .sync_group(connection, membership, protocol, assignments, now)
             .map(MemberAnswer::Synced))
     }
@@ -45,7 +55,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn heartbeat(&mut self, membership: &Membership<'_>) -> Result<(), RequestError> {
         let now = self.now();
         Ok(self
-            .authorize(Read, Group(membership.group.as_bytes()))?
+            .coordinator(membership.group)?
             .heartbeat(membership, now)?)
     }
 
@@ -56,7 +66,7 @@ impl<F: Fs> Caller<'_, F> {
         partitions: impl Iterator<Item = (&'p str, u32)>,
     ) -> Result<(), RequestError> {
         let now = self.now();
-        let broker = self.authorize(Read, Group(membership.group.as_bytes()))?;
+        let broker = self.coordinator(membership.group)?;
         match broker.check_commit(membership, now) {
             Err(GroupFault::IllegalGeneration) if broker.has_held_all(membership, partitions) => {
                 Ok(())
@@ -71,9 +81,7 @@ impl<F: Fs> Caller<'_, F> {
         members: &[(&str, Option<&str>)],
     ) -> Result<Vec<Result<(), GroupFault>>, RequestError> {
         let now = self.now();
-        Ok(self
-            .authorize(Read, Group(group.as_bytes()))?
-            .leave_group(group, members, now))
+        Ok(self.coordinator(group)?.leave_group(group, members, now))
     }
 
     pub(crate) fn describe_group(&self, group: &str) -> Result<GroupDescription, RequestError> {

@@ -6,6 +6,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use crate::fs::fault::FaultKind;
 use crate::protocol::wire::messages::configs::{
     ConfigChange, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
 };
@@ -17,7 +18,9 @@ use crate::protocol::wire::messages::groups::{
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 use crate::sim::connection::{Connection, Error, Result, check};
-use crate::sim::world::Sim;
+use crate::sim::disk::Burst;
+use crate::sim::machine::Machine;
+use crate::sim::world::{Crash, Sim};
 
 /// The topic, and the group of the consumer protocol.
 const NAME: &str = "owned";
@@ -208,7 +211,7 @@ impl Group {
             let sent_at = sim.time();
             match sync_classic(&mut client, &mut joined, round).await {
                 Ok(()) => lease_end = sent_at + i64::from(SESSION_MS),
-                Err(Error::Kafka(code)) => {
+                Err(Error::Kafka(code)) if code != ErrorCode::COORDINATOR_NOT_AVAILABLE => {
                     assert!(
                         lease_end <= sim.time() || self.may_have_forgotten(),
                         "{sim:?}: a live classic member got {code:?}"
@@ -311,4 +314,31 @@ async fn sync_classic(
 #[test]
 fn members_keep_their_partitions_wherever_the_broker_crashes() {
     crate::sim::crash_at_every_operation(|sim| drop(spawn_members(sim, false, 8)));
+}
+
+#[test]
+fn a_classic_member_keeps_its_id_whichever_operation_fails_at_startup() {
+    for skip in 0.. {
+        let sim = Sim::new(0);
+        sim.spawn("member", async move |sim| {
+            let mut joined = None;
+            sync_classic(&mut sim.connect(NAME).await, &mut joined, 0)
+                .await
+                .unwrap();
+            sim.crash(Crash::Kill);
+            sim.disk.borrow_mut().bursts.push_back(Burst {
+                kind: FaultKind::Io,
+                includes_reads: true,
+                skip,
+                failures: 1,
+            });
+            if let Err(error) = sync_classic(&mut sim.connect(NAME).await, &mut joined, 0).await {
+                sim.expect_fault(&error);
+            }
+        });
+        Machine::new(&sim).run_clients();
+        if !sim.disk.borrow().bursts.is_empty() {
+            break;
+        }
+    }
 }
