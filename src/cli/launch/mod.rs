@@ -35,7 +35,7 @@ pub(super) struct Launch {
     check: bool,
 
     /// Take the variables of Kafka's container images, and print the lines that Testcontainers waits for
-    #[arg(long, hide = true)]
+    #[arg(long)]
     container: bool,
 
     #[command(flatten)]
