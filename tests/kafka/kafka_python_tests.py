@@ -18,10 +18,8 @@ LEFT_OUT = ["test/integration/test_sasl_integration.py", "test/integration/test_
 # Failures that are understood. Another one fails the suite, and so does one of these that passes.
 FAILURES = {
     "test_describe_configs_broker_resource_returns_configs": "it looks for advertised.listeners; here that is the flag --advertise",
-    "test_elect_leaders": "there is one broker, so leaders are not elected",
     "test_alter_replica_log_dirs": "there is one data directory",
     "test_alter_partition_reassignments": "there is one broker",
-    "test_list_partition_reassignments": "there is one broker",
     "test_kafka_version_infer": "it expects KAFKA_VERSION, and the client takes this broker for 3.8",
     "test_group": "its sessions of 3 seconds are refused; so does Kafka, unless group.min.session.timeout.ms is set",
 }
@@ -41,7 +39,11 @@ SpawnedService = None
 '''
 
 # Tests that skip themselves, and why. Any other skip fails the suite.
-SKIPS = {}
+SKIPS = dict.fromkeys(
+    ["test_describe_metadata_quorum", "test_describe_topic_partitions", "test_describe_topic_partitions_pagination", "test_list_config_resources",
+     "test_kafka_consumer_offsets_for_time_old"],
+    "it needs another KAFKA_VERSION",
+)
 
 
 def run():

@@ -29,6 +29,9 @@ FAILURES = {
 # Tests that skip themselves, and why. Any other skip fails the suite.
 SKIPS = {}
 
+# Further ones with classic groups.
+CLASSIC_FAILURES = dict.fromkeys(["0102", "0113"], "a subtest expects two members in the first rebalance; there is no group.initial.rebalance.delay.ms")
+
 # Further ones with group.protocol=consumer.
 CONSUMER_FAILURES = {"0045": "it expects the matches of a regex in a later assignment than named topics; here they come together"}
 CONSUMER_SKIPS = {"0113/g_incremental_assign_call_eager": "classic groups only", "0132": "classic groups only"}
@@ -43,7 +46,7 @@ def run(protocol="classic"):
         settings.flush()
         for found in threads.map(lambda number: run_test(directory, settings.name, number, protocol), numbers):
             results |= found
-    failures, skips = (CONSUMER_FAILURES, CONSUMER_SKIPS) if protocol == "consumer" else ({}, {})
+    failures, skips = (CONSUMER_FAILURES, CONSUMER_SKIPS) if protocol == "consumer" else (CLASSIC_FAILURES, {})
     judge("librdkafka", results, FAILURES | failures, SKIPS | skips)
 
 
