@@ -259,7 +259,7 @@ impl Policy {
             Change::AddUser { name, is_admin } => {
                 if self.users.contains_key(&**name) {
                     return Err(invalid(format!(
-                        "user {} exists already; `mini-broker users password` sets a new password",
+                        "user {} already exists; `mini-broker users password` sets a new password",
                         quoted(name.as_bytes())
                     )));
                 }

@@ -188,7 +188,7 @@ fn a_new_topic_needs_a_possible_assignment_and_has_no_overrides() {
         );
         assert_eq!(
             client.call(7, &request).await.unwrap().topics[0].error_message,
-            Some("topic t exists already")
+            Some("topic t already exists")
         );
     });
 }

@@ -212,7 +212,7 @@ fn trim_moves_the_start_at_once_and_the_files_go_soon() {
     assert_eq!(trimmed(rig.trim("a/0", 4)), (4, 4));
     let error = rig.error(&Request::Trim(target_of("a/0"), 5));
     assert_eq!(error.code, ErrorCode::OffsetOutOfRange);
-    assert!(error.message.contains("earliest 4") && error.message.contains("latest 4"));
+    assert!(error.message.contains("out of range (4 to 4)"));
     for (target, code) in [
         ("a", ErrorCode::AmbiguousPartition),
         ("a/2", ErrorCode::UnknownPartition),
