@@ -2,7 +2,7 @@
 //!
 //! An open transaction is completed if its id has a decision for it, stays open if its epoch is current, and is aborted otherwise.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 use super::STATE;
@@ -31,14 +31,27 @@ impl<F: Fs> Broker<F> {
             return;
         }
         let mut owners = Owners::new();
+        let open = self
+            .partitions
+            .iter()
+            .flat_map(|found| found.log.open_transactions());
+        let writing: HashSet<_> = open
+            .map(|open| (open.producer.id, open.producer.epoch))
+            .collect();
         for (id, (txn, updated_ms)) in states {
             owners.insert(txn.producer.id, Rc::clone(&id));
             let (decision, has_offsets) = (txn.decision, !txn.offsets.is_empty());
+            let current = txn.producer;
             self.transactions.insert(&id, txn, updated_ms, now);
             let Some(decision) = decision else { continue };
             owners.insert(decision.producer.id, Rc::clone(&id));
             let has_offsets = has_offsets && decision.outcome == TxnOutcome::Commit;
-            if has_offsets || self.check_markers(&id, &self.txn_partitions(&id)).is_err() {
+            // A transaction begins only after the previous one is complete. Were that one left pending, `adopt` would abort the new batches as orphans.
+            let has_successor =
+                current != decision.producer && writing.contains(&(current.id, current.epoch));
+            if !has_successor
+                && (has_offsets || self.check_markers(&id, &self.txn_partitions(&id)).is_err())
+            {
                 // The decision is stored again first: this start may have failed to sync it.
                 self.transactions.update(&id, now, |_| {});
             } else {
