@@ -93,3 +93,19 @@ fn a_stored_batch_without_max_timestamp_is_indexed_by_its_records() {
         assert!(properties.unwrap().ends_with(b"=checked\n"));
     }
 }
+
+#[test]
+fn sync_fails_while_a_log_that_may_be_unsynced_is_offline() {
+    // With one partition, the whole topic is not served.
+    for partitions in [1, 2] {
+        let mut rig = Rig::new(FsyncPolicy::Never);
+        rig.create("a", partitions, &[]);
+        rig.put("a/0", "x");
+        let mem = rig.mem.kill();
+        let log = Path::new("/data/a-0/00000000000000000000.log");
+        mem.rename(log, Path::new("/data/a-0/saved")).unwrap();
+        mem.create_dir(log).unwrap();
+        let mut rig = Rig::start(mem, rig.settings.clone()).unwrap();
+        assert!(matches!(rig.sync(), Response::Error(_)), "{partitions}");
+    }
+}

@@ -225,8 +225,15 @@ impl<F: Fs> Broker<F> {
         if let Some(error) = &self.durability.failed {
             return Err(error.clone());
         }
+        // A log that could not be opened may hold acknowledged records that were never synced.
+        let is_weak = self.settings.fsync != FsyncPolicy::Always;
+        if is_weak && let Some((name, reason)) = self.unserved.first_key_value() {
+            return Err(errors::unserved_topic(name, reason));
+        }
         let mut partitions = self.partitions.iter();
-        match partitions.find(|partition| partition.log.is_full()) {
+        match partitions
+            .find(|partition| partition.log.is_full() || is_weak && partition.log.is_offline())
+        {
             Some(full) => Err(errors::of_append(&full.log.refusal())),
             None => Ok(()),
         }
