@@ -15,7 +15,16 @@ impl<F: Fs> Log<F> {
     /// After a start whose fsync failed, readers see what was durable before, and no more.
     fn hide_unsynced(&mut self) {
         // Retention or compaction may have removed the record at the recovery point.
-        let durable = self.marks.durable().offset.max(self.first_base());
+        let mut durable = self.marks.durable().offset.max(self.first_base());
+        // The high watermark cannot be below the log start, which a trim may have put inside a batch.
+        if durable < self.earliest {
+            durable = match self.locate(self.earliest, Look::Inside(CrcMode::Skip)) {
+                Ok(Some((_, found))) if found.head.first_offset < self.earliest => {
+                    found.head.last_offset + 1
+                }
+                _ => self.earliest,
+            };
+        }
         if let Ok(Some((base, found))) = self.locate(durable, Look::Inside(CrcMode::Skip))
             && found.head.first_offset >= durable
         {
