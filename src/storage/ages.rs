@@ -33,6 +33,11 @@ pub(super) struct Ages {
 }
 
 impl Ages {
+    /// What the wall clock showed last.
+    pub(super) fn wall_ms(&self) -> Option<i64> {
+        self.last.map(|last| last.wall_ms)
+    }
+
     /// Tells what the clocks show. Returns how far the wall clock stepped ahead since the last call, if it did.
     pub(super) fn note(&mut self, now: Now) -> Option<i64> {
         let last = self.last.replace(now)?;

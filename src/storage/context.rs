@@ -137,6 +137,11 @@ impl<F: Fs> LogContext<F> {
         self.ages.borrow().age_ms(time_ms, now_ms, limit_ms)
     }
 
+    /// The wall clock, once the broker has reported it.
+    pub(super) fn wall_ms(&self) -> Option<i64> {
+        self.ages.borrow().wall_ms()
+    }
+
     /// Closes files of segments that nobody uses now: those of sealed segments, and some of active ones. Returns whether there were any.
     pub fn let_go_descriptors(&self) -> bool {
         self.files.let_go()

@@ -200,7 +200,10 @@ impl<F: Fs> Log<F> {
             self.segments.append_times().get(base),
             largest_timestamp,
             &self.config,
-            self.active.last_append_ms,
+            // After a restart, the active segment's time may come from old timestamps.
+            self.active
+                .last_append_ms
+                .max(self.context.wall_ms().unwrap_or(i64::MIN)),
         );
         Ok(SegmentFacts {
             base,
