@@ -124,12 +124,12 @@ messages! {
         usable_bytes: i64 [4..] = -1,
         is_cordoned: bool [5..],
     }
-    /// A topic of a [`DescribeLogDirsResponse`].
+    /// A topic of a `DescribeLogDirsResponse`.
     LogDirTopicResult<'a> {
         name: &'a str,
         partitions: Vec<LogDirPartition>,
     }
-    /// A partition of a [`DescribeLogDirsResponse`].
+    /// A partition of a `DescribeLogDirsResponse`.
     LogDirPartition {
         partition_index: i32,
         partition_size: i64,

@@ -21,7 +21,7 @@ messages! {
         topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitPartition<'a>>,
     }
-    /// A partition of an [`OffsetCommitRequest`].
+    /// A partition of an `OffsetCommitRequest`.
     OffsetCommitPartition<'a> {
         partition_index: i32,
         committed_offset: i64,
@@ -80,7 +80,7 @@ messages! {
         topic_id: Uuid [10..],
         partitions: Vec<OffsetCommitPartitionResult>,
     }
-    /// A partition of an [`OffsetCommitResponse`].
+    /// A partition of an `OffsetCommitResponse`.
     OffsetCommitPartitionResult {
         partition_index: i32,
         error_code: ErrorCode,
@@ -105,7 +105,7 @@ messages! {
         topic_id: Uuid [10..],
         partitions: Vec<OffsetFetchPartitionResult<'a>>,
     }
-    /// A partition of an [`OffsetFetchResponse`].
+    /// A partition of an `OffsetFetchResponse`.
     OffsetFetchPartitionResult<'a> {
         partition_index: i32,
         /// -1 where nothing is committed.

@@ -19,7 +19,7 @@ messages! {
         topic_id: Uuid [13..],
         partition_data: Vec<ProducePartition<'a>>,
     }
-    /// A partition of a [`ProduceRequest`].
+    /// A partition of a `ProduceRequest`.
     ProducePartition<'a> {
         index: i32,
         records: Option<&'a [u8]>,
@@ -46,7 +46,7 @@ messages! {
         topic_id: Uuid [13..],
         partitions: Vec<FetchPartition>,
     }
-    /// A partition of a [`FetchRequest`].
+    /// A partition of a `FetchRequest`.
     FetchPartition {
         partition: i32,
         current_leader_epoch: i32 [9..] = -1,
@@ -69,12 +69,12 @@ messages! {
         topics: Vec<ListOffsetsTopic<'a>>,
         timeout_ms: i32 [10..],
     }
-    /// A topic of a [`ListOffsetsRequest`].
+    /// A topic of a `ListOffsetsRequest`.
     ListOffsetsTopic<'a> {
         name: &'a str,
         partitions: Vec<ListOffsetsPartition>,
     }
-    /// A partition of a [`ListOffsetsRequest`].
+    /// A partition of a `ListOffsetsRequest`.
     ListOffsetsPartition {
         partition_index: i32,
         current_leader_epoch: i32 [4..] = -1,
@@ -137,7 +137,7 @@ messages! {
         topic_id: Uuid [13..],
         partition_responses: Vec<ProducePartitionResult<'a>>,
     }
-    /// A partition of a [`ProduceResponse`].
+    /// A partition of a `ProduceResponse`.
     ProducePartitionResult<'a> {
         index: i32,
         error_code: ErrorCode,
@@ -184,7 +184,7 @@ messages! {
         first_offset: i64,
     }
 
-    /// Answers a [`ListOffsetsRequest`].
+    /// Answers a `ListOffsetsRequest`.
     ListOffsetsResponse<'a> {
         throttle_time_ms: i32 [2..],
         topics: Vec<ListOffsetsTopicResult<'a>>,

@@ -92,14 +92,14 @@ messages! {
         cluster_authorized_operations: i32 [8..=10] = OPERATIONS_NOT_ASKED,
         error_code: ErrorCode [13..],
     }
-    /// A broker of a [`MetadataResponse`].
+    /// A broker of a `MetadataResponse`.
     MetadataBroker<'a> {
         node_id: i32,
         host: &'a str,
         port: i32,
         rack: Option<&'a str> [1..],
     }
-    /// A topic of a [`MetadataResponse`].
+    /// A topic of a `MetadataResponse`.
     MetadataTopicResult<'a> {
         error_code: ErrorCode,
         /// Null only where a client asks for an id that no topic has.
@@ -109,7 +109,7 @@ messages! {
         partitions: Vec<MetadataPartition>,
         topic_authorized_operations: i32 [8..] = OPERATIONS_NOT_ASKED,
     }
-    /// A partition of a [`MetadataResponse`].
+    /// A partition of a `MetadataResponse`.
     MetadataPartition {
         error_code: ErrorCode,
         partition_index: i32,
