@@ -17,6 +17,7 @@ mod groups;
 mod listings;
 mod members;
 mod text;
+#[cfg(feature = "broker")]
 mod transactions;
 pub(crate) mod units;
 pub(crate) mod word;
@@ -56,6 +57,7 @@ pub use members::{
     Joined, JoinedMember, MemberAnswer, Membership,
 };
 pub use text::{QUOTED_BYTES_MAX, counted, escape, quoted};
+#[cfg(feature = "broker")]
 pub(crate) use transactions::{
     ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,
 };

@@ -30,6 +30,7 @@ mod varint;
 #[cfg(test)]
 mod tests;
 
+#[cfg(feature = "broker")]
 pub(crate) use admission::admit_with;
 pub use admission::{Refusal, admit};
 pub use build::{
@@ -38,7 +39,9 @@ pub use build::{
 };
 pub use head::{Attributes, BatchHead, check, entry_head, frame};
 #[cfg(feature = "cli")]
+#[cfg(feature = "broker")]
 pub(crate) use marker::set_idempotent;
+#[cfg(feature = "broker")]
 pub(crate) use marker::{marker, marker_outcome, set_transactional};
 pub use records::{BatchRecords, Place, Unpacked, records, records_at, unpack_behind};
 #[cfg(feature = "broker")]
