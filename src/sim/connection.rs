@@ -128,7 +128,7 @@ impl Connection {
         let Some(len) = len else {
             self.sim
                 .trace(format_args!("{} is disconnected", self.name));
-            return Err(if pipe.is_reset {
+            return Err(if pipe.is_reset || pipe.may_be_evicted {
                 Error::Reset
             } else {
                 Error::Closed

@@ -165,7 +165,7 @@ fn schedule_crash(sim: &Sim, operations: u64) {
     sim.disk.borrow_mut().crash = Some((sim.random(0..operations), random_crash(sim)));
 }
 
-fn disturb_connection(Machine { sim, .. }: &mut Machine) {
+fn disturb_connection(Machine { sim, budgets, .. }: &mut Machine) {
     let pipes = sim.pipes.borrow();
     if pipes.is_empty() {
         return;
@@ -173,7 +173,11 @@ fn disturb_connection(Machine { sim, .. }: &mut Machine) {
     let mut pipe = pipes[sim.random(0..pipes.len())].borrow_mut();
     match sim.random(0..6) {
         0 => pipe.is_reset = true,
-        1 => pipe.stalled_until = sim.time() + sim.pick(&[30, 300, 1500, 7000]),
+        1 => {
+            let ms = sim.pick(&[30, 300, 1500, 7000]);
+            pipe.stalled_until = sim.time() + ms;
+            pipe.may_be_evicted |= budgets.is_some() && ms > 5000;
+        }
         2 => pipe.send_buffer = Some(sim.random(50..1000)),
         _ => pipe.splits = true,
     }

@@ -44,6 +44,8 @@ pub(super) struct Pipe {
     pub(super) splits: bool,
     pub(super) send_buffer: Option<usize>,
     pub(super) stalled_until: i64,
+    /// A stall was long enough for the broker to disconnect the client and reclaim its memory.
+    pub(super) may_be_evicted: bool,
     /// For each write of the server that the client has not read completely: its step and its unread bytes.
     pub(super) writes: VecDeque<(Step, usize)>,
     pub(super) was_blocked: bool,
