@@ -59,6 +59,8 @@ export class Newest {
     while (records.length < max && this.remaining > 0 && !this.cursors.some(needsRead)) {
       const newest = this.cursors.reduce((best, cursor) => (time(cursor) > time(best) ? cursor : best));
       records.push(...newest.buffer.splice(-1));
+      // Partitions with equal timestamps take turns.
+      this.cursors.push(...this.cursors.splice(this.cursors.indexOf(newest), 1));
     }
     return records;
   }
