@@ -27,7 +27,6 @@ PACKAGES = {
 # Failures that are understood. Another one fails the suite, and so does one of these that passes.
 FAILURES = {
     "rdkafka": {
-        "test_configs": "it changes a setting of the broker, which are read-only here while it runs",
         "test_metadata": "it counts on port 9092",
     },
     "rskafka": {},
