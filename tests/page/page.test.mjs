@@ -168,6 +168,21 @@ test('a group has any bytes as its name', async () => {
   await page.getByText('No consumer group yet').waitFor();
 });
 
+test('groups whose names are special in a path open', async () => {
+  await broker.say('PUT orders x', 'COMMIT . orders 0', 'COMMIT .. orders 0');
+  // Only a Kafka client can create the empty name: OffsetCommit v2 with size, header, group, topic and partition.
+  const commit = ['00000038', '0008000200000001ffff', '0000ffffffff0000ffffffffffffffff', '0000000100066f7264657273', '000000010000000000000000000000000000'];
+  await connect(broker.port, '127.0.0.1').end(commit.join(''), 'hex').toArray();
+  for (const name of ['(empty name)', '.', '..']) {
+    await open('#/groups');
+    await page.getByRole('link', { name, exact: true }).click();
+    await page.getByRole('heading', { name, exact: true }).waitFor();
+    await page.getByText('orders / 0').waitFor();
+  }
+  await open('#/topic/orders');
+  await page.locator('.row', { hasText: '..' }).getByText(/^[\d.]+ (ms|s|min)$/).waitFor();
+});
+
 test('a topic tells of each of its groups how late it is', async () => {
   await broker.say('PUT orders x', ...Array.from({ length: 60 }, (_, i) => `COMMIT group-${10 + i} orders 0`));
   await open('#/topic/orders');

@@ -9,11 +9,9 @@ use crate::api::{GroupMember, Now, Target};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
-use crate::protocol::http::Query;
 
 use super::budget::{Budget, FILE_LOOKS};
 use super::fault::Fault;
-use super::parameters;
 
 /// `/api/groups`: a list that is made in pieces.
 #[derive(Debug, Default)]
@@ -35,12 +33,6 @@ pub(super) struct GroupPage {
     next: (usize, u32),
     is_begun: bool,
     now: Now,
-}
-
-/// `/api/groups`.
-pub(super) fn list(query: Query<'_>) -> Result<GroupList, Fault> {
-    let [] = parameters::named(query, [])?;
-    Ok(GroupList::default())
 }
 
 impl GroupList {
@@ -106,13 +98,7 @@ pub(super) fn lag_in<F: Fs>(
 }
 
 impl GroupPage {
-    pub(super) fn new<F: Fs>(
-        group: &[u8],
-        query: Query<'_>,
-        caller: &Caller<'_, F>,
-        now: Now,
-    ) -> Result<Self, Fault> {
-        let [] = parameters::named(query, [])?;
+    pub(super) fn new<F: Fs>(group: &[u8], caller: &Caller<'_, F>) -> Result<Self, Fault> {
         let overview = caller.group_overview(group)?;
         let members = caller.group_members(group)?;
         let summary = caller.group_summary(group)?;
@@ -140,7 +126,7 @@ impl GroupPage {
             head: Some(head),
             next: (0, 0),
             is_begun: false,
-            now,
+            now: caller.now(),
         })
     }
 

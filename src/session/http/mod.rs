@@ -44,7 +44,7 @@ pub(crate) use access::Access;
 pub use access::HttpSettings;
 use answer::{Answer, Answered, JSON};
 use fault::Fault;
-use groups::GroupPage;
+use groups::{GroupList, GroupPage};
 use metrics::Scrape;
 use partition::PartitionPage;
 use pieces::Pieces;
@@ -325,9 +325,14 @@ impl Client {
                     _ => return Err(no_path()),
                 }
             }
-            [b"groups"] => Pieces::Groups(groups::list(query)?),
+            // Browsers remove the names `.` and `..` from a path, even if they are percent-encoded.
+            [b"groups"] => match parameters::named(query, ["name"])? {
+                [None] => Pieces::Groups(GroupList::default()),
+                [Some(group)] => Pieces::Group(GroupPage::new(&group, &context.caller)?),
+            },
             [b"groups", group] => {
-                Pieces::Group(GroupPage::new(group, query, &context.caller, context.now)?)
+                let [] = parameters::named(query, [])?;
+                Pieces::Group(GroupPage::new(group, &context.caller)?)
             }
             _ => return Err(no_path()),
         };

@@ -40,6 +40,9 @@ export async function get(parts, parameters = {}, /** @type {AbortSignal=} */ si
   return body;
 }
 
+/** One group. A browser would remove `.` and `..` from the path. */
+export const getGroup = (/** @type {string} */ name, /** @type {AbortSignal} */ signal) => (/^\.\.?$/.test(name) ? get(['groups'], { name }, signal) : get(['groups', name], {}, signal));
+
 export const download = (topic, partition, offset, part) => `/api/${path(['topics', topic, 'partitions', partition, 'records', offset, part])}`;
 
 export const sleep = (ms) => new Promise((resolve) => { setTimeout(resolve, ms); });

@@ -93,6 +93,8 @@ export function decode(part) {
   }
 }
 
+export const groupLabel = (/** @type {string} */ name) => name || '(empty name)';
+
 export const toTopic = (name) => `#/topic/${encode(name)}`;
 export const toGroup = (name) => `#/group/${encode(name)}`;
 

@@ -1,8 +1,8 @@
 // Consumer groups: members, who has which partition, and how far behind each is.
 
-import { get, poll } from './api.js';
+import { get, getGroup, poll } from './api.js';
 import { change, commandLine, facts, h, miniBroker, netcat, notice, renew, search, shown } from './dom.js';
-import { count, many, named, shell, span, toGroup, toTopic } from './format.js';
+import { count, groupLabel, many, named, shell, span, toGroup, toTopic } from './format.js';
 import { keyed, table } from './list.js';
 
 const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka' };
@@ -13,10 +13,11 @@ export function groups({ main, signal }) {
   const says = notice();
   const find = search('Find a group', { oninput: show });
   const none = h('div', { hidden: true }, h('p', {}, 'No consumer group yet. A group begins with its first consumer:'), commandLine(miniBroker(['consume', 'orders', '--group', 'billing'])));
-  const all = table(signal, 'Groups', 'group', {
-    Group: ({ group }) => group,
+  const all = table(signal, 'Groups', 'group.typed', {
+    Group: ({ group }) => groupLabel(group),
     Lag: keyed(({ lag }) => lag, (lag) => behind(lag)),
     Members: keyed(({ members }) => members, count),
+    Type: ({ type }) => type,
     State: ({ state }) => state,
     Topics: ({ topics }) => topics.slice(0, 3).join(', ') + (topics.length > 3 ? ` and ${topics.length - 3} more` : ''),
   }, ({ group: name }) => toGroup(name));
@@ -39,7 +40,7 @@ export function groups({ main, signal }) {
 /** `orders 0, 1; payments 2` */
 const held = (partitions) => [...Map.groupBy(partitions, ([topic]) => topic)].map(([topic, own]) => `${topic} ${own.map(([, number]) => number).join(', ')}`).join('; ');
 
-export function group({ main, parts: [, name], signal }) {
+export function group({ main, parts: [, name = ''], signal }) {
   const says = notice();
   const figures = facts();
   const members = table(signal, 'Members', 'member', {
@@ -56,10 +57,10 @@ export function group({ main, parts: [, name], signal }) {
     Member: ({ owner }) => owner ?? 'none',
   }, ({ topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`);
   const changes = h('div');
-  main.append(h('div.title', {}, h('h1', {}, shown(name))), says, figures, members.element, places.element, changes);
+  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, figures, members.element, places.element, changes);
 
   poll(signal, 2000, says, async () => {
-    const now = await get(['groups', name], {}, signal);
+    const now = await getGroup(name, signal);
     const lag = now.partitions.reduce((sum, each) => sum + each.lag, 0);
     const late = now.partitions.reduce((most, each) => Math.max(most, each.lag_ms ?? 0), 0);
     figures.show([['State', now.state], ['Type', now.type], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol ?? 'none'], now.assignor && ['Assignor', now.assignor],

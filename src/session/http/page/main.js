@@ -27,7 +27,7 @@ const nowhere = () => main.append(h('h1', {}, 'No such page'), h('p', {}, h('a',
 
 /** The view for a path, by its first part and its length. */
 function choose(parts) {
-  const views = { '/0': topics, 'broker/1': brokerView, 'groups/1': groups, 'transactions/1': transactions, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
+  const views = { '/0': topics, 'broker/1': brokerView, 'groups/1': groups, 'transactions/1': transactions, 'group/1': group, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
   return views[`${parts[0] ?? ''}/${parts.length}`] ?? nowhere;
 }
 

@@ -1,9 +1,9 @@
 // One topic: its partitions, groups, settings, and the commands that change it.
 
-import { get, poll } from './api.js';
+import { get, getGroup, poll } from './api.js';
 import { Rates, flow, strip } from './chart.js';
 import { change, facts, h, heading, miniBroker, notice, put, renew, shown } from './dom.js';
-import { count, fromNow, named, rate, size, span, time, toGroup, toTopic } from './format.js';
+import { count, fromNow, groupLabel, named, rate, size, span, time, toGroup, toTopic } from './format.js';
 import { behind } from './groups.js';
 import { keyed, table } from './list.js';
 
@@ -52,7 +52,7 @@ export function topic({ main, parts: [, name], signal }) {
     Health: ({ health }) => health.replace('_', '-'),
   }, ({ partition }) => `${here}/${partition}`);
   const groups = table(signal, 'Consumer groups', 'group', {
-    'Consumer group': ({ group }) => group,
+    'Consumer group': ({ group }) => groupLabel(group),
     Lag: keyed(({ lag }) => lag, (lag) => behind(lag)),
     'Oldest unread': keyed(({ late }) => late, (late) => (late ? span(late) : '')),
     Members: keyed(({ members }) => members, count),
@@ -92,7 +92,7 @@ export function topic({ main, parts: [, name], signal }) {
   /** For each of these groups that has a lag, the age of its oldest record of this topic that is not committed. */
   async function lateness(some) {
     const found = await Promise.all(some.filter((each) => each.lag > 0).map(async ({ group }) => {
-      const { partitions } = await get(['groups', group], {}, signal).catch(() => ({ partitions: [] }));
+      const { partitions } = await getGroup(group, signal).catch(() => ({ partitions: [] }));
       return [group, partitions.reduce((most, each) => (each.topic === name ? Math.max(most, each.lag_ms ?? 0) : most), 0)];
     }));
     return new Map(found);
