@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::Subcommand;
@@ -35,7 +36,7 @@ Examples:
 enum Action {
     /// Print a line for each group: name, members, topics
     List {
-        /// Also print type, state and total lag
+        /// Also print type, state and total lag; the default on a terminal
         #[arg(short, long)]
         long: bool,
         /// Print JSON, one object per line
@@ -159,10 +160,12 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     match &args.action {
         Action::List {
-            long: true,
+            long,
             json,
             connect,
-        } => list_long(&mut connect.admin()?, *json)?,
+        } if *long || !json && std::io::stdout().is_terminal() => {
+            list_long(&mut connect.admin()?, *json)?;
+        }
         Action::List { json, connect, .. } => list(&mut connect.admin()?, *json)?,
         Action::Describe {
             group,

@@ -75,6 +75,12 @@ fn listings_have_names_above_their_columns() {
         "{described}"
     );
     assert_eq!(shown(&broker, &["groups", "list"]), "");
+    run(&broker, &["shell", "COMMIT g orders 0"]).good();
+    assert_eq!(
+        shown(&broker, &["groups", "list"]),
+        "GROUP  MEMBERS  TOPICS  TYPE    STATE  LAG\ng      0        1       simple  empty  1\n"
+    );
+    assert_eq!(run(&broker, &["groups", "list"]).good(), "g\t0\t1\n");
 }
 
 /// Types this into a command, and the end of all behind it.
