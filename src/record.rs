@@ -179,22 +179,37 @@ impl Records {
     /// The records in the order of their offsets.
     #[must_use]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = StoredRecord<'_>> {
-        self.places.iter().map(|place| {
-            let rest = self.bytes.get(place.start..).unwrap_or_default();
-            let (key, rest) = take(rest, place.key_len);
-            let (value, rest) = take(rest, place.value_len);
-            let headers = rest.get(..place.headers_len).unwrap_or_default();
-            StoredRecord {
-                offset: place.offset,
-                crc_ok: place.crc_ok,
-                record: Record {
-                    timestamp: place.timestamp,
-                    key,
-                    value,
-                    headers,
-                },
-            }
-        })
+        self.iter_places(0)
+    }
+
+    /// The records at or above an offset, if they were added in order.
+    #[cfg(feature = "broker")]
+    pub(crate) fn iter_from(&self, offset: i64) -> impl Iterator<Item = StoredRecord<'_>> {
+        self.iter_places(self.places.partition_point(|place| place.offset < offset))
+    }
+
+    #[inline]
+    fn iter_places(&self, first: usize) -> impl ExactSizeIterator<Item = StoredRecord<'_>> {
+        self.places
+            .get(first..)
+            .unwrap_or_default()
+            .iter()
+            .map(|place| {
+                let rest = self.bytes.get(place.start..).unwrap_or_default();
+                let (key, rest) = take(rest, place.key_len);
+                let (value, rest) = take(rest, place.value_len);
+                let headers = rest.get(..place.headers_len).unwrap_or_default();
+                StoredRecord {
+                    offset: place.offset,
+                    crc_ok: place.crc_ok,
+                    record: Record {
+                        timestamp: place.timestamp,
+                        key,
+                        value,
+                        headers,
+                    },
+                }
+            })
     }
 
     /// How many records there are.

@@ -14,6 +14,7 @@ pub(crate) enum Code {
     Group(GroupFault),
     Txn(TxnError),
     Heartbeat(HeartbeatFault),
+    Share(ShareFault),
     /// The caller lacks a permission on a resource of this type.
     NotAuthorized(ResourceType),
     /// The same for a caller that has not logged in.
@@ -51,6 +52,17 @@ pub(crate) enum HeartbeatFault {
     Unavailable,
 }
 
+/// Why a share group refuses a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ShareFault {
+    /// The worker does not hold the record.
+    NotAcquired,
+    NoSession,
+    SessionEpoch,
+    SessionLimit,
+    UnknownTopicId,
+}
+
 /// What permissions are granted on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ResourceType {
@@ -68,8 +80,10 @@ impl Code {
             Self::Batch(_) => "INVALID_RECORD",
             Self::Txn(TxnError::Aborted) => "TXN_ABORTED",
             Self::Txn(TxnError::Unavailable) => "STORAGE",
+            Self::Share(ShareFault::NotAcquired) => "NOT_ACQUIRED",
             Self::Txn(_)
             | Self::Group(_)
+            | Self::Share(_)
             | Self::Heartbeat(_)
             | Self::SecurityDisabled
             | Self::Duplicate => "BAD_ARGUMENT",

@@ -17,6 +17,8 @@ pub(crate) enum GroupKind {
     Classic,
     /// Kafka's `ConsumerGroupHeartbeat` (KIP-848).
     Consumer,
+    /// Kafka's `ShareGroupHeartbeat` (KIP-932), and TAKE.
+    Share,
 }
 
 impl GroupKind {
@@ -26,6 +28,7 @@ impl GroupKind {
             Self::Line => "line",
             Self::Classic => "classic",
             Self::Consumer => "consumer",
+            Self::Share => "share",
         }
     }
 }
@@ -61,6 +64,8 @@ pub(crate) type PartitionSet = BTreeSet<([u8; 16], u32)>;
 #[derive(Debug, Default)]
 pub(crate) struct Heartbeat<'a> {
     pub(crate) group: &'a str,
+    /// Whether it is for a share group rather than a consumer group.
+    pub(crate) is_share: bool,
     /// Empty if the broker is to choose the id of a joining member.
     pub(crate) member: &'a str,
     pub(crate) epoch: i32,

@@ -16,6 +16,8 @@ mod group_kinds;
 mod groups;
 mod listings;
 mod members;
+#[cfg(feature = "broker")]
+pub(crate) mod share;
 mod text;
 #[cfg(feature = "broker")]
 mod transactions;
@@ -37,7 +39,7 @@ pub use browse::{
     Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
 };
 #[cfg(feature = "broker")]
-pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType};
+pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType, ShareFault};
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
 #[cfg(feature = "broker")]
 pub(crate) use group_kinds::{

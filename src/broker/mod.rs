@@ -305,7 +305,8 @@ impl<F: Fs> Broker<F> {
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
         self.waiters.fetches.close(connection);
-        self.waiters.remove(connection);
+        self.end_share_wait(connection);
+        self.disconnect_worker(connection);
         self.leave(connection, Leave::Gone);
         self.give_up(connection);
         self.security.forget(connection);
@@ -317,7 +318,7 @@ impl<F: Fs> Broker<F> {
 
     /// The connection wants no more of what it waits for; what it was sent is on its way.
     pub fn stop(&mut self, connection: ConnectionId) {
-        self.waiters.remove(connection);
+        self.end_share_wait(connection);
         self.leave(connection, Leave::Stopped);
     }
 

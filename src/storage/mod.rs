@@ -43,6 +43,7 @@ pub use log::{Log, Placed, sync_opened};
 pub use read::batches::{BatchLimits, Batches};
 pub use read::fetch::Fetched;
 pub use read::records::ReadOutcome;
+pub(crate) use read::select::{Selection, Wanted};
 pub use recovery::{OpenReport, StartFrom};
 pub use segment::offset_index::{OffsetRow, OffsetRows};
 pub use segment::sparse_index::Row;

@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use super::Caller;
+use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{
-    Code, GroupDetails, GroupFault, Heartbeat, HeartbeatFault, HeartbeatReply, Membership,
-    RequestError, ResourceType, quoted,
+    Code, GroupDetails, GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply,
+    Membership, RequestError, ResourceType, quoted,
 };
 use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use crate::auth::Resource::{Group, Topic};
@@ -42,18 +43,26 @@ impl<F: Fs> Caller<'_, F> {
         reply.map_err(|(fault, message)| RequestError::new(Code::Heartbeat(fault), message))
     }
 
-    pub(crate) fn describe_consumer_group(
+    /// A consumer group or share group with its Kafka members.
+    pub(crate) fn group_details(
         &self,
         group: &str,
+        kind: GroupKind,
     ) -> Result<GroupDetails<'_>, RequestError> {
         let broker = self.view(Describe, Group(group.as_bytes()))?;
-        let details = broker.groups.heartbeat.details(group).ok_or_else(|| {
+        let summary = broker.group_summary(group.as_bytes());
+        if summary.kind != kind {
             let message = format!(
-                "there is no group {} of type consumer",
-                quoted(group.as_bytes())
+                "there is no group {} of type {}",
+                quoted(group.as_bytes()),
+                kind.name()
             );
-            RequestError::new(Code::Group(GroupFault::UnknownGroup), message)
-        })?;
+            return Err(RequestError::new(
+                Code::Group(GroupFault::UnknownGroup),
+                message,
+            ));
+        }
+        let details = broker.groups.heartbeat.details(group, summary);
         if !details
             .topics
             .values()
@@ -121,6 +130,15 @@ impl<F: Fs> Caller<'_, F> {
         validate_only: bool,
     ) -> Result<(), RequestError> {
         let now = self.now();
+        if changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC) {
+            let configs = &self
+                .view(AlterConfigs, Group(group.as_bytes()))?
+                .groups
+                .configs;
+            if let Some(topic) = configs.altered(group, changes)?.get(DEAD_LETTER_TOPIC) {
+                self.check_dead_letter_topic(group, topic)?;
+            }
+        }
         Ok(self
             .authorize_change(AlterConfigs, Group(group.as_bytes()))?
             .alter_group_configs(group, changes, validate_only, now)?)

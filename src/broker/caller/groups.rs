@@ -86,7 +86,9 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn describe_group(&self, group: &str) -> Result<GroupDescription, RequestError> {
         let broker = self.view(Describe, Group(group.as_bytes()))?;
-        if broker.groups.heartbeat.contains(group) {
+        if broker.groups.heartbeat.contains(group)
+            || broker.groups.as_share(group.as_bytes()).is_some()
+        {
             // As in Kafka, it is not found as a classic group.
             return Ok(GroupDescription {
                 state: GroupState::Dead,
@@ -102,6 +104,9 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn subscribed_topics(&self, group: &str) -> Result<BTreeSet<String>, RequestError> {
         let broker = self.view(Delete, Group(group.as_bytes()))?;
         let topics = match broker.group_view(group.as_bytes()) {
+            Some(_) if broker.groups.as_share(group.as_bytes()).is_some() => {
+                return Err(GroupFault::UnknownGroup.into());
+            }
             Some(view) => view.subscribed().ok_or(GroupFault::NotEmpty)?,
             None => broker.check_group(group).map(|()| BTreeSet::new())?,
         };

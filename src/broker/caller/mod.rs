@@ -13,6 +13,7 @@ mod logins;
 mod records;
 mod requests;
 mod security;
+mod share;
 mod topics;
 mod transactions;
 

@@ -97,6 +97,9 @@ impl<F: Fs> Broker<F> {
         membership: &Membership<'_>,
         now: Now,
     ) -> Result<(), GroupFault> {
+        if self.groups.as_share(membership.group.as_bytes()).is_some() {
+            return Err(GroupFault::UnknownGroup);
+        }
         if self.live_kind(membership.group.as_bytes()) == Some(GroupKind::Line) {
             return Err(GroupFault::UnknownMember);
         }

@@ -70,6 +70,9 @@ impl<F: Fs> Broker<F> {
             .iter()
             .filter_map(|group| std::str::from_utf8(group).ok())
         {
+            for key in self.groups.shares.begin_removal(id, None) {
+                self.append_tombstone(&key, now)?;
+            }
             if self.classic.view(id).is_some() && !self.classic.has_members(id) {
                 self.append_tombstone(&metadata::key(&[classic::GROUP_TAG, id]), now)?;
             }

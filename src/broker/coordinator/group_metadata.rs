@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use super::offsets_topic::OFFSETS;
 use super::state_log::Appended;
+use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ApiError, ErrorCode, Now, quoted};
 use crate::broker::Broker;
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::metadata::{self, Key, Replayed};
+use crate::broker::groups::share::snapshot;
 use crate::broker::groups::{check_name, configs, heartbeat};
 use crate::clock::Clock;
 use crate::fs::Fs;
@@ -91,6 +93,7 @@ impl<F: Fs> Broker<F> {
     /// Rebuilds offsets, configs and members at startup.
     pub(super) fn replay_groups(&mut self, now: Now) {
         let (mut classic_groups, mut consumer_groups) = (Replayed::default(), Replayed::default());
+        let mut shares = Replayed::<(), snapshot::Snapshot>::default();
         self.replay_state(OFFSETS, |broker, stored| {
             let Some(key) = stored.record.key.and_then(Key::parse) else {
                 return broker.load_record(stored);
@@ -99,6 +102,7 @@ impl<F: Fs> Broker<F> {
             let applied = match key.tag.as_str() {
                 classic::GROUP_TAG | classic::MEMBER_TAG => classic_groups.apply(key, value),
                 heartbeat::GROUP_TAG | heartbeat::MEMBER_TAG => consumer_groups.apply(key, value),
+                snapshot::TAG => shares.apply(key, value),
                 configs::TAG => serde_json::from_slice(value.unwrap_or(b"{}"))
                     .map(|overrides| broker.groups.configs.set(&key.group, overrides)),
                 _ => return broker.load_record(stored),
@@ -113,6 +117,9 @@ impl<F: Fs> Broker<F> {
         });
         if self.check_commits().is_err() {
             return;
+        }
+        for (group, (_, snapshots)) in shares.0 {
+            self.restore_share(&group.into(), &snapshots);
         }
         self.classic.restore(classic_groups, now.mono);
         let groups = &mut self.groups;
@@ -162,6 +169,11 @@ impl<F: Fs> Broker<F> {
         check_name(group.as_bytes())?;
         self.check_commits()?;
         let overrides = self.groups.configs.altered(group, changes)?;
+        if let Some(topic) = overrides.get(DEAD_LETTER_TOPIC)
+            && changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC)
+        {
+            self.prepare_dead_letters(group, topic, validate_only, now)?;
+        }
         if validate_only {
             return Ok(());
         }
@@ -171,6 +183,7 @@ impl<F: Fs> Broker<F> {
         self.sync_state(OFFSETS, run.first_offset + 1, now)?;
         log::info!("group={} has configs={json}", quoted(group.as_bytes()));
         self.groups.configs.set(group, overrides);
+        self.groups.shares.wake_group(group);
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use crate::broker::groups::heartbeat::{Catalog, validate};
 use crate::fs::Fs;
 
 impl<F: Fs> Broker<F> {
-    /// `ConsumerGroupHeartbeat`. No regex matches a `hidden` topic.
+    /// `ConsumerGroupHeartbeat` or `ShareGroupHeartbeat`. No regex matches a `hidden` topic.
     pub(in crate::broker) fn consumer_heartbeat(
         &mut self,
         request: Heartbeat<'_>,
@@ -21,8 +21,15 @@ impl<F: Fs> Broker<F> {
         self.check_commits()
             .map_err(|error| (HeartbeatFault::Unavailable, error.message))?;
         let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
-        self.check_kind(group, GroupKind::Consumer)
-            .map_err(|message| (HeartbeatFault::OtherKind, message))?;
+        self.check_kind(
+            group,
+            if request.is_share {
+                GroupKind::Share
+            } else {
+                GroupKind::Consumer
+            },
+        )
+        .map_err(|message| (HeartbeatFault::OtherKind, message))?;
         let new_id = request
             .member
             .is_empty()

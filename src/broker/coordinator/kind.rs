@@ -1,9 +1,9 @@
-//! The lookup from a group id to its kind. Kinds do not mix, and an empty group takes the kind of its next member.
+//! The lookup from a group id to its kind. Kinds do not mix, and an empty group takes the kind of its next member. Only share groups never convert.
 
 use std::iter::successors;
 use std::time::Duration;
 
-use crate::api::{GroupKind, quoted};
+use crate::api::{GroupKind, GroupState, quoted};
 use crate::broker::Broker;
 use crate::broker::groups::view::GroupView;
 use crate::fs::Fs;
@@ -16,7 +16,7 @@ impl<F: Fs> Broker<F> {
         }
         let id = std::str::from_utf8(group).ok()?;
         if self.groups.heartbeat.has_members(id) {
-            return Some(GroupKind::Consumer);
+            return self.groups.heartbeat.kind(id);
         }
         self.classic.has_members(id).then_some(GroupKind::Classic)
     }
@@ -32,28 +32,49 @@ impl<F: Fs> Broker<F> {
         &'a self,
         group: &[u8],
     ) -> Option<Box<dyn GroupView<'a> + 'a>> {
-        self.groups.view(group).or_else(|| {
-            let id = std::str::from_utf8(group).ok()?;
-            self.groups
-                .heartbeat
-                .view(id)
-                .or_else(|| self.classic.view(id))
-        })
+        self.groups
+            .share_view(group)
+            .or_else(|| self.groups.view(group))
+            .or_else(|| {
+                let id = std::str::from_utf8(group).ok()?;
+                self.groups
+                    .heartbeat
+                    .view(id)
+                    .or_else(|| self.classic.view(id))
+            })
     }
 
     /// Refuses a new member while the group has members of another kind. Most clients hide the reason, so it is logged too.
     pub(super) fn check_kind(&self, group: &[u8], joining: GroupKind) -> Result<(), String> {
-        let Some(kind) = self.live_kind(group).filter(|&kind| kind != joining) else {
-            return Ok(());
+        let is_share = self.groups.as_share(group).is_some();
+        let name = || quoted(group);
+        let busy = |members: &str| {
+            format!(
+                "the members of group {} are {members}; stop them first, or use another group",
+                name()
+            )
         };
-        let members = match kind {
-            GroupKind::Line => "connections that use CONSUME".to_owned(),
-            kind => format!("Kafka clients with group.protocol={}", kind.name()),
+        let message = match self.live_kind(group).filter(|&kind| kind != joining) {
+            _ if is_share && joining != GroupKind::Share => format!(
+                "group {} is a share group (a queue); delete it first, or use another group",
+                name()
+            ),
+            Some(GroupKind::Line) => busy("connections that use CONSUME"),
+            Some(kind) => busy(&format!(
+                "Kafka clients with group.protocol={}",
+                kind.name()
+            )),
+            None if joining == GroupKind::Share
+                && !is_share
+                && self.group_summary(group).state != GroupState::Dead =>
+            {
+                format!(
+                    "group {} is a consumer group, not a queue; delete it first, or use another name",
+                    name()
+                )
+            }
+            None => return Ok(()),
         };
-        let message = format!(
-            "the members of group {} are {members}; stop them first, or use another group",
-            quoted(group)
-        );
         log::warn!("refused a member of type={}: {message}", joining.name());
         Err(message)
     }
@@ -90,7 +111,13 @@ impl<F: Fs> Broker<F> {
             .ids_from(text)
             .map(str::as_bytes)
             .find(|&id| id >= first);
-        [self.groups.first_from(first), classic, consumer]
+        let share = self
+            .groups
+            .shares
+            .ids_from(text)
+            .map(str::as_bytes)
+            .find(|&id| id >= first);
+        [self.groups.first_from(first), classic, consumer, share]
             .into_iter()
             .flatten()
             .min()
@@ -105,20 +132,27 @@ impl<F: Fs> Broker<F> {
     }
 
     pub(in crate::broker) fn group_count(&self) -> usize {
+        let queues = self
+            .groups
+            .shares
+            .ids_from("")
+            .filter(|id| self.groups.heartbeat.kind(id).is_none());
         self.groups.len()
             + self
                 .kafka_group_ids()
+                .chain(queues.map(str::as_bytes))
                 .filter(|id| self.groups.is_unknown(id))
                 .count()
     }
 
-    /// When a Kafka client times out next, or a membership change is to be written.
+    /// When a Kafka client times out next, a membership change is to be written, or share groups have work.
     pub(in crate::broker) fn membership_deadline(&self) -> Option<Duration> {
         let unwritten = (!self.classic.changes.0.is_empty()).then_some(Duration::ZERO);
         [
             unwritten,
             self.classic.next_deadline(),
             self.groups.heartbeat.next_deadline(),
+            self.groups.shares.next_deadline(),
         ]
         .into_iter()
         .flatten()

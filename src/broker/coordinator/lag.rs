@@ -1,7 +1,7 @@
 //! The one definition of lag: the offsets between a group's position and the end of what consumers can read.
 //!
 //! The position is the committed offset, or the log start if that is later or nothing is committed. A group has a lag in every partition
-//! of each topic in which it has members or offsets. Each list can be read in pieces.
+//! of each topic in which it has members or offsets. Each list can be read in pieces. The lag of a share group is its unfinished records.
 
 use crate::api::{ApiError, CommitFigures, GroupProgress, PartitionKey, Target};
 use crate::broker::Broker;
@@ -58,7 +58,7 @@ impl<F: Fs> Broker<F> {
             topic,
             partition,
         };
-        Ok(self.progress_in(key, self.committed_at(place)))
+        Ok(self.progress_at(key, place))
     }
 
     pub(super) fn progress_in(&self, key: PartitionKey, committed: Option<i64>) -> GroupProgress {
@@ -73,8 +73,15 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    pub(super) fn committed_at(&self, place: Place<'_>) -> Option<i64> {
-        self.groups.committed.get(place).map(|commit| commit.offset)
+    /// For a share group, the committed offset is its start offset, and `next` is as far from the end as it has unfinished records.
+    pub(super) fn progress_at(&self, key: PartitionKey, place: Place<'_>) -> GroupProgress {
+        let committed = self.groups.committed.get(place).map(|commit| commit.offset);
+        let mut progress = self.progress_in(key, committed);
+        if let Some(share) = self.share_progress(place.group, place.topic, place.partition) {
+            progress.committed = Some(share.start);
+            progress.next = progress.latest.saturating_sub_unsigned(share.lag());
+        }
+        progress
     }
 
     /// A topic's partitions; none if it does not exist.
@@ -102,17 +109,20 @@ impl<F: Fs> Broker<F> {
     ) -> impl Iterator<Item = CommitFigures<'a>> {
         let keys = self.partition_keys(topic).iter().skip(first as usize);
         keys.zip(first..).map(move |(&key, partition)| {
-            let committed = self.committed_at(Place {
-                group,
-                topic,
-                partition,
-            });
+            let progress = self.progress_at(
+                key,
+                Place {
+                    group,
+                    topic,
+                    partition,
+                },
+            );
             CommitFigures {
                 group,
                 topic,
                 partition,
-                offset: committed.unwrap_or(-1),
-                lag: self.progress_in(key, committed).lag(),
+                offset: progress.committed.unwrap_or(-1),
+                lag: progress.lag(),
             }
         })
     }

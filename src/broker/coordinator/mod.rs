@@ -15,5 +15,6 @@ pub(super) mod offsets_topic;
 mod overview;
 pub(super) mod requests;
 mod rewinds;
+mod share;
 pub(super) mod state_log;
 mod transactions;

@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, Target};
-use crate::broker::groups::Ticket;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
+use crate::broker::groups::{Awaited, Ticket};
 use crate::broker::{Broker, errors};
 use crate::fs::Fs;
 use crate::storage::data_dir::random_id;
@@ -39,7 +39,7 @@ impl<F: Fs> Broker<F> {
         self.groups.overrule(place, self.turn);
         self.transactions.note_plain_commit(place, pending);
         Ok(Ticket {
-            pending: Some(pending),
+            pending: Some(Awaited::Commit(pending)),
             answer: CommitAnswer::Done,
         })
     }

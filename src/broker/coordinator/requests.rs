@@ -11,7 +11,7 @@ use crate::record::Isolation;
 
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{
-    Acknowledged, ConsumeId, Leave, Member, SubscriptionId, Ticket, check_name,
+    Acknowledged, Awaited, ConsumeId, Leave, Member, SubscriptionId, Ticket, check_name,
 };
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Outcome, errors};
@@ -123,6 +123,9 @@ impl<F: Fs> Broker<F> {
     /// Assigns the partitions of a topic that has more of them now.
     pub(in crate::broker) fn rebalance_topic(&mut self, topic: &str) {
         self.topics.raise_version();
+        if let Some(&key) = self.partition_keys(topic).first() {
+            self.waiters.wake_all_queued(key);
+        }
         for subscription in self.groups.of_topic(topic) {
             self.rebalance(subscription, "the topic has new partitions");
         }
@@ -137,6 +140,7 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.groups.committed.forget_topic(topic);
+        self.end_sharing(topic);
         self.transactions.drop_offsets(|place| place.topic == topic);
     }
 
@@ -202,7 +206,7 @@ impl<F: Fs> Broker<F> {
             }
         };
         Ok(Ticket {
-            pending,
+            pending: pending.map(Awaited::Commit),
             answer: CommitAnswer::Done,
         })
     }
@@ -232,6 +236,13 @@ impl<F: Fs> Broker<F> {
         let (key, partition) = self.find_partition(target)?;
         let offset = self.offset_of(key, offset, Isolation::Committed, now)?;
         self.check_range(key, offset)?;
+        if let Some(group) = self.groups.as_share(group) {
+            self.commit_share(group, target, offset, now)?;
+            return Ok(Ticket {
+                pending: None,
+                answer: CommitAnswer::Done,
+            });
+        }
         let topic = self.topic_name(target.topic)?;
         self.groups.set_time(now.wall_ms);
         let place = Place {
@@ -249,7 +260,7 @@ impl<F: Fs> Broker<F> {
             CommitAnswer::Done
         };
         Ok(Ticket {
-            pending: Some(pending),
+            pending: Some(Awaited::Commit(pending)),
             answer,
         })
     }
@@ -257,7 +268,10 @@ impl<F: Fs> Broker<F> {
     /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and [`Broker::end_turn`].
     #[must_use]
     pub fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
-        self.groups.committed.error(ticket.pending?)
+        match ticket.pending? {
+            Awaited::Commit(index) => self.groups.committed.error(index),
+            Awaited::Shares => self.groups.shares.error.as_ref(),
+        }
     }
 
     /// Refuses the name of a group that nobody ever used.
@@ -308,18 +322,20 @@ impl<F: Fs> Broker<F> {
         let view = self.group_view(group);
         let rows = self.find_partitions(target)?.into_iter().filter_map(|key| {
             let partition = self.partitions.get(key)?.number;
-            let committed = self.committed_at(Place {
-                group,
-                topic: &topic.name,
-                partition,
-            });
-            let progress = self.progress_in(key, committed);
+            let progress = self.progress_at(
+                key,
+                Place {
+                    group,
+                    topic: &topic.name,
+                    partition,
+                },
+            );
             let owner = view
                 .as_ref()
                 .and_then(|view| view.owner((&topic.name, topic.uuid), partition));
             Some(CommittedInfo {
                 partition,
-                committed,
+                committed: progress.committed,
                 latest: progress.latest,
                 lag: progress.lag(),
                 owner: owner.map(Into::into),

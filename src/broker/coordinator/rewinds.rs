@@ -12,7 +12,8 @@ use crate::storage::FsyncPolicy;
 impl<F: Fs> Broker<F> {
     /// Called once the committed offsets are loaded.
     pub(in crate::broker) fn note_rewinds(&mut self, is_clean: bool) {
-        let records = self.groups.committed.pending_records();
+        let mut records = self.groups.committed.pending_records();
+        records.extend(self.groups.shares.pending_records());
         let may_have_lost = !is_clean && self.settings.fsync != FsyncPolicy::Always;
         if !records.is_empty() || may_have_lost && self.check_commits().is_err() {
             self.durability.rewinds = Some(records);

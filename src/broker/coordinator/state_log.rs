@@ -74,9 +74,17 @@ impl<F: Fs> Broker<F> {
         end_offset: i64,
         now: Now,
     ) -> Result<(), ApiError> {
-        let Some(key) = self.state_partition(log) else {
-            return Ok(());
-        };
+        self.state_partition(log)
+            .map_or(Ok(()), |key| self.sync_partition(key, end_offset, now))
+    }
+
+    /// The same for any partition.
+    pub(super) fn sync_partition(
+        &mut self,
+        key: PartitionKey,
+        end_offset: i64,
+        now: Now,
+    ) -> Result<(), ApiError> {
         let Some(partition) = self.partitions.get_mut(key) else {
             return Ok(());
         };

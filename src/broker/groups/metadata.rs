@@ -112,7 +112,7 @@ impl Backlog {
 /// The last records of groups `G` and their members `M` during a replay.
 #[derive(Debug)]
 pub(in crate::broker) struct Replayed<G, M>(
-    pub(super) BTreeMap<String, (Option<G>, BTreeMap<String, M>)>,
+    pub(in crate::broker) BTreeMap<String, (Option<G>, BTreeMap<String, M>)>,
 );
 
 impl<G, M> Default for Replayed<G, M> {

@@ -20,6 +20,7 @@ pub(super) mod heartbeat;
 mod line;
 pub(super) mod metadata;
 mod ownership;
+pub(super) mod share;
 pub(super) mod view;
 
 use std::collections::{BTreeMap, HashMap};
@@ -55,10 +56,19 @@ const EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
 /// What an ACK or COMMIT waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket {
-    /// Its place among the commits of the turn; `None` where there is nothing to write.
-    pub(super) pending: Option<usize>,
+    /// `None` if there is nothing to write.
+    pub(super) pending: Option<Awaited>,
     /// The answer once the commit is written.
     pub answer: CommitAnswer,
+}
+
+/// The write that decides on a [`Ticket`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Awaited {
+    /// The commit with this index in the turn.
+    Commit(usize),
+    /// The turn's snapshots of share groups.
+    Shares,
 }
 
 /// A [`Subscription`]'s place in the table.
@@ -146,6 +156,7 @@ pub(super) struct Groups {
     pub(super) committed: Committed,
     /// Kafka groups whose partitions the broker assigns.
     pub(super) heartbeat: heartbeat::HeartbeatGroups,
+    pub(super) shares: share::Shares,
     pub(super) configs: configs::GroupConfigs,
     /// Group metadata that is not stored yet.
     pub(super) backlog: metadata::Backlog,
@@ -169,6 +180,7 @@ impl Groups {
             names: HashMap::new(),
             committed: Committed::default(),
             heartbeat: heartbeat::HeartbeatGroups::default(),
+            shares: share::Shares::default(),
             configs: configs::GroupConfigs::default(),
             backlog: metadata::Backlog::default(),
             deletions: deletions::Deletions::default(),
@@ -360,6 +372,9 @@ impl Groups {
     /// Forgets a group without members and all that it committed.
     pub(super) fn forget(&mut self, group: &[u8]) {
         self.committed.forget_group(group);
+        if let Some(name) = self.as_share(group) {
+            self.shares.remove(name, None);
+        }
         let subscriptions = self.by_name.get(group);
         let subscriptions =
             subscriptions.map(|group| group.subscriptions.values().copied().collect());

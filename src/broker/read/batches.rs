@@ -40,7 +40,7 @@ pub(crate) struct PartitionData {
 
 /// How much a response may still hold.
 #[derive(Debug)]
-struct Room {
+pub(in crate::broker) struct Room {
     bytes: u64,
     memory: u64,
     /// File ranges, each of which keeps a descriptor open until it is sent.
@@ -247,15 +247,19 @@ impl<F: Fs> Broker<F> {
         (!found.has_more && before + gained <= max_bytes.max(gained)).then_some(gained)
     }
 
-    /// Reads the pending partitions in order until the response is full.
-    fn read_pending(&mut self, fetch: &mut BatchFetch) -> SlotResults {
-        let mut room = Room {
-            bytes: fetch.options.size.max_bytes,
+    pub(in crate::broker) fn response_room(&self, bytes: u64) -> Room {
+        Room {
+            bytes,
             memory: self.response_memory.room().unwrap_or(MEMORY_BYTES_MAX),
             files: self.context.files_per_response(),
             work: Budget::new(work::PHASE),
             is_empty: true,
-        };
+        }
+    }
+
+    /// Reads the pending partitions in order until the response is full.
+    fn read_pending(&mut self, fetch: &mut BatchFetch) -> SlotResults {
+        let mut room = self.response_room(fetch.options.size.max_bytes);
         let mut last = None;
         let mut results = Vec::with_capacity(fetch.pending.len());
         for &index in &fetch.pending {
@@ -296,15 +300,9 @@ impl<F: Fs> Broker<F> {
             last_stable_offset: log.read_end(Isolation::Committed),
             aborted: Vec::new(),
         };
-        let limits = BatchLimits {
-            max_bytes: max_bytes.min(room.bytes),
-            made_bytes: room.memory,
-            has_to: room.is_empty,
-        };
-        let is_full = || limits.max_bytes == 0 || room.files == 0 || room.work.is_spent();
-        if !data.fetched.has_more || !room.is_empty && is_full() {
+        let Some(limits) = room.limits(max_bytes).filter(|_| data.fetched.has_more) else {
             return Ok(data);
-        }
+        };
         let (mut found, aborted) = match log.read_batches_isolated(isolation, offset, limits) {
             Ok(found) => found,
             // The partition is healthy; a later fetch gets its records.
@@ -328,8 +326,19 @@ impl<F: Fs> Broker<F> {
 }
 
 impl Room {
+    /// The limits of the next read; `None` if the response is full.
+    pub(in crate::broker) fn limits(&self, max_bytes: u64) -> Option<BatchLimits> {
+        let max_bytes = max_bytes.min(self.bytes);
+        let has_room = self.is_empty || max_bytes > 0 && self.files > 0 && !self.work.is_spent();
+        has_room.then_some(BatchLimits {
+            max_bytes,
+            made_bytes: self.memory,
+            has_to: self.is_empty,
+        })
+    }
+
     /// Subtracts the batches, and replaces small file ranges with copies.
-    fn add(&mut self, batches: &mut Batches) {
+    pub(in crate::broker) fn add(&mut self, batches: &mut Batches) {
         for piece in &mut batches.pieces {
             let len = piece.len();
             self.is_empty = false;

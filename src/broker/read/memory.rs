@@ -21,7 +21,7 @@ impl ResponseMemory {
         }
     }
 
-    pub(super) fn room(&self) -> Option<u64> {
+    pub(in crate::broker) fn room(&self) -> Option<u64> {
         self.room
     }
 

@@ -326,7 +326,7 @@ impl<F: Fs> Broker<F> {
         let is_over = waiter.deadline.is_some_and(|deadline| deadline <= now.mono);
         match (&waiter.wait, waiter.ended.take()) {
             // `resume_fetch` answers the one, and the other looks by itself.
-            (Wait::Batches | Wait::News(_), _) => Resumed::Waiting,
+            (Wait::Batches | Wait::News(_) | Wait::Queued { .. }, _) => Resumed::Waiting,
             (Wait::Tail(_) | Wait::Consume(_), Some(error)) => self.end_tail(connection, error),
             (Wait::Tail(_), None) => self.resume_tail(connection, now),
             (Wait::Consume(_), None) => self.resume_consumer(connection, now),

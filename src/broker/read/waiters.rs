@@ -6,6 +6,8 @@
 
 #![forbid(unsafe_code)]
 
+mod queued;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
@@ -28,6 +30,12 @@ pub(in crate::broker) enum Wait {
     Tail(Tail),
     /// CONSUME, until it is stopped: these partitions, for now.
     Consume(Vec<PartitionKey>),
+    /// Records of a share group, in the order of tickets. The connection looks by itself.
+    Queued {
+        group: u64,
+        ticket: u64,
+        keys: Vec<PartitionKey>,
+    },
 }
 
 /// A request whose one answer comes later.
@@ -69,7 +77,9 @@ impl Waiter {
     fn keys(&self) -> Vec<(PartitionKey, usize)> {
         match &self.wait {
             Wait::Parked(Parked::Read { at, .. } | Parked::Fetch { at, .. }) => vec![(at.key, 0)],
-            Wait::Batches | Wait::Parked(Parked::Sync { .. } | Parked::Made { .. }) => Vec::new(),
+            Wait::Queued { .. }
+            | Wait::Batches
+            | Wait::Parked(Parked::Sync { .. } | Parked::Made { .. }) => Vec::new(),
             Wait::Tail(tail) => {
                 let keys = tail.followed.iter().map(|followed| followed.position.key);
                 keys.zip(0..).collect()
@@ -93,6 +103,9 @@ pub(in crate::broker) struct Waiters {
     pub(in crate::broker) fetches: Fetches,
     /// Who waits for a partition, and its place where that is a tail.
     by_partition: BTreeMap<(PartitionKey, ConnectionId), usize>,
+    /// The workers of share groups, by partition, group and ticket.
+    queued: BTreeMap<(PartitionKey, u64, u64), ConnectionId>,
+    last_ticket: u64,
     deadlines: BTreeSet<(Duration, ConnectionId)>,
     /// Connections that can go on, each once.
     ready: VecDeque<ConnectionId>,
@@ -136,7 +149,7 @@ impl Waiters {
 
     /// Refuses a reader of so many partitions if it would exceed the limit.
     pub(super) fn check_room(&self, partitions: usize) -> Result<(), ApiError> {
-        let total = self.by_partition.len() + partitions;
+        let total = self.by_partition.len() + self.queued.len() + partitions;
         if partitions > 1 && total > FOLLOWED_MAX {
             let message = format!(
                 "the number of partitions that readers follow would be {total}, above {FOLLOWED_MAX}; follow one partition, or stop other readers"
@@ -149,6 +162,16 @@ impl Waiters {
     /// Ends the waiting of a connection and gives what it waited for.
     pub(in crate::broker) fn remove(&mut self, connection: ConnectionId) -> Option<Waiter> {
         let waiter = self.connections.remove(&connection)?;
+        if let Wait::Queued {
+            group,
+            ticket,
+            keys,
+        } = &waiter.wait
+        {
+            for &key in keys {
+                self.queued.remove(&(key, *group, *ticket));
+            }
+        }
         for (key, _) in waiter.keys() {
             self.by_partition.remove(&(key, connection));
         }
@@ -210,7 +233,9 @@ impl Waiters {
 
     /// Whether a reader of any kind follows the partition.
     pub(in crate::broker) fn has_readers(&self, key: PartitionKey) -> bool {
-        self.fetches.is_watched(key) || self.has_waiters(key)
+        self.fetches.is_watched(key)
+            || self.has_waiters(key)
+            || self.queued_from(key, 0).next().is_some()
     }
 
     /// Whether anybody waits for the partition.
@@ -235,6 +260,7 @@ impl Waiters {
     /// The partition's high watermark moved.
     pub(in crate::broker) fn wake(&mut self, key: PartitionKey) {
         self.wake_fetches(key);
+        self.wake_queues(key);
         if self.has_waiters(key) && self.is_woken.insert(key) {
             self.woken.push_back(key);
         }
@@ -291,6 +317,7 @@ impl Waiters {
     /// The partition is gone: everybody who waits for it ends with the error. Its key may be given anew.
     pub(in crate::broker) fn end(&mut self, key: PartitionKey, error: &ApiError) {
         self.wake_fetches(key);
+        self.wake_all_queued(key);
         if self.is_woken.remove(&key) {
             self.woken.retain(|woken| *woken != key);
         }
@@ -361,8 +388,14 @@ impl Waiters {
                 .map(|waiter| &mut waiter.wait)
             {
                 Some(Wait::Tail(tail)) => tail.note_news(place),
-                Some(Wait::Batches | Wait::Parked(_) | Wait::News(_) | Wait::Consume(_)) | None => {
-                }
+                Some(
+                    Wait::Batches
+                    | Wait::Parked(_)
+                    | Wait::News(_)
+                    | Wait::Consume(_)
+                    | Wait::Queued { .. },
+                )
+                | None => {}
             }
             return Some(connection);
         }

@@ -42,6 +42,7 @@ mod read_only;
 mod readers;
 mod recovery;
 mod retention;
+mod share;
 mod slow_disk;
 mod space;
 mod start;

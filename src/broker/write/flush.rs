@@ -24,6 +24,7 @@ impl<F: Fs> Broker<F> {
 
     /// [`Broker::flush`] that writes so many forgotten commits.
     pub(in crate::broker) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
+        let shares = self.write_shares(clock);
         let metadata = self.write_metadata(clock);
         let transactions = self.write_transactions(clock);
         let written = self.write_commits(most_forgotten, clock);
@@ -42,6 +43,9 @@ impl<F: Fs> Broker<F> {
             self.durability.dirty = dirty;
         }
         self.decide_metadata(metadata, clock);
+        if let Some(written) = shares {
+            self.decide_shares(&written, clock);
+        }
         if let Some(written) = written {
             self.decide_commits(written, clock);
         }

@@ -3,7 +3,9 @@
 use super::errors::code_of;
 use super::groups::{Hosts, state_name};
 use super::{Client, Context, Served, once};
-use crate::api::{Code, GroupDetails, Heartbeat, HeartbeatFault, PartitionSet, RequestError};
+use crate::api::{
+    Code, GroupDetails, GroupKind, Heartbeat, HeartbeatFault, PartitionSet, RequestError,
+};
 use crate::auth::Resource;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::consumer_groups::{
@@ -25,6 +27,7 @@ impl Client {
     ) -> Served {
         let heartbeat = Heartbeat {
             group: request.group_id,
+            is_share: false,
             member: request.member_id,
             epoch: request.member_epoch,
             instance: request.instance_id,
@@ -96,7 +99,7 @@ pub(super) fn describe<F: Fs>(
     let ids = once(&request.group_ids, |id| *id);
     let found: Vec<_> = ids
         .iter()
-        .map(|id| context.caller.describe_consumer_group(id))
+        .map(|id| context.caller.group_details(id, GroupKind::Consumer))
         .collect();
     let hosts = Hosts::of(
         found

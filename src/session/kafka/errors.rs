@@ -4,7 +4,7 @@
 
 use crate::api::{
     BatchFault, Code, ErrorCode as Word, GroupFault, HeartbeatFault, RequestError, ResourceType,
-    TxnError,
+    ShareFault, TxnError,
 };
 use crate::protocol::wire::ErrorCode;
 
@@ -16,6 +16,11 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
         Code::Txn(error) => code_of_txn(error),
         Code::Heartbeat(fault) => code_of_heartbeat(fault),
         Code::Group(fault) => code_of_fault(fault),
+        Code::Share(ShareFault::NotAcquired) => ErrorCode::INVALID_RECORD_STATE,
+        Code::Share(ShareFault::NoSession) => ErrorCode::SHARE_SESSION_NOT_FOUND,
+        Code::Share(ShareFault::SessionEpoch) => ErrorCode::INVALID_SHARE_SESSION_EPOCH,
+        Code::Share(ShareFault::SessionLimit) => ErrorCode::SHARE_SESSION_LIMIT_REACHED,
+        Code::Share(ShareFault::UnknownTopicId) => ErrorCode::UNKNOWN_TOPIC_ID,
         Code::AuthFailed => ErrorCode::SASL_AUTHENTICATION_FAILED,
         Code::IllegalSaslState => ErrorCode::ILLEGAL_SASL_STATE,
         Code::UnsupportedMechanism => ErrorCode::UNSUPPORTED_SASL_MECHANISM,

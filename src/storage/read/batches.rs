@@ -17,7 +17,7 @@ use crate::storage::log::Log;
 use crate::storage::{Aborted, Error, TimestampType};
 
 /// At most so many bytes of records are made into one batch: a slice of work, and a size that every client takes.
-const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
+pub(super) const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
 
 /// What [`Log::read_batches`] found.
 #[derive(Debug, Default)]
@@ -181,7 +181,11 @@ impl<F: Fs> Log<F> {
 
 /// Encodes records as batches, and returns the offset after the last one encoded. Only the first batch may exceed `max_bytes`. Under `LogAppendTime`
 /// a batch has a single timestamp, so each timestamp starts a new batch.
-fn convert(records: &Records, timestamp_type: TimestampType, max_bytes: u64) -> (Vec<u8>, i64) {
+pub(super) fn convert(
+    records: &Records,
+    timestamp_type: TimestampType,
+    max_bytes: u64,
+) -> (Vec<u8>, i64) {
     let is_append_time = timestamp_type == TimestampType::LogAppendTime;
     let (mut bytes, mut next_offset) = (Vec::new(), 0);
     let mut records = records.iter().peekable();

@@ -8,4 +8,5 @@ pub(super) mod fetch;
 pub(super) mod locate;
 mod overview;
 pub(super) mod records;
+pub(super) mod select;
 pub(super) mod times;

@@ -2,8 +2,8 @@
 
 use super::STATE;
 use crate::api::{
-    ApiError, CommittedOffset, ConnectionId, Now, OffsetSpec, PartitionKey, ProducerDescription,
-    RequestError, Target, TxnError, TxnProducer,
+    ApiError, Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey,
+    ProducerDescription, RequestError, Target, TxnError, TxnProducer,
 };
 use crate::broker::coordinator::offsets::as_commit;
 
@@ -147,6 +147,13 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         self.check_commits()?;
+        if self.groups.as_share(group).is_some() {
+            let message = "a transaction cannot commit offsets of a share group (a queue)";
+            return Err(RequestError::new(
+                Code::Group(GroupFault::UnknownGroup),
+                message,
+            ));
+        }
         let (_, partition) = self.find_partition(target)?;
         let topic = &String::from_utf8_lossy(target.topic);
         let place = Place {

@@ -33,7 +33,7 @@ impl Forgotten {
         (!self.is_empty()).then_some(self.due)
     }
 
-    pub(super) fn insert(&mut self, topic: &Rc<str>, key: Box<[u8]>) {
+    pub(in crate::broker) fn insert(&mut self, topic: &Rc<str>, key: Box<[u8]>) {
         let keys = self.by_topic.entry(Rc::clone(topic)).or_default();
         keys.insert(key);
     }

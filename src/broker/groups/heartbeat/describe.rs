@@ -1,6 +1,6 @@
 //! The description of a consumer group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -19,8 +19,21 @@ impl HeartbeatGroups {
         Some(Box::new(self.groups.get(group)?))
     }
 
-    pub(in crate::broker) fn details(&self, group: &str) -> Option<GroupDetails<'_>> {
-        let group = self.groups.get(group)?;
+    /// A share group that no Kafka client has joined has no entry here, and is described without members.
+    pub(in crate::broker) fn details<'a>(
+        &'a self,
+        group: &str,
+        summary: GroupSummary<'a>,
+    ) -> GroupDetails<'a> {
+        let Some(group) = self.groups.get(group) else {
+            return GroupDetails {
+                summary,
+                epoch: 1,
+                assignment_epoch: 1,
+                topics: const { &BTreeMap::new() },
+                members: Vec::new(),
+            };
+        };
         let members = group.members.iter().map(|(&key, member)| MemberDetails {
             id: &member.id,
             epoch: member.epoch,
@@ -28,13 +41,13 @@ impl HeartbeatGroups {
             assignment: group.assignment(key),
             target: group.target(key),
         });
-        Some(GroupDetails {
-            summary: group.summary(),
+        GroupDetails {
+            summary,
             epoch: group.epoch,
             assignment_epoch: group.assignment_epoch,
             topics: &group.topics,
             members: members.collect(),
-        })
+        }
     }
 }
 
@@ -71,7 +84,10 @@ impl<'a> GroupView<'a> for &'a Group {
                 name: member.id.to_string(),
                 client: Some(member.profile.client.clone()),
                 host: member.profile.host.clone(),
-                partitions: held.filter_map(named).collect(),
+                partitions: held
+                    .chain(&self.shared_partitions(key))
+                    .filter_map(named)
+                    .collect(),
             }
         });
         members.collect()

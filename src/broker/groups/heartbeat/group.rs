@@ -24,6 +24,8 @@ pub(super) struct Member {
     /// Held partitions that the member was asked to give up.
     pub(super) revoking: PartitionSet,
     pub(super) revoke_by: Option<Duration>,
+    /// In a share group, its assigned topics with their partition counts.
+    pub(super) shared_topics: BTreeMap<TopicUuid, u32>,
     /// Its entry in [`Shared::deadlines`].
     pub(super) deadline: Duration,
     /// Its part of [`Shared::bytes`].
@@ -36,6 +38,8 @@ pub(super) struct Member {
 #[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) name: Rc<str>,
+    /// The members of a share group own no partitions, and are not stored.
+    pub(super) is_share: bool,
     /// Rises with each change that needs a new assignment.
     pub(super) epoch: i32,
     /// The epoch for which the targets were computed.
@@ -174,7 +178,9 @@ impl Group {
         shared
             .deadlines
             .remove(&(member.deadline, Rc::clone(&self.name), key));
-        shared.changes.delete(&[MEMBER_TAG, &self.name, &member.id]);
+        if !self.is_share {
+            shared.changes.delete(&[MEMBER_TAG, &self.name, &member.id]);
+        }
         shared.bytes -= member.bytes;
         Some(member)
     }
@@ -198,6 +204,7 @@ impl Group {
                 epoch: self.epoch,
                 assignment_epoch: self.epoch,
                 bytes: self.bytes,
+                is_share: self.is_share,
                 ..Self::new(&self.name, mono)
             };
         }

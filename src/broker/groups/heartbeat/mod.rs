@@ -1,4 +1,4 @@
-//! Groups whose members only send heartbeats, while the broker assigns partitions: Kafka's consumer protocol (KIP-848).
+//! Groups whose members only send heartbeats, while the broker assigns partitions: Kafka's consumer protocol (KIP-848) and share groups.
 //!
 //! A heartbeat passes through `request` (validation), `group` (joining, fencing, leaving), `topics` (subscriptions become partitions) and
 //! `reconcile` (the member moves toward its target assignment). This file has the timers and the memory limit.
@@ -7,6 +7,7 @@ mod describe;
 mod group;
 mod reconcile;
 mod request;
+mod share;
 mod stored;
 mod topics;
 
@@ -18,7 +19,9 @@ use std::time::Duration;
 use super::configs::GroupConfigs;
 use super::metadata::Changes;
 use super::{MEMBERSHIP_BYTES_MAX, events};
-use crate::api::{GroupFault, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult};
+use crate::api::{
+    GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult,
+};
 use group::{Group, MemberKey};
 pub(in crate::broker) use request::validate;
 pub(in crate::broker) use topics::Catalog;
@@ -54,7 +57,8 @@ impl HeartbeatGroups {
     ) -> HeartbeatResult<HeartbeatReply> {
         self.check_room(request)?;
         if request.epoch == Heartbeat::JOIN && !self.groups.contains_key(request.group) {
-            let group = Group::new(request.group, mono);
+            let mut group = Group::new(request.group, mono);
+            group.is_share = request.is_share;
             self.groups.insert(Rc::clone(&group.name), group);
         }
         // Kafka answers GROUP_ID_NOT_FOUND, which is fatal to clients. A power cut can lose a group here, so they must rejoin.
@@ -63,7 +67,7 @@ impl HeartbeatGroups {
             .get_mut(request.group)
             .ok_or_else(|| group::unknown_member(request.member))?;
         let shared = &mut self.shared;
-        let timing = configs.timing(request.group, shared.deadlines.len());
+        let timing = configs.timing(request.group, request.is_share, shared.deadlines.len());
         let key = group.admit(request, shared)?;
         let mut reply = HeartbeatReply {
             member: request.member.into(),
@@ -82,8 +86,12 @@ impl HeartbeatGroups {
                 {
                     group.resolve_topics(is_resubscribed.then_some(key), catalog, mono);
                 }
-                group.assign();
-                group.reconcile(key, request.owned.as_ref(), mono);
+                if group.is_share {
+                    group.share_partitions(key);
+                } else {
+                    group.assign();
+                    group.reconcile(key, request.owned.as_ref(), mono);
+                }
                 reply.interval = timing.heartbeat_interval;
                 group.fill_reply(key, request, &mut reply);
             }
@@ -167,14 +175,25 @@ impl HeartbeatGroups {
         }
     }
 
+    pub(in crate::broker) fn kind(&self, name: &str) -> Option<GroupKind> {
+        Some(if self.groups.get(name)?.is_share {
+            GroupKind::Share
+        } else {
+            GroupKind::Consumer
+        })
+    }
+
+    /// Whether there is a consumer group of this name.
     pub(in crate::broker) fn contains(&self, name: &str) -> bool {
-        self.groups.contains_key(name)
+        self.kind(name) == Some(GroupKind::Consumer)
+    }
+
+    pub(in crate::broker) fn member_count(&self, name: &str) -> usize {
+        self.groups.get(name).map_or(0, |group| group.members.len())
     }
 
     pub(in crate::broker) fn has_members(&self, name: &str) -> bool {
-        self.groups
-            .get(name)
-            .is_some_and(|group| !group.members.is_empty())
+        self.member_count(name) > 0
     }
 
     /// The ids of the groups from `first` on.

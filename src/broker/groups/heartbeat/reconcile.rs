@@ -114,6 +114,9 @@ impl Group {
 
     /// The partitions that the member may read.
     pub(super) fn assignment(&self, key: MemberKey) -> PartitionSet {
+        if self.is_share {
+            return self.shared_partitions(key);
+        }
         let Some((member, stake)) = self.members.get(&key).zip(self.ownership.stake(key)) else {
             return PartitionSet::new();
         };
@@ -150,7 +153,10 @@ impl HeartbeatGroups {
         &self,
         membership: &Membership<'_>,
     ) -> Option<Result<(), GroupFault>> {
-        let group = self.groups.get(membership.group)?;
+        let group = self
+            .groups
+            .get(membership.group)
+            .filter(|group| !group.is_share)?;
         Some(match group.member(membership.member) {
             None if membership.generation < 0 && group.members.is_empty() => Ok(()),
             None => Err(GroupFault::UnknownMember),

@@ -41,9 +41,11 @@ impl Group {
     /// Queues the records of the group and of one member if they changed, and accounts for their memory.
     pub(super) fn store(&mut self, key: MemberKey, shared: &mut Shared) {
         if !self.is_stored {
-            shared
-                .changes
-                .put(&[GROUP_TAG, &self.name], &GroupRecord { epoch: self.epoch });
+            if !self.is_share {
+                shared
+                    .changes
+                    .put(&[GROUP_TAG, &self.name], &GroupRecord { epoch: self.epoch });
+            }
             self.mark_stored(shared);
         }
         let Some(member) = self
@@ -53,6 +55,9 @@ impl Group {
         else {
             return;
         };
+        if self.is_share {
+            return member.mark_stored(shared);
+        }
         let (mut assigned, mut revoking) = (Held::new(), Held::new());
         for (partition, &epoch) in self
             .ownership
@@ -159,7 +164,7 @@ impl HeartbeatGroups {
         for (name, (record, members)) in replayed.0 {
             let mut group = Group::new(&name, mono);
             group.epoch = record.map_or(group.epoch, |record| record.epoch);
-            let session_end = mono + configs.timing(&name, 0).session_timeout;
+            let session_end = mono + configs.timing(&name, false, 0).session_timeout;
             // After a partial write, two records can claim a partition or a position. The newer one is right.
             let mut members: Vec<_> = members.into_iter().collect();
             members.sort_by_key(|(_, record)| Reverse(record.epoch));
@@ -191,7 +196,9 @@ impl HeartbeatGroups {
             && let Some(group) = self.groups.remove(name)
         {
             self.shared.bytes -= group.bytes;
-            self.shared.changes.delete(&[GROUP_TAG, name]);
+            if !group.is_share {
+                self.shared.changes.delete(&[GROUP_TAG, name]);
+            }
         }
     }
 }

@@ -72,7 +72,7 @@ impl Group {
         mono: Duration,
     ) {
         let version = catalog.topics.version();
-        let is_first = self.resolved.is_none();
+        let is_first = self.resolved.is_none() && !self.is_share;
         let is_current = self.is_resolved(version, mono);
         let members = match changed {
             _ if !is_current => {

@@ -1,0 +1,152 @@
+//! Share groups, which the text protocol calls queues: records are locked and acknowledged one by one.
+
+use std::fmt;
+use std::ops::{Range, RangeInclusive};
+use std::time::Duration;
+
+use super::{Piece, RequestError, StartAt};
+use crate::record::Records;
+
+/// The valid durations of a lock, in milliseconds. The upper end also limits a delay.
+pub(crate) const LOCK_MS: RangeInclusive<u32> = 1000..=12 * 3_600_000;
+
+/// A longer reason for a rejection is truncated.
+pub(crate) const REASON_BYTES_MAX: usize = 1024;
+
+/// The group config that names the topic for dead letters.
+pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
+
+/// Identifies one delivery of one record, on any connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Receipt(pub(crate) u64);
+
+impl Receipt {
+    /// Parses the 16 hex digits that `Display` writes.
+    pub(crate) fn parse(word: &[u8]) -> Option<Self> {
+        let digits: &[u8; 16] = word.try_into().ok()?;
+        let push = |number: u64, &digit: &u8| {
+            Some(number << 4 | u64::from(char::from(digit).to_digit(16)?))
+        };
+        digits.iter().try_fold(0, push).map(Self)
+    }
+}
+
+impl fmt::Display for Receipt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// A request for decoded records with receipts.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Take<'a> {
+    pub(crate) queue: &'a str,
+    pub(crate) topic: &'a [u8],
+    pub(crate) max: u32,
+    pub(crate) wait: Duration,
+    /// `None` for the queue's config.
+    pub(crate) lock: Option<Duration>,
+    /// Where a queue starts that is new to the topic.
+    pub(crate) from: Option<StartAt>,
+    pub(crate) release_on_close: bool,
+}
+
+/// The result of a [`Take`].
+#[derive(Debug, Default)]
+pub(crate) struct Jobs {
+    pub(crate) records: Records,
+    /// One for each record.
+    pub(crate) deliveries: Vec<Delivery>,
+}
+
+/// One delivery of a record.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Delivery {
+    pub(crate) receipt: Receipt,
+    /// 1 for the first.
+    pub(crate) count: u16,
+    pub(crate) partition: u32,
+}
+
+/// What a worker does with a record that it holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Ack<'a> {
+    Accept,
+    Release {
+        delay: Duration,
+    },
+    /// The reason may be empty.
+    Reject {
+        reason: &'a [u8],
+    },
+    /// `None` for the duration that the lock had.
+    Renew {
+        lock: Option<Duration>,
+    },
+}
+
+/// A share group's records in one partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) struct ShareProgress {
+    /// All records below this offset are finished.
+    pub(crate) start: i64,
+    /// Offsets, so it includes markers and gaps that no worker has passed yet.
+    pub(crate) ready: u64,
+    pub(crate) locked: u64,
+    pub(crate) delayed: u64,
+    /// Rejected or exhausted, and not yet copied to the dead-letter topic.
+    pub(crate) failed: u64,
+}
+
+impl ShareProgress {
+    /// The unfinished records.
+    pub(crate) fn lag(&self) -> u64 {
+        self.ready + self.locked + self.delayed + self.failed
+    }
+}
+
+/// What happened to the records of all share groups since startup.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ShareCounters {
+    pub(crate) delivered: u64,
+    pub(crate) accepted: u64,
+    /// Locks that timed out.
+    pub(crate) expired: u64,
+    /// Rejected or exhausted, and copied to a dead-letter topic.
+    pub(crate) dead_lettered: u64,
+    /// Rejected or exhausted in a group without one.
+    pub(crate) discarded: u64,
+}
+
+/// A partition, by topic id and number.
+pub(crate) type PartitionId = ([u8; 16], u32);
+
+/// A Kafka client's share session, by group and member id.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct SessionKey {
+    pub(crate) group: Box<str>,
+    pub(crate) member: Box<str>,
+}
+
+/// A request for stored batches from the partitions of a share session.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ShareFetch {
+    pub(crate) max_records: u64,
+    /// Whether `max_records` is strict. Otherwise it extends to the end of a batch.
+    pub(crate) is_exact: bool,
+    pub(crate) max_bytes: u64,
+    /// By the monotonic clock.
+    pub(crate) deadline: Duration,
+}
+
+/// What a [`ShareFetch`] acquired in one partition.
+#[derive(Debug, Default)]
+pub(crate) struct AcquiredBatches {
+    /// Whole batches, which may contain other records too.
+    pub(crate) pieces: Vec<Piece>,
+    /// Ascending offsets, with their delivery count.
+    pub(crate) ranges: Vec<(Range<i64>, u16)>,
+}
+
+/// The partitions with records or an error.
+pub(crate) type ShareFetched = Vec<(PartitionId, Result<AcquiredBatches, RequestError>)>;

@@ -1,0 +1,271 @@
+//! Share groups: TAKE and receipts, Kafka's share sessions, and offsets.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::Caller;
+use crate::api::share::{
+    Ack, Jobs, PartitionId, Receipt, SessionKey, ShareCounters, ShareFetch, ShareFetched,
+    ShareProgress, Take,
+};
+use crate::api::{Code, ErrorCode, GroupFault, RequestError, Target, quoted};
+use crate::auth::Operation::{Create, Delete, Read, Write};
+use crate::auth::Resource::{Group, Topic};
+use crate::broker::{Broker, Ticket};
+use crate::fs::Fs;
+
+/// The result for each part of a request.
+type Results = Vec<Result<(), RequestError>>;
+
+impl<F: Fs> Caller<'_, F> {
+    /// A worker needs Write on the dead-letter topic, because it can send any record that it reads there.
+    fn authorize_worker(
+        &mut self,
+        group: &str,
+        topic: &[u8],
+    ) -> Result<&mut Broker<F>, RequestError> {
+        self.authorize(Read, Group(group.as_bytes()))?;
+        if let Some(dead_letters) = self.general().groups.configs.dead_letter_topic(group) {
+            self.check(Write, Topic(dead_letters.as_bytes()))?;
+        }
+        self.authorize_change(Read, Topic(topic))
+    }
+
+    /// Whoever redirects a group's records must be allowed to copy them there.
+    pub(super) fn check_dead_letter_topic(
+        &self,
+        group: &str,
+        topic: &str,
+    ) -> Result<(), RequestError> {
+        let broker = self.view(Write, Topic(topic.as_bytes()))?;
+        if broker.partition_count(topic.as_bytes()).is_none() {
+            self.check(Create, Topic(topic.as_bytes()))?;
+        }
+        broker.groups.shares.topics(group).try_for_each(|source| {
+            self.check(Read, Topic(source.as_bytes()))
+                .map_err(|error| RequestError::new(error.code, "a dead-letter topic needs the Read permission on every topic that the group reads"))
+        })
+    }
+
+    /// `None` if the connection waits; [`Self::poll_take`] follows when it is woken.
+    pub(crate) fn take(&mut self, take: &Take<'_>) -> Result<Option<Jobs>, RequestError> {
+        let (connection, now, peer) = (
+            self.connection(),
+            self.now(),
+            self.identity().peer().to_owned(),
+        );
+        let broker = self.authorize_worker(take.queue, take.topic)?;
+        broker.introduce(connection, &peer);
+        let jobs = broker.take_jobs(connection, take, now);
+        Ok(broker.counted(jobs)?)
+    }
+
+    pub(crate) fn poll_take(&mut self) -> Result<Option<Jobs>, RequestError> {
+        let (connection, now) = (self.connection(), self.now());
+        let Some(take) = self
+            .general()
+            .groups
+            .shares
+            .pending_take(connection)
+            .cloned()
+        else {
+            return Ok(Some(Jobs::default()));
+        };
+        let jobs = self
+            .authorize_worker(&take.group, take.topic.as_bytes())
+            .and_then(|broker| {
+                let jobs = broker.try_take(connection, &take, None, now);
+                Ok(broker.counted(jobs)?)
+            });
+        jobs.inspect_err(|_| self.stop())
+    }
+
+    /// Acknowledges all receipts or none. The flush decides on the ticket.
+    pub(crate) fn settle(
+        &mut self,
+        receipts: &[Receipt],
+        ack: Ack<'_>,
+    ) -> Result<Ticket, RequestError> {
+        self.check_admitted()?;
+        let found = receipts
+            .iter()
+            .filter_map(|&receipt| self.general().find_receipt(receipt).ok());
+        let queues: BTreeSet<_> = found
+            .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
+            .collect();
+        for (group, topic) in queues {
+            self.authorize_worker(&group, topic.as_bytes())?;
+        }
+        let (mono, broker) = (self.now().mono, self.own_state());
+        let ticket = broker.settle_receipts(receipts, ack, mono);
+        broker.counted(ticket)
+    }
+
+    /// `None` if the group or topic is hidden, or the group is no share group that has started in the partition.
+    pub(crate) fn share_progress(
+        &self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+    ) -> Option<ShareProgress> {
+        let broker = self
+            .if_visible(Group(group))
+            .filter(|_| self.sees(Topic(topic.as_bytes())))?;
+        broker.share_progress(group, topic, partition)
+    }
+
+    pub(crate) fn share_counters(&self) -> ShareCounters {
+        self.general().groups.shares.counters
+    }
+
+    /// Begins a request in a share session; its last one has no epoch. Returns the duration of the group's locks.
+    pub(crate) fn enter_share_session(
+        &mut self,
+        key: &SessionKey,
+        epoch: Option<i32>,
+        added: &[PartitionId],
+        forgotten: &[PartitionId],
+    ) -> Result<Duration, RequestError> {
+        let connection = self.connection();
+        let groups = &mut self.authorize(Read, Group(key.group.as_bytes()))?.groups;
+        match epoch {
+            Some(epoch) => {
+                groups
+                    .shares
+                    .sessions
+                    .update(key, (connection, epoch), added, forgotten)?
+            }
+            None => groups.shares.sessions.get(key).map(drop)?,
+        }
+        Ok(groups.configs.share(&key.group).lock)
+    }
+
+    /// Ends a session and releases its records.
+    pub(crate) fn close_share_session(&mut self, key: &SessionKey) -> Result<(), RequestError> {
+        let groups = &mut self.authorize(Read, Group(key.group.as_bytes()))?.groups;
+        if let Some(holder) = groups.shares.sessions.close(key) {
+            groups.shares.release_all(holder, &groups.configs);
+        }
+        Ok(())
+    }
+
+    /// The broker itself reports an unknown id.
+    fn authorize_worker_by_id(
+        &mut self,
+        group: &str,
+        topic_id: [u8; 16],
+    ) -> Result<&mut Broker<F>, RequestError> {
+        match self
+            .general()
+            .topics
+            .find_uuid(topic_id)
+            .map(|topic| topic.name.clone())
+        {
+            Some(topic) => self.authorize_worker(group, topic.as_bytes()),
+            None => self.authorize(Read, Group(group.as_bytes())),
+        }
+    }
+
+    /// Acknowledges ascending ranges of one partition, all or none. [`Self::await_share_flush`] must follow.
+    pub(crate) fn share_acknowledge(
+        &mut self,
+        key: &SessionKey,
+        partition: PartitionId,
+        acks: &[(Range<i64>, Ack<'_>)],
+    ) -> Result<(), RequestError> {
+        let mono = self.now().mono;
+        self.authorize_worker_by_id(&key.group, partition.0)?
+            .acknowledge_ranges(key, partition, acks, mono)
+    }
+
+    /// Parks the connection; [`Self::share_flush_error`] follows when it is woken.
+    pub(crate) fn await_share_flush(&mut self) {
+        let connection = self.connection();
+        self.own_state().await_share_flush(connection);
+    }
+
+    pub(crate) fn share_flush_error(&mut self) -> Option<RequestError> {
+        let connection = self.connection();
+        self.own_state()
+            .waiters
+            .remove(connection)?
+            .ended
+            .map(Into::into)
+    }
+
+    /// `None` if the connection waits; it calls this again when it is woken, or [`Self::stop`] after an error.
+    pub(crate) fn share_fetch(
+        &mut self,
+        key: &SessionKey,
+        fetch: ShareFetch,
+    ) -> Result<Option<ShareFetched>, RequestError> {
+        let (connection, now, group) = (self.connection(), self.now(), Group(key.group.as_bytes()));
+        let session = self.view(Read, group)?.groups.shares.sessions.get(key)?;
+        let mut topics: Vec<_> = session.partitions.iter().map(|(id, _)| *id).collect();
+        topics.dedup();
+        let refused = topics
+            .into_iter()
+            .filter_map(|id| Some((id, self.authorize_worker_by_id(&key.group, id).err()?)))
+            .collect();
+        self.authorize(Read, group)?
+            .share_fetch((connection, key), fetch, &refused, now)
+    }
+
+    /// Sets start offsets of a share group without members, which is created if necessary.
+    pub(crate) fn alter_share_offsets(
+        &mut self,
+        group: &str,
+        offsets: &[(Target<'_>, i64)],
+    ) -> Result<Results, RequestError> {
+        let (now, resource) = (self.now(), Group(group.as_bytes()));
+        self.authorize_change(Read, resource)?
+            .check_share_idle(group)?;
+        let mut starts = BTreeMap::new();
+        let check = |&(target, offset): &(Target<'_>, i64)| {
+            starts.extend([self
+                .authorize(Read, Topic(target.topic))?
+                .check_share_start(group, target, offset)?]);
+            Ok(())
+        };
+        let results = offsets.iter().map(check).collect();
+        self.authorize_change(Read, resource)?
+            .set_share_starts(group, &starts, now)?;
+        Ok(results)
+    }
+
+    /// Deletes the state of a share group without members in these topics.
+    pub(crate) fn delete_share_offsets(
+        &mut self,
+        group: &str,
+        topics: &[&str],
+    ) -> Result<Results, RequestError> {
+        let (now, resource) = (self.now(), Group(group.as_bytes()));
+        let broker = self.view(Delete, resource)?;
+        broker.check_share_idle(group)?;
+        if broker.groups.as_share(group.as_bytes()).is_none() {
+            let message = format!("there is no share group {}", quoted(group.as_bytes()));
+            return Err(RequestError::new(
+                Code::Group(GroupFault::UnknownGroup),
+                message,
+            ));
+        }
+        let mut allowed = Vec::new();
+        let results = topics.iter().map(|&topic| {
+            self.check(Read, Topic(topic.as_bytes()))?;
+            if broker.groups.shares.in_topic(group, topic).is_empty() {
+                return Err(RequestError::new(
+                    ErrorCode::UnknownTopic,
+                    "the group has no offsets in this topic",
+                ));
+            }
+            allowed.push(topic);
+            Ok(())
+        });
+        let results = results.collect();
+        self.authorize_change(Delete, resource)?
+            .delete_share_topics(group, &allowed, now)?;
+        Ok(results)
+    }
+}

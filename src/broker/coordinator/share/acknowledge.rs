@@ -1,0 +1,99 @@
+//! Acknowledgements, by receipt or by a session's offsets. They apply at once, and the flush of the turn stores or undoes them.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
+use crate::api::{Code, CommitAnswer, ConnectionId, ErrorCode, RequestError, ShareFault};
+use crate::broker::groups::Awaited;
+use crate::broker::groups::configs::ShareConfig;
+use crate::broker::groups::share::SharePartition;
+use crate::broker::groups::share::spans::Place;
+use crate::broker::read::waiters::Wait;
+use crate::broker::{Broker, Ticket};
+use crate::fs::Fs;
+
+impl<F: Fs> Broker<F> {
+    pub(in crate::broker) fn find_receipt(
+        &self,
+        receipt: Receipt,
+    ) -> Result<(Place, &SharePartition), RequestError> {
+        let shares = &self.groups.shares;
+        let found = shares
+            .spans
+            .find(receipt)
+            .and_then(|place| Some((place, shares.get(place.0)?)));
+        found.ok_or_else(|| {
+            let message = format!("receipt {receipt} holds no job: it was used, its lock expired, or the broker restarted");
+            RequestError::new(Code::Share(ShareFault::NotAcquired), message)
+        })
+    }
+
+    /// Acknowledges all receipts or none.
+    pub(in crate::broker) fn settle_receipts(
+        &mut self,
+        receipts: &[Receipt],
+        ack: Ack<'_>,
+        mono: Duration,
+    ) -> Result<Ticket, RequestError> {
+        let mut jobs = std::collections::BTreeMap::new();
+        for &receipt in receipts {
+            let (place, partition) = self.find_receipt(receipt)?;
+            let config = self.groups.configs.share(&partition.group);
+            check_allowed(ack, &config)?;
+            jobs.insert(place, config);
+        }
+        for ((id, offset), config) in jobs {
+            self.groups
+                .shares
+                .acknowledge(id, offset..offset + 1, ack, &config, mono);
+        }
+        let pending = (!matches!(ack, Ack::Renew { .. })).then_some(Awaited::Shares);
+        Ok(Ticket {
+            pending,
+            answer: CommitAnswer::Done,
+        })
+    }
+
+    /// Acknowledges all ranges or none. They must not overlap.
+    pub(in crate::broker) fn acknowledge_ranges(
+        &mut self,
+        key: &SessionKey,
+        partition: PartitionId,
+        acks: &[(Range<i64>, Ack<'_>)],
+        mono: Duration,
+    ) -> Result<(), RequestError> {
+        let id = self.find_shared(&key.group, partition)?;
+        let (config, shares) = (
+            self.groups.configs.share(&key.group),
+            &mut self.groups.shares,
+        );
+        let holder = shares.sessions.get(key)?.holder;
+        for (offsets, ack) in acks {
+            check_allowed(*ack, &config).map_err(|error| {
+                RequestError::new(Code::Share(ShareFault::NotAcquired), error.message)
+            })?;
+            shares.check_held(id, offsets, holder)?;
+        }
+        for (offsets, ack) in acks {
+            shares.acknowledge(id, offsets.clone(), *ack, &config, mono);
+        }
+        Ok(())
+    }
+
+    /// Parks a connection until the flush is over. If that undoes the acknowledgements, the wait ends with its error.
+    pub(in crate::broker) fn await_share_flush(&mut self, connection: ConnectionId) {
+        self.waiters.park(connection, Wait::News(Vec::new()), None);
+        self.groups.shares.awaiting_flush.push(connection);
+    }
+}
+
+fn check_allowed(ack: Ack<'_>, config: &ShareConfig) -> Result<(), RequestError> {
+    if matches!(ack, Ack::Renew { .. }) && !config.may_renew {
+        return Err(RequestError::new(
+            ErrorCode::BadArgument,
+            "locks cannot be renewed: the group has share.renew.acknowledge.enable=false",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,227 @@
+//! Rejected and exhausted records. With a dead-letter topic, one is finished only after its copy is synced, whatever the fsync policy.
+
+use std::ops::Range;
+
+use crate::api::share::DEAD_LETTER_TOPIC;
+use crate::api::{ApiError, CrcMode, ErrorCode, Now, Payload, Run, Target, quoted};
+use crate::broker::groups::share::SharePartition;
+use crate::broker::groups::share::spans::{ShareId, Span};
+use crate::broker::{Broker, errors};
+use crate::format;
+use crate::fs::Fs;
+use crate::record::{Isolation, Records, StoredRecord};
+use crate::storage::Error;
+use crate::work::{self, Budget};
+
+const HEADER_PREFIX: &str = "__dlq.errors.";
+
+/// The records that are copied between two checks of the work budget, and the bytes of one read.
+const STEP_RECORDS: i64 = 32;
+const READ_BYTES: u64 = 1024 * 1024;
+
+/// A record's partition and offset, and its copy.
+type Copies = Vec<(ShareId, i64, Run)>;
+
+impl<F: Fs> Broker<F> {
+    /// Checks the topic for a group's dead letters, and creates it if necessary.
+    pub(in crate::broker) fn prepare_dead_letters(
+        &mut self,
+        group: &str,
+        topic: &str,
+        validate_only: bool,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let invalid = |problem| {
+            Err(ApiError::new(
+                ErrorCode::InvalidConfig,
+                format!("{DEAD_LETTER_TOPIC}={topic} {problem}"),
+            ))
+        };
+        if !self.groups.shares.in_topic(group, topic).is_empty() {
+            return invalid("names a topic that the group reads; choose another");
+        }
+        match self.topics.find(topic.as_bytes()) {
+            None if !self.creates_topics() => {
+                invalid("names no topic, and auto.create.topics.enable is false; create it first")
+            }
+            None if !validate_only && !self.is_being_made(topic.as_bytes()) => {
+                self.create_aside(topic.as_bytes(), &[], now)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Finishes the failed records that are due. Those that cannot be copied are retried later.
+    pub(super) fn finish_failed(&mut self, now: Now) {
+        let (mut copies, budget) = (Copies::new(), Budget::new(work::PHASE));
+        while !budget.is_spent()
+            && let Some((id, span, reason)) = self.groups.shares.next_failed(STEP_RECORDS, now.mono)
+            && let Some(source) = self.groups.shares.get(id).cloned()
+        {
+            work::charge(work::CALL);
+            if self
+                .groups
+                .configs
+                .dead_letter_topic(&source.group)
+                .is_none()
+            {
+                log::warn!(
+                    "{} discarded after deliveries={}: {}",
+                    describe(&source, &span.offsets),
+                    span.deliveries,
+                    quoted(&reason)
+                );
+                self.groups.shares.counters.discarded += span.len();
+                self.groups.shares.finish(id, span.offsets);
+            } else if let Err(error) =
+                self.copy_failed((id, &source), (&span, &reason), &mut copies, now)
+            {
+                self.warn_uncopied(id, &span.offsets, &error, now);
+            }
+        }
+        for (id, offset, run) in copies {
+            let synced = self.sync_partition(run.key, run.first_offset + 1, now);
+            // A failed write may have dropped the copy before the sync.
+            if self
+                .partitions
+                .get(run.key)
+                .is_some_and(|partition| partition.log.durable_offset() > run.first_offset)
+            {
+                self.groups.shares.counters.dead_lettered += 1;
+                self.groups.shares.finish(id, offset..offset + 1);
+            } else if let Err(error) = synced {
+                self.warn_uncopied(id, &(offset..offset + 1), &error, now);
+            }
+        }
+    }
+
+    /// Appends the span's records to the dead-letter topic. One that is refused does not hold up the others.
+    fn copy_failed(
+        &mut self,
+        (id, source): (ShareId, &SharePartition),
+        (span, reason): (&Span, &[u8]),
+        copies: &mut Copies,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let topic = self
+            .groups
+            .configs
+            .dead_letter_topic(&source.group)
+            .ok_or_else(errors::topic_is_gone)?
+            .to_owned();
+        let partitions = self.find_topic(topic.as_bytes())?.1.partition_count();
+        let target = Target {
+            topic: topic.as_bytes(),
+            partition: source.number.checked_rem(partitions),
+        };
+        let Range { mut start, end } = span.offsets;
+        while start < end {
+            let (log, mut records) = (&mut self.written(id.key)?.log, Records::new());
+            let limits = (end.abs_diff(start), READ_BYTES);
+            let (next, cause) = match log.read_isolated(
+                Isolation::Uncommitted,
+                start,
+                limits,
+                CrcMode::Check,
+                &mut records,
+            ) {
+                Ok(read) if read.next_offset > start => (read.next_offset.min(end), "compacted"),
+                Ok(_) => return Ok(()),
+                Err(Error::OutOfRange { earliest, .. }) if earliest > start => {
+                    (earliest.min(end), "deleted")
+                }
+                Err(Error::Corrupt(damage)) if damage.next > start => {
+                    (damage.next.min(end), "corrupt")
+                }
+                Err(error) => return Err(self.explain_error(id.key, &error)),
+            };
+            for stored in records.iter().take_while(|stored| stored.offset < end) {
+                self.skip_lost(id, start..stored.offset, cause);
+                start = stored.offset + 1;
+                let headers = &headers(source, &stored, span.deliveries, reason);
+                // With its old timestamp, retention could delete the copy at once.
+                let payload = Payload::Record {
+                    timestamp: None,
+                    key: stored.record.key,
+                    value: stored.record.value,
+                    headers,
+                };
+                match self.append(target, &payload, now) {
+                    Ok(run) => copies.push((id, stored.offset, run)),
+                    Err(error) => self.warn_uncopied(id, &(stored.offset..start), &error, now),
+                }
+            }
+            self.skip_lost(id, start..next, cause);
+            start = next;
+        }
+        Ok(())
+    }
+
+    fn warn_uncopied(&mut self, id: ShareId, offsets: &Range<i64>, error: &ApiError, now: Now) {
+        if let Some((partition, source)) = self
+            .partitions
+            .get_mut(id.key)
+            .zip(self.groups.shares.get(id))
+            && partition.warnings.is_due(now.mono)
+        {
+            log::warn!(
+                "{} cannot be copied to the dead-letter topic yet: {error}",
+                describe(source, offsets)
+            );
+        }
+    }
+
+    /// Finishes offsets whose records no longer exist.
+    pub(super) fn skip_lost(&mut self, id: ShareId, offsets: Range<i64>, cause: &str) {
+        if let Some(source) = self.groups.shares.get(id).filter(|_| !offsets.is_empty()) {
+            log::warn!("{} skipped: {cause}", describe(source, &offsets));
+            self.groups.shares.finish(id, offsets);
+        }
+    }
+}
+
+fn describe(source: &SharePartition, offsets: &Range<i64>) -> String {
+    format!(
+        "group={} topic={} partition={} offsets={}-{}",
+        quoted(source.group.as_bytes()),
+        source.topic,
+        source.number,
+        offsets.start,
+        offsets.end - 1
+    )
+}
+
+/// The header block of a dead letter: the record's own headers, then those of KIP-1191 in place of earlier ones.
+fn headers(
+    source: &SharePartition,
+    stored: &StoredRecord<'_>,
+    deliveries: u16,
+    reason: &[u8],
+) -> Vec<u8> {
+    let added = [
+        ("topic", source.topic.as_bytes().to_vec()),
+        ("partition", source.number.to_string().into_bytes()),
+        ("offset", stored.offset.to_string().into_bytes()),
+        ("group", source.group.as_bytes().to_vec()),
+        ("delivery.count", deliveries.to_string().into_bytes()),
+        ("message", reason.to_vec()),
+    ]
+    .map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), value));
+    let own = format::headers(stored.record.headers)
+        .filter(|(name, _)| added.iter().all(|(new, _)| new.as_bytes() != *name));
+    let all = own.chain(
+        added
+            .iter()
+            .map(|(name, value)| (name.as_bytes(), Some(value.as_slice()))),
+    );
+    let (mut count, mut fields) = (0_u16, Vec::new());
+    for (name, value) in all.take(u16::MAX.into()) {
+        count += 1;
+        for field in [Some(name), value] {
+            let len = field.and_then(|field| i32::try_from(field.len()).ok());
+            fields.extend(len.unwrap_or(-1).to_be_bytes());
+            fields.extend(field.unwrap_or_default());
+        }
+    }
+    [&count.to_be_bytes(), fields.as_slice()].concat()
+}

@@ -1,0 +1,9 @@
+//! Connects the state of share groups (`groups/share`) to logs, waiting connections and `__consumer_offsets`.
+
+mod acknowledge;
+mod acquire;
+mod dead_letters;
+mod fetch;
+mod offsets;
+mod store;
+mod take;

@@ -1,0 +1,274 @@
+//! Where a share group is in its partitions. Starting, moving and deleting that are synced before memory changes.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::api::share::{DEAD_LETTER_TOPIC, PartitionId, ShareProgress};
+use crate::api::{
+    ApiError, Code, ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError,
+    ShareFault, Target, TimeSpec, counted, quoted,
+};
+use crate::broker::coordinator::offsets_topic::OFFSETS;
+use crate::broker::groups::check_name;
+use crate::broker::groups::configs::OffsetReset;
+use crate::broker::groups::share::SharePartition;
+use crate::broker::groups::share::spans::ShareId;
+use crate::broker::{Broker, errors};
+use crate::fs::Fs;
+use crate::record::Isolation;
+
+impl<F: Fs> Broker<F> {
+    /// Gives the group a start offset in each partition of a topic that has none. A partition that is added later starts at its first record.
+    pub(super) fn start_sharing(
+        &mut self,
+        group: &str,
+        topic: &str,
+        (from, isolation): (OffsetReset, Isolation),
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let keys = &self.find_topic(topic.as_bytes())?.1.partitions;
+        let known = self.groups.shares.in_topic(group, topic);
+        if known.len() == keys.len() {
+            return Ok(());
+        }
+        self.check_share_group(group).map_err(as_api_error)?;
+        self.check_shareable(group, topic)?;
+        let spec = match from {
+            OffsetReset::Latest if known.is_empty() => OffsetSpec::Latest,
+            OffsetReset::Ago(age) if known.is_empty() => OffsetSpec::Time(TimeSpec::Ago(
+                age.as_millis().try_into().unwrap_or(i64::MAX),
+            )),
+            _ => OffsetSpec::Earliest,
+        };
+        let missing = (0..)
+            .zip(keys)
+            .filter(|(number, _)| !known.contains_key(number));
+        let mut starts: BTreeMap<_, _> = missing.map(|(_, &key)| (key, 0)).collect();
+        for (&key, start) in &mut starts {
+            *start = self.offset_of(key, spec, isolation, now)?;
+        }
+        self.set_share_starts(group, &starts, now)
+    }
+
+    /// Whether the name is that of a share group, or free for one.
+    fn check_share_group(&self, group: &str) -> Result<(), RequestError> {
+        check_name(group.as_bytes())?;
+        self.check_commits()?;
+        self.check_kind(group.as_bytes(), GroupKind::Share)
+            .map_err(|message| RequestError::new(ErrorCode::UnknownGroup, message))
+    }
+
+    /// Refuses a topic to which the group's own work adds records.
+    fn check_shareable(&self, group: &str, topic: &str) -> Result<(), ApiError> {
+        let reason = if topic == OFFSETS.topic {
+            "every acknowledgement adds a record to it".to_owned()
+        } else if self.groups.configs.dead_letter_topic(group) == Some(topic) {
+            format!("it is the group's {DEAD_LETTER_TOPIC}; use another group")
+        } else {
+            return Ok(());
+        };
+        Err(ApiError::new(
+            ErrorCode::BadArgument,
+            format!(
+                "group {} cannot read {topic}: {reason}",
+                quoted(group.as_bytes())
+            ),
+        ))
+    }
+
+    /// Whether the offsets of a share group may be changed from outside.
+    pub(in crate::broker) fn check_share_idle(&self, group: &str) -> Result<(), RequestError> {
+        self.check_share_group(group)?;
+        match self.group_summary(group.as_bytes()).members {
+            0 => Ok(()),
+            members => Err(RequestError::new(
+                Code::Group(GroupFault::NotEmpty),
+                format!(
+                    "group {} has {}; stop them before changing its offsets",
+                    quoted(group.as_bytes()),
+                    counted(members, "worker")
+                ),
+            )),
+        }
+    }
+
+    /// The partition for [`Self::set_share_starts`], and the offset limited to its log.
+    pub(in crate::broker) fn check_share_start(
+        &mut self,
+        group: &str,
+        target: Target<'_>,
+        offset: i64,
+    ) -> Result<(PartitionKey, i64), ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        self.check_shareable(group, self.place(key).0)?;
+        let log = &self.written(key)?.log;
+        Ok((
+            key,
+            offset.min(log.high_watermark()).max(log.log_start_offset()),
+        ))
+    }
+
+    /// COMMIT for a share group.
+    pub(in crate::broker) fn commit_share(
+        &mut self,
+        group: &str,
+        target: Target<'_>,
+        offset: i64,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        self.check_share_idle(group).map_err(as_api_error)?;
+        let start = self.check_share_start(group, target, offset)?;
+        self.set_share_starts(group, &[start].into(), now)
+    }
+
+    /// Makes all records from these offsets on undelivered, and all before them finished.
+    pub(in crate::broker) fn set_share_starts(
+        &mut self,
+        group: &str,
+        starts: &BTreeMap<PartitionKey, i64>,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let group: Rc<str> = group.into();
+        let new = starts
+            .iter()
+            .map(|(&key, &next)| Some((key, self.share_partition(&group, key, next)?)));
+        let new: Vec<_> = new
+            .collect::<Option<_>>()
+            .ok_or_else(errors::topic_is_gone)?;
+        self.groups
+            .shares
+            .check_room(new.iter().map(|(_, partition)| partition))?;
+        let mut end = 0;
+        for (_, partition) in &new {
+            if let Some(&id) = self
+                .groups
+                .shares
+                .in_topic(&group, &partition.topic)
+                .get(&partition.number)
+            {
+                // After a failure, the flush replaces whatever reached the disk.
+                self.groups.shares.note_change(id);
+            }
+            let value = partition.record_value([]);
+            end = self
+                .append_state(
+                    OFFSETS,
+                    &partition.record_key(),
+                    Some(value.as_bytes()),
+                    now,
+                )?
+                .first_offset
+                + 1;
+        }
+        self.sync_state(OFFSETS, end, now)?;
+        for (key, partition) in new {
+            self.groups.shares.set(key, partition);
+        }
+        Ok(())
+    }
+
+    pub(super) fn share_partition(
+        &self,
+        group: &Rc<str>,
+        key: PartitionKey,
+        next: i64,
+    ) -> Option<SharePartition> {
+        let partition = self.partitions.get(key)?;
+        let topic = self.topics.get(partition.topic)?;
+        Some(SharePartition {
+            group: Rc::clone(group),
+            topic: (*topic.name).into(),
+            topic_id: topic.uuid,
+            number: partition.number,
+            next,
+        })
+    }
+
+    /// Deletes a group's state in these topics.
+    pub(in crate::broker) fn delete_share_topics(
+        &mut self,
+        group: &str,
+        topics: &[&str],
+        now: Now,
+    ) -> Result<(), ApiError> {
+        for &topic in topics {
+            for key in self.groups.shares.begin_removal(group, Some(topic)) {
+                self.append_tombstone(&key, now)?;
+            }
+        }
+        self.sync_tombstones(Vec::new(), now)?;
+        for &topic in topics {
+            self.groups.shares.remove(group, Some(topic));
+        }
+        Ok(())
+    }
+
+    /// Drops the state of all groups in a deleted topic. Its tombstones are written with those of committed offsets.
+    pub(in crate::broker) fn end_sharing(&mut self, topic: &str) {
+        let (shares, name) = (&mut self.groups.shares, topic.into());
+        let groups = shares
+            .ids_from("")
+            .filter(|group| !shares.in_topic(group, topic).is_empty());
+        for group in groups.map(str::to_owned).collect::<Vec<_>>() {
+            for key in shares.begin_removal(&group, Some(topic)) {
+                self.groups.committed.forgotten.insert(&name, key.into());
+            }
+            shares.remove(&group, Some(topic));
+        }
+    }
+
+    pub(super) fn find_shared(
+        &self,
+        group: &str,
+        (topic_id, number): PartitionId,
+    ) -> Result<ShareId, RequestError> {
+        let unknown = || {
+            RequestError::new(
+                Code::Share(ShareFault::UnknownTopicId),
+                "no topic has this id",
+            )
+        };
+        let topic = &self.topics.find_uuid(topic_id).ok_or_else(unknown)?.name;
+        let id = self.groups.shares.in_topic(group, topic).get(&number);
+        id.copied().ok_or_else(|| {
+            RequestError::new(
+                ErrorCode::UnknownPartition,
+                "the group does not read this partition",
+            )
+        })
+    }
+
+    /// `None` unless it is a share group that has started in the partition.
+    pub(in crate::broker) fn share_progress(
+        &self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+    ) -> Option<ShareProgress> {
+        let group = std::str::from_utf8(group).ok()?;
+        let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
+        let log = &self.partitions.get(id.key)?.log;
+        let isolation = self
+            .groups
+            .configs
+            .share(group)
+            .isolation
+            .unwrap_or_default();
+        self.groups
+            .shares
+            .progress(id, log.log_start_offset()..log.read_end(isolation))
+    }
+}
+
+/// A group's refusal with a code of the text protocol.
+fn as_api_error(error: RequestError) -> ApiError {
+    let is_storage = error.code == Code::Api(ErrorCode::Storage);
+    ApiError::new(
+        if is_storage {
+            ErrorCode::Storage
+        } else {
+            ErrorCode::BadArgument
+        },
+        error.message,
+    )
+}

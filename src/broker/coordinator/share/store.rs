@@ -1,0 +1,97 @@
+//! Stores one snapshot for each changed partition and turn, and loads the last ones at startup.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::api::{Target, quoted};
+use crate::broker::Broker;
+use crate::broker::coordinator::offsets_topic::OFFSETS;
+use crate::broker::coordinator::state_log::Appended;
+use crate::broker::groups::metadata;
+use crate::broker::groups::share::snapshot::{Snapshot, TAG};
+use crate::broker::groups::share::spans::ShareId;
+use crate::clock::Clock;
+use crate::fs::Fs;
+
+impl<F: Fs> Broker<F> {
+    /// Before the flush: stores dead letters, then appends the snapshots. `None` if share groups have nothing to do.
+    pub(in crate::broker) fn write_shares(
+        &mut self,
+        clock: &dyn Clock,
+    ) -> Option<Vec<(ShareId, Appended)>> {
+        self.groups.shares.error = None;
+        let due = self.groups.shares.next_deadline()?;
+        let now = Some(clock.now()).filter(|now| due <= now.mono)?;
+        self.finish_failed(now);
+        let dirty = self.groups.shares.take_dirty(now.mono).into_iter();
+        let append = |id| {
+            let (key, value) = self.groups.shares.record(id)?;
+            Some((
+                id,
+                self.append_state(OFFSETS, &key, Some(value.as_bytes()), now),
+            ))
+        };
+        Some(dirty.filter_map(append).collect())
+    }
+
+    /// After the flush: confirms or undoes acknowledgements, ends locks and delays, and wakes workers.
+    pub(in crate::broker) fn decide_shares(
+        &mut self,
+        written: &[(ShareId, Appended)],
+        clock: &dyn Clock,
+    ) {
+        let error = written
+            .iter()
+            .find_map(|(_, appended)| self.state_error(appended.clone()));
+        let (shares, mono) = (&mut self.groups.shares, clock.now().mono);
+        for connection in shares.awaiting_flush.drain(..) {
+            match &error {
+                Some(error) => self.waiters.end_one(connection, error.clone()),
+                None => self.waiters.wake_one(connection),
+            }
+        }
+        shares.decide(written.iter().map(|(id, _)| *id), error, mono);
+        shares.run_timers(&self.groups.configs, mono);
+        for id in std::mem::take(&mut shares.woken) {
+            self.waiters.wake_queued(id.key, id.group, 0);
+        }
+    }
+
+    /// Restores a group from its snapshots by `topic/partition`. State beyond the end of a log is dropped, because those offsets will be reused.
+    pub(in crate::broker) fn restore_share(
+        &mut self,
+        group: &Rc<str>,
+        snapshots: &BTreeMap<String, Snapshot>,
+    ) {
+        for (place, snapshot) in snapshots {
+            let (topic, number) = place.split_once('/').unwrap_or_default();
+            let record_key = metadata::key(&[TAG, group, place]);
+            let target = Target {
+                topic: topic.as_bytes(),
+                partition: number.parse().ok(),
+            };
+            if self.unserved.contains_key(topic) {
+                self.groups.shares.add_unloaded(group, record_key);
+            } else if self.topics.find(target.topic).is_none() {
+                self.groups
+                    .committed
+                    .forgotten
+                    .insert(&topic.into(), record_key.into());
+            } else if let Ok((key, _)) = self.find_partition(target)
+                && let Some(log) = self.partitions.get(key).map(|partition| &partition.log)
+                && let Some(mut partition) = self.share_partition(group, key, snapshot.next.max(0))
+                && snapshot.is_of(partition.topic_id)
+            {
+                if !log.is_offline() && partition.next > log.written_offset() {
+                    partition.next = log.written_offset();
+                    log::warn!(
+                        "group={} continues at offset={} of {place}, which lost its end",
+                        quoted(group.as_bytes()),
+                        partition.next
+                    );
+                }
+                self.groups.shares.restore(key, partition, snapshot);
+            }
+        }
+    }
+}

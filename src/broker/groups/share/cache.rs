@@ -1,0 +1,44 @@
+//! Records decoded ahead for TAKE, so that taking a batch record by record does not decode it each time.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::spans::ShareId;
+use crate::record::{Isolation, Records};
+
+const ENTRY_BYTES: usize = 64 * 1024;
+const ENTRIES_MAX: usize = 64;
+
+/// An entry that is unused for this long gives way to another partition.
+const IDLE: Duration = Duration::from_secs(1);
+
+/// All records within `offsets` at an isolation level.
+#[derive(Debug)]
+pub(in crate::broker) struct Decoded {
+    pub(in crate::broker) offsets: Range<i64>,
+    pub(in crate::broker) isolation: Isolation,
+    pub(in crate::broker) records: Records,
+}
+
+/// At most one entry for each partition, with the time of its last use.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Cache(BTreeMap<ShareId, (Decoded, Duration)>);
+
+impl Cache {
+    pub(in crate::broker) fn take(&mut self, id: ShareId) -> Option<Decoded> {
+        self.0.remove(&id).map(|(decoded, _)| decoded)
+    }
+
+    /// The bytes to read for a new entry; `None` if the cache is full.
+    pub(in crate::broker) fn room(&mut self, mono: Duration) -> Option<u64> {
+        self.0.retain(|_, (_, used)| *used + IDLE > mono);
+        (self.0.len() < ENTRIES_MAX).then_some(ENTRY_BYTES as u64)
+    }
+
+    pub(in crate::broker) fn put(&mut self, id: ShareId, decoded: Decoded, mono: Duration) {
+        if self.0.len() < ENTRIES_MAX && decoded.records.payload_bytes() <= ENTRY_BYTES {
+            self.0.insert(id, (decoded, mono));
+        }
+    }
+}

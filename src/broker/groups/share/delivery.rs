@@ -1,0 +1,307 @@
+//! The life of a record: available, locked, then finished, released or failed.
+
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::spans::{Holder, Lock, Place, ShareId, Span, State};
+use super::{BYTES_MAX, RETRY_INTERVAL, Shares};
+use crate::api::share::{Ack, REASON_BYTES_MAX, Receipt};
+use crate::api::{ApiError, Code, RequestError, ShareFault};
+use crate::broker::errors;
+use crate::broker::groups::configs::{GroupConfigs, ShareConfig};
+use crate::storage::data_dir::random_id;
+use crate::work::{self, Budget};
+
+/// The step between receipts. It is odd, so none repeats, and large, so that a typo names no other job.
+const RECEIPT_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+
+/// The offsets that a partition delivers next.
+#[derive(Debug)]
+pub(in crate::broker) struct Candidate {
+    pub(in crate::broker) offsets: Range<i64>,
+    /// Deliveries so far.
+    pub(in crate::broker) deliveries: u16,
+    pub(in crate::broker) max_records: u64,
+    /// Whether they failed so often that no other records may share their response.
+    pub(in crate::broker) is_suspect: bool,
+}
+
+impl Shares {
+    /// The lowest available offsets below `end`.
+    pub(in crate::broker) fn candidate(
+        &self,
+        id: ShareId,
+        end: i64,
+        config: &ShareConfig,
+    ) -> Option<Candidate> {
+        if let Some(span) = self.spans.available(id, end).next() {
+            // From half the limit on, deliveries shrink and the last is alone, so that a poison record does not exhaust its neighbors.
+            let limit = config.delivery_limit;
+            let excess = span
+                .deliveries
+                .checked_sub(limit.div_ceil(2))
+                .filter(|_| limit > 2);
+            let max_records = match excess {
+                Some(_) if span.deliveries >= limit - 1 => 1,
+                Some(excess) => span.len().unbounded_shr(u32::from(excess) + 1).max(1),
+                None => span.len(),
+            };
+            return Some(Candidate {
+                offsets: span.offsets.start..span.offsets.end.min(end),
+                deliveries: span.deliveries,
+                max_records,
+                is_suspect: excess.is_some(),
+            });
+        }
+        let next = self.get(id).filter(|partition| partition.next < end)?.next;
+        // At the memory limit every partition still advances, one record at a time.
+        let max_locks = if self.spans.bytes() < BYTES_MAX {
+            config.max_locks
+        } else {
+            1
+        };
+        let max_records = max_locks.saturating_sub(self.spans.counts(id).total());
+        (max_records > 0).then_some(Candidate {
+            offsets: next..end,
+            deliveries: 0,
+            max_records,
+            is_suspect: false,
+        })
+    }
+
+    /// Takes the first offsets of a candidate. Those that are not locked afterwards count as finished.
+    pub(in crate::broker) fn advance(&mut self, id: ShareId, offsets: Range<i64>) {
+        if let Some(partition) = self.partitions.get_mut(&id) {
+            partition.next = partition.next.max(offsets.end);
+        }
+        self.spans.cut(id, offsets);
+    }
+
+    /// Finishes offsets without an acknowledgement: they hold nothing to deliver, or have failed.
+    pub(in crate::broker) fn finish(&mut self, id: ShareId, offsets: Range<i64>) {
+        self.advance(id, offsets);
+        self.note_change(id);
+    }
+
+    pub(in crate::broker) fn note_change(&mut self, id: ShareId) {
+        self.dirty.insert(id);
+        self.woken.insert(id);
+    }
+
+    pub(in crate::broker) fn lock(
+        &mut self,
+        id: ShareId,
+        offsets: Range<i64>,
+        deliveries: u16,
+        lock: Lock,
+    ) {
+        let span = Span {
+            offsets,
+            deliveries,
+            state: State::Locked(lock),
+        };
+        self.counters.delivered += span.len();
+        self.spans.insert(id, span);
+    }
+
+    /// Must succeed before [`Self::new_receipt`].
+    pub(in crate::broker) fn seed_receipts(&mut self) -> Result<(), ApiError> {
+        if self.last_receipt.is_none() {
+            self.last_receipt = Some(
+                random_id()
+                    .map_err(|error| errors::of_system(&error))?
+                    .cast_unsigned(),
+            );
+        }
+        Ok(())
+    }
+
+    pub(in crate::broker) fn new_receipt(&mut self) -> Receipt {
+        let last = self.last_receipt.get_or_insert_default();
+        *last = last.wrapping_add(RECEIPT_STEP);
+        Receipt(*last)
+    }
+
+    /// Whether `holder` may acknowledge these offsets. Those below the start offset are ignored.
+    pub(in crate::broker) fn check_held(
+        &self,
+        id: ShareId,
+        offsets: &Range<i64>,
+        holder: Holder,
+    ) -> Result<(), RequestError> {
+        let refusal = |message| {
+            Err(RequestError::new(
+                Code::Share(ShareFault::NotAcquired),
+                message,
+            ))
+        };
+        let mut next = offsets.start.max(self.start(id).unwrap_or(0));
+        for span in self.spans.overlapping(id, offsets.clone()) {
+            if span.offsets.start > next
+                || !matches!(span.state, State::Locked(lock) if lock.holder == Some(holder))
+            {
+                break;
+            }
+            let splits = span.offsets.start < offsets.start || offsets.end < span.offsets.end;
+            if splits && self.spans.bytes() >= 2 * BYTES_MAX {
+                return refusal("share groups have no memory left for unfinished records; acknowledge whole batches".to_owned());
+            }
+            next = span.offsets.end;
+        }
+        if next < offsets.end {
+            return refusal(format!(
+                "offset {next} is not acquired by this member; its lock may have expired"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Applies an acknowledgement to locked offsets. It is final once the flush has stored it.
+    pub(in crate::broker) fn acknowledge(
+        &mut self,
+        id: ShareId,
+        offsets: Range<i64>,
+        ack: Ack<'_>,
+        config: &ShareConfig,
+        mono: Duration,
+    ) {
+        for span in self.spans.cut(id, offsets) {
+            let state = match (ack, &span.state) {
+                (Ack::Accept, _) => None,
+                // Even without a delay it is available only after the flush, which may restore the lock.
+                (Ack::Release { delay }, _) => {
+                    Some(exhausted(&span, config).unwrap_or(State::Delayed {
+                        until: mono.saturating_add(delay),
+                    }))
+                }
+                (Ack::Reject { reason: b"" }, _) => Some(failed(b"rejected")),
+                (Ack::Reject { reason }, _) => {
+                    Some(failed(reason.get(..REASON_BYTES_MAX).unwrap_or(reason)))
+                }
+                (Ack::Renew { lock: duration }, &State::Locked(lock)) => {
+                    let duration = duration.unwrap_or(lock.duration);
+                    Some(State::Locked(Lock {
+                        duration,
+                        until: mono.saturating_add(duration),
+                        ..lock
+                    }))
+                }
+                (Ack::Renew { .. }, state) => Some(state.clone()),
+            };
+            match state {
+                Some(state) => self.spans.insert(
+                    id,
+                    Span {
+                        state,
+                        ..span.clone()
+                    },
+                ),
+                None => self.counters.accepted += span.len(),
+            }
+            if !matches!(ack, Ack::Renew { .. }) {
+                self.undo.push((id, span));
+                self.write_due = Duration::ZERO;
+                self.note_change(id);
+            }
+        }
+    }
+
+    /// Releases the locks of a connection or session that has ended.
+    pub(in crate::broker) fn release_all(&mut self, holder: Holder, configs: &GroupConfigs) {
+        while let Some(place) = self.spans.first_held(holder) {
+            self.make_available(place, configs);
+        }
+    }
+
+    /// Ends the locks and delays that are due.
+    pub(in crate::broker) fn run_timers(&mut self, configs: &GroupConfigs, mono: Duration) {
+        let budget = Budget::new(work::PHASE);
+        while let Some((due, place)) = self.spans.next_timer()
+            && due <= mono
+            && !budget.is_spent()
+        {
+            self.counters.expired += self.make_available(place, configs);
+        }
+    }
+
+    /// Returns how many records were locked.
+    fn make_available(&mut self, place @ (id, _): Place, configs: &GroupConfigs) -> u64 {
+        let Some(span) = self.spans.remove(place) else {
+            return 0;
+        };
+        let (mut state, mut unlocked) = (State::Available, 0);
+        if let (State::Locked(_), Some(partition)) = (&span.state, self.get(id)) {
+            state = exhausted(&span, &configs.share(&partition.group)).unwrap_or(state);
+            unlocked = span.len();
+            self.dirty.insert(id);
+        }
+        self.woken.insert(id);
+        self.spans.insert(id, Span { state, ..span });
+        unlocked
+    }
+
+    /// The first records of a failed span that is due, with the reason. They are due again later unless they are finished.
+    pub(in crate::broker) fn next_failed(
+        &mut self,
+        max_records: i64,
+        mono: Duration,
+    ) -> Option<(ShareId, Span, Rc<[u8]>)> {
+        let (_, place @ (id, start)) = self.spans.next_failed().filter(|(due, _)| *due <= mono)?;
+        let mut span = self.spans.remove(place)?;
+        let end = span.offsets.end.min(start.saturating_add(max_records));
+        self.spans.insert(
+            id,
+            Span {
+                offsets: end..span.offsets.end,
+                ..span.clone()
+            },
+        );
+        let State::Failed { reason, due } = &mut span.state else {
+            return None;
+        };
+        let reason = Rc::clone(reason);
+        (*due, span.offsets.end) = (mono + RETRY_INTERVAL, end);
+        self.spans.insert(id, span.clone());
+        Some((id, span, reason))
+    }
+
+    /// The partitions whose snapshots this flush writes.
+    pub(in crate::broker) fn take_dirty(&mut self, mono: Duration) -> Vec<ShareId> {
+        if self.write_due > mono {
+            return Vec::new();
+        }
+        std::mem::take(&mut self.dirty).into_iter().collect()
+    }
+
+    /// Confirms this turn's acknowledgements, or rolls all of them back.
+    pub(in crate::broker) fn decide(
+        &mut self,
+        written: impl Iterator<Item = ShareId>,
+        error: Option<ApiError>,
+        mono: Duration,
+    ) {
+        let undo = std::mem::take(&mut self.undo);
+        if error.is_some() {
+            for (id, span) in undo {
+                self.spans.cut(id, span.offsets.clone());
+                self.spans.insert(id, span);
+            }
+            self.dirty.extend(written);
+            self.write_due = mono + RETRY_INTERVAL;
+        }
+        self.error = error;
+    }
+}
+
+/// The state of a released span that has had its last delivery.
+fn exhausted(span: &Span, config: &ShareConfig) -> Option<State> {
+    (span.deliveries >= config.delivery_limit).then(|| failed(b"the delivery limit was reached"))
+}
+
+pub(super) fn failed(reason: &[u8]) -> State {
+    State::Failed {
+        reason: reason.into(),
+        due: Duration::ZERO,
+    }
+}

@@ -1,0 +1,343 @@
+//! The state of share groups (KIP-932), for Kafka clients and the text protocol alike.
+//!
+//! A group has, for each partition, the next offset that was never delivered and the unfinished `spans` below it. Everything else below that
+//! offset is finished, so memory does not depend on the backlog. Kafka members are in `heartbeat`.
+
+mod cache;
+mod delivery;
+mod sessions;
+pub(in crate::broker) mod snapshot;
+pub(in crate::broker) mod spans;
+mod view;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::share::{ShareCounters, ShareProgress};
+use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
+use crate::storage::data_dir::TopicUuid;
+pub(in crate::broker) use cache::Decoded;
+use spans::{ShareId, Span, Spans};
+
+/// The limit of each of these in all groups together: partitions, spans, sessions.
+const BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// The estimated memory of a partition, without names.
+const PARTITION_BYTES: usize = 512;
+
+/// The interval at which a failed write is retried.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug, Clone)]
+pub(in crate::broker) struct SharePartition {
+    pub(in crate::broker) group: Rc<str>,
+    pub(in crate::broker) topic: Rc<str>,
+    pub(in crate::broker) topic_id: TopicUuid,
+    pub(in crate::broker) number: u32,
+    /// The first offset that was never delivered.
+    pub(in crate::broker) next: i64,
+}
+
+impl SharePartition {
+    fn bytes(&self) -> usize {
+        PARTITION_BYTES + self.group.len() + self.topic.len()
+    }
+}
+
+#[derive(Debug, Default)]
+struct ShareGroup {
+    number: u64,
+    topics: BTreeMap<Rc<str>, BTreeMap<u32, ShareId>>,
+    /// The record keys of partitions whose topic could not be opened.
+    unloaded: Vec<Vec<u8>>,
+    /// The connections that wait in TAKE.
+    waiting: BTreeSet<ConnectionId>,
+}
+
+/// A TAKE in progress.
+#[derive(Debug)]
+pub(in crate::broker) struct PendingTake {
+    pub(in crate::broker) group: Box<str>,
+    pub(in crate::broker) topic: Box<str>,
+    pub(in crate::broker) max: u32,
+    pub(in crate::broker) lock: Option<Duration>,
+    pub(in crate::broker) release_on_close: bool,
+    pub(in crate::broker) deadline: Duration,
+}
+
+/// All share groups.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Shares {
+    groups: BTreeMap<Rc<str>, ShareGroup>,
+    last_group: u64,
+    partitions: BTreeMap<ShareId, SharePartition>,
+    partition_bytes: usize,
+    pub(in crate::broker) spans: Spans,
+    pub(in crate::broker) sessions: sessions::Sessions,
+    pub(in crate::broker) cache: cache::Cache,
+    takes: BTreeMap<ConnectionId, Rc<PendingTake>>,
+    /// When each partition was last served first, as a serial number.
+    served: BTreeMap<ShareId, u64>,
+    last_served: u64,
+    /// Random at first use, so that receipts differ between runs.
+    last_receipt: Option<u64>,
+    /// The partitions whose snapshot is outdated, and when to write them.
+    dirty: BTreeSet<ShareId>,
+    write_due: Duration,
+    /// The locks that this turn's acknowledgements ended. A failed flush restores them.
+    undo: Vec<(ShareId, Span)>,
+    /// The partitions that may have records for a waiting worker.
+    pub(in crate::broker) woken: BTreeSet<ShareId>,
+    /// The connections that are parked until the flush has stored their acknowledgements.
+    pub(in crate::broker) awaiting_flush: Vec<ConnectionId>,
+    /// Why the last flush could not store them.
+    pub(in crate::broker) error: Option<ApiError>,
+    pub(in crate::broker) counters: ShareCounters,
+}
+
+impl Shares {
+    pub(in crate::broker) fn contains(&self, group: &str) -> bool {
+        self.groups.contains_key(group)
+    }
+
+    pub(in crate::broker) fn ids_from<'a>(
+        &'a self,
+        first: &str,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.groups
+            .range::<str, _>((Bound::Included(first), Bound::Unbounded))
+            .map(|(id, _)| &**id)
+    }
+
+    pub(in crate::broker) fn topics<'a>(
+        &'a self,
+        group: &str,
+    ) -> impl Iterator<Item = &'a str> + use<'a> {
+        self.groups
+            .get(group)
+            .into_iter()
+            .flat_map(|group| group.topics.keys())
+            .map(|name| &**name)
+    }
+
+    /// A group's partitions of a topic, by number.
+    pub(in crate::broker) fn in_topic(&self, group: &str, topic: &str) -> &BTreeMap<u32, ShareId> {
+        static NONE: BTreeMap<u32, ShareId> = BTreeMap::new();
+        self.groups
+            .get(group)
+            .and_then(|group| group.topics.get(topic))
+            .unwrap_or(&NONE)
+    }
+
+    pub(in crate::broker) fn get(&self, id: ShareId) -> Option<&SharePartition> {
+        self.partitions.get(&id)
+    }
+
+    /// Refuses partitions that are new and exceed the memory limit.
+    pub(in crate::broker) fn check_room<'a>(
+        &self,
+        partitions: impl Iterator<Item = &'a SharePartition>,
+    ) -> Result<(), ApiError> {
+        let mut bytes = self.partition_bytes;
+        for new in partitions.filter(|new| {
+            !self
+                .in_topic(&new.group, &new.topic)
+                .contains_key(&new.number)
+        }) {
+            bytes += new.bytes();
+            if bytes > BYTES_MAX {
+                let message = format!(
+                    "group {} in topic {} would exceed the {} MiB for the partitions of share groups; delete unused groups",
+                    quoted(new.group.as_bytes()),
+                    new.topic,
+                    BYTES_MAX >> 20
+                );
+                return Err(ApiError::new(ErrorCode::BadArgument, message));
+            }
+        }
+        Ok(())
+    }
+
+    fn group_mut(&mut self, name: &Rc<str>) -> &mut ShareGroup {
+        self.groups.entry(Rc::clone(name)).or_insert_with(|| {
+            self.last_group += 1;
+            ShareGroup {
+                number: self.last_group,
+                ..ShareGroup::default()
+            }
+        })
+    }
+
+    /// Adds a partition, or replaces it and drops its spans.
+    pub(in crate::broker) fn set(
+        &mut self,
+        key: PartitionKey,
+        partition: SharePartition,
+    ) -> ShareId {
+        let group = self.group_mut(&partition.group);
+        let id = ShareId {
+            group: group.number,
+            key,
+        };
+        group
+            .topics
+            .entry(Rc::clone(&partition.topic))
+            .or_default()
+            .insert(partition.number, id);
+        self.remove_partition(id);
+        self.partition_bytes += partition.bytes();
+        self.partitions.insert(id, partition);
+        id
+    }
+
+    /// Remembers a stored partition that cannot be loaded, so that deleting its group deletes it too.
+    pub(in crate::broker) fn add_unloaded(&mut self, group: &Rc<str>, record_key: Vec<u8>) {
+        self.group_mut(group).unloaded.push(record_key);
+    }
+
+    fn remove_partition(&mut self, id: ShareId) {
+        if let Some(partition) = self.partitions.remove(&id) {
+            self.partition_bytes -= partition.bytes();
+            self.spans.cut(id, 0..i64::MAX);
+            self.undo.retain(|(changed, _)| *changed != id);
+            self.dirty.remove(&id);
+            self.served.remove(&id);
+            self.cache.take(id);
+        }
+    }
+
+    /// The record keys of a group's partitions in one topic, or in all, for their tombstones. If the partitions are not removed afterwards, the
+    /// next flush stores them again.
+    pub(in crate::broker) fn begin_removal(
+        &mut self,
+        group: &str,
+        topic: Option<&str>,
+    ) -> Vec<Vec<u8>> {
+        let topics = self
+            .topics(group)
+            .filter(|name| topic.is_none_or(|topic| topic == *name));
+        let ids: Vec<_> = topics
+            .flat_map(|topic| self.in_topic(group, topic).values().copied())
+            .collect();
+        self.dirty.extend(&ids);
+        let whole = self.groups.get(group).filter(|_| topic.is_none());
+        let keys = ids
+            .iter()
+            .filter_map(|&id| self.get(id))
+            .map(SharePartition::record_key);
+        keys.chain(whole.into_iter().flat_map(|group| group.unloaded.clone()))
+            .collect()
+    }
+
+    /// Removes a group's partitions in one topic, or in all. The group ends with its last partition.
+    pub(in crate::broker) fn remove(&mut self, name: &str, topic: Option<&str>) {
+        let Some(group) = self.groups.get_mut(name) else {
+            return;
+        };
+        let removed: Vec<_> = match topic {
+            Some(topic) => group.topics.remove(topic).into_iter().collect(),
+            None => std::mem::take(&mut group.topics).into_values().collect(),
+        };
+        if topic.is_none() || group.topics.is_empty() && group.unloaded.is_empty() {
+            self.groups.remove(name);
+        }
+        for (_, id) in removed.into_iter().flatten() {
+            self.remove_partition(id);
+        }
+    }
+
+    /// The offset below which all records are finished.
+    fn start(&self, id: ShareId) -> Option<i64> {
+        let first = self.spans.of(id).next();
+        Some(first.map_or(self.get(id)?.next, |span| span.offsets.start))
+    }
+
+    /// The progress in a partition whose log has the `readable` offsets.
+    pub(in crate::broker) fn progress(
+        &self,
+        id: ShareId,
+        readable: Range<i64>,
+    ) -> Option<ShareProgress> {
+        let counts = self.spans.counts(id);
+        let deleted = self.spans.available(id, readable.start);
+        let deleted: u64 = deleted
+            .map(|span| {
+                span.offsets
+                    .end
+                    .min(readable.start)
+                    .abs_diff(span.offsets.start)
+            })
+            .sum();
+        let new = readable.end - self.get(id)?.next.max(readable.start);
+        Some(ShareProgress {
+            start: self.start(id)?.max(readable.start),
+            ready: counts.available - deleted + u64::try_from(new).unwrap_or(0),
+            locked: counts.locked,
+            delayed: counts.delayed,
+            failed: counts.failed,
+        })
+    }
+
+    /// Puts the partitions first that have waited longest for [`Self::note_served`], so that none starves.
+    pub(in crate::broker) fn sort_fairly(&self, ids: &mut [ShareId]) {
+        ids.sort_by_cached_key(|id| self.served.get(id).copied());
+    }
+
+    pub(in crate::broker) fn note_served(&mut self, id: ShareId) {
+        self.last_served += 1;
+        self.served.insert(id, self.last_served);
+    }
+
+    /// A changed config may allow deliveries.
+    pub(in crate::broker) fn wake_group(&mut self, group: &str) {
+        let topics = self
+            .groups
+            .get(group)
+            .into_iter()
+            .flat_map(|group| group.topics.values());
+        self.woken.extend(topics.flat_map(BTreeMap::values));
+    }
+
+    pub(in crate::broker) fn pending_take(
+        &self,
+        connection: ConnectionId,
+    ) -> Option<&Rc<PendingTake>> {
+        self.takes.get(&connection)
+    }
+
+    pub(in crate::broker) fn park_take(
+        &mut self,
+        connection: ConnectionId,
+        take: &Rc<PendingTake>,
+    ) {
+        if let Some(group) = self.groups.get_mut(&*take.group) {
+            group.waiting.insert(connection);
+        }
+        self.takes.insert(connection, Rc::clone(take));
+    }
+
+    pub(in crate::broker) fn end_take(&mut self, connection: ConnectionId) {
+        if let Some(take) = self.takes.remove(&connection)
+            && let Some(group) = self.groups.get_mut(&*take.group)
+        {
+            group.waiting.remove(&connection);
+        }
+    }
+
+    /// When a flush has work to do for share groups.
+    pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
+        if !self.woken.is_empty() || !self.awaiting_flush.is_empty() {
+            return Some(Duration::ZERO);
+        }
+        let timers = [self.spans.next_timer(), self.spans.next_failed()];
+        let write = (!self.dirty.is_empty()).then_some(self.write_due);
+        timers
+            .into_iter()
+            .flatten()
+            .map(|(due, _)| due)
+            .chain(write)
+            .min()
+    }
+}

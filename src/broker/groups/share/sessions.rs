@@ -1,0 +1,121 @@
+//! Kafka's share sessions. Any connection may use one, and it ends with the connection that opened it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::BYTES_MAX;
+use super::spans::Holder;
+use crate::api::share::{PartitionId, SessionKey};
+use crate::api::{Code, ConnectionId, PartitionSet, RequestError, ShareFault};
+
+/// The estimated memory of a session with the longest ids, and of each of its partitions.
+const SESSION_BYTES: usize = 2048;
+const PARTITION_BYTES: usize = 48;
+
+#[derive(Debug)]
+pub(in crate::broker) struct Session {
+    pub(in crate::broker) holder: Holder,
+    pub(in crate::broker) partitions: PartitionSet,
+    connection: ConnectionId,
+    /// The epoch of the next request.
+    epoch: i32,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Sessions {
+    by_key: BTreeMap<SessionKey, Session>,
+    by_connection: BTreeMap<ConnectionId, BTreeSet<SessionKey>>,
+    opened: u64,
+    /// The partitions of all sessions.
+    partitions: usize,
+}
+
+impl Sessions {
+    pub(in crate::broker) fn get(&self, key: &SessionKey) -> Result<&Session, RequestError> {
+        self.by_key.get(key).ok_or_else(not_found)
+    }
+
+    /// Opens a session with epoch 0, or continues it, and changes its partitions. A reopened session keeps its locks.
+    pub(in crate::broker) fn update(
+        &mut self,
+        key: &SessionKey,
+        (connection, epoch): (ConnectionId, i32),
+        added: &[PartitionId],
+        forgotten: &[PartitionId],
+    ) -> Result<(), RequestError> {
+        let known = self.by_key.get(key);
+        let new = added
+            .iter()
+            .filter(|id| known.is_none_or(|session| !session.partitions.contains(id)));
+        let bytes = (self.by_key.len() + usize::from(known.is_none())) * SESSION_BYTES
+            + (self.partitions + new.count()) * PARTITION_BYTES;
+        if bytes > BYTES_MAX {
+            let message = format!(
+                "share sessions are limited to {} MiB; stop unused consumers",
+                BYTES_MAX >> 20
+            );
+            return Err(RequestError::new(
+                Code::Share(ShareFault::SessionLimit),
+                message,
+            ));
+        }
+        if epoch == 0 {
+            self.opened += 1;
+            let holder = self.close(key).unwrap_or(Holder::Session(self.opened));
+            self.by_connection
+                .entry(connection)
+                .or_default()
+                .insert(key.clone());
+            self.by_key.insert(
+                key.clone(),
+                Session {
+                    holder,
+                    partitions: PartitionSet::new(),
+                    connection,
+                    epoch,
+                },
+            );
+        }
+        let session = self.by_key.get_mut(key).ok_or_else(not_found)?;
+        if epoch != session.epoch {
+            let message = format!(
+                "the share session expects epoch {}, not {epoch}",
+                session.epoch
+            );
+            return Err(RequestError::new(
+                Code::Share(ShareFault::SessionEpoch),
+                message,
+            ));
+        }
+        session.epoch = epoch.checked_add(1).unwrap_or(1);
+        self.partitions -= session.partitions.len();
+        session.partitions.extend(added);
+        for id in forgotten {
+            session.partitions.remove(id);
+        }
+        self.partitions += session.partitions.len();
+        Ok(())
+    }
+
+    /// Returns the holder of the session's locks.
+    pub(in crate::broker) fn close(&mut self, key: &SessionKey) -> Option<Holder> {
+        let session = self.by_key.remove(key)?;
+        self.partitions -= session.partitions.len();
+        if let Some(keys) = self.by_connection.get_mut(&session.connection) {
+            keys.remove(key);
+        }
+        Some(session.holder)
+    }
+
+    /// Closes the sessions that a connection opened.
+    pub(in crate::broker) fn disconnect(&mut self, connection: ConnectionId) -> Vec<Holder> {
+        let keys = self.by_connection.remove(&connection).unwrap_or_default();
+        keys.iter().filter_map(|key| self.close(key)).collect()
+    }
+}
+
+fn not_found() -> RequestError {
+    RequestError::new(
+        Code::Share(ShareFault::NoSession),
+        "the member has no share session; open one with epoch 0",
+    )
+}

@@ -1,0 +1,259 @@
+//! The delivered but unfinished records of all share groups, as ranges of offsets in one state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::share::Receipt;
+use crate::api::{ConnectionId, PartitionKey};
+use crate::work;
+
+/// The estimated memory of a span with its index entries.
+const SPAN_BYTES: usize = 400;
+
+/// A partition as one share group reads it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::broker) struct ShareId {
+    /// The number of the group, which is never reused.
+    pub(in crate::broker) group: u64,
+    pub(in crate::broker) key: PartitionKey,
+}
+
+/// A span's partition and first offset.
+pub(in crate::broker) type Place = (ShareId, i64);
+
+/// Whose end releases a lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::broker) enum Holder {
+    Connection(ConnectionId),
+    Session(u64),
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker) struct Lock {
+    pub(in crate::broker) holder: Option<Holder>,
+    /// Only a span of one record has a receipt.
+    pub(in crate::broker) receipt: Option<Receipt>,
+    pub(in crate::broker) duration: Duration,
+    pub(in crate::broker) until: Duration,
+}
+
+#[derive(Debug, Clone)]
+pub(in crate::broker) enum State {
+    Available,
+    Locked(Lock),
+    Delayed {
+        until: Duration,
+    },
+    /// Rejected or exhausted. From `due` on, a flush copies it to the dead-letter topic and finishes it.
+    Failed {
+        reason: Rc<[u8]>,
+        due: Duration,
+    },
+}
+
+#[derive(Debug, Clone)]
+pub(in crate::broker) struct Span {
+    pub(in crate::broker) offsets: Range<i64>,
+    pub(in crate::broker) deliveries: u16,
+    pub(in crate::broker) state: State,
+}
+
+impl Span {
+    pub(in crate::broker) fn len(&self) -> u64 {
+        self.offsets.end.abs_diff(self.offsets.start)
+    }
+
+    fn bytes(&self) -> usize {
+        match &self.state {
+            State::Failed { reason, .. } => SPAN_BYTES + reason.len(),
+            _ => SPAN_BYTES,
+        }
+    }
+}
+
+/// A partition's records in each state.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Counts {
+    pub(super) available: u64,
+    pub(super) locked: u64,
+    pub(super) delayed: u64,
+    pub(super) failed: u64,
+}
+
+impl Counts {
+    pub(super) fn total(self) -> u64 {
+        self.available + self.locked + self.delayed + self.failed
+    }
+
+    fn of(&mut self, state: &State) -> &mut u64 {
+        match state {
+            State::Available => &mut self.available,
+            State::Locked(_) => &mut self.locked,
+            State::Delayed { .. } => &mut self.delayed,
+            State::Failed { .. } => &mut self.failed,
+        }
+    }
+}
+
+/// The spans and their indexes. Only [`Spans::insert`] and [`Spans::remove`] change either.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Spans {
+    all: BTreeMap<Place, Span>,
+    counts: BTreeMap<ShareId, Counts>,
+    available: BTreeSet<Place>,
+    /// The ends of locks and delays.
+    timers: BTreeSet<(Duration, Place)>,
+    failed: BTreeSet<(Duration, Place)>,
+    receipts: BTreeSet<(Receipt, Place)>,
+    held: BTreeSet<(Holder, Place)>,
+    /// The locks that connections hold, by group.
+    workers: BTreeSet<((u64, ConnectionId), Place)>,
+    bytes: usize,
+}
+
+impl Spans {
+    /// Adds a span that overlaps no other.
+    pub(in crate::broker) fn insert(&mut self, id: ShareId, span: Span) {
+        if !span.offsets.is_empty() {
+            *self.counts.entry(id).or_default().of(&span.state) += span.len();
+            self.bytes += span.bytes();
+            self.index(id, &span, true);
+            self.all.insert((id, span.offsets.start), span);
+        }
+    }
+
+    pub(super) fn remove(&mut self, place: Place) -> Option<Span> {
+        let (id, span) = (place.0, self.all.remove(&place)?);
+        let counts = self.counts.entry(id).or_default();
+        *counts.of(&span.state) -= span.len();
+        if counts.total() == 0 {
+            self.counts.remove(&id);
+        }
+        self.bytes -= span.bytes();
+        self.index(id, &span, false);
+        Some(span)
+    }
+
+    fn index(&mut self, id: ShareId, span: &Span, is_present: bool) {
+        fn set<T: Ord>(index: &mut BTreeSet<T>, entry: T, is_present: bool) {
+            if is_present {
+                index.insert(entry);
+            } else {
+                index.remove(&entry);
+            }
+        }
+        work::charge(8 * work::ITEM);
+        let place = (id, span.offsets.start);
+        match span.state {
+            State::Available => set(&mut self.available, place, is_present),
+            State::Delayed { until } => set(&mut self.timers, (until, place), is_present),
+            State::Failed { due, .. } => set(&mut self.failed, (due, place), is_present),
+            State::Locked(lock) => {
+                set(&mut self.timers, (lock.until, place), is_present);
+                if let Some(receipt) = lock.receipt {
+                    set(&mut self.receipts, (receipt, place), is_present);
+                }
+                if let Some(holder) = lock.holder {
+                    set(&mut self.held, (holder, place), is_present);
+                }
+                if let Some(Holder::Connection(connection)) = lock.holder {
+                    set(
+                        &mut self.workers,
+                        ((id.group, connection), place),
+                        is_present,
+                    );
+                }
+            }
+        }
+    }
+
+    /// Removes and returns what lies within `offsets`, splitting the spans at its ends.
+    pub(super) fn cut(&mut self, id: ShareId, offsets: Range<i64>) -> Vec<Span> {
+        let mut inside: Vec<Span> = self.overlapping(id, offsets.clone()).cloned().collect();
+        for span in &mut inside {
+            let Range { start, end } = span.offsets;
+            self.remove((id, start));
+            for offsets in [start..offsets.start, offsets.end..end] {
+                self.insert(
+                    id,
+                    Span {
+                        offsets,
+                        ..span.clone()
+                    },
+                );
+            }
+            span.offsets = start.max(offsets.start)..end.min(offsets.end);
+        }
+        inside
+    }
+
+    pub(super) fn overlapping(
+        &self,
+        id: ShareId,
+        Range { start, end }: Range<i64>,
+    ) -> impl Iterator<Item = &Span> {
+        let before = self.all.range((id, i64::MIN)..(id, start)).next_back();
+        let before = before.filter(|(_, span)| start < span.offsets.end.min(end));
+        before
+            .into_iter()
+            .chain(self.all.range((id, start)..(id, end.max(start))))
+            .map(|(_, span)| span)
+    }
+
+    /// A partition's spans, in order.
+    pub(super) fn of(&self, id: ShareId) -> impl Iterator<Item = &Span> {
+        self.overlapping(id, 0..i64::MAX)
+    }
+
+    pub(super) fn counts(&self, id: ShareId) -> Counts {
+        self.counts.get(&id).copied().unwrap_or_default()
+    }
+
+    /// The available spans that begin below `end`, in order.
+    pub(super) fn available(&self, id: ShareId, end: i64) -> impl Iterator<Item = &Span> {
+        self.available
+            .range((id, i64::MIN)..(id, end))
+            .filter_map(|place| self.all.get(place))
+    }
+
+    pub(super) fn next_timer(&self) -> Option<(Duration, Place)> {
+        self.timers.first().copied()
+    }
+
+    /// The failed span that is due first.
+    pub(super) fn next_failed(&self) -> Option<(Duration, Place)> {
+        self.failed.first().copied()
+    }
+
+    pub(in crate::broker) fn find(&self, receipt: Receipt) -> Option<Place> {
+        first_from(&self.receipts, receipt)
+            .filter(|entry| entry.0 == receipt)
+            .map(|entry| entry.1)
+    }
+
+    pub(super) fn first_held(&self, holder: Holder) -> Option<Place> {
+        first_from(&self.held, holder)
+            .filter(|entry| entry.0 == holder)
+            .map(|entry| entry.1)
+    }
+
+    /// The connections that hold locks in a group, each with one of their partitions.
+    pub(super) fn workers(&self, group: u64) -> impl Iterator<Item = (ConnectionId, ShareId)> {
+        let from = move |first| {
+            let ((found, connection), (id, _)) =
+                first_from(&self.workers, (group, ConnectionId(first)))?;
+            (found == group).then_some((connection, id))
+        };
+        std::iter::successors(from(0), move |(last, _)| from(last.0.checked_add(1)?))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+}
+
+fn first_from<K: Ord + Copy>(index: &BTreeSet<(K, Place)>, key: K) -> Option<(K, Place)> {
+    index.range((key, Place::default())..).next().copied()
+}

@@ -1,0 +1,347 @@
+//! Share groups, through the operations that both protocols use.
+
+use std::ops::Range;
+
+use super::*;
+use crate::api::share::{
+    Ack, DEAD_LETTER_TOPIC, Jobs, Receipt, SessionKey, ShareFetch, ShareProgress, Take,
+};
+use crate::api::{Code, GroupKind, Heartbeat, RequestError, ShareFault};
+
+const RELEASE: Ack<'_> = Ack::Release {
+    delay: Duration::ZERO,
+};
+const NOT_ACQUIRED: Code = Code::Share(ShareFault::NotAcquired);
+const SECOND: Duration = Duration::from_secs(1);
+
+fn take(max: u32) -> Take<'static> {
+    Take {
+        queue: "q",
+        topic: b"t",
+        max,
+        wait: Duration::ZERO,
+        lock: None,
+        from: None,
+        release_on_close: false,
+    }
+}
+
+/// Offsets with their delivery counts.
+fn delivered(jobs: &Jobs) -> Vec<(i64, u16)> {
+    jobs.records
+        .iter()
+        .zip(&jobs.deliveries)
+        .map(|(stored, delivery)| (stored.offset, delivery.count))
+        .collect()
+}
+
+fn receipts(jobs: &Jobs) -> Vec<Receipt> {
+    jobs.deliveries
+        .iter()
+        .map(|delivery| delivery.receipt)
+        .collect()
+}
+
+fn session() -> SessionKey {
+    SessionKey {
+        group: "q".into(),
+        member: "m".into(),
+    }
+}
+
+impl Rig {
+    /// The topic `t` with one batch of records.
+    fn with_jobs(fsync: FsyncPolicy, version: &str, count: usize) -> Self {
+        let mut rig = Self::new(fsync);
+        rig.create("t", 1, &[("record.version", version)]);
+        for number in 0..count {
+            rig.append("t", None, &format!("job {number}")).unwrap();
+        }
+        rig.turn();
+        rig
+    }
+
+    fn call<T>(
+        &mut self,
+        connection: ConnectionId,
+        operation: impl FnOnce(&mut Caller<'_, TestFs>) -> T,
+    ) -> T {
+        let (identity, now) = (Identity::new(connection, "127.0.0.1:1".into()), self.now());
+        operation(&mut self.broker.gate(now).caller(&identity))
+    }
+
+    fn configure_queue(&mut self, name: &str, value: &str) -> Result<(), RequestError> {
+        self.call(ALICE, |caller| {
+            caller.alter_group_configs("q", &[(name, value)], false)
+        })
+    }
+
+    fn jobs(&mut self, max: u32) -> Jobs {
+        self.call(ALICE, |caller| caller.take(&take(max)))
+            .unwrap()
+            .unwrap()
+    }
+
+    fn settle_jobs(&mut self, receipts: &[Receipt], ack: Ack<'_>) -> Result<(), Code> {
+        let ticket = self
+            .call(BOB, |caller| caller.settle(receipts, ack))
+            .map_err(|error| error.code)?;
+        self.flush();
+        let error = self
+            .broker
+            .commit_error(ticket)
+            .map(|error| error.code.into());
+        self.broker.end_turn();
+        error.map_or(Ok(()), Err)
+    }
+
+    fn queue(&self) -> ShareProgress {
+        self.broker.share_progress(b"q", "t", 0).unwrap()
+    }
+
+    fn first_partition(&self) -> ([u8; 16], u32) {
+        (self.broker.find_topic(b"t").unwrap().1.uuid, 0)
+    }
+
+    fn open_share_session(&mut self) {
+        self.configure_queue("share.auto.offset.reset", "by_duration:P1DT0.5S")
+            .unwrap();
+        let partition = self.first_partition();
+        let join = Heartbeat {
+            group: "q",
+            is_share: true,
+            member: "m",
+            topics: Some(&["t"]),
+            rebalance_timeout_ms: Some(0),
+            owned: Some([].into()),
+            ..Heartbeat::default()
+        };
+        self.call(CAROL, |caller| {
+            assert_eq!(
+                caller.consumer_heartbeat(join).unwrap().assignment,
+                Some([partition].into())
+            );
+            caller
+                .enter_share_session(&session(), Some(0), &[partition], &[])
+                .unwrap();
+        });
+    }
+
+    fn acquired(&mut self, max_records: u64, is_exact: bool) -> Vec<(Range<i64>, u16)> {
+        let fetch = ShareFetch {
+            max_records,
+            is_exact,
+            max_bytes: 1 << 20,
+            deadline: Duration::ZERO,
+        };
+        let fetched = self
+            .call(CAROL, |caller| caller.share_fetch(&session(), fetch))
+            .unwrap()
+            .unwrap();
+        fetched
+            .into_iter()
+            .flat_map(|(_, result)| result.unwrap().ranges)
+            .collect()
+    }
+
+    fn settle_ranges(&mut self, acks: &[(Range<i64>, Ack<'_>)]) -> Result<(), Code> {
+        let partition = self.first_partition();
+        let result = self.call(CAROL, |caller| {
+            caller.share_acknowledge(&session(), partition, acks)
+        });
+        self.turn();
+        result.map_err(|error| error.code)
+    }
+}
+
+#[test]
+fn acknowledgements_survive_a_crash_and_locks_do_not() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
+    let held = receipts(&rig.jobs(3));
+    rig.settle_jobs(&held[1..2], Ack::Accept).unwrap();
+    assert_eq!(rig.settle_jobs(&held, Ack::Accept), Err(NOT_ACQUIRED));
+    rig.settle_jobs(&held[2..], RELEASE).unwrap();
+    let mut rig = rig.crashed();
+    assert_eq!(delivered(&rig.jobs(9)), [(0, 1), (2, 2), (3, 1)]);
+    assert_eq!(rig.settle_jobs(&held[..1], Ack::Accept), Err(NOT_ACQUIRED));
+}
+
+#[test]
+fn a_failed_write_restores_the_lock() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
+    let held = receipts(&rig.jobs(1));
+    rig.turn();
+    rig.fail_at(0, FaultKind::NoSpace);
+    assert_eq!(
+        rig.settle_jobs(&held, RELEASE),
+        Err(ErrorCode::DiskFull.into())
+    );
+    assert_eq!((rig.queue().locked, rig.queue().lag()), (1, 1));
+    rig.settle_jobs(&held, Ack::Accept).unwrap();
+    assert_eq!(rig.crashed().queue().lag(), 0);
+}
+
+#[test]
+fn locks_and_delays_end_on_time() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 3);
+    let held = receipts(&rig.jobs(3));
+    rig.settle_jobs(
+        &held[..1],
+        Ack::Renew {
+            lock: Some(SECOND * 60),
+        },
+    )
+    .unwrap();
+    rig.settle_jobs(&held[1..2], Ack::Release { delay: SECOND * 45 })
+        .unwrap();
+    for (seconds, ready) in [(29, 0), (1, 1), (14, 1), (1, 2), (15, 3)] {
+        rig.later(SECOND * seconds);
+        assert_eq!(rig.queue().ready, ready);
+    }
+}
+
+#[test]
+fn one_slow_job_does_not_stop_its_partition() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 9);
+    rig.configure_queue("share.partition.max.record.locks", "2")
+        .unwrap();
+    rig.jobs(1);
+    for offset in 1..9 {
+        let jobs = rig.jobs(9);
+        assert_eq!(delivered(&jobs), [(offset, 1)]);
+        rig.settle_jobs(&receipts(&jobs), Ack::Accept).unwrap();
+    }
+}
+
+#[test]
+fn waiters_are_woken_one_at_a_time_in_order() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 0);
+    let waiting = Take {
+        wait: SECOND,
+        release_on_close: true,
+        ..take(1)
+    };
+    for connection in [CAROL, ALICE, BOB] {
+        assert!(
+            rig.call(connection, |caller| caller.take(&waiting))
+                .unwrap()
+                .is_none()
+        );
+    }
+    rig.put("t", "job");
+    assert_eq!(rig.ready(), [CAROL.0]);
+    for (closed, next, count) in [(CAROL, ALICE, 1), (ALICE, BOB, 2)] {
+        rig.broker.forget(closed);
+        rig.turn();
+        assert_eq!(rig.ready(), [next.0]);
+        let jobs = rig.call(next, |caller| caller.poll_take().unwrap());
+        assert_eq!(delivered(&jobs.unwrap()), [(0, count)]);
+        assert!(rig.ready().is_empty());
+    }
+}
+
+#[test]
+fn a_rejected_job_is_finished_only_with_a_durable_dead_letter() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 1);
+    rig.create("dead", 1, &[("max.message.bytes", "100")]);
+    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    let held = receipts(&rig.jobs(1));
+    assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "t").is_err());
+    rig.settle_jobs(&held, Ack::Reject { reason: b"bad" })
+        .unwrap();
+    let mut rig = rig.restarted();
+    rig.turn();
+    assert_eq!((rig.queue().failed, rig.jobs(1).records.len()), (1, 0));
+    rig.alter("dead", &[("max.message.bytes", "1000")]);
+    rig.later(SECOND);
+    assert_eq!(rig.queue().lag(), 0);
+    assert_eq!(rig.crashed().values("dead"), ["job 0"]);
+}
+
+#[test]
+fn state_beyond_a_lost_log_end_does_not_hide_new_records() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
+    let held = receipts(&rig.jobs(2));
+    rig.settle_jobs(&held, Ack::Accept).unwrap();
+    // This syncs the acknowledgements, but not the jobs.
+    rig.configure_queue("share.delivery.count.limit", "9")
+        .unwrap();
+    let mut rig = rig.crashed();
+    rig.alter("t", &[("flush.messages", "1")]);
+    rig.put("t", "new");
+    assert_eq!(delivered(&rig.crashed().jobs(9)), [(0, 1)]);
+}
+
+#[test]
+fn deleted_records_topics_and_groups_leave_no_state() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
+    let held = receipts(&rig.jobs(2));
+    rig.settle_jobs(&held, RELEASE).unwrap();
+    rig.trim("t", 3);
+    assert_eq!((rig.queue().start, rig.queue().lag()), (3, 1));
+    assert_eq!(delivered(&rig.jobs(9)), [(3, 1)]);
+    for request in [Request::Forget(b"q"), Request::Delete(b"t")] {
+        rig.jobs(1);
+        assert_eq!(rig.broker.group_summary(b"q").kind, GroupKind::Share);
+        assert!(matches!(rig.reply(&request), Response::Done));
+        assert_eq!(
+            (rig.broker.group_count(), rig.crashed().broker.group_count()),
+            (0, 0)
+        );
+    }
+}
+
+#[test]
+fn sessions_and_receipts_share_records_of_every_version() {
+    for version in ["1", "2", "3"] {
+        let mut rig = Rig::with_jobs(FsyncPolicy::Always, version, 8);
+        rig.open_share_session();
+        assert_eq!(rig.acquired(4, true), [(0..4, 1)]);
+        assert_eq!(delivered(&rig.jobs(1)), [(4, 1)]);
+        assert_eq!(
+            rig.settle_ranges(&[(0..1, Ack::Accept), (3..5, Ack::Accept)]),
+            Err(NOT_ACQUIRED)
+        );
+        rig.settle_ranges(&[(0..1, RELEASE), (1..2, Ack::Accept), (2..3, RELEASE)])
+            .unwrap();
+        assert_eq!(rig.acquired(3, true), [(0..1, 2), (2..3, 2), (5..6, 1)]);
+        rig.broker.forget(CAROL);
+        assert_eq!(delivered(&rig.jobs(4)), [(0, 3), (2, 3), (3, 2), (5, 2)]);
+    }
+}
+
+#[test]
+fn a_poison_record_does_not_exhaust_its_neighbors() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 8);
+    rig.open_share_session();
+    assert_eq!(rig.acquired(1, false), [(0..8, 1)]);
+    rig.settle_ranges(&[(0..8, RELEASE)]).unwrap();
+    while let Some((offsets, _)) = rig.acquired(100, false).pop() {
+        let ack = if offsets.contains(&5) {
+            RELEASE
+        } else {
+            Ack::Accept
+        };
+        rig.settle_ranges(&[(offsets, ack)]).unwrap();
+    }
+    let counters = rig.broker.groups.shares.counters;
+    assert_eq!((counters.accepted, counters.discarded), (7, 1));
+}
+
+#[test]
+fn malformed_durations_are_refused() {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    for duration in [
+        "", "P", "PT", "P1H", "PT-1S", "PT1.5H", "PT1S1M", "PT1E3S", "1h",
+    ] {
+        let result = rig.configure_queue(
+            "share.auto.offset.reset",
+            &format!("by_duration:{duration}"),
+        );
+        assert_eq!(
+            result.unwrap_err().code,
+            ErrorCode::InvalidConfig.into(),
+            "{duration}"
+        );
+    }
+}
