@@ -99,6 +99,16 @@ pub(crate) struct ShareProgress {
 }
 
 impl ShareProgress {
+    /// The counts with their names in all outputs.
+    pub(crate) fn by_state(&self) -> [(&'static str, u64); 4] {
+        [
+            ("ready", self.ready),
+            ("locked", self.locked),
+            ("delayed", self.delayed),
+            ("failed", self.failed),
+        ]
+    }
+
     /// The unfinished records.
     pub(crate) fn lag(&self) -> u64 {
         self.ready + self.locked + self.delayed + self.failed

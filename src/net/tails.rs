@@ -219,7 +219,7 @@ impl Tails {
             }
         }
         let before = session.backlog();
-        if !session.is_of_lines() {
+        if !session.is_of_lines() || session.waiting_take().is_some() {
             let is_answered = session.resume_other(&mut broker.gate(now));
             budget.spend(session.backlog() - before);
             return if is_answered {

@@ -1,10 +1,12 @@
 //! What logins, permissions and quotas do to a session in any protocol.
 
+use crate::api::share::Take;
 use crate::api::{Request, RequestError, TailFrom, word};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Principal, Resource};
 use crate::broker::{Caller, Gate, NeedsTls};
 use crate::fs::Fs;
+use crate::protocol::line::Form;
 
 use super::Session;
 use super::protocol::Protocol;
@@ -18,6 +20,8 @@ pub(super) const LOGIN_BYTES_MAX: usize = 64 * 1024;
 pub(super) struct Reading {
     topic: Box<[u8]>,
     group: Option<Box<[u8]>>,
+    /// For a TAKE, the format of its response.
+    pub(super) take: Option<Form>,
 }
 
 impl Reading {
@@ -35,7 +39,16 @@ impl Reading {
         Some(Box::new(Self {
             topic: topic.into(),
             group,
+            take: None,
         }))
+    }
+
+    pub(super) fn of_take(take: &Take<'_>, form: Form) -> Self {
+        Self {
+            topic: take.topic.into(),
+            group: Some(take.queue.as_bytes().into()),
+            take: Some(form),
+        }
     }
 
     fn check<F: Fs>(&self, caller: &Caller<'_, F>) -> Result<(), RequestError> {

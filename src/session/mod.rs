@@ -415,6 +415,9 @@ impl Session {
             if self.codec.is_consuming() {
                 gate.caller(&self.identity).stop();
             }
+            if self.is_of_lines() {
+                gate.caller(&self.identity).release_on_close();
+            }
             if !self.input.is_empty() {
                 self.input = Input::default();
             }

@@ -122,9 +122,11 @@ impl Session {
         self.finish();
     }
 
-    /// Answers a parked request of another protocol than lines, if it can be answered now; returns whether it was.
+    /// Answers a parked TAKE or request of another protocol, if it can be answered now; returns whether it was.
     pub(crate) fn resume_other<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
-        if matches!(self.protocol, Protocol::Http(_)) {
+        if let Some(form) = self.waiting_take() {
+            self.resume_take(form, gate)
+        } else if matches!(self.protocol, Protocol::Http(_)) {
             self.resume_http(gate)
         } else {
             self.resume_kafka(gate)

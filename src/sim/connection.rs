@@ -150,6 +150,11 @@ impl Connection {
         self.read(|input| (input.len() >= len).then_some(len)).await
     }
 
+    /// Makes responses queue up in the broker, where they use memory.
+    pub(super) fn read_slowly(&self) {
+        self.pipe.borrow_mut().send_buffer = Some(50);
+    }
+
     pub(super) fn is_readable(&self) -> bool {
         let pipe = self.pipe.borrow();
         !pipe.responses.delivered.is_empty() || pipe.is_closed()
@@ -244,6 +249,19 @@ impl Connection {
     pub(super) async fn command(&mut self, line: &str) -> Result<Vec<i64>> {
         self.send_line(line);
         self.read_ok().await
+    }
+
+    pub(super) async fn must(&mut self, line: &str) {
+        self.command(line).await.expect(line);
+    }
+
+    /// The lines of a listing.
+    pub(super) async fn listing(&mut self, line: &str) -> Result<Vec<String>> {
+        let mut lines = Vec::new();
+        for _ in 0..self.command(line).await?[0] {
+            lines.push(self.read_line().await?);
+        }
+        Ok(lines)
     }
 
     /// Sends a Kafka request without waiting for its response.

@@ -10,6 +10,7 @@ mod gate;
 mod groups;
 mod identity;
 mod logins;
+mod queues;
 mod records;
 mod requests;
 mod security;

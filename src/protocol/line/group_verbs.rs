@@ -56,7 +56,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     Ok(Command::Broker(Request::Consume(consume), remember))
 }
 
-fn start(value: &[u8]) -> Result<StartAt, ApiError> {
+pub(super) fn start(value: &[u8]) -> Result<StartAt, ApiError> {
     match value {
         b"earliest" => Ok(StartAt::Earliest),
         b"latest" => Ok(StartAt::Latest),

@@ -3,6 +3,7 @@
 mod auth;
 mod lag;
 pub(crate) mod news;
+mod queue;
 pub(super) mod stranger;
 mod transactions;
 
@@ -72,7 +73,7 @@ impl Session {
                     let line = pending.get(..used).unwrap_or_default();
                     match self.session_request(line, turn) {
                         None => self.codec_reply(line, turn),
-                        Some(_) if self.undecided > 0 => {
+                        Some(request) if self.awaits_flush(&request, turn) => {
                             self.state = State::BeforeRequest;
                             break;
                         }
@@ -120,8 +121,21 @@ impl Session {
             SessionRequest::Auth { .. } => turn.gate.caller(&self.identity).check_tls(),
             _ => turn.gate.caller(&self.identity).check_admitted(),
         };
+        let start = self.outbox.tail_mut().len();
         let result = match *request {
+            // Even its errors are sent after the flush, in order.
+            SessionRequest::Settle(ref receipts, ack) => {
+                self.acknowledge(receipts, ack, turn);
+                return true;
+            }
             _ if admitted.is_err() => admitted,
+            SessionRequest::Take(ref request) => match self.take(request, &mut turn.gate) {
+                Ok(()) => return true,
+                error => error,
+            },
+            SessionRequest::Queue(ref queue, ref changes) => {
+                self.queue(queue, changes, &mut turn.gate)
+            }
             SessionRequest::Security(changes) => self.security(changes, turn),
             SessionRequest::Stop => {
                 self.write_line("OK");
@@ -135,6 +149,8 @@ impl Session {
             SessionRequest::Auth { user, password } => self.auth(user, password, turn),
         };
         let is_pending = self.state == State::BeforeRequest
+            || matches!(request, SessionRequest::Queue(..) | SessionRequest::Lag)
+                && self.defer_if_too_large(start)
             || self.is_paused && matches!(request, SessionRequest::Auth { .. });
         turn.gate
             .count_answers(Asked::LineOther, u32::from(!is_pending));

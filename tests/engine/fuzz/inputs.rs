@@ -5,7 +5,7 @@ use mini_broker::format::Layout;
 use mini_broker::record::Record;
 
 /// Requests of which sessions are made.
-const REQUESTS: [&[u8]; 30] = [
+const REQUESTS: [&[u8]; 35] = [
     b"CREATE t partitions=2\n",
     b"CREATE c cleanup.policy=compact segment.bytes=200\n",
     b"PUT t/0 hello\n",
@@ -32,6 +32,11 @@ const REQUESTS: [&[u8]; 30] = [
     b"COMMIT g t/0 1\n",
     b"COMMITTED g t\n",
     b"GROUPS\n",
+    b"TAKE q t max=3 lock=1000 on_close=release as=json\n",
+    b"QUEUE q errors.deadletterqueue.topic.name=c\n",
+    b"RELEASE 0123456789abcdef delay=5\n",
+    b"REJECT 0123456789abcdef why\n",
+    b"COMMIT q t/0 0\n",
     b"DESCRIBE t\n",
     b"SEGMENTS t/0\n",
     b"TOPICS\n",

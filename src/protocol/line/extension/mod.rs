@@ -2,8 +2,10 @@
 
 mod auth;
 pub(crate) mod lag;
+pub(crate) mod queue;
 pub(crate) mod transactions;
 
+use crate::api::share::{Ack, Receipt};
 use crate::api::{ApiError, ErrorCode, RequestError};
 use crate::outbox::Outbox;
 use crate::record::Isolation;
@@ -19,6 +21,11 @@ pub(crate) enum SessionRequest<'a> {
     /// A STOP while nothing runs.
     Stop,
     Lag,
+    Take(queue::TakeRequest<'a>),
+    /// ACCEPT, RELEASE, REJECT or RENEW.
+    Settle(Vec<Receipt>, Ack<'a>),
+    /// A queue and the changes to its configs.
+    Queue(String, Vec<(&'a str, &'a str)>),
     Txn(transactions::TxnRequest),
     Auth {
         user: &'a [u8],
@@ -34,7 +41,18 @@ struct SessionVerb {
 }
 
 /// In the order of HELP.
-const SESSION_VERBS: &[SessionVerb] = &[lag::LAG, transactions::TXN, auth::AUTH, auth::SECURITY];
+const SESSION_VERBS: &[SessionVerb] = &[
+    lag::LAG,
+    queue::TAKE,
+    queue::ACCEPT,
+    queue::RELEASE,
+    queue::REJECT,
+    queue::RENEW,
+    queue::QUEUE,
+    transactions::TXN,
+    auth::AUTH,
+    auth::SECURITY,
+];
 
 /// Defaults for [`SessionVerb::verb`]. Its `kind` is never read: [`verbs::find`] does not return session verbs.
 const DEFAULTS: Verb = Verb {

@@ -73,19 +73,6 @@ impl Sim {
 }
 
 impl Connection {
-    async fn must(&mut self, line: &str) {
-        self.command(line).await.expect(line);
-    }
-
-    /// The lines of a listing.
-    async fn listing(&mut self, line: &str) -> Result<Vec<String>> {
-        let mut lines = Vec::new();
-        for _ in 0..self.command(line).await?[0] {
-            lines.push(self.read_line().await?);
-        }
-        Ok(lines)
-    }
-
     /// Everything until the broker closes the connection.
     async fn rest(&mut self) -> String {
         let mut text = String::new();

@@ -13,6 +13,8 @@ const EXPECTED_MS: std::ops::Range<i64> = 15_000..50_000;
 fn producers_and_consumers_are_slowed_to_their_quota() {
     scenario(async |sim, mut root| {
         root.must("SECURITY acl allow User:ann all topic literal t * quota name:ann - producer_byte_rate 1000 quota name:ann - consumer_byte_rate 1000").await;
+        root.must("SECURITY acl allow User:ann read group literal q *")
+            .await;
         let value: String = (0..1000)
             .map(|_| char::from(sim.random(b'!'..b'[')))
             .collect();
@@ -24,7 +26,7 @@ fn producers_and_consumers_are_slowed_to_their_quota() {
             }],
         );
         let (mut text, mut kafka) = (sim.text_user("ann").await, sim.kafka_user("ann").await);
-        for method in ["PUT", "Produce", "READ", "Fetch", "TAIL"] {
+        for method in ["PUT", "Produce", "READ", "Fetch", "TAKE", "TAIL"] {
             sim.sleep(20_000).await;
             let (began, mut count) = (sim.time(), 0);
             if method == "TAIL" {
@@ -44,6 +46,7 @@ fn producers_and_consumers_are_slowed_to_their_quota() {
                             .len(),
                         1
                     ),
+                    "TAKE" => assert_eq!(text.listing("TAKE q t").await.unwrap().len(), 1),
                     "Fetch" => {
                         count = fetch(&mut kafka, RECORDS + count).await - RECORDS;
                         continue;

@@ -52,6 +52,8 @@ const ANY_USER: &str = "any user";
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "/health"]),
     (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
+    // Unknown receipts name no resource. Real ones are tested in revocation.rs.
+    (ANY_USER, &["ACCEPT 0000000000000000", "RELEASE 0000000000000000", "REJECT 0000000000000000", "RENEW 0000000000000000"]),
     (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/api/transactions", "/none"]),
     ("write on topic", &["PUT named x", "PRODUCE named -1 1\nx", "BATCH named 1 8\n\0\0\0\0\0\0\0\0"]),
     ("read on topic", &["READ named 0", "FETCH named 0", "TAIL named", "TAIL named/*", "EXPLAIN named 0"]),
@@ -69,8 +71,8 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ("delete on topic", &["TRIM named 1", "DELETE named"]),
     ("alter on topic", &["PARTITIONS named 2"]),
     ("alter-configs on topic", &["ALTER named retention.ms=1"]),
-    ("read on group", &["CONSUME named named", "COMMIT named named 0"]),
-    ("describe on group", &["COMMITTED named named", "/api/groups/named"]),
+    ("read on group", &["CONSUME named named", "TAKE named named", "COMMIT named named 0"]),
+    ("describe on group", &["COMMITTED named named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
     ("delete on group", &["FORGET named"]),
     ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
     ("describe on cluster", &["STATS", "SECURITY", "/metrics"]),

@@ -140,3 +140,52 @@ fn a_first_write_needs_create_and_anonymous_peers_get_only_their_own_acls() {
         assert_eq!(guest.listing("READ t 0").await.unwrap().len(), 1);
     });
 }
+
+#[test]
+fn a_worker_loses_its_waiting_take_and_the_use_of_its_receipts() {
+    for revoked in [TOPIC, GROUP] {
+        scenario(async move |sim, mut root| {
+            root.must("PUT t x").await;
+            root.must(&format!("SECURITY {TOPIC} {GROUP}")).await;
+            let mut ann = sim.text_user("ann").await;
+            let line = ann.listing("TAKE g t").await.unwrap().concat();
+            let receipt = line.split('\t').next().unwrap();
+            assert!(
+                ann.listing("QUEUE g")
+                    .await
+                    .unwrap()
+                    .concat()
+                    .contains("limit\t5")
+            );
+            assert!(
+                ann.command("QUEUE g share.delivery.count.limit=1")
+                    .await
+                    .unwrap_err()
+                    .has_code("NOT_AUTHORIZED")
+            );
+            ann.send_line("TAKE g t wait=20000");
+            sim.sleep(100).await;
+            root.must(&format!("SECURITY remove-{revoked}")).await;
+            assert!(
+                ann.read_ok().await.unwrap_err().has_code("NOT_AUTHORIZED") && sim.time() < 20_000
+            );
+            for verb in ["ACCEPT", "RELEASE", "REJECT", "RENEW"] {
+                assert!(
+                    ann.command(&format!("{verb} {receipt}"))
+                        .await
+                        .unwrap_err()
+                        .has_code("NOT_AUTHORIZED"),
+                    "{verb}"
+                );
+            }
+            assert!(
+                !ann.listing("QUEUE g")
+                    .await
+                    .unwrap_or_default()
+                    .concat()
+                    .contains("partition\tt")
+            );
+            root.must(&format!("ACCEPT {receipt}")).await;
+        });
+    }
+}

@@ -1,0 +1,93 @@
+//! What the text protocol and the metrics need of queues beyond taking and acknowledging.
+
+use super::Caller;
+use crate::api::share::ShareProgress;
+use crate::api::{ErrorCode, GroupKind, GroupState, RequestError, quoted};
+use crate::auth::Operation::{Describe, DescribeConfigs, Read};
+use crate::auth::Resource::Group;
+use crate::broker::configs::Setting;
+use crate::broker::groups::check_name;
+use crate::fs::Fs;
+
+/// Topic, partition number and counts.
+type QueuePartition<'a> = (&'a str, u32, ShareProgress);
+
+fn is_queue_config(name: &str) -> bool {
+    !name.starts_with("consumer.")
+}
+
+impl<F: Fs> Caller<'_, F> {
+    /// Applies changes to the configs of a queue, which need not exist, and returns all its configs. Workers may see them, because they need
+    /// the lock duration and the delivery limit.
+    pub(crate) fn configure_queue(
+        &mut self,
+        queue: &str,
+        changes: &[(&str, &str)],
+    ) -> Result<Vec<Setting>, RequestError> {
+        let (name, group) = (queue.as_bytes(), Group(queue.as_bytes()));
+        let broker = self.view(Describe, group)?;
+        broker.check_commits()?;
+        check_name(name)?;
+        let summary = broker.group_summary(name);
+        if summary.kind != GroupKind::Share && summary.state != GroupState::Dead {
+            let message = format!(
+                "{} is a consumer group, not a queue; use another name",
+                quoted(name)
+            );
+            return Err(RequestError::new(ErrorCode::BadArgument, message));
+        }
+        if let Some((config, _)) = changes.iter().find(|change| !is_queue_config(change.0)) {
+            let message = format!(
+                "'{}' is not a config of queues; QUEUE without changes lists them",
+                quoted(config.as_bytes())
+            );
+            return Err(RequestError::new(ErrorCode::InvalidConfig, message));
+        }
+        if !changes.is_empty() {
+            self.alter_group_configs(queue, changes, false)?;
+        }
+        let mut settings = self.view(Describe, group)?.groups.configs.settings(queue);
+        let is_allowed = self.may(Read, group) || self.may(DescribeConfigs, group);
+        settings.retain(|setting| is_allowed && is_queue_config(setting.name));
+        Ok(settings)
+    }
+
+    /// Releases the records of `on_close=release` without waiting for the peer to close its side.
+    pub(crate) fn release_on_close(&mut self) {
+        let connection = self.connection();
+        self.own_state().disconnect_worker(connection);
+    }
+
+    /// The partitions of a queue in order, starting at a topic and number.
+    pub(crate) fn queue_partitions<'s>(
+        &'s self,
+        queue: &'s [u8],
+        from: (&'s str, u32),
+    ) -> impl Iterator<Item = QueuePartition<'s>> {
+        self.topics_of_group(queue)
+            .filter(move |&topic| topic >= from.0)
+            .flat_map(move |topic| {
+                let first = if topic == from.0 { from.1 } else { 0 };
+                (first..self.partition_count(topic.as_bytes()).unwrap_or(0)).filter_map(
+                    move |number| Some((topic, number, self.share_progress(queue, topic, number)?)),
+                )
+            })
+    }
+
+    /// The same for the queue `first` and all after it.
+    pub(crate) fn queues_from<'s>(
+        &'s self,
+        first: &'s [u8],
+        from: (&'s str, u32),
+    ) -> impl Iterator<Item = (&'s [u8], QueuePartition<'s>)> {
+        let text = str::from_utf8(first).unwrap_or_default();
+        self.visible(
+            move |broker| broker.groups.shares.ids_from(text).map(str::as_bytes),
+            |queue| Group(queue),
+        )
+        .flat_map(move |queue| {
+            self.queue_partitions(queue, if queue == first { from } else { ("", 0) })
+                .map(move |partition| (queue, partition))
+        })
+    }
+}

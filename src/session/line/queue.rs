@@ -1,0 +1,116 @@
+//! The verbs of work queues.
+
+use crate::api::share::{Ack, Jobs, Receipt};
+use crate::api::{Asked, ErrorCode, RequestError};
+use crate::broker::Gate;
+use crate::broker::configs::Source;
+use crate::fs::Fs;
+use crate::protocol::line::Form;
+use crate::protocol::line::extension::SessionRequest;
+use crate::protocol::line::extension::queue::{TakeRequest, write_jobs, write_queue};
+use crate::session::login::Reading;
+use crate::session::{Append, Session, State, Turn};
+
+impl Session {
+    pub(super) fn take<F: Fs>(
+        &mut self,
+        request: &TakeRequest<'_>,
+        gate: &mut Gate<'_, F>,
+    ) -> Result<(), RequestError> {
+        let take = request.take();
+        if let Some(jobs) = gate.caller(&self.identity).take(&take)? {
+            let before = self.backlog();
+            self.send_jobs(&jobs, request.form);
+            gate.count_answers(Asked::LineRead, 1);
+            self.throttle_output(before, gate);
+        } else {
+            self.reading = Some(Box::new(Reading::of_take(&take, request.form)));
+            self.state = State::Parked;
+        }
+        Ok(())
+    }
+
+    /// The response format of a waiting `TAKE`.
+    pub(crate) fn waiting_take(&self) -> Option<Form> {
+        self.reading
+            .as_ref()
+            .filter(|_| self.state == State::Parked)?
+            .take
+    }
+
+    /// Returns whether it responded.
+    pub(in crate::session) fn resume_take<F: Fs>(
+        &mut self,
+        form: Form,
+        gate: &mut Gate<'_, F>,
+    ) -> bool {
+        match gate.caller(&self.identity).poll_take() {
+            Ok(None) => return false,
+            Ok(Some(jobs)) => self.send_jobs(&jobs, form),
+            Err(error) => self.fail(&error),
+        }
+        gate.count_answers(Asked::LineRead, 1);
+        self.settle(gate);
+        true
+    }
+
+    fn send_jobs(&mut self, jobs: &Jobs, form: Form) {
+        let before = self.outbox.buffered();
+        write_jobs(jobs, form, self.outbox.tail_mut());
+        self.charge_output(before);
+        self.after_response();
+    }
+
+    /// Whether a request must wait for the flush. Pipelined acknowledgements share a sync, but wait for earlier appends, which may be
+    /// the results of their jobs.
+    pub(super) fn awaits_flush<F: Fs>(
+        &self,
+        request: &SessionRequest<'_>,
+        turn: &Turn<'_, F>,
+    ) -> bool {
+        let joins = matches!(request, SessionRequest::Settle(..))
+            && turn.undecided.last().is_some_and(|last| {
+                last.connection == self.id && matches!(last.append, Append::Commit(_))
+            });
+        self.undecided > 0 && !joins
+    }
+
+    pub(super) fn acknowledge<F: Fs>(
+        &mut self,
+        receipts: &[Receipt],
+        ack: Ack<'_>,
+        turn: &mut Turn<'_, F>,
+    ) {
+        let mut caller = turn.gate.caller(&self.identity);
+        let result = if self.in_transaction && ack == Ack::Accept {
+            caller.fail_transaction("it contained an ACCEPT");
+            Err(RequestError::new(
+                ErrorCode::BadArgument,
+                "ACCEPT cannot be part of a transaction, which is now aborted; send it after TXN COMMIT",
+            ))
+        } else {
+            caller.settle(receipts, ack)
+        };
+        self.committing(result, turn.undecided);
+    }
+
+    pub(super) fn queue<F: Fs>(
+        &mut self,
+        queue: &str,
+        changes: &[(&str, &str)],
+        gate: &mut Gate<'_, F>,
+    ) -> Result<(), RequestError> {
+        let mut caller = gate.caller(&self.identity);
+        let settings = caller.configure_queue(queue, changes)?;
+        let configs: Vec<_> = settings
+            .iter()
+            .filter_map(|setting| setting.values.first())
+            .map(|(name, value, source)| (*name, value.as_str(), *source == Source::Group))
+            .collect();
+        let partitions: Vec<_> = caller.queue_partitions(queue.as_bytes(), ("", 0)).collect();
+        let before = self.outbox.buffered();
+        write_queue(&configs, &partitions, self.outbox.tail_mut());
+        self.charge_output(before);
+        Ok(())
+    }
+}
