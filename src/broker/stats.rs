@@ -133,6 +133,7 @@ impl<F: Fs> Broker<F> {
         let free = self.fs.free_bytes(&self.settings.data_dir).unwrap_or(0);
         let small = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
         let whole = |n: u128| u64::try_from(n).unwrap_or(u64::MAX);
+        let queues = self.groups.shares.counters;
         let txn = self.transactions.metrics(now.wall_ms);
         Response::Stats(vec![
             ("uptime_ms", whole(uptime.as_millis())),
@@ -172,6 +173,11 @@ impl<F: Fs> Broker<F> {
             ("transactions_committed_total", txn.committed),
             ("transactions_aborted_total", txn.aborted),
             ("transactions_timed_out_total", txn.timed_out),
+            ("queue_delivered_total", queues.delivered),
+            ("queue_accepted_total", queues.accepted),
+            ("queue_expired_total", queues.expired),
+            ("queue_dead_lettered_total", queues.dead_lettered),
+            ("queue_discarded_total", queues.discarded),
             ("buffer_bytes", small(stats.memory_bytes)),
             ("buffer_waiters", small(stats.memory_waiters)),
         ])

@@ -183,6 +183,16 @@ test('groups whose names are special in a path open', async () => {
   await page.locator('.row', { hasText: '..' }).getByText(/^[\d.]+ (ms|s|min)$/).waitFor();
 });
 
+test('a queue shows its records by state', async () => {
+  const [receipt] = /^\w{16}/m.exec(await broker.say(...numbered('jobs', 0, 7), 'TAKE workers jobs max=3 lock=3600000'));
+  await broker.say(`RELEASE ${receipt} delay=3600000`);
+  await open('#/groups');
+  await page.locator('.row', { hasText: 'share' }).getByRole('link', { name: 'workers' }).click();
+  const row = page.getByRole('table', { name: 'Partitions of the queue' }).locator('.row', { hasText: 'jobs / 0' });
+  await row.waitFor();
+  assert.deepEqual(await row.getByRole('cell').allTextContents(), ['jobs / 0', '4', '2', '1', '0']);
+});
+
 test('a topic tells of each of its groups how late it is', async () => {
   await broker.say('PUT orders x', ...Array.from({ length: 60 }, (_, i) => `COMMIT group-${10 + i} orders 0`));
   await open('#/topic/orders');

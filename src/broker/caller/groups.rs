@@ -294,12 +294,16 @@ impl<F: Fs> Caller<'_, F> {
         .filter(|commit| self.sees(Topic(commit.topic.as_bytes())))
     }
 
-    pub(crate) fn members_from<'s>(
+    pub(crate) fn groups_from<'s>(
         &'s self,
         group: &'s [u8],
-    ) -> impl Iterator<Item = (&'s [u8], usize)> {
+    ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
         self.visible(
-            move |broker| broker.members_from(group),
+            move |broker| {
+                broker
+                    .group_ids(group)
+                    .map(|id| (id, broker.group_summary(id)))
+            },
             |(group, _)| Group(group),
         )
     }

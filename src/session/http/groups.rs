@@ -163,6 +163,7 @@ impl GroupPage {
         let Ok(progress) = caller.group_progress(&self.group, topic, number) else {
             return;
         };
+        let jobs = caller.share_progress(&self.group, topic, number);
         // The first record that is not committed says for how long it has waited.
         let waits_since = if progress.lag() > 0 {
             budget.spend(FILE_LOOKS);
@@ -170,7 +171,7 @@ impl GroupPage {
                 topic: topic.as_bytes(),
                 partition: Some(number),
             };
-            caller.timestamp_at(target, progress.next)
+            caller.timestamp_at(target, jobs.map_or(progress.next, |jobs| jobs.start))
         } else {
             None
         };
@@ -189,6 +190,11 @@ impl GroupPage {
                 .number("lag", progress.lag())
                 .some_number("lag_ms", age)
                 .some_text("owner", owner.map(|member| &*member.name));
+            if let Some(jobs) = jobs {
+                for (state, count) in jobs.by_state() {
+                    object.number(state, count);
+                }
+            }
         });
     }
 }

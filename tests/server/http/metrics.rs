@@ -232,3 +232,34 @@ fn alerts_dashboard_and_manual_name_metrics_that_there_are() {
         "each panel has a number of its own"
     );
 }
+
+#[test]
+fn a_scrape_counts_the_records_of_every_queue_by_state() {
+    let directory = tempfile::tempdir().unwrap();
+    let server = busy_server(&directory);
+    let mut client = server.client();
+    client.ask("PARTITIONS orders 30");
+    // More partitions than one piece of the response has.
+    for queue in 0..20 {
+        client.list(&format!("TAKE q{queue} orders lock=3600000"));
+    }
+    let scrape = Scrape::of(&server);
+    assert_eq!(scrape.count("mini_broker_queue_delivered_total"), 20);
+    assert_eq!(
+        scrape.count(r#"mini_broker_group_info{group="q0",type="share",state="empty"}"#),
+        1
+    );
+    for (queue, partition) in (0..600).map(|index| (index / 30, index % 30)) {
+        let labels = format!(r#"group="q{queue}",topic="orders",partition="{partition}""#);
+        let of = |state| {
+            scrape.count(&format!(
+                r#"mini_broker_queue_records{{{labels},state="{state}"}}"#
+            ))
+        };
+        let lag = scrape.count(&format!("mini_broker_group_lag_records{{{labels}}}"));
+        assert_eq!(
+            [of("ready"), of("locked"), lag],
+            if partition == 1 { [2, 1, 3] } else { [0; 3] }
+        );
+    }
+}

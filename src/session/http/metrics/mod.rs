@@ -18,7 +18,10 @@ use crate::fs::Fs;
 use crate::protocol::prometheus::{Kind, histogram, metric, number, seconds};
 
 use super::Context;
-use names::{COMMITS, FSYNCS, MEMBERS, Metric, OMITTED, PARTITIONS, REQUESTS, STATS, TURNS};
+use names::{
+    COMMITS, FSYNCS, GROUP_INFO, MEMBERS, Metric, OMITTED, PARTITIONS, QUEUE_RECORDS, REQUESTS,
+    STATS, TURNS,
+};
 
 /// Partitions that have series of their own, at most.
 const PARTITIONS_MAX: usize = 5_000;
@@ -44,6 +47,8 @@ enum Listed {
     /// The one at that place in [`COMMITS`].
     Commits(usize),
     Members,
+    GroupInfo,
+    Queues,
 }
 
 impl Listed {
@@ -54,7 +59,9 @@ impl Listed {
             Self::Partitions(_) => Some(Self::Commits(0)),
             Self::Commits(at) if at + 1 < COMMITS.len() => Some(Self::Commits(at + 1)),
             Self::Commits(_) => Some(Self::Members),
-            Self::Members => None,
+            Self::Members => Some(Self::GroupInfo),
+            Self::GroupInfo => Some(Self::Queues),
+            Self::Queues => None,
         }
     }
 }
@@ -125,7 +132,9 @@ impl Scrape {
             }
             let max = match listed {
                 Listed::Partitions(_) => self.limits.partitions,
-                Listed::Commits(_) | Listed::Members => self.limits.commits,
+                Listed::Commits(_) | Listed::Members | Listed::GroupInfo | Listed::Queues => {
+                    self.limits.commits
+                }
             };
             let wanted = room.min(max - self.place.count);
             let written = self.place.write(listed, wanted, caller, out);
@@ -158,7 +167,9 @@ impl Place {
                 let metric = COMMITS.get(at);
                 metric.map_or(0, |metric| self.commits(metric, wanted, caller, out))
             }
-            Listed::Members => self.members(wanted, caller, out),
+            Listed::Members => self.groups(&MEMBERS, wanted, caller, out),
+            Listed::GroupInfo => self.groups(&GROUP_INFO, wanted, caller, out),
+            Listed::Queues => self.queues(wanted, caller, out),
         }
     }
 
@@ -225,17 +236,57 @@ impl Place {
         written
     }
 
-    fn members<F: Fs>(
+    /// The series of one partition count as one.
+    fn queues<F: Fs>(&mut self, wanted: usize, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> usize {
+        self.begin(&QUEUE_RECORDS, out);
+        let (queue, topic) = (
+            std::mem::take(&mut self.group),
+            std::mem::take(&mut self.topic),
+        );
+        let mut written = 0;
+        for (queue, (topic, partition, progress)) in caller
+            .queues_from(&queue, (&topic, self.partition))
+            .take(wanted)
+        {
+            let digits = partition.to_string();
+            for (state, count) in progress.by_state() {
+                let labels = [
+                    ("group", queue),
+                    ("topic", topic.as_bytes()),
+                    ("partition", digits.as_bytes()),
+                    ("state", state.as_bytes()),
+                ];
+                number(QUEUE_RECORDS.name, &labels, count, out);
+            }
+            written += 1;
+            queue.clone_into(&mut self.group);
+            topic.clone_into(&mut self.topic);
+            self.partition = partition + 1;
+        }
+        written
+    }
+
+    fn groups<F: Fs>(
         &mut self,
+        metric: &Metric<()>,
         wanted: usize,
         caller: &Caller<'_, F>,
         out: &mut Vec<u8>,
     ) -> usize {
-        self.begin(&MEMBERS, out);
+        self.begin(metric, out);
         let from = std::mem::take(&mut self.group);
         let mut written = 0;
-        for (group, members) in caller.members_from(&from).take(wanted) {
-            number(MEMBERS.name, &[("group", group)], members, out);
+        for (group, summary) in caller.groups_from(&from).take(wanted) {
+            if metric.name == MEMBERS.name {
+                number(metric.name, &[("group", group)], summary.members, out);
+            } else {
+                let labels = [
+                    ("group", group),
+                    ("type", summary.kind.name().as_bytes()),
+                    ("state", summary.state_name().as_bytes()),
+                ];
+                number(metric.name, &labels, 1, out);
+            }
             written += 1;
             if written == wanted {
                 // The next name there can be.

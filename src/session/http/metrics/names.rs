@@ -207,6 +207,31 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_transactions_timed_out_total",
         "Transactions that were aborted by their timeout.",
     ),
+    counter(
+        "queue_delivered_total",
+        "mini_broker_queue_delivered_total",
+        "Deliveries of records by all queues.",
+    ),
+    counter(
+        "queue_accepted_total",
+        "mini_broker_queue_accepted_total",
+        "Records that workers of queues accepted.",
+    ),
+    counter(
+        "queue_expired_total",
+        "mini_broker_queue_expired_total",
+        "Deliveries whose lock expired.",
+    ),
+    counter(
+        "queue_dead_lettered_total",
+        "mini_broker_queue_dead_lettered_total",
+        "Rejected or exhausted records copied to a dead-letter topic.",
+    ),
+    counter(
+        "queue_discarded_total",
+        "mini_broker_queue_discarded_total",
+        "Rejected or exhausted records of queues without a dead-letter topic.",
+    ),
 ];
 
 /// What a partition's metric shows of it.
@@ -289,6 +314,20 @@ pub(super) const COMMITS: &[Metric<OfCommit>] = &[
 /// The metric that has a series for each group, labelled with `group`.
 pub(super) const MEMBERS: Metric<()> =
     gauge((), "mini_broker_group_members", "Consumers in the group.");
+
+/// Labelled with `group`, `type` and `state`.
+pub(super) const GROUP_INFO: Metric<()> = gauge(
+    (),
+    "mini_broker_group_info",
+    "Always 1; the labels hold the group's type and state.",
+);
+
+/// Labelled with `group`, `topic`, `partition` and `state`.
+pub(super) const QUEUE_RECORDS: Metric<()> = gauge(
+    (),
+    "mini_broker_queue_records",
+    "Unfinished records of a queue: ready, locked, delayed, or failed and waiting for their dead letter.",
+);
 
 /// What has no series of its own, because there are too many.
 pub(super) const OMITTED: Metric<()> = gauge(

@@ -5,7 +5,7 @@ import { change, commandLine, facts, h, miniBroker, netcat, notice, renew, searc
 import { count, groupLabel, many, named, shell, span, toGroup, toTopic } from './format.js';
 import { keyed, table } from './list.js';
 
-const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka' };
+const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka', share: 'work queue' };
 
 export const behind = (lag, ms) => (lag ? `${many(lag, 'record')}${ms ? `, ${span(ms)}` : ''}` : 'none');
 
@@ -49,25 +49,37 @@ export function group({ main, parts: [, name = ''], signal }) {
     Host: ({ host }) => host,
     'Assigned partitions': ({ partitions }) => held(partitions) || 'none',
   });
+  const toOldest = (/** @type {{topic: string, partition: number, committed: ?number, lag: number}} */ { topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`;
   const places = table(signal, 'Partitions of the group', 'lag', {
     Partition: ({ topic, partition }) => `${topic} / ${partition}`,
     Lag: keyed(({ lag }) => lag, (lag, { lag_ms: ms }) => behind(lag, ms)),
     Committed: keyed(({ committed }) => committed, (committed) => (committed === null ? 'nothing' : count(committed))),
     End: keyed(({ latest }) => latest, count),
     Member: ({ owner }) => owner ?? 'none',
-  }, ({ topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`);
+  }, toOldest);
+  const jobs = table(signal, 'Partitions of the queue', 'lag', {
+    Partition: ({ topic, partition }) => `${topic} / ${partition}`,
+    Ready: keyed(({ ready = 0 }) => ready, count),
+    Locked: keyed(({ locked = 0 }) => locked, count),
+    Delayed: keyed(({ delayed = 0 }) => delayed, count),
+    'Awaiting dead letter': keyed(({ failed = 0 }) => failed, count),
+  }, toOldest);
+  jobs.element.hidden = true;
   const changes = h('div');
-  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, figures, members.element, places.element, changes);
+  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, figures, members.element, places.element, jobs.element, changes);
 
   poll(signal, 2000, says, async () => {
     const now = await getGroup(name, signal);
     const lag = now.partitions.reduce((sum, each) => sum + each.lag, 0);
     const late = now.partitions.reduce((most, each) => Math.max(most, each.lag_ms ?? 0), 0);
+    const isQueue = now.type === 'share';
     figures.show([['State', now.state], ['Type', now.type], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol ?? 'none'], now.assignor && ['Assignor', now.assignor],
-      ['Lag', many(lag, 'record')], ['Oldest unread', lag ? span(late) : 'none']].filter(Boolean));
+      ['Lag', many(lag, 'record')], [isQueue ? 'Oldest unfinished' : 'Oldest unread', lag ? span(late) : 'none']].filter(Boolean));
     members.element.hidden = !now.members.length;
     members.show(now.members);
-    places.show(now.partitions);
+    places.element.hidden = isQueue;
+    jobs.element.hidden = !isQueue;
+    (isQueue ? jobs : places).show(now.partitions);
     renew(changes, [...new Set(now.partitions.map((each) => each.topic))], (topics) => commands(name, topics));
   });
 }
