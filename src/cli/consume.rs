@@ -4,7 +4,9 @@
 
 mod args;
 mod ends;
+mod exec;
 mod group;
+mod queue;
 mod template;
 #[cfg(test)]
 mod tests;
@@ -46,9 +48,10 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     let (topic, partition) = parse_target(&args.target)?;
     let mut run = Run::new(args, topic, partition);
-    let done = match &args.group {
-        Some(group) => run.group(group),
-        None => run.assigned(),
+    let done = match (&args.group, &args.queue) {
+        (Some(group), _) => run.group(group),
+        (_, Some(queue)) => run.queue(queue),
+        _ => run.assigned(),
     };
     match done {
         Err(Stop::Failed(failure)) => Err(failure),

@@ -2,13 +2,14 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::Subcommand;
 
 use crate::api::{ErrorCode, OffsetSpec, TimeSpec, quoted};
-use crate::client::{Admin, Committed, PartitionOffsets};
+use crate::client::{Admin, Committed, Error, PartitionOffsets};
 
 use super::failure::failure;
 use super::online::{self, Cell, Connect, Rows};
@@ -45,7 +46,7 @@ enum Action {
         #[command(flatten)]
         connect: Connect,
     },
-    /// Print a line for each partition: topic, partition, committed offset, latest, lag, owner
+    /// Print a line for each partition: topic, partition, committed offset, latest, lag, owner; for a queue also ready, locked, delayed, failed
     Describe {
         /// Name of the group
         group: String,
@@ -244,17 +245,35 @@ fn describe(
         )],
         None => used_topics(admin, group)?,
     };
+    let queue = match admin.queue(group, "") {
+        // It is no queue, or the broker has none.
+        Err(Error::Refused(_)) => Vec::new(),
+        result => result?.partitions,
+    };
+    let queue: BTreeMap<_, _> = queue
+        .iter()
+        .map(|row| ((&row.topic, row.partition), row))
+        .collect();
     let mut rows = Rows::new(is_json);
     for (name, partitions) in topics {
         for row in &partitions {
-            rows.row(&[
+            let mut cells = vec![
                 ("topic", name.as_str().into()),
                 ("partition", row.partition.into()),
                 ("committed", Cell::of(row.offset)),
                 ("latest", row.latest.into()),
                 ("lag", row.lag.into()),
                 ("owner", Cell::of(row.owner.as_deref())),
-            ]);
+            ];
+            if let Some(jobs) = queue.get(&(&name, row.partition)) {
+                cells.extend([
+                    ("ready", jobs.ready.into()),
+                    ("locked", jobs.locked.into()),
+                    ("delayed", jobs.delayed.into()),
+                    ("failed", jobs.failed.into()),
+                ]);
+            }
+            rows.row(&cells);
         }
     }
     rows.print()

@@ -35,6 +35,8 @@ pub use crate::api::{
 };
 pub use crate::record::Isolation;
 pub use admin::{Admin, Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
+#[cfg(feature = "cli")]
+pub(crate) use consumer::queue::Lease;
 pub use consumer::{Consumer, Fetched, GroupOptions, Options as ConsumerOptions, Records, Reset};
 pub use endpoint::Endpoint;
 pub use error::{Error, Refusal};

@@ -12,7 +12,7 @@ use crate::{ended, printed, run, run_with_input, spawn, spawn_at};
 
 /// An address at which a broker is reached. The first line of all that begins like that never arrives: it is answered with these words, or its
 /// connection ends.
-fn without(line: &'static str, to: &str, answer: Option<&'static str>) -> String {
+pub(crate) fn without(line: &'static str, to: &str, answer: Option<&'static str>) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (to, is_done) = (to.to_owned(), Arc::new(AtomicBool::new(false)));

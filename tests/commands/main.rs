@@ -12,6 +12,7 @@ mod habits;
 mod lost;
 mod pipes;
 mod produce;
+mod queue;
 mod terminal;
 mod topics;
 mod transactions;

@@ -1,6 +1,8 @@
 //! The arguments of `consume`.
 
-use clap::builder::{PossibleValuesParser, TypedValueParser};
+use std::ffi::OsString;
+
+use clap::builder::{OsStringValueParser, PossibleValuesParser, TypedValueParser};
 
 use crate::api::OffsetSpec;
 use crate::cli::online::{self, Connect};
@@ -47,6 +49,27 @@ pub struct Args {
     #[arg(short, long, value_name = "GROUP", value_parser = online::group, conflicts_with_all = ["to", "last"])]
     pub(super) group: Option<String>,
 
+    /// Take records from this work queue, which gives each to one worker, and accept every record written to the output
+    #[arg(long, value_name = "NAME", value_parser = online::group, conflicts_with_all = NOT_WITH_QUEUE)]
+    pub(super) queue: Option<String>,
+
+    /// Run `sh -c CMD` for each record of the queue, with the value on stdin: exit code 0 accepts it, 65 rejects it, others retry it later
+    ///
+    /// The environment has `MINI_BROKER_TOPIC`, `_PARTITION`, `_OFFSET`, `_KEY` and `_DELIVERY`. Exit codes 126 and 127 release the record and stop
+    /// the worker. Ctrl-C lets running commands finish. Without --follow, the worker ends when no record is ready or delayed, with 1 if it gave one up.
+    #[arg(long, value_name = "CMD", value_parser = script(), requires = "queue")]
+    #[arg(conflicts_with_all = NOT_WITH_QUEUE, conflicts_with_all = ["form", "json", "format"])]
+    pub(super) exec: Option<OsString>,
+
+    /// Run up to N commands at once
+    #[arg(short, long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=1000), requires = "exec")]
+    #[arg(conflicts_with_all = NOT_WITH_QUEUE, conflicts_with_all = ["form", "json", "format"])]
+    pub(super) jobs: u16,
+
+    /// Make the queue copy rejected and exhausted records to this topic, for all its workers
+    #[arg(long, value_name = "TOPIC", value_parser = online::topic, requires = "queue", conflicts_with_all = NOT_WITH_QUEUE)]
+    pub(super) dead_letter: Option<String>,
+
     /// Keep printing new records, and wait for a topic that does not exist yet
     #[arg(short, long)]
     pub(super) follow: bool,
@@ -75,12 +98,25 @@ pub struct Args {
     pub(super) connect: Connect,
 }
 
+/// Flags that require `--queue` repeat these: clap drops a requirement that conflicts with a given flag.
+const NOT_WITH_QUEUE: [&str; 4] = ["group", "to", "last", "isolation"];
+
 const EXAMPLES: &str = "\
 Examples:
   mini-broker consume orders                                   all values
   mini-broker consume orders -f -n 10 --as tsv                 like tail
   mini-broker consume orders --from -2h --to -1h --as json     records of one hour
-  mini-broker consume orders --group billing --follow          a share of the records, until Ctrl-C";
+  mini-broker consume orders --group billing --follow          a share of the records, until Ctrl-C
+  mini-broker consume jobs --queue workers --exec ./job -j 4   a command for each record, with retries";
+
+fn script() -> impl TypedValueParser<Value = OsString> {
+    OsStringValueParser::new().try_map(|script| {
+        if script.as_encoded_bytes().trim_ascii().is_empty() {
+            return Err("an empty command would accept every record; name the program to run");
+        }
+        Ok(script)
+    })
+}
 
 /// The forms by name, so that a shell can complete them.
 fn forms() -> impl TypedValueParser<Value = Form> {

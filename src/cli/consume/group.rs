@@ -76,7 +76,7 @@ impl Share<'_> {
 impl Run<'_> {
     /// Takes a share in a group. Without --follow it ends where the group has everything of that share that was there at the start.
     pub(super) fn group(&mut self, name: &str) -> Result<(), Stop> {
-        let start = self.group_start()?;
+        let start = self.group_start("group")?;
         let mut admin = self.admin()?;
         let offsets = self.offsets(&mut admin)?;
         self.tell_of_place(name, &mut admin);
@@ -164,22 +164,21 @@ impl Run<'_> {
         ));
     }
 
-    /// Where the group begins.
-    fn group_start(&self) -> Result<StartAt, Failure> {
+    /// Where a new group or queue begins; `kind` says which.
+    pub(super) fn group_start(&self, kind: &str) -> Result<StartAt, Failure> {
         if self.partition.is_some() {
             return Err(Failure::Usage(format!(
-                "a group divides the partitions of {} itself: omit the partition",
+                "a {kind} divides the partitions of {} itself: omit the partition",
                 self.topic
             )));
         }
         match self.args.from {
             None | Some(OffsetSpec::Earliest) => Ok(StartAt::Earliest),
             Some(OffsetSpec::Latest) => Ok(StartAt::Latest),
-            Some(_) => Err(Failure::Usage(
-                "with --group, --from is earliest or latest, and applies to partitions without a committed offset; \
+            Some(_) => Err(Failure::Usage(format!(
+                "with --{kind}, --from is earliest or latest, and applies to partitions without a committed offset; \
                  `mini-broker groups reset` moves it"
-                    .to_owned(),
-            )),
+            ))),
         }
     }
 

@@ -5,6 +5,8 @@
 mod assigned;
 mod group;
 mod lines;
+#[cfg(feature = "cli")]
+pub(super) mod queue;
 mod records;
 
 use std::time::{Duration, Instant};

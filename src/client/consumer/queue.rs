@@ -1,0 +1,143 @@
+//! The verbs of work queues.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::lines::{self, Line};
+use super::records::{Chunk, Pool, Records};
+use crate::client::words::{group_line, number_of, numbers, text_of, topic_word};
+use crate::client::{Admin, Error};
+
+/// One delivery of a record.
+#[derive(Debug)]
+pub(crate) struct Lease {
+    pub(crate) receipt: String,
+    /// 1 for the first delivery.
+    pub(crate) delivery: u32,
+}
+
+/// The response to `QUEUE`.
+#[derive(Debug, Default)]
+pub(crate) struct QueueInfo {
+    configs: Vec<(String, String)>,
+    pub(crate) partitions: Vec<QueueRow>,
+}
+
+/// The unfinished records of one partition.
+#[derive(Debug)]
+pub(crate) struct QueueRow {
+    pub(crate) topic: String,
+    pub(crate) partition: u32,
+    pub(crate) ready: u64,
+    pub(crate) locked: u64,
+    pub(crate) delayed: u64,
+    pub(crate) failed: u64,
+}
+
+impl QueueInfo {
+    pub(crate) fn config<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
+        self.configs
+            .iter()
+            .find(|config| config.0 == name)?
+            .1
+            .parse()
+            .ok()
+    }
+
+    fn add(&mut self, fields: &[Vec<u8>]) -> Option<()> {
+        match fields {
+            [kind, name, value, ..] if kind == b"config" => {
+                self.configs.push((text_of(name)?, text_of(value)?))
+            }
+            [kind, topic, partition, ready, locked, delayed, failed, ..]
+                if kind == b"partition" =>
+            {
+                self.partitions.push(QueueRow {
+                    topic: text_of(topic)?,
+                    partition: number_of(partition)?,
+                    ready: number_of(ready)?,
+                    locked: number_of(locked)?,
+                    delayed: number_of(delayed)?,
+                    failed: number_of(failed)?,
+                })
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+impl Admin {
+    /// `QUEUE`, with `changes` as `name=value` words.
+    pub(crate) fn queue(&mut self, queue: &str, changes: &str) -> Result<QueueInfo, Error> {
+        let request = group_line("QUEUE", queue, &format!(" {changes}"));
+        let mut info = QueueInfo::default();
+        for fields in
+            self.with(|connection| connection.list(request, |fields| Some(fields.to_vec())))?
+        {
+            info.add(&fields)
+                .ok_or_else(|| Error::unexpected(&fields.join(&b'\t')))?;
+        }
+        Ok(info)
+    }
+
+    /// `TAKE`. The leases are in the order of the records.
+    pub(crate) fn take(
+        &mut self,
+        queue: &str,
+        topic: &str,
+        wait: Duration,
+        options: &str,
+    ) -> Result<(Vec<Lease>, Records), Error> {
+        let arguments = format!(
+            " {} as=json wait={} {options}",
+            topic_word(topic)?,
+            wait.as_millis()
+        );
+        let topic = Arc::from(topic);
+        self.with(|connection| {
+            let [count] =
+                numbers(&connection.ask_slow(group_line("TAKE", queue, &arguments), wait)?)?;
+            let (mut leases, mut chunk) = (Vec::new(), Chunk::default());
+            for _ in 0..count {
+                connection.expect(Duration::ZERO);
+                let line = connection.line()?;
+                match (lease(line), lines::read(line, &topic, &mut chunk)?) {
+                    (Some(lease), Line::Record(..)) => leases.push(lease),
+                    _ => return Err(Error::unexpected(line)),
+                }
+            }
+            Ok((leases, Pool::default().share(&topic, chunk)))
+        })
+    }
+
+    /// Sends requests with one-line responses together, so that they share a sync.
+    pub(crate) fn pipeline(
+        &mut self,
+        requests: &[String],
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        self.with(|connection| {
+            connection.expect(Duration::ZERO);
+            connection.send((requests.join("\n") + "\n").as_bytes())?;
+            let response = |_| match connection.reply() {
+                result @ (Ok(_) | Err(Error::Refused(_))) => Ok(result.map(drop)),
+                Err(error) => Err(error),
+            };
+            requests.iter().map(response).collect()
+        })
+    }
+}
+
+/// Reads the first two members of a record's JSON object.
+fn lease(line: &[u8]) -> Option<Lease> {
+    let mut members = line.split(|&byte| byte == b',');
+    Some(Lease {
+        receipt: text_of(
+            members
+                .next()?
+                .strip_prefix(br#"{"receipt":""#)?
+                .strip_suffix(b"\"")?,
+        )?,
+        delivery: number_of(members.next()?.strip_prefix(br#""delivery":"#)?)?,
+    })
+}
