@@ -132,20 +132,25 @@ fn sweep(
 
 #[test]
 fn random_runs_keep_every_guarantee() {
+    run_seeds(workloads::start, SEEDS_LONG);
+}
+
+/// Runs the seeds that the environment selects.
+fn run_seeds(start: fn(&Sim), seeds_long: u64) {
     if let Some(seed) = env_number("SEED") {
-        println!("{:?}", run_seed(seed, workloads::start));
+        println!("{:?}", run_seed(seed, start));
         return;
     }
     let (clock, seconds) = (SystemClock::new(), env_number("SIM_SECONDS"));
     let seeds = match seconds {
         Some(_) => env_number("SIM_FROM").unwrap_or_else(|| fastrand::u64(..1 << 40))..u64::MAX,
-        None if is_long() => 0..SEEDS_LONG,
+        None if is_long() => 0..seeds_long,
         None => 0..SEEDS,
     };
     let (mut total, mut runs, mut failed) = (Report::default(), 0, Vec::new());
     for seed in seeds.take_while(|_| seconds.is_none_or(|end| clock.now().mono.as_secs() < end)) {
         runs += 1;
-        if let Ok(report) = catch_unwind(|| run_seed(seed, workloads::start)) {
+        if let Ok(report) = catch_unwind(|| run_seed(seed, start)) {
             for (event, count) in report.events {
                 *total.events.entry(event).or_default() += count;
             }

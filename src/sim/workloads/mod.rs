@@ -3,6 +3,7 @@
 mod counter;
 mod defaults;
 mod membership;
+mod queue;
 mod security;
 mod topics;
 mod transactions;
@@ -14,6 +15,7 @@ pub(super) fn start(sim: &Sim) {
     counter::start(sim);
     defaults::start(sim);
     membership::start(sim);
+    queue::start(sim);
     topics::start(sim);
     transactions::start(sim);
 }

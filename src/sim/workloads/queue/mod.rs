@@ -1,0 +1,347 @@
+//! Text and Kafka workers serve one queue. No job is lost, has two holders or is delivered after it was finished, and a job that is given up
+//! has a dead letter.
+
+mod history;
+mod text;
+mod verbs;
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use history::{Action, Delivery, History};
+
+use crate::api::share::DEAD_LETTER_TOPIC;
+use crate::fs::fault::FaultKind;
+use crate::protocol::wire::ErrorCode;
+use crate::sim::batch::{self, Message};
+use crate::sim::connection::{Connection, Error, Result, numbers};
+use crate::sim::world::{Sim, Step};
+use crate::storage::FsyncPolicy;
+
+/// The topic and the queue.
+const NAME: &str = "jobs";
+const DEAD: &str = "dead-jobs";
+const PARTITIONS: i32 = 2;
+const LOCK_MS: i64 = 2000;
+const ABORTED: &str = "aborted";
+
+struct Queue {
+    sim: Sim,
+    delivery_limit: i64,
+    record_version: u8,
+    next_job: Cell<u32>,
+    history: RefCell<History>,
+}
+
+pub(super) fn start(sim: &Sim) {
+    if sim.one_in(3) {
+        spawn_clients(sim);
+    }
+}
+
+fn spawn_clients(sim: &Sim) {
+    let queue = Queue::new(sim);
+    sim.spawn("job producer", async move |sim| {
+        sim.retry(NAME, async |client| queue.create(client).await)
+            .await;
+        for _ in 0..sim.random(2..5) {
+            let queue = Rc::clone(&queue);
+            sim.spawn("worker", async move |sim| {
+                while !sim.is_ending() {
+                    sim.retry("worker", async |client| text::work(&queue, client).await)
+                        .await;
+                }
+            });
+        }
+        while !sim.is_ending() && queue.next_job.get() < 150 {
+            sim.retry(NAME, async |client| queue.produce(client).await)
+                .await;
+            sim.sleep(sim.random(0..600)).await;
+        }
+    });
+}
+
+impl Queue {
+    fn new(sim: &Sim) -> Rc<Self> {
+        let queue = Rc::new(Self {
+            sim: sim.clone(),
+            delivery_limit: sim.pick(&[2, 3, 1000]),
+            record_version: sim.pick(&[1, 2, 3, 3]),
+            next_job: Cell::default(),
+            history: RefCell::default(),
+        });
+        let shared = Rc::clone(&queue);
+        sim.finally("queue check", async move |sim| {
+            shared
+                .check(&mut sim.connect("queue check").await)
+                .await
+                .unwrap()
+        });
+        queue
+    }
+
+    async fn create(&self, client: &mut Connection) -> Result {
+        let (limit, version, locks) = (
+            self.delivery_limit,
+            self.record_version,
+            self.sim.pick(&[3, 2000]),
+        );
+        client
+            .ensure_topic(&format!(
+                "{NAME} partitions={PARTITIONS} segment.bytes=900 record.version={version}"
+            ))
+            .await?;
+        client
+            .ensure_topic(&format!("{DEAD} segment.bytes=2000"))
+            .await?;
+        let configs = format!(
+            "QUEUE {NAME} {DEAD_LETTER_TOPIC}={DEAD} share.delivery.count.limit={limit} share.record.lock.duration.ms={LOCK_MS} \
+             share.partition.max.record.locks={locks} share.auto.offset.reset=earliest share.isolation.level=read_committed"
+        );
+        client.listing(&configs).await?;
+        client.command("SYNC").await.map(drop)
+    }
+
+    async fn produce(&self, client: &mut Connection) -> Result {
+        let sim = &self.sim;
+        let partition = sim.random(0..PARTITIONS);
+        if self.record_version == 3 && sim.one_in(6) {
+            for line in [
+                "TXN BEGIN",
+                &format!("PUT {NAME}/{partition} {ABORTED}"),
+                "TXN ABORT",
+            ] {
+                match client.command(line).await {
+                    Err(error) if !error.has_code("TXN_ABORTED") => return Err(error),
+                    _ => {}
+                }
+            }
+        }
+        let first = self
+            .next_job
+            .replace(self.next_job.get() + sim.random(1..6));
+        let jobs = (first..self.next_job.get()).map(|number| format!("job-{number}"));
+        if self.record_version < 3 {
+            for job in jobs {
+                client
+                    .command(&format!("PUT {NAME}/{partition} {job}"))
+                    .await?;
+                self.history
+                    .borrow_mut()
+                    .produced
+                    .insert(job, client.written_at);
+            }
+            return Ok(());
+        }
+        let messages: Vec<_> = jobs
+            .clone()
+            .map(|job| Message {
+                key: Some("k".repeat(sim.random(0..100))),
+                value: Some(job),
+            })
+            .collect();
+        let mut producer = sim.connect(NAME).await;
+        producer.send_produce(NAME, partition, &batch::encode(sim, &messages));
+        producer.read_produce().await?;
+        self.history
+            .borrow_mut()
+            .produced
+            .extend(jobs.map(|job| (job, producer.written_at)));
+        Ok(())
+    }
+
+    /// Records a delivery and returns its index. If its lock ends with the connection, only a later response shows that it was held.
+    fn delivered(
+        &self,
+        job: &str,
+        count: i64,
+        requested: Step,
+        ends_with_connection: bool,
+    ) -> usize {
+        let (sim, deliveries) = (&self.sim, &mut self.history.borrow_mut().deliveries);
+        assert!(job != ABORTED, "{sim:?}: an aborted record was delivered");
+        assert!(
+            (1..=self.delivery_limit).contains(&count),
+            "{sim:?}: delivery {count} of {job}"
+        );
+        sim.sometimes("redelivered job", count > 1);
+        let lease_end = sim.time_of(requested) + LOCK_MS;
+        deliveries.push(Delivery {
+            job: job.to_owned(),
+            count,
+            broker_start: sim.starts.get(),
+            requested,
+            received: sim.step(),
+            lease_end,
+            held_until: if ends_with_connection {
+                sim.time_of(requested)
+            } else {
+                lease_end
+            },
+            attempted: None,
+            finished: None,
+        });
+        deliveries.len() - 1
+    }
+
+    /// Takes the time of a job, now and then longer than its lock, and chooses its result.
+    async fn run_job(&self, delay_ms: i64) -> Action {
+        use Action::{Accept, Reject, Release, Renew};
+        let sim = &self.sim;
+        sim.sleep(sim.random(0..if sim.one_in(20) { 2 * LOCK_MS } else { 100 }))
+            .await;
+        if sim.one_in(8) {
+            sim.invite_fault();
+        }
+        sim.pick(&[
+            Accept,
+            Accept,
+            Release { delay_ms },
+            Release { delay_ms: 0 },
+            Reject,
+            Renew,
+        ])
+    }
+
+    /// Whether the lock of a delivery cannot have expired.
+    fn is_live(&self, index: usize) -> bool {
+        let delivery = &self.history.borrow().deliveries[index];
+        self.sim.time() < delivery.lease_end && delivery.broker_start == self.sim.starts.get()
+    }
+
+    /// Records an action that was sent at that time, whatever its result.
+    fn attempted(&self, index: usize, action: Action, sent: i64) {
+        let delivery = &mut self.history.borrow_mut().deliveries[index];
+        if action != Action::Renew {
+            delivery.held_until = delivery.held_until.min(sent);
+            delivery.attempted = Some(action);
+        }
+    }
+
+    /// Records an action with its response: the step in which the broker wrote it, or an error.
+    fn settled(&self, index: usize, action: Action, sent: i64, response: Result<Step>) -> Result {
+        let sim = &self.sim;
+        let is_refused = response
+            .as_ref()
+            .is_err_and(|error| error.is("NOT_ACQUIRED", ErrorCode::INVALID_RECORD_STATE));
+        if sim.sometimes("expired lock", is_refused) {
+            assert!(
+                !self.is_live(index) || sim.disk_has_failed(),
+                "{sim:?}: a lock ended early: {:?}",
+                self.history.borrow().deliveries[index]
+            );
+            return Ok(());
+        }
+        self.attempted(index, action, sent);
+        let (step, delivery) = (response?, &mut self.history.borrow_mut().deliveries[index]);
+        assert_eq!(
+            delivery.broker_start,
+            sim.starts.get(),
+            "a lock survived a restart"
+        );
+        delivery.held_until = delivery.held_until.max(sent);
+        match action {
+            Action::Accept | Action::Reject => delivery.finished = Some(step),
+            Action::Release { delay_ms } => delivery.held_until = sent + delay_ms,
+            Action::Renew => delivery.lease_end = sent + LOCK_MS,
+        }
+        Ok(())
+    }
+
+    /// Empties the queue and runs the checkers.
+    async fn check(&self, client: &mut Connection) -> Result {
+        loop {
+            text::finish(self, client, &[Action::Accept]).await?;
+            let rows = client.listing(&format!("COMMITTED {NAME} {NAME}")).await?;
+            if rows.iter().all(|row| numbers(row)[3] == 0) {
+                break;
+            }
+        }
+        let dead_letters = dead_letters(client).await?;
+        let history = self.history.borrow();
+        history.check_deliveries(&self.sim);
+        history.check_outcomes(&self.sim, &dead_letters, self.delivery_limit);
+        Ok(())
+    }
+}
+
+/// The jobs in the dead-letter topic, with their highest delivery counts.
+async fn dead_letters(client: &mut Connection) -> Result<BTreeMap<String, i64>> {
+    let (mut jobs, mut offset) = (BTreeMap::new(), 0);
+    loop {
+        let lines = match client
+            .listing(&format!("READ {DEAD} {offset} as=json"))
+            .await
+        {
+            Ok(lines) if lines.is_empty() => return Ok(jobs),
+            Err(Error::Text(error))
+                if error.starts_with("CORRUPT") && client.sim.may_be_lost_since(0) =>
+            {
+                offset = numbers(error.split_once("next=").unwrap().1)[0];
+                continue;
+            }
+            lines => lines?,
+        };
+        for line in lines {
+            let record: serde_json::Value = serde_json::from_str(&line).unwrap();
+            let header = record["headers"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .find(|header| header[0] == "__dlq.errors.delivery.count");
+            let count = jobs
+                .entry(record["value"].as_str().unwrap().to_owned())
+                .or_default();
+            *count = numbers(header.unwrap()[1].as_str().unwrap())[0].max(*count);
+            offset = record["offset"].as_i64().unwrap() + 1;
+        }
+    }
+}
+
+/// A short scenario in which one worker rejects, accepts and releases durable jobs.
+fn one_worker(sim: &Sim) {
+    let queue = Queue::new(sim);
+    sim.spawn("worker", async move |sim| {
+        sim.retry(NAME, async |client| {
+            queue.create(client).await?;
+            while queue.history.borrow().produced.len() < 3 {
+                queue.produce(client).await?;
+            }
+            client.command("SYNC").await?;
+            sim.mark_durable(client.written_at);
+            text::finish(
+                &queue,
+                client,
+                &[
+                    Action::Reject,
+                    Action::Accept,
+                    Action::Release { delay_ms: 50 },
+                ],
+            )
+            .await?;
+            client.command("SYNC").await
+        })
+        .await;
+    });
+}
+
+#[test]
+fn no_job_or_dead_letter_is_lost_wherever_the_broker_crashes() {
+    for policy in [FsyncPolicy::Always, FsyncPolicy::Never] {
+        crate::sim::crash_at_every_operation(|sim| {
+            sim.settings.borrow_mut().fsync = policy;
+            one_worker(sim);
+        });
+    }
+}
+
+#[test]
+fn no_job_or_dead_letter_is_lost_whichever_operation_fails() {
+    crate::sim::fail_at_every_operation(FaultKind::Io, 1, one_worker);
+}
+
+#[test]
+fn random_runs_of_a_queue_alone_keep_its_guarantees() {
+    crate::sim::run_seeds(spawn_clients, 100);
+}
