@@ -1,4 +1,4 @@
-"""`mini-broker mirror` to and from three Kafka nodes while processes are killed, and once more over SASL_SSL. librdkafka compares the copies."""
+"""`mini-broker mirror` to and from three Kafka nodes while processes are killed, in plain text and over SASL_SSL. librdkafka compares the copies."""
 
 import contextlib
 import os
@@ -15,52 +15,66 @@ def run():
     ours = broker.Broker()
     with ours, contextlib.ExitStack() as stack:
         directory = pathlib.Path(ours.directory)
-        port = str(programs.free_port())
-        ours.run("secure", "--data-dir", f"{directory}/secured", "--out", f"{directory}/admin", "--port", port)
-        nodes, kafka, kafka_file = start_cluster(stack, directory)
+        secured = broker.Broker()
+        port = stack.enter_context(secured).rsplit(":", 1)[1]
+        secured.kill()
+        ours.run("secure", "--data-dir", f"{secured.directory}/data", "--out", f"{directory}/admin", "--port", port)
+        secured.restart()
+        nodes, kafka, kafka_file = start_cluster(stack, directory, pathlib.Path(secured.directory, "data/tls"))
 
         ours.ask("CREATE out partitions=3")
-        client(ours.address, "write", "out")
         copy_with_kills(ours, nodes[1], ours.address, kafka, "out")
-        client(kafka, "write", "in")
         copy_with_kills(ours, nodes[2], kafka, ours.address, "in")
 
-        command = [ours.program, "--listen", f"127.0.0.1:{port}", "--data-dir", f"{directory}/secured"]
-        secured = stack.enter_context(programs.Program("secured", command, directory))
-        secured.wait_for("the start", lambda: "ready on" in secured.said())
         our_file = f"file:{directory}/admin/client.conf"
-        ours.run("mirror", "--from", kafka_file, "--to", our_file, "--groups", "--topic", "in")
-        ours.run("mirror", "--from", our_file, "--to", kafka_file, "--groups", "--prefix", "back.")
-        compare(kafka, "in", kafka, "back.in")
+        ours.run("topics", "create", "secure-out", "--partitions", "3", "--connect", our_file)
+        copy_with_kills(secured, nodes[1], our_file, kafka_file, "secure-out")
+        copy_with_kills(secured, nodes[2], kafka_file, our_file, "secure-in")
+        copy_without_a_leader(ours, nodes[1], kafka)
 
 
 def copy_with_kills(ours, leader, source, target, topic):
     """Each kill follows the first sign of a transfer in our broker's I/O counters, so that requests are in flight."""
     words = ["mirror", "--from", source, "--to", target, "--topic", topic, "--groups"]
     for victim in ("mirror", "broker", "leader"):
+        client(source, "write", topic)
+        before = transferred(ours)
         with programs.Program("mirror", [ours.program, *words, "--follow"], ours.directory) as mirror:
-            before = written(ours)
-            mirror.wait_for("a transfer", lambda before=before: written(ours) > before + 20_000)
+            mirror.wait_for("a transfer", lambda before=before: transferred(ours) > before + 20_000)
             if victim == "broker":
                 ours.kill()
                 ours.restart()
             elif victim == "leader":
                 leader.process.kill()
                 leader.process.wait()
+            if victim != "mirror":
                 mirror.wait_for("a complete copy", lambda: installs.finish([ours.program, *words[:-1], "--verify"]).returncode == 0, 300)
             mirror.process.kill()
-        if victim != "leader":
-            client(source, "write", topic)
     ours.run(*words)
     compare(source, topic, target, topic)
-    starts = leader.said().count("Kafka Server started")
-    leader.__enter__()
-    leader.wait_for("the restart", lambda: leader.said().count("Kafka Server started") > starts, 300)
+    restart(leader)
 
 
-def written(ours):
+def copy_without_a_leader(ours, node, kafka):
+    """The only replica of partition 1 is on `node`."""
+    client(kafka, "unreplicated", "single")
+    node.stop()
+    with programs.Program("mirror", [ours.program, "mirror", "--from", kafka, "--to", ours.address, "--topic", "single", "--follow"], ours.directory) as mirror:
+        mirror.wait_for("the warning", lambda: "single/1 has no leader on the source; the other" in mirror.said())
+        mirror.wait_for("the other partitions", lambda: sorted(ours.run("consume", "single")) == ["0", "2"])
+        restart(node)
+        mirror.wait_for("all partitions", lambda: sorted(ours.run("consume", "single")) == ["0", "1", "2"])
+
+
+def restart(node):
+    starts = node.said().count("Kafka Server started")
+    node.__enter__()
+    node.wait_for("the restart", lambda: node.said().count("Kafka Server started") > starts, 300)
+
+
+def transferred(ours):
     counters = pathlib.Path(f"/proc/{ours.process.pid}/io").read_text(encoding="utf-8").split()
-    return int(counters[counters.index("wchar:") + 1])
+    return sum(int(counters[counters.index(name) + 1]) for name in ("rchar:", "wchar:"))
 
 
 def compare(source, topic, target, copy):
@@ -75,10 +89,10 @@ def client(address, role, topic):
     return installs.call([installs.python("confluent-kafka==2.16.2"), program, address, role, topic]).splitlines()
 
 
-def start_cluster(stack, directory):
+def start_cluster(stack, directory, tls):
     """Returns the nodes, of which the first is the controller, and the addresses for plain text and for SASL_SSL."""
     keystore = directory / "keystore.pem"
-    keystore.write_bytes(b"".join((directory / "secured/tls" / name).read_bytes() for name in ("server.key", "server.pem")))
+    keystore.write_bytes(b"".join((tls / name).read_bytes() for name in ("server.key", "server.pem")))
     controller, *addresses = (f"127.0.0.1:{programs.free_port()}" for _ in range(7))
     nodes = []
     for number in range(3):
