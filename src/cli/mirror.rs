@@ -14,11 +14,11 @@ use crate::mirror::{self, Bootstrap, Options, Report};
 #[command(after_long_help = EXAMPLES)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct Args {
-    /// The source: `HOST:PORT[,HOST:PORT...]`, or `file:client.conf` for TLS and SASL
-    #[arg(long, value_name = "ADDR")]
+    /// The source: a comma-separated list of `HOST[:PORT]`, or `file:client.conf` for TLS and SASL
+    #[arg(long, value_name = "ADDR", value_parser = bootstrap)]
     from: Bootstrap,
     /// The target, in the same form
-    #[arg(long, value_name = "ADDR")]
+    #[arg(long, value_name = "ADDR", value_parser = bootstrap)]
     to: Bootstrap,
     /// Copy this topic, or all that start with PREFIX; repeatable; default: all user topics
     #[arg(long, value_name = "NAME|PREFIX*", value_parser = pattern)]
@@ -49,6 +49,13 @@ pub(super) struct Args {
 const EXAMPLES: &str = "Examples:
   mini-broker mirror --from kafka-1:9092 --to 127.0.0.1:9092 --groups
   mini-broker mirror --from 127.0.0.1:9092 --to file:hub.conf --prefix shop7. --follow";
+
+fn bootstrap(text: &str) -> Result<Bootstrap, String> {
+    if text.contains('@') && !text.starts_with("file:") {
+        return Err("an address takes no user or password; use file:client.conf".to_owned());
+    }
+    Bootstrap::parse(text, online::endpoint)
+}
 
 fn pattern(text: &str) -> Result<String, String> {
     if text != "*" {

@@ -15,6 +15,10 @@ use crate::record::{Record, TxnOutcome};
 
 /// Smaller uncompressed batches are merged, because a request carries only one batch for each partition.
 const MERGE_BELOW_BYTES: usize = 32 << 10;
+/// For a smaller compressed batch, a request costs more than recompression.
+const MERGE_COMPRESSED_BELOW_BYTES: usize = 512;
+/// The journal lists the batches of a partition's round in one entry.
+const BATCHES_MAX: usize = 4096;
 /// The size up to which a re-encoded batch is filled.
 const BATCH_BYTES: usize = 512 << 10;
 /// What a record's deltas and length can add to its size as the only one in a batch.
@@ -111,6 +115,26 @@ impl<'a> Fetched<'a> {
             .try_for_each(|stored| visit(stored.offset, &stored.record))
     }
 
+    /// The records before offset `end` as one batch, if they fit.
+    pub(super) fn into_batch(mut self, end: i64, max_bytes: usize) -> Result<Option<Batch>> {
+        self.range.end = end;
+        self.batches.retain(|(head, _)| head.base_offset < end);
+        let mut packer = Packer {
+            max_bytes,
+            ..Packer::new(max_bytes)
+        };
+        let mut codecs = self
+            .batches
+            .iter()
+            .map(|(head, _)| head.attributes.codec().unwrap_or(Codec::None));
+        packer.codec = codecs
+            .find(|codec| *codec != Codec::None)
+            .unwrap_or(Codec::None);
+        self.for_each(|_, record| packer.push(record))?;
+        let mut batches = packer.finish();
+        Ok(batches.pop().filter(|_| batches.is_empty()))
+    }
+
     /// Batches without gaps for a target that ends at `target_end`, and where their records will be.
     pub(super) fn repack(
         &self,
@@ -120,13 +144,21 @@ impl<'a> Fetched<'a> {
         let mut map = OffsetMap::at(self.range.start, target_end);
         let mut packer = Packer::new(max_bytes);
         for (head, bytes) in &self.batches {
+            if packer.batches.len() >= BATCHES_MAX {
+                return Ok((map, packer.finish()));
+            }
             let codec = head.attributes.codec().unwrap_or(Codec::None);
             let is_whole = head.count - 1 == head.last_offset_delta
                 && self.range.contains(&head.base_offset)
                 && self.range.contains(&head.last_offset());
             let is_broker_stamped =
                 head.attributes.is_append_time() || head.attributes.has_delete_horizon();
-            let is_small = codec == Codec::None && bytes.len() < MERGE_BELOW_BYTES;
+            let is_small = bytes.len()
+                < if codec == Codec::None {
+                    MERGE_BELOW_BYTES
+                } else {
+                    MERGE_COMPRESSED_BELOW_BYTES
+                };
             if is_whole && !is_broker_stamped && !is_small && bytes.len() <= max_bytes {
                 packer.flush();
                 packer.batches.push(Batch {

@@ -52,6 +52,8 @@ pub(super) struct Cluster {
     pub(super) topics: BTreeMap<String, Topic>,
     /// For requests that any node can answer.
     pub(super) any: Connection,
+    /// By group.
+    pub(super) coordinators: BTreeMap<String, i32>,
     names: BTreeMap<Uuid, String>,
     endpoint: Endpoint,
     scram: Option<Mechanism>,
@@ -76,6 +78,7 @@ impl Cluster {
                 nodes: BTreeMap::new(),
                 topics: BTreeMap::new(),
                 any,
+                coordinators: BTreeMap::new(),
                 names: BTreeMap::new(),
                 endpoint: endpoint.clone(),
                 scram: bootstrap.scram,
@@ -159,6 +162,29 @@ impl Cluster {
             .unwrap_or_default()
     }
 
+    /// A topic's id, and which of its partitions have a leader.
+    pub(super) fn layout(&self, topic: &str) -> (Uuid, Vec<bool>) {
+        let leaders = self
+            .topics
+            .get(topic)
+            .into_iter()
+            .flat_map(|topic| topic.leaders.values());
+        (
+            self.topic_id(topic),
+            leaders
+                .map(|leader| self.nodes.contains_key(leader))
+                .collect(),
+        )
+    }
+
+    pub(super) fn leader(&self, partition: &Partition) -> Result<i32> {
+        self.topics
+            .get(&*partition.topic)
+            .and_then(|topic| topic.leaders.get(&partition.index).copied())
+            .filter(|leader| self.nodes.contains_key(leader))
+            .ok_or_else(|| Error::Retriable(format!("{partition} has no leader on {}", self.side)))
+    }
+
     /// The partition that a response means; its version has either the name or the id.
     pub(super) fn resolve(&self, name: &str, id: Uuid, index: i32) -> Partition {
         let by_id = self.names.get(&id).filter(|_| name.is_empty());
@@ -174,16 +200,7 @@ impl Cluster {
         let mut positions = BTreeMap::new();
         for (partition, value) in values {
             let name = &*partition.topic;
-            let leader = self
-                .topics
-                .get(name)
-                .and_then(|topic| topic.leaders.get(&partition.index));
-            let Some(&leader @ 0..) = leader else {
-                return Err(Error::Retriable(format!(
-                    "{partition} has no leader on {}",
-                    self.side
-                )));
-            };
+            let leader = self.leader(partition)?;
             let topics = routes.entry(leader).or_default();
             let position = *positions.entry((leader, name)).or_insert(topics.len());
             match topics.get_mut(position) {

@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::path::Path;
-use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 use super::error::{Error, Result, check};
@@ -32,16 +31,18 @@ pub(crate) struct Bootstrap {
     pub(super) scram: Option<Mechanism>,
 }
 
-impl FromStr for Bootstrap {
-    type Err = String;
-
-    fn from_str(text: &str) -> std::result::Result<Self, String> {
+impl Bootstrap {
+    /// `endpoint` parses one address of a list.
+    pub(crate) fn parse(
+        text: &str,
+        endpoint: fn(&str) -> std::result::Result<Endpoint, String>,
+    ) -> std::result::Result<Self, String> {
         // A host may be called `file`.
         let Some(path) = text
             .strip_prefix("file:")
             .filter(|path| path.parse::<u16>().is_err())
         else {
-            let servers = text.split(',').map(|server| server.trim().parse());
+            let servers = text.split(',').map(|server| endpoint(server.trim()));
             return Ok(Self {
                 servers: servers.collect::<std::result::Result<_, _>>()?,
                 scram: None,

@@ -8,6 +8,7 @@ use super::batches::{Batch, Fetched};
 use super::cluster::Partition;
 use super::error::{Error, Result};
 use super::offset_map::OffsetMap;
+use super::placement::{InFlight, Placement};
 use super::requests::Bound;
 use super::topics::{self, foreign_records};
 use crate::protocol::wire::Uuid;
@@ -18,7 +19,9 @@ const ROUND_BYTES_MAX: usize = 8 << 20;
 const IDLE_WAIT_MS: u16 = 200;
 /// How often groups are synchronized and new topics are looked for.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// How long requests of an earlier session get to arrive before their offsets are given to other records.
+/// While there is a backlog, copying gets this many times as long as a refresh, which grows with the number of groups.
+const COPY_PER_REFRESH: u32 = 3;
+/// How long requests of an earlier session get to arrive before they are fenced, if no alternative can compete with them.
 const IN_FLIGHT_GRACE: Duration = Duration::from_secs(30);
 /// A broker is trusted to remember a producer for this long after its last write.
 const PRODUCER_MEMORY: Duration = Duration::from_secs(10);
@@ -33,6 +36,10 @@ pub(super) struct Cursor {
     pub(super) target_end: i64,
     pub(super) max_batch_bytes: usize,
     pub(super) written_at: Option<Instant>,
+    /// When a fetch last returned records, or found that there are none.
+    pub(super) served_at: Option<Instant>,
+    /// Whether an open transaction blocks the next offset.
+    pub(super) is_blocked: bool,
 }
 
 /// What one round copies of one partition.
@@ -42,12 +49,41 @@ pub(super) struct Chunk {
     pub(super) batches: Vec<Batch>,
 }
 
+impl Chunk {
+    /// `None` if a conflict is better resolved with a larger fetch.
+    fn new(
+        source: &Partition,
+        fetched: Fetched<'_>,
+        cursor: &Cursor,
+        placement: &Placement,
+        can_fetch_more: bool,
+    ) -> Result<Option<Self>> {
+        let (mut map, mut batches) = fetched.repack(cursor.target_end, cursor.max_batch_bytes)?;
+        if !batches.is_empty() && placement.conflicts_with(&map) {
+            if let Some(alternative) = placement.find_alternative(&map)
+                && let Some(batch) =
+                    fetched.into_batch(alternative.source_end, cursor.max_batch_bytes)?
+            {
+                (map, batches) = (alternative, vec![batch]);
+            } else if can_fetch_more {
+                return Ok(None);
+            }
+        }
+        Ok(Some(Self {
+            source: source.clone(),
+            map,
+            batches,
+        }))
+    }
+}
+
 impl Session<'_> {
     /// `progress` gets the number of source offsets that are left.
     pub(super) fn copy(&mut self, progress: &mut dyn FnMut(u64)) -> Result<()> {
         self.resume()?;
         let mut round_bytes = ROUND_BYTES_MIN;
         let mut refreshed_at = Instant::now();
+        let mut refresh_time = Duration::ZERO;
         let mut is_idle = false;
         loop {
             if !self.options.follow {
@@ -58,7 +94,12 @@ impl Session<'_> {
                     .sum();
                 progress(left);
                 if left == 0 {
-                    return self.checkpoint();
+                    self.checkpoint()?;
+                    return self
+                        .paused
+                        .first()
+                        .cloned()
+                        .map_or(Ok(()), |reason| Err(Error::Retriable(reason)));
                 }
             }
             let chunks = self.read(round_bytes, if is_idle { IDLE_WAIT_MS } else { 0 })?;
@@ -66,9 +107,13 @@ impl Session<'_> {
             self.write(chunks)?;
             self.state.end_outage();
             round_bytes = ROUND_BYTES_MAX.min(round_bytes * 2);
-            if refreshed_at.elapsed() >= REFRESH_INTERVAL {
+            let elapsed = refreshed_at.elapsed();
+            if elapsed >= REFRESH_INTERVAL
+                && (is_idle || elapsed >= refresh_time * COPY_PER_REFRESH)
+            {
+                let start = Instant::now();
                 self.refresh()?;
-                refreshed_at = Instant::now();
+                (refreshed_at, refresh_time) = (Instant::now(), start.elapsed());
             }
         }
     }
@@ -78,23 +123,45 @@ impl Session<'_> {
         self.source.refresh()?;
         self.target.refresh()?;
         self.state.journal.catch_up(&mut self.target)?;
-        if self.layout() != before {
+        if self.layout() != before || self.has_target_moved()? {
             self.resume()?;
+        }
+        for reason in &self.paused {
+            self.state
+                .warn_once(format!("{reason}; the other partitions continue"));
+        }
+        for (source, cursor) in &self.cursors {
+            if cursor.is_blocked && !self.options.follow {
+                self.state.warn_once(format!(
+                    "waiting for the open transaction at offset {} of {source} to end",
+                    cursor.position
+                ));
+            }
         }
         self.checkpoint()
     }
 
-    /// Changes when a selected topic is created, deleted or extended, or its copy is deleted.
-    fn layout(&self) -> Vec<(Uuid, Uuid, i32)> {
+    /// Whether a target partition has changed without this session: by another writer, a delayed request or a loss.
+    fn has_target_moved(&mut self) -> Result<bool> {
+        let (_, targets) = self.partitions();
+        let ends = self.target.offsets(&targets, Bound::End)?;
+        Ok(self
+            .cursors
+            .values()
+            .map(|cursor| cursor.target_end)
+            .ne(ends))
+    }
+
+    /// Changes when a selected topic or its copy is created, deleted or extended, or a partition loses or regains its leader.
+    fn layout(&self) -> Vec<[(Uuid, Vec<bool>); 2]> {
         let names = topics::select(self.options, &self.source, &self.target);
         names
             .iter()
             .map(|name| {
-                (
-                    self.source.topic_id(name),
-                    self.target.topic_id(&self.options.target_name(name)),
-                    self.source.partition_count(name),
-                )
+                [
+                    self.source.layout(name),
+                    self.target.layout(&self.options.target_name(name)),
+                ]
             })
             .collect()
     }
@@ -118,7 +185,7 @@ impl Session<'_> {
             std::thread::sleep(Duration::from_millis(wait_ms.into()));
         }
         // The partitions that have waited longest come first, so none starves.
-        open.sort_by_key(|(_, cursor)| cursor.written_at);
+        open.sort_by_key(|(_, cursor)| cursor.served_at);
         let positions: Vec<_> = open
             .into_iter()
             .map(|(source, cursor)| (source.clone(), cursor.position))
@@ -126,16 +193,23 @@ impl Session<'_> {
         let mut chunks = Vec::new();
         self.source
             .fetch(&positions, max_bytes, wait_ms.into(), |source, result| {
-                if let Some(cursor) = self.cursors.get(source) {
+                if let Some(cursor) = self.cursors.get_mut(source)
+                    && let Some(placement) = self.state.journal.placements.get(&cursor.target)
+                {
                     let fetched = Fetched::parse(source, result, cursor.position..cursor.goal)?;
+                    let is_at_end = cursor.position >= result.last_stable_offset;
+                    cursor.is_blocked = is_at_end && cursor.position < result.high_watermark;
+                    if is_at_end || !fetched.range.is_empty() {
+                        cursor.served_at = Some(Instant::now());
+                    }
                     if !fetched.range.is_empty() {
-                        let (map, batches) =
-                            fetched.repack(cursor.target_end, cursor.max_batch_bytes)?;
-                        chunks.push(Chunk {
-                            source: source.clone(),
-                            map,
-                            batches,
-                        });
+                        chunks.extend(Chunk::new(
+                            source,
+                            fetched,
+                            cursor,
+                            placement,
+                            max_bytes < ROUND_BYTES_MAX,
+                        )?);
                     }
                 }
                 Ok(())
@@ -158,7 +232,21 @@ impl Session<'_> {
                 .get(partition)
                 .ok_or_else(|| foreign_records(partition))?;
             let mut producer = placement.producer;
-            if !placement.map.agrees_with(&chunk.map) || end < producer.origin {
+            let mut in_flight = placement.in_flight_at(end);
+            let ends = chunk.batches.iter().scan(end, |end, batch| {
+                *end += batch.count;
+                Some(*end)
+            });
+            let tail = if !placement.conflicts_with(&chunk.map) {
+                in_flight.ends.extend(ends);
+                placement.map.extension(&chunk.map)
+            } else if chunk.batches.len() <= 1 && placement.allows_alternative(&chunk.map) {
+                in_flight
+                    .alternatives
+                    .retain(|other| other.runs != chunk.map.runs);
+                in_flight.alternatives.push(chunk.map.clone());
+                OffsetMap::at(placement.map.source_end, placement.map.target_end)
+            } else {
                 if let Some(wait) = IN_FLIGHT_GRACE.checked_sub(self.started_at.elapsed()) {
                     log::warn!(
                         "{} changed on the source after an interrupted write; waiting {} s for requests in flight",
@@ -174,10 +262,35 @@ impl Session<'_> {
                 }
                 producer = producer.successor(&mut self.target, end)?;
                 cursor.written_at = None;
-            } else if chunk.map.source_end <= placement.map.source_end {
-                continue;
+                in_flight = InFlight {
+                    ends: ends.collect(),
+                    alternatives: Vec::new(),
+                };
+                chunk.map.clone()
+            };
+            entries.extend(placement.entries(partition, producer, &tail, &in_flight));
+        }
+        self.state.journal.append(&mut self.target, entries)
+    }
+
+    /// Makes each alternative that has arrived part of its map. No batch in flight can follow it, so a new epoch is safe.
+    pub(super) fn adopt_alternatives(&mut self) -> Result<()> {
+        let mut entries = Vec::new();
+        for cursor in self.cursors.values_mut() {
+            if let Some(placement) = self.state.journal.placements.get(&cursor.target)
+                && let Some(winner) = placement.winner(cursor.target_end)
+            {
+                let producer = placement
+                    .producer
+                    .successor(&mut self.target, cursor.target_end)?;
+                entries.extend(placement.entries(
+                    &cursor.target,
+                    producer,
+                    winner,
+                    &InFlight::default(),
+                ));
+                cursor.written_at = None;
             }
-            entries.extend(placement.entries(partition, producer, &chunk.map));
         }
         self.state.journal.append(&mut self.target, entries)
     }
@@ -227,13 +340,10 @@ impl Session<'_> {
                 let (_, count) = next
                     .filter(|(planned, _)| *planned == offset)
                     .ok_or_else(|| foreign_records(partition))?;
-                self.state.checked.insert(partition.clone(), offset + count);
-                if let Some(records) = self.state.report.records.get_mut(&*partition.topic) {
-                    *records += count;
-                }
+                self.state.advance(partition, offset + count);
                 Ok(())
             })?;
         }
-        Ok(())
+        self.adopt_alternatives()
     }
 }

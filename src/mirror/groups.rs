@@ -17,6 +17,14 @@ use crate::protocol::wire::messages::offsets::{
 /// Offsets with their metadata.
 pub(super) type Commits = BTreeMap<Partition, (i64, String)>;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum GroupKind {
+    Empty,
+    Active,
+    /// It has a state for each record instead of a position.
+    Share,
+}
+
 impl Session<'_> {
     /// Nothing reads these offsets back, so a source that refuses them does not stop the copy.
     pub(super) fn publish_lag(&mut self) -> Result<()> {
@@ -42,7 +50,24 @@ impl Session<'_> {
 
     pub(super) fn copy_groups(&mut self) -> Result<()> {
         let on_target = self.target.groups()?;
-        for group in self.source.groups()?.into_keys() {
+        let on_source = self.source.groups()?;
+        for cluster in [&mut self.source, &mut self.target] {
+            cluster
+                .coordinators
+                .retain(|group, _| on_source.contains_key(group));
+        }
+        for (group, kind) in on_source {
+            if kind == GroupKind::Share || on_target.get(&group) == Some(&GroupKind::Share) {
+                let side = if kind == GroupKind::Share {
+                    self.source.side
+                } else {
+                    self.target.side
+                };
+                self.state.warn_once(format!(
+                    "group {group:?} is a share group on {side}; it is not copied"
+                ));
+                continue;
+            }
             let mut commits = Commits::new();
             for (source, (offset, metadata)) in self.source.committed(&group)? {
                 if let Some(cursor) = self.cursors.get(&source)
@@ -58,7 +83,8 @@ impl Session<'_> {
                 }
             }
             if !commits.is_empty()
-                && (on_target.get(&group) == Some(&true) || !self.copy_group(&group, commits)?)
+                && (on_target.get(&group) == Some(&GroupKind::Active)
+                    || !self.copy_group(&group, commits)?)
             {
                 self.state.warn_once(format!(
                     "group {group:?} is active on the target; its offsets are left alone"
@@ -84,7 +110,12 @@ impl Session<'_> {
             };
             // Only the mirror's own commit is moved back, never a consumer's.
             let is_ahead = current.0 > commit.0
-                && self.state.journal.commits.get(&key(partition)) != Some(&current.0);
+                && self
+                    .state
+                    .journal
+                    .commits
+                    .get(&key(partition))
+                    .is_none_or(|own| !own.contains(&current.0));
             if is_ahead {
                 self.state.warn_once(format!(
                     "group {group:?} has read further in {} on the target; it is not moved back",
@@ -93,12 +124,24 @@ impl Session<'_> {
             }
             !is_ahead && current != commit
         });
+        let entries = commits.iter().map(|(partition, commit)| {
+            let before = current.get(partition).unwrap_or(commit);
+            (key(partition), Some(Value::Commit([before.0, commit.0])))
+        });
+        self.state
+            .journal
+            .append(&mut self.target, entries.collect())?;
         if !commits.is_empty() && !self.target.commit(group, &commits)? {
             return Ok(false);
         }
-        let entries = commits
-            .iter()
-            .map(|(partition, (offset, _))| (key(partition), Some(Value::Commit(*offset))));
+        // A consumer may now reach an offset that the mirror has moved the group back from.
+        let moved_back = commits.iter().filter(|(partition, commit)| {
+            current
+                .get(partition)
+                .is_some_and(|before| before.0 > commit.0)
+        });
+        let entries = moved_back
+            .map(|(partition, commit)| (key(partition), Some(Value::Commit([commit.0; 2]))));
         self.state
             .journal
             .append(&mut self.target, entries.collect())?;
@@ -107,8 +150,8 @@ impl Session<'_> {
 }
 
 impl Cluster {
-    /// The groups that can have committed offsets, and whether each has members.
-    fn groups(&mut self) -> Result<BTreeMap<String, bool>> {
+    /// All groups but those of mirrors.
+    fn groups(&mut self) -> Result<BTreeMap<String, GroupKind>> {
         let mut groups = BTreeMap::new();
         for node in self.nodes.clone().into_keys() {
             let frame = self.node(node)?.call(&ListGroupsRequest::default())?;
@@ -119,10 +162,14 @@ impl Cluster {
                 format_args!("list the groups of {}", self.side),
             )?;
             for group in response.groups {
-                if !group.group_id.starts_with(STATE_PREFIX) && group.protocol_type != "share" {
+                if !group.group_id.starts_with(STATE_PREFIX) {
                     groups.insert(
                         group.group_id.to_owned(),
-                        !matches!(group.group_state, "" | "Empty" | "Dead"),
+                        match (group.protocol_type, group.group_state) {
+                            ("share", _) => GroupKind::Share,
+                            (_, "" | "Empty" | "Dead") => GroupKind::Empty,
+                            _ => GroupKind::Active,
+                        },
                     );
                 }
             }
@@ -131,6 +178,9 @@ impl Cluster {
     }
 
     fn coordinator(&mut self, group: &str) -> Result<&mut Connection> {
+        if let Some(&node) = self.coordinators.get(group) {
+            return self.node(node);
+        }
         let frame = self.any.call_up_to(
             &FindCoordinatorRequest {
                 key: group,
@@ -144,6 +194,7 @@ impl Cluster {
             None,
             format_args!("find the coordinator of group {group:?} on {}", self.side),
         )?;
+        self.coordinators.insert(group.to_owned(), response.node_id);
         self.node(response.node_id)
     }
 
@@ -158,7 +209,10 @@ impl Cluster {
             7,
         )?;
         let response = frame.response_to::<OffsetFetchRequest>()?;
-        check(response.error_code, None, &action)?;
+        // The group may have been deleted since it was listed.
+        if response.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
+            check(response.error_code, None, &action)?;
+        }
         let mut commits = Commits::new();
         for topic in response.topics {
             for result in topic.partitions {

@@ -5,81 +5,17 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::batches::{Batch, Fetched, Packer};
+use super::batches::{Fetched, Packer};
 use super::cluster::{Cluster, Partition};
-use super::error::{Error, Result, check};
+use super::error::{Error, Result};
 use super::offset_map::OffsetMap;
+use super::placement::{InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
-use crate::format::batch;
 use crate::protocol::wire::Uuid;
-use crate::protocol::wire::messages::produce_fetch::InitProducerIdRequest;
-use crate::record::{ProducerEpoch, Record};
+use crate::record::Record;
 
 /// Keeps an entry far below the size limit of a batch.
 const ENTRY_RUNS_MAX: usize = 2048;
-
-/// An idempotent producer whose sequence numbers follow from offsets. The broker thus accepts a batch only at its intended offset.
-#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
-pub(super) struct Producer {
-    pub(super) id: i64,
-    pub(super) epoch: i16,
-    /// The offset that has sequence number 0.
-    pub(super) origin: i64,
-}
-
-impl Producer {
-    pub(super) fn allocate(target: &mut Cluster, origin: i64) -> Result<Self> {
-        let frame = target.any.call(&InitProducerIdRequest::default())?;
-        let response = frame.response_to::<InitProducerIdRequest>()?;
-        check(
-            response.error_code,
-            None,
-            "get a producer id from the target",
-        )?;
-        Ok(Self {
-            id: response.producer_id,
-            epoch: response.producer_epoch,
-            origin,
-        })
-    }
-
-    /// The producer whose first write, at `origin`, fences this one.
-    pub(super) fn successor(self, target: &mut Cluster, origin: i64) -> Result<Self> {
-        match self.epoch.checked_add(1) {
-            Some(epoch) => Ok(Self {
-                epoch,
-                origin,
-                ..self
-            }),
-            None => Self::allocate(target, origin),
-        }
-    }
-
-    pub(super) fn sequence(self, offset: i64) -> i32 {
-        i32::try_from((offset - self.origin) & i64::from(i32::MAX)).unwrap_or_default()
-    }
-
-    pub(super) fn stamp(self, mut batch: Batch, offset: i64) -> Vec<u8> {
-        batch::set_idempotent(
-            &mut batch.bytes,
-            ProducerEpoch {
-                id: self.id,
-                epoch: self.epoch,
-            },
-            self.sequence(offset),
-        );
-        batch.bytes
-    }
-}
-
-/// What a target partition holds, or will hold once the batches in flight have arrived.
-#[derive(Debug, Clone, Default, Serialize, Deserialize)]
-pub(super) struct Placement {
-    pub(super) source_id: Uuid,
-    pub(super) target_id: Uuid,
-    pub(super) producer: Producer,
-    pub(super) map: OffsetMap,
-}
 
 impl Placement {
     /// The entries that splice `tail` into the map.
@@ -88,6 +24,7 @@ impl Placement {
         partition: &Partition,
         producer: Producer,
         tail: &OffsetMap,
+        in_flight: &InFlight,
     ) -> Vec<Entry> {
         // Starting at the previous run gives a partition without gaps a single key, which compaction keeps once.
         let start = tail.target_start();
@@ -105,6 +42,7 @@ impl Placement {
                 Some(Value::Placement(Self {
                     producer,
                     map,
+                    in_flight: in_flight.clone(),
                     ..*self
                 })),
             )
@@ -143,8 +81,8 @@ pub(super) enum Value {
     /// A process's random id, and the producer with which it writes the journal.
     Owner(String, Producer),
     Placement(Placement),
-    /// The offset that the mirror last committed for a group.
-    Commit(i64),
+    /// A group's offset before and after the mirror's last commit, which may not have arrived.
+    Commit([i64; 2]),
 }
 
 pub(super) type Entry = (Key, Option<Value>);
@@ -153,7 +91,7 @@ pub(super) struct Journal {
     pub(super) partition: Partition,
     /// By target partition.
     pub(super) placements: BTreeMap<Partition, Placement>,
-    pub(super) commits: BTreeMap<Key, i64>,
+    pub(super) commits: BTreeMap<Key, [i64; 2]>,
     /// The offsets in the keys of each partition's entries.
     starts: BTreeMap<Partition, BTreeSet<i64>>,
     process: String,
@@ -219,7 +157,7 @@ impl Journal {
         }
         if self.has_owned && self.own_producer().is_err() {
             return Err(Error::Fatal(format!(
-                "another mirror has taken over {}; give each mirror its own --name",
+                "another mirror has taken over {} and continues; if both should run, give each its own --name",
                 partition.topic
             )));
         }
@@ -301,6 +239,9 @@ impl Journal {
     fn apply(&mut self, offset: i64, entry: Entry) {
         self.end = offset + 1;
         match entry {
+            // A first claim has a producer id of its own, so nothing fences it if it is delayed.
+            (_, Some(Value::Owner(_, producer)))
+                if producer.epoch == 0 && producer.origin != offset => {}
             (_, Some(Value::Owner(process, producer))) => {
                 self.owner = Some((
                     process,
@@ -310,8 +251,8 @@ impl Journal {
                     },
                 ));
             }
-            (key, Some(Value::Commit(offset))) => {
-                self.commits.insert(key, offset);
+            (key, Some(Value::Commit(offsets))) => {
+                self.commits.insert(key, offsets);
             }
             (Key::Placement(topic, index, start), Some(Value::Placement(new))) => {
                 let partition = Partition::new(&topic, index);
@@ -320,6 +261,9 @@ impl Journal {
                 starts.insert(start);
                 let placement = self.placements.entry(partition).or_default();
                 let mut map = std::mem::take(&mut placement.map);
+                if placement.target_id != new.target_id {
+                    map = OffsetMap::default();
+                }
                 map.splice(&new.map);
                 *placement = Placement { map, ..new };
             }

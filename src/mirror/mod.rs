@@ -8,8 +8,10 @@
 //!    killed mirror's delayed request and its successor's, the broker appends only one, and both hold the same records.
 //! 3. No request is retried. Any failure ends the session, and the next one resumes as after a crash.
 //!
-//! If planned records have vanished from the source, their offsets must go to others, and rule 2 does not hold. The mirror then
-//! waits for requests in flight and continues with a higher producer epoch.
+//! If planned records have vanished from the source, their offsets must go to others, so two requests may hold different records.
+//! The mirror then sends one *alternative* batch with the same sequence number, and a length that makes it end where no batch in
+//! flight does. The broker appends it or the old batch, and the partition's end shows which. Nothing in flight can follow the
+//! alternative, so a higher producer epoch then fences the rest. Only if no such length exists does the mirror wait and then fence.
 
 #![forbid(unsafe_code)]
 
@@ -21,6 +23,7 @@ mod error;
 mod groups;
 mod journal;
 mod offset_map;
+mod placement;
 mod requests;
 mod resume;
 mod topics;
@@ -65,7 +68,7 @@ impl Options {
 
 #[derive(Debug, Default)]
 pub(crate) struct Report {
-    /// Records acknowledged or verified, by target topic.
+    /// Records copied or verified, by target topic.
     pub(crate) records: BTreeMap<String, i64>,
     /// Whether the source deleted records before they were copied.
     pub(crate) has_losses: bool,
@@ -146,6 +149,15 @@ struct State {
 }
 
 impl State {
+    /// Notes that the mirror's records reach `end`. Counting by offsets includes those whose response was lost.
+    fn advance(&mut self, partition: &Partition, end: i64) {
+        if let Some(before) = self.checked.insert(partition.clone(), end)
+            && let Some(records) = self.report.records.get_mut(&*partition.topic)
+        {
+            *records += end - before;
+        }
+    }
+
     fn warn_once(&mut self, message: String) {
         if !self.warnings.contains(&message) {
             log::warn!("{message}");
@@ -172,6 +184,8 @@ struct Session<'a> {
     target: Cluster,
     /// By source partition.
     cursors: BTreeMap<Partition, copy::Cursor>,
+    /// Why the partitions without a cursor cannot be copied now.
+    paused: Vec<String>,
     /// The positions last committed on the source.
     published: groups::Commits,
     started_at: Instant,
@@ -185,6 +199,7 @@ impl<'a> Session<'a> {
             source: Cluster::connect("the source", &options.from)?,
             target: Cluster::connect("the target", &options.to)?,
             cursors: BTreeMap::new(),
+            paused: Vec::new(),
             published: BTreeMap::new(),
             started_at: Instant::now(),
         })
@@ -199,6 +214,9 @@ impl<'a> Session<'a> {
             &mut self.target,
             &self.state.journal,
         )?;
+        for warning in plans.iter().flat_map(|plan| &plan.warnings) {
+            self.state.warn_once(warning.clone());
+        }
         let all = ["*".to_owned()];
         let patterns = if self.options.topics.is_empty() {
             &all[..]

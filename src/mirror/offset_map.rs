@@ -34,7 +34,12 @@ impl OffsetMap {
 
     pub(super) fn push(&mut self, source: i64, count: i64) {
         match self.runs.last_mut() {
-            Some(last) if last.source + last.count == source => last.count += count,
+            Some(last)
+                if (last.source + last.count, last.target + last.count)
+                    == (source, self.target_end) =>
+            {
+                last.count += count
+            }
             _ => self.runs.push(Run {
                 source,
                 target: self.target_end,
@@ -45,23 +50,29 @@ impl OffsetMap {
         self.target_end += count;
     }
 
-    /// Replaces everything from the start of `tail` on.
+    /// Replaces everything from the start of `tail` on. The replay of a compacted journal can leave a gap before it, which a later entry fills.
     pub(super) fn splice(&mut self, tail: &Self) {
         let start = tail.target_start();
-        let kept = if start > self.target_end {
-            0
-        } else {
-            self.runs.partition_point(|run| run.target < start)
-        };
+        let kept = self.runs.partition_point(|run| run.target < start);
         self.runs.truncate(kept);
         if let Some(last) = self.runs.last_mut() {
-            last.count = start - last.target;
+            last.count = last.count.min(start - last.target);
         }
         self.target_end = start;
         for run in &tail.runs {
             self.push(run.source, run.count);
         }
         self.source_end = tail.source_end;
+    }
+
+    /// What a `tail` that agrees with this map adds to it.
+    pub(super) fn extension(&self, tail: &Self) -> Self {
+        let mut added = Self::at(0, self.target_end);
+        for range in tail.clip(self.target_end, tail.source_end) {
+            added.push(range.start, range.end - range.start);
+        }
+        added.source_end = self.source_end.max(tail.source_end);
+        added
     }
 
     /// The run that holds a target offset, and all later ones.
@@ -122,6 +133,14 @@ mod tests {
             map.push(source, 1);
         }
         map
+    }
+
+    #[test]
+    fn an_entry_whose_predecessor_was_compacted_away_keeps_earlier_runs() {
+        let mut replayed = map(0, &[3, 5]);
+        replayed.splice(&map(4, &[20]));
+        replayed.splice(&map(1, &[5, 9]));
+        assert_eq!(replayed, map(0, &[3, 5, 9]));
     }
 
     #[test]

@@ -6,8 +6,8 @@ use super::Session;
 use super::cluster::Partition;
 use super::copy::{Chunk, Cursor};
 use super::error::{Error, Result};
-use super::journal::{Placement, Producer};
 use super::offset_map::OffsetMap;
+use super::placement::{InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
 use super::topics::{self, TopicPlan, foreign_records};
 use crate::format::batch::BatchHead;
@@ -23,22 +23,17 @@ impl Session<'_> {
         let ends = self.target.offsets(&targets, Bound::End)?;
         self.register(&starts, &ends)?;
         for (cursor, end) in self.cursors.values_mut().zip(ends) {
-            let placement = self
-                .state
-                .journal
-                .placements
-                .get(&cursor.target)
-                .filter(|placement| end <= placement.map.target_end);
+            let placement = self.state.journal.placements.get(&cursor.target);
             cursor.position = placement
-                .ok_or_else(|| foreign_records(&cursor.target))?
-                .map
-                .to_source(end);
+                .and_then(|placement| placement.position(end))
+                .ok_or_else(|| foreign_records(&cursor.target))?;
             cursor.target_end = end;
         }
         self.check_last_batches(&targets)?;
+        self.adopt_alternatives()?;
         for ((source, cursor), end) in self
             .cursors
-            .iter()
+            .iter_mut()
             .zip(self.source.offsets(&sources, Bound::End)?)
         {
             if end < cursor.position {
@@ -47,18 +42,18 @@ impl Session<'_> {
                     cursor.position
                 )));
             }
-        }
-        self.skip_deleted(&starts)?;
-        if !self.options.follow {
-            if self.state.goals.is_empty() {
-                let ends = self.source.offsets(&sources, Bound::Stable)?;
-                self.state.goals = sources.into_iter().zip(ends).collect();
-            }
-            for (source, cursor) in &mut self.cursors {
-                cursor.goal = self.state.goals.get(source).copied().unwrap_or(0);
+            self.state.advance(&cursor.target, cursor.target_end);
+            if !self.options.follow {
+                cursor.goal = *self.state.goals.entry(source.clone()).or_insert(end);
             }
         }
-        Ok(())
+        if self.options.follow {
+            self.state.warn_once(format!(
+                "following the source; its group {:?} shows the lag",
+                self.state.journal.partition.topic
+            ));
+        }
+        self.skip_deleted(&starts)
     }
 
     /// All source partitions and all target partitions, in the order of the cursors.
@@ -71,6 +66,7 @@ impl Session<'_> {
 
     fn open_cursors(&mut self, plans: &[TopicPlan]) {
         self.cursors.clear();
+        self.paused.clear();
         for plan in plans {
             self.state
                 .report
@@ -85,9 +81,19 @@ impl Session<'_> {
                     target_end: 0,
                     max_batch_bytes: plan.settings.max_batch_bytes(),
                     written_at: None,
+                    served_at: None,
+                    is_blocked: false,
                 };
-                self.cursors
-                    .insert(Partition::new(&plan.source, index), cursor);
+                let source = Partition::new(&plan.source, index);
+                if let Err(reason) = self
+                    .source
+                    .leader(&source)
+                    .and(self.target.leader(&cursor.target))
+                {
+                    self.paused.push(reason.to_string());
+                } else {
+                    self.cursors.insert(source, cursor);
+                }
             }
         }
     }
@@ -122,6 +128,7 @@ impl Session<'_> {
                     &cursor.target,
                     producer,
                     &OffsetMap::at(start, 0),
+                    &InFlight::default(),
                 ));
             }
         }
@@ -161,11 +168,7 @@ impl Session<'_> {
                     {
                         return Err(foreign_records(partition));
                     }
-                    self.state.checked.extend(
-                        unchecked
-                            .remove(partition)
-                            .map(|last| (partition.clone(), last + 1)),
-                    );
+                    unchecked.remove(partition);
                     Ok(())
                 })?;
             if unchecked.len() == positions.len() {

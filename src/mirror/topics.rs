@@ -20,7 +20,10 @@ const MAX_BYTES: &str = "max.message.bytes";
 const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 const MAX_AGE: &str = "message.timestamp.before.max.ms";
 const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
-const SETTINGS: [&str; 13] = [
+/// Only mini-broker has it. A topic that sets an older format itself refuses Kafka producers.
+const RECORD_VERSION: &str = "record.version";
+const SETTINGS: [&str; 14] = [
+    RECORD_VERSION,
     POLICY,
     MAX_BYTES,
     TIMESTAMP_TYPE,
@@ -36,6 +39,7 @@ const SETTINGS: [&str; 13] = [
     "min.cleanable.dirty.ratio",
 ];
 const KAFKA_SEGMENT_BYTES_MIN: u64 = 1 << 20;
+const SET_ON_TOPIC: i8 = 1;
 const TOPIC_RESOURCE: i8 = 2;
 
 /// A topic's effective settings.
@@ -63,6 +67,7 @@ impl Settings {
 
     /// A copy must keep timestamps, and accept them at any age.
     fn for_copy(mut self) -> Self {
+        self.0.remove(RECORD_VERSION);
         self.0.insert(TIMESTAMP_TYPE, "CreateTime".to_owned());
         self.0.insert(MAX_AGE, i64::MAX.to_string());
         if self.limit("segment.bytes") < KAFKA_SEGMENT_BYTES_MIN {
@@ -87,12 +92,15 @@ impl Settings {
             MAX_BYTES | MAX_AGE | MAX_AHEAD => self.limit(name) < wanted.limit(name),
             _ => false,
         };
+        let format = (self.limit(RECORD_VERSION) < 3)
+            .then(|| format!("{RECORD_VERSION}=3 (now {})", self.get(RECORD_VERSION)));
         wanted
             .0
             .keys()
             .copied()
             .filter(is_harmful)
             .map(|name| format!("{name}={} (now {})", wanted.get(name), self.get(name)))
+            .chain(format)
             .collect()
     }
 }
@@ -107,6 +115,7 @@ pub(crate) struct TopicPlan {
     pub(crate) existing: i32,
     /// What the target topic has, or will be created with.
     pub(crate) settings: Settings,
+    pub(super) warnings: Vec<String>,
 }
 
 /// The source topics that the options select.
@@ -151,11 +160,17 @@ pub(super) fn plan(
         }
         let wanted = settings.for_copy();
         let settings = actual.remove(&copy).unwrap_or_else(|| wanted.clone());
-        let placement = journal.placement(target, &Partition::new(&copy, 0));
+        let (partitions, existing) = (source.partition_count(&name), target.partition_count(&copy));
+        let placement = (0..existing)
+            .find_map(|index| journal.placement(target, &Partition::new(&copy, index)));
         if placement.is_some_and(|placement| placement.source_id != source.topic_id(&name)) {
             return Err(Error::Fatal(format!(
                 "{name} was re-created on the source, or {copy} on the target is the copy of another topic; delete the copy, or use another --prefix"
             )));
+        }
+        let mut warnings = Vec::new();
+        if existing > partitions {
+            warnings.push(format!("{copy} has more partitions on the target ({existing}) than on the source ({partitions}), so producers will assign keys differently there"));
         }
         let fixes = settings.fixes(&wanted).join(", ");
         if !fixes.is_empty() {
@@ -166,14 +181,15 @@ pub(super) fn plan(
             if placement.is_none() {
                 return Err(Error::Fatal(message));
             }
-            log::warn!("{message}");
+            warnings.push(message);
         }
         plans.push(TopicPlan {
-            partitions: source.partition_count(&name),
-            existing: target.partition_count(&copy),
+            partitions,
+            existing,
             source: name,
             target: copy,
             settings,
+            warnings,
         });
     }
     Ok(plans)
@@ -189,7 +205,9 @@ pub(super) fn check_unused(
         (0..plan.existing.min(plan.partitions)).map(|index| Partition::new(&plan.target, index))
     });
     let unknown: Vec<_> = existing
-        .filter(|partition| journal.placement(target, partition).is_none())
+        .filter(|partition| {
+            journal.placement(target, partition).is_none() && target.leader(partition).is_ok()
+        })
         .collect();
     let used = unknown
         .iter()
@@ -223,7 +241,10 @@ fn describe(cluster: &mut Cluster, names: &[String]) -> Result<BTreeMap<String, 
                 result.error_message,
                 format_args!("read the settings of {topic} on {}", cluster.side),
             )?;
-            let values = result.configs.iter().filter_map(|config| {
+            let relevant = result.configs.iter().filter(|config| {
+                config.name != RECORD_VERSION || config.config_source == SET_ON_TOPIC
+            });
+            let values = relevant.filter_map(|config| {
                 Some((
                     SETTINGS.into_iter().find(|name| *name == config.name)?,
                     config.value?.to_owned(),

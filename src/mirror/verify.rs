@@ -93,16 +93,25 @@ impl Session<'_> {
             return Err(not_copied());
         }
         let hasher = RandomState::new();
+        let end = self.source.offset(&source, Bound::End)?;
         let mut originals = Reader::open(&mut self.source, &source, &hasher)?;
         let mut copies = Reader::open(&mut self.target, &target, &hasher)?;
         let stored = copies.unread.clone();
         self.state.journal.catch_up(copies.cluster)?;
-        let map = &self
+        let placement = self
             .state
             .journal
             .placement(copies.cluster, &target)
-            .ok_or_else(not_copied)?
-            .map;
+            .ok_or_else(not_copied)?;
+        let mut map = placement.map.clone();
+        if let Some(winner) = placement.winner(stored.end) {
+            map.splice(winner);
+        }
+        // A mini-broker target gives such a record its time of arrival.
+        let no_timestamp = (
+            "timestamp",
+            hasher.hash_one(Some((-1_i64).to_be_bytes().as_slice())),
+        );
         let (mut next, mut equal) = (0, 0);
         while let Some((offset, original)) = originals.seek(next)? {
             next = offset + 1;
@@ -113,7 +122,7 @@ impl Session<'_> {
                     if let Some((field, _)) = FIELDS
                         .iter()
                         .zip(original.iter().zip(&copy))
-                        .find(|(_, (a, b))| a != b)
+                        .find(|&(&field, (a, b))| a != b && (field, *a) != no_timestamp)
                     {
                         return Err(Error::Fatal(format!(
                             "offset {offset} of {source} differs in its {field} from offset {at} of {target} on the target"
@@ -132,6 +141,12 @@ impl Session<'_> {
         }
         if stored.end > map.target_end {
             return Err(foreign_records(&target));
+        }
+        if originals.unread.end < end {
+            return Err(Error::Fatal(format!(
+                "an open transaction hides {source} from offset {} on; run the mirror again, which waits for it",
+                originals.unread.end
+            )));
         }
         Ok(equal)
     }

@@ -8,6 +8,7 @@ use std::thread;
 /// A request that the target has not seen. Dropping it breaks its connection.
 pub(super) struct Held {
     frame: Vec<u8>,
+    client: TcpStream,
     release: mpsc::Sender<()>,
 }
 
@@ -18,10 +19,22 @@ impl Held {
 
     /// Lets the request arrive, and loses the response.
     pub(super) fn deliver(&self, target: SocketAddr) {
-        let mut stream = TcpStream::connect(target).unwrap();
-        stream.write_all(&self.frame).unwrap();
-        read_frame(&mut stream).unwrap();
+        deliver(&self.frame, target);
     }
+
+    /// Breaks the connection, and returns this request with those that were pipelined after it.
+    pub(super) fn into_frames(mut self) -> Vec<Vec<u8>> {
+        let _ = self.client.shutdown(Shutdown::Write);
+        let mut frames = vec![self.frame];
+        frames.extend(std::iter::from_fn(|| read_frame(&mut self.client).ok()));
+        frames
+    }
+}
+
+pub(super) fn deliver(frame: &[u8], target: SocketAddr) {
+    let mut stream = TcpStream::connect(target).unwrap();
+    stream.write_all(frame).unwrap();
+    read_frame(&mut stream).unwrap();
 }
 
 #[derive(Default)]
@@ -47,7 +60,7 @@ impl Link {
         started
     }
 
-    /// Holds the next request that contains `text`.
+    /// Holds the next Produce request that contains `text`.
     pub(super) fn trap(&self, text: &str) -> mpsc::Receiver<Held> {
         let (sender, receiver) = mpsc::channel();
         *self.trap.lock().unwrap() = Some((text.to_owned(), sender));
@@ -65,16 +78,15 @@ impl Link {
         server.set_nodelay(true)?;
         loop {
             let frame = read_frame(&mut client)?;
-            let trap = self
-                .trap
-                .lock()
-                .unwrap()
-                .take_if(|(text, _)| String::from_utf8_lossy(&frame).contains(&**text));
+            let trap = self.trap.lock().unwrap().take_if(|(text, _)| {
+                frame[4..6] == [0, 0] && String::from_utf8_lossy(&frame).contains(&**text)
+            });
             if let Some((_, sender)) = trap {
                 let (release, released) = mpsc::channel();
                 sender
                     .send(Held {
                         frame: frame.clone(),
+                        client: client.try_clone()?,
                         release,
                     })
                     .unwrap();

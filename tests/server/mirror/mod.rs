@@ -1,8 +1,10 @@
 //! `mini-broker mirror` between two brokers.
 
+mod faults;
 mod link;
+mod permissions;
 
-use std::io::Write;
+use std::io::{BufRead, BufReader, Write};
 use std::ops::Range;
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
@@ -12,6 +14,7 @@ use crate::harness::{BINARY, Server};
 use link::{Held, Link};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
+const FAST_CLEANER: &str = "--config=log.cleaner.backoff.ms=20";
 
 /// A command that is killed when dropped.
 struct Running(Child);
@@ -33,6 +36,14 @@ impl Running {
         let err = std::io::read_to_string(self.0.stderr.take().unwrap()).unwrap();
         assert_eq!(self.0.wait().unwrap().code(), Some(code), "{out}{err}");
         if code == 0 { out } else { err }
+    }
+
+    fn wait_for_message(&mut self, text: &str) {
+        let mut lines = BufReader::new(self.0.stderr.as_mut().unwrap()).lines();
+        assert!(
+            lines.any(|line| line.unwrap().contains(text)),
+            "no {text:?}"
+        );
     }
 
     fn fails_with(self, text: &str) {
@@ -80,13 +91,13 @@ impl Pair {
         let flags = [
             "--fsync=never",
             "--config=retention.ms=7776000000",
-            "--config=log.cleaner.backoff.ms=20",
+            FAST_CLEANER,
         ];
         let source = Server::start(&directory.path().join("source"), &flags);
         let (link, to) = Link::start();
         let target = Server::start(
             &directory.path().join("target"),
-            &["--fsync=never", "--advertise", &to],
+            &["--fsync=never", FAST_CLEANER, "--advertise", &to],
         );
         *link.target.lock().unwrap() = Some(target.address);
         produce(&source, "t", 0..5);
@@ -103,7 +114,10 @@ impl Pair {
         let directory = self.target.data_dir.clone();
         *self.link.target.lock().unwrap() = None;
         self.target.kill();
-        self.target = Server::start(&directory, &["--fsync=never", "--advertise", &self.to]);
+        self.target = Server::start(
+            &directory,
+            &["--fsync=never", FAST_CLEANER, "--advertise", &self.to],
+        );
         *self.link.target.lock().unwrap() = Some(self.target.address);
         self
     }
@@ -236,7 +250,7 @@ fn a_lost_response_and_a_killed_target_duplicate_nothing() {
     request.deliver(pair.target.address);
     let pair = pair.kill_target();
     drop(request);
-    mirror.output(0);
+    assert_eq!(mirror.output(0), "t\t5\n");
     pair.assert_equal("t");
 }
 
@@ -252,18 +266,98 @@ fn compaction_between_crash_and_resume_neither_repeats_nor_skips() {
 }
 
 #[test]
-#[ignore = "the mirror waits 30 s for requests in flight"]
-fn a_request_whose_records_were_compacted_away_is_fenced() {
+fn a_request_whose_records_were_compacted_away_duplicates_nothing_whenever_it_arrives() {
+    for earlier_writes in 0..2 {
+        let pair = Pair::start();
+        let all = run(&pair.source, "consume t") + "value-5\n";
+        let (_, delayed) = pair.hold("value-");
+        pair.compact_source();
+        let (successor, mut request) = pair.hold("value-");
+        for _ in 0..earlier_writes {
+            let trap = pair.link.trap("value-");
+            request.release();
+            request = trap.recv_timeout(TIMEOUT).unwrap();
+        }
+        delayed.deliver(pair.target.address);
+        request.release();
+        successor.output(0);
+        delayed.deliver(pair.target.address);
+        let expected = if earlier_writes == 0 {
+            all
+        } else {
+            run(&pair.source, "consume t")
+        };
+        assert_eq!(run(&pair.target, "consume t"), expected);
+        pair.mirror("--verify").output(0);
+    }
+}
+
+#[test]
+fn a_request_may_arrive_after_its_records_were_reported_as_deleted() {
     let pair = Pair::start();
-    let (_, request) = pair.hold("value-");
-    pair.compact_source();
+    let all = run(&pair.source, "consume t") + "value-5\n";
+    let (_, delayed) = pair.hold("value-");
+    run(&pair.source, "topics trim t --before latest");
+    pair.mirror("").fails_with("deleted offsets 0 to 4");
     pair.mirror("").output(0);
-    request.deliver(pair.target.address);
-    assert_eq!(
-        run(&pair.target, "consume t"),
-        run(&pair.source, "consume t")
-    );
-    pair.mirror("--verify").output(0);
+    delayed.deliver(pair.target.address);
+    produce(&pair.source, "t", 5..6);
+    pair.mirror("").output(0);
+    assert_eq!(run(&pair.target, "consume t"), all);
+}
+
+#[test]
+#[ignore = "the mirror waits 30 s for requests in flight"]
+fn a_request_that_no_other_batch_can_be_distinguished_from_is_fenced() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    produce(&pair.source, "t", 5..6);
+    let (_, delayed) = pair.hold("value-");
+    run(&pair.source, "topics trim t --before latest");
+    produce(&pair.source, "t", 6..7);
+    pair.mirror("").fails_with("for requests in flight");
+    delayed.deliver(pair.target.address);
+    assert_eq!(run(&pair.target, "consume t --from 5"), "value-6\n");
+}
+
+#[test]
+fn records_after_an_open_transaction_are_waited_for() {
+    let pair = Pair::start();
+    let mut client = pair.source.client();
+    for line in ["TXN BEGIN", "PUT t open"] {
+        assert!(client.ask(line).starts_with("OK"), "{line}");
+    }
+    produce(&pair.source, "t", 5..6);
+    let mut mirror = pair.mirror("");
+    mirror.wait_for_message("open transaction at offset 5 of t/0");
+    pair.mirror("--verify").fails_with("open transaction");
+    assert!(client.ask("TXN ABORT").starts_with("OK"));
+    assert_eq!(mirror.output(0), "t\t6\n");
+}
+
+#[test]
+fn an_idle_mirror_stops_for_another_writer() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    let mut mirror = pair.mirror("--follow");
+    mirror.wait_for_message("following the source");
+    produce(&pair.target, "t", 0..1);
+    mirror.wait_for_message("did not write");
+    mirror.output(1);
+}
+
+#[test]
+fn older_record_formats_are_copied_but_refused_as_a_target() {
+    let pair = Pair::start();
+    for server in [&pair.source, &pair.target] {
+        run(server, "topics create old --config record.version=1");
+    }
+    assert!(pair.source.client().ask("PUT old x").starts_with("OK"));
+    pair.mirror("--dry-run")
+        .fails_with("record.version=3 (now 1)");
+    run(&pair.target, "topics delete old");
+    pair.mirror("").output(0);
+    assert_eq!(pair.mirror("--verify").output(0), "old\t1\nt\t5\n");
 }
 
 #[test]

@@ -1,0 +1,155 @@
+//! Where records go in a target partition, and which writes may still arrive there.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use super::batches::Batch;
+use super::cluster::Cluster;
+use super::error::{Result, check};
+use super::offset_map::OffsetMap;
+use crate::format::batch;
+use crate::protocol::wire::Uuid;
+use crate::protocol::wire::messages::produce_fetch::InitProducerIdRequest;
+use crate::record::ProducerEpoch;
+
+/// Keeps an alternative within one journal entry.
+const ALTERNATIVE_RECORDS_MAX: usize = 256;
+
+/// An idempotent producer whose sequence numbers follow from offsets. The broker thus accepts a batch only at its intended offset.
+#[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
+pub(super) struct Producer {
+    pub(super) id: i64,
+    pub(super) epoch: i16,
+    /// The offset that has sequence number 0.
+    pub(super) origin: i64,
+}
+
+impl Producer {
+    pub(super) fn allocate(target: &mut Cluster, origin: i64) -> Result<Self> {
+        let frame = target.any.call(&InitProducerIdRequest::default())?;
+        let response = frame.response_to::<InitProducerIdRequest>()?;
+        check(
+            response.error_code,
+            None,
+            "get a producer id from the target",
+        )?;
+        Ok(Self {
+            id: response.producer_id,
+            epoch: response.producer_epoch,
+            origin,
+        })
+    }
+
+    /// The producer whose first write, at `origin`, fences this one.
+    pub(super) fn successor(self, target: &mut Cluster, origin: i64) -> Result<Self> {
+        match self.epoch.checked_add(1) {
+            Some(epoch) => Ok(Self {
+                epoch,
+                origin,
+                ..self
+            }),
+            None => Self::allocate(target, origin),
+        }
+    }
+
+    pub(super) fn sequence(self, offset: i64) -> i32 {
+        i32::try_from((offset - self.origin) & i64::from(i32::MAX)).unwrap_or_default()
+    }
+
+    pub(super) fn stamp(self, mut batch: Batch, offset: i64) -> Vec<u8> {
+        batch::set_idempotent(
+            &mut batch.bytes,
+            ProducerEpoch {
+                id: self.id,
+                epoch: self.epoch,
+            },
+            self.sequence(offset),
+        );
+        batch.bytes
+    }
+}
+
+/// The batches of the current epoch that any session may have sent, and that the target would still accept.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct InFlight {
+    /// The target offsets at which the batches of the map end.
+    pub(super) ends: BTreeSet<i64>,
+    /// Single batches that compete with the map's next one, each with an end of its own. One without records only stores a source position.
+    pub(super) alternatives: Vec<OffsetMap>,
+}
+
+/// What a target partition holds, or will hold once the batches in flight have arrived.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+pub(super) struct Placement {
+    pub(super) source_id: Uuid,
+    pub(super) target_id: Uuid,
+    pub(super) producer: Producer,
+    pub(super) map: OffsetMap,
+    pub(super) in_flight: InFlight,
+}
+
+impl Placement {
+    /// The alternatives that can still arrive if the partition ends at `end`.
+    fn alternatives(&self, end: i64) -> impl Iterator<Item = &OffsetMap> {
+        self.in_flight
+            .alternatives
+            .iter()
+            .filter(move |map| map.target_start() == end)
+    }
+
+    /// The alternative that has arrived if the partition ends at `end`.
+    pub(super) fn winner(&self, end: i64) -> Option<&OffsetMap> {
+        self.in_flight
+            .alternatives
+            .iter()
+            .find(|map| map.target_end == end && !map.runs.is_empty())
+    }
+
+    /// Where to continue on the source; `None` if no write of the mirror explains `end`.
+    pub(super) fn position(&self, end: i64) -> Option<i64> {
+        let map = self.winner(end).unwrap_or(&self.map);
+        let positions = self
+            .alternatives(end)
+            .chain([map])
+            .map(|map| map.to_source(end));
+        positions.max().filter(|_| end <= map.target_end)
+    }
+
+    /// Whether a batch in flight could put other records at the offsets of `tail`.
+    pub(super) fn conflicts_with(&self, tail: &OffsetMap) -> bool {
+        let end = tail.target_start();
+        end < self.producer.origin
+            || !self.map.agrees_with(tail)
+            || self.alternatives(end).next().is_some()
+    }
+
+    /// Whether no batch in flight can follow this one, or be mistaken for it.
+    pub(super) fn allows_alternative(&self, batch: &OffsetMap) -> bool {
+        let is_distinct = !self.in_flight.ends.contains(&batch.target_end)
+            && self
+                .winner(batch.target_end)
+                .is_none_or(|other| other.runs == batch.runs);
+        batch.target_start() >= self.producer.origin && (batch.runs.is_empty() || is_distinct)
+    }
+
+    /// The shortest beginning of `tail` that can be an alternative.
+    pub(super) fn find_alternative(&self, tail: &OffsetMap) -> Option<OffsetMap> {
+        let mut batch = OffsetMap::at(0, tail.target_start());
+        for target in (tail.target_start()..tail.target_end).take(ALTERNATIVE_RECORDS_MAX) {
+            batch.push(tail.to_source(target), 1);
+            if self.allows_alternative(&batch) {
+                return Some(batch);
+            }
+        }
+        None
+    }
+
+    /// What may still arrive if the partition ends at `end`.
+    pub(super) fn in_flight_at(&self, end: i64) -> InFlight {
+        InFlight {
+            ends: self.in_flight.ends.range(end + 1..).copied().collect(),
+            alternatives: self.alternatives(end).cloned().collect(),
+        }
+    }
+}

@@ -1,0 +1,51 @@
+//! The permissions that docs/mirror.md lists.
+
+use super::{Pair, Running, run};
+use crate::harness::Server;
+
+fn administer(server: &Server, line: &str) {
+    Running::start(&format!("{line} --data-dir {}", server.data_dir.display())).output(0);
+}
+
+#[test]
+fn the_documented_permissions_suffice_and_a_missing_one_is_reported() {
+    let pair = Pair::start();
+    let (source, target) = (&pair.source, &pair.target);
+    run(source, "consume t -g g --count 2");
+    run(source, "topics create wide --partitions 2");
+    run(target, "topics create wide --config retention.ms=-1");
+    for server in [source, target] {
+        administer(server, "users add admin --admin");
+    }
+    let allow = |server, acl| administer(server, &format!("acls allow ANONYMOUS {acl}"));
+    allow(source, "describe --group g");
+    allow(target, "read --topic *");
+    for (message, server, acl) in [
+        ("the user's permissions", source, "read --topic *"),
+        (
+            "settings of wide on the target",
+            target,
+            "describe-configs --topic *",
+        ),
+        (
+            "settings of t on the source",
+            source,
+            "describe-configs --topic *",
+        ),
+        ("create _mirror.default", target, "create --topic *"),
+        ("add partitions to wide", target, "alter --topic wide"),
+        ("producer id", target, "write --topic *"),
+        ("group \"g\" on the target", target, "read --group g"),
+    ] {
+        pair.mirror("--groups").fails_with(message);
+        allow(server, acl);
+    }
+    let mut mirror = pair.mirror("--groups");
+    mirror.wait_for_message("lag is not shown");
+    mirror.output(0);
+    allow(source, "read --group _mirror.default");
+    pair.mirror("").output(0);
+    assert!(run(source, "groups describe _mirror.default").contains("t\t0\t5\t5"));
+    assert!(run(target, "groups describe g").contains("t\t0\t2\t5"));
+    pair.mirror("--verify").output(0);
+}
