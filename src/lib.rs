@@ -20,6 +20,7 @@
     not(feature = "cli"),
     allow(
         dead_code,
+        unused_imports,
         reason = "the command line uses more of the inner modules than a program"
     )
 )]
