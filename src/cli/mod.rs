@@ -267,7 +267,15 @@ fn meant(args: &[OsString], error: &clap::Error) -> Option<String> {
 
 /// What is wrong with the arguments, what may have been meant, and how it is written: all on one line.
 fn usage_line(error: &clap::Error) -> String {
-    let text = error.to_string();
+    let mut text = error.to_string();
+    for (_, value) in error.context() {
+        if let ContextValue::String(typed) = value
+            && let Some((login, host)) = typed.rsplit_once('@')
+            && login.contains(':')
+        {
+            text = text.replace(typed, &format!("***@{host}"));
+        }
+    }
     let mut parts: Vec<String> = Vec::new();
     for paragraph in text.split("\n\n") {
         let words = paragraph.split_whitespace().collect::<Vec<_>>().join(" ");
@@ -337,6 +345,27 @@ mod tests {
             }
         }
         assert!(flags > 10, "{flags}");
+    }
+
+    #[test]
+    fn a_usage_error_omits_a_password_in_an_address() {
+        for words in [
+            "status -b ann:hunter2@a",
+            "status --connect=tls://ann:hunter2,x@y@a:1",
+            "status ann:hunter2@a",
+            "mirror --to a --from ann:hunter2,x@a",
+        ] {
+            let args: Vec<_> = ["mini-broker"]
+                .into_iter()
+                .chain(words.split(' '))
+                .map(OsString::from)
+                .collect();
+            let line = usage_line(&parse(&args).unwrap_err());
+            assert!(
+                line.contains("***@a") && !line.contains("hunter2"),
+                "{line}"
+            );
+        }
     }
 
     #[test]

@@ -52,8 +52,18 @@ impl Connect {
     }
 }
 
-/// An address whose port may be left out, for clap.
+/// An address whose port may be left out, or Kafka's `bootstrap.servers`, for clap.
 pub(super) fn endpoint(text: &str) -> Result<Endpoint, String> {
+    let is_host = !text.starts_with("file:") && !text.starts_with("unix:") && !text.contains('@');
+    // All bootstrap servers of a single broker are the same.
+    if is_host && let Some((first, _)) = text.split_once(',') {
+        return endpoint(first.trim());
+    }
+    let text = &match text.split_once("://") {
+        Some(("PLAINTEXT" | "SASL_PLAINTEXT", address)) => address.to_owned(),
+        Some(("SSL" | "SASL_SSL", address)) => format!("tls://{address}"),
+        _ => text.to_owned(),
+    };
     let host = text.strip_prefix("tls://").unwrap_or(text);
     // A bare number is a port without a host.
     let is_name =
@@ -436,6 +446,8 @@ mod tests {
             assert_eq!(parsed(host), Ok(format!("{host}:9092")));
         }
         assert_eq!(parsed("broker:1"), Ok("broker:1".to_owned()));
+        assert_eq!(parsed("PLAINTEXT://a:1,b:2"), Ok("a:1".to_owned()));
+        assert_eq!(parsed("SASL_SSL://a"), Ok("tls://a:9092".to_owned()));
         for wrong in ["", "9093", "/run/a.sock", "broker:"] {
             assert!(parsed(wrong).is_err(), "{wrong}");
         }
