@@ -515,17 +515,16 @@ fn every_flag_is_documented() {
 
 #[test]
 fn every_config_is_documented() {
-    // The refusal of an unknown name lists those there are.
-    let refusal = mini_broker::broker::configs::Overrides::of_broker([("no.such.name", "1")])
-        .unwrap_err()
-        .message;
-    let is_name =
-        |word: &&str| word.contains('.') && *word != "no.such.name" && !word.starts_with('.');
-    let words = refusal
-        .split(|c: char| !c.is_ascii_alphanumeric() && c != '.')
-        .map(|word| word.trim_end_matches('.'));
-    let names: Vec<&str> = words.filter(is_name).collect();
-    assert!(names.len() >= 13, "{refusal}");
+    let defaults = mini_broker::broker::configs::InForce {
+        broker: &mini_broker::broker::configs::Overrides::default(),
+        topic: None,
+    };
+    let names: Vec<&str> = defaults
+        .describe_all()
+        .iter()
+        .map(|(name, ..)| *name)
+        .collect();
+    assert!(names.len() >= 13, "{names:?}");
     let documentation = documentation();
     let missing: Vec<String> = names
         .iter()

@@ -206,6 +206,18 @@ impl InForce<'_> {
         self.number_of(TABLE.iter().find(|entry| entry.name == name))
     }
 
+    /// Whether a setting that is a list has this item.
+    pub(super) fn contains(&self, name: &str, item: &str) -> bool {
+        let entry = TABLE.iter().find(|entry| entry.name == name);
+        entry.is_some_and(|entry| {
+            entry
+                .kind
+                .show(&self.get(entry).0)
+                .split(',')
+                .any(|found| found == item)
+        })
+    }
+
     fn number_of(&self, entry: Option<&Entry>) -> i64 {
         debug_assert!(entry.is_some(), "the table lacks a setting");
         match entry.map(|entry| self.get(entry).0) {
@@ -363,16 +375,15 @@ fn find(name: &str, place: Scope) -> Result<&'static Entry, ApiError> {
     let Some(entry) = TABLE.iter().find(is_named) else {
         return Err(refuse(match similar(name, place) {
             Some(similar) => format!("unknown setting '{shown}'; did you mean '{similar}'?"),
-            None => format!(
-                "unknown setting '{shown}'; the settings are {}",
-                names(place)
+            None if place == Scope::Topic => format!(
+                "unknown setting '{shown}'; `mini-broker topics describe` lists the settings"
             ),
+            None => format!("unknown setting '{shown}'; `mini-broker --check` lists the settings"),
         }));
     };
     match (entry.scope, place) {
         (Scope::Broker, Scope::Topic) => Err(refuse(format!(
-            "{shown} is a setting of the broker: give it with --config; a topic takes {}",
-            names(place)
+            "{shown} is a setting of the broker: give it with --config"
         ))),
         (Scope::Topic, Scope::Topic | Scope::Broker) | (Scope::Broker, Scope::Broker) => Ok(entry),
     }
@@ -409,15 +420,6 @@ fn similar(name: &str, place: Scope) -> Option<&'static str> {
         .map(|(spelling, meant)| (strsim::osa_distance(&name, spelling), meant))
         .min()?;
     (distance <= name.len() / 3).then_some(meant)
-}
-
-fn names(place: Scope) -> String {
-    let names: Vec<_> = TABLE
-        .iter()
-        .filter(|entry| entry.scope == Scope::Topic || place == Scope::Broker)
-        .map(|entry| entry.name)
-        .collect();
-    names.join(", ")
 }
 
 fn refuse(message: String) -> ApiError {

@@ -45,7 +45,6 @@ VARYING = [
     (r'"avg_throughput":[\d.E-]+', '"avg_throughput":<rate>'),
     (r"(?<=1000 records sent, ).*", "<rate>"),
     (r"(?m)^\d+ records sent, \d.*\n", ""),
-    (r"settings are cleanup\.policy, .*", "settings are <names>"),
     (r"(?<=<time>, <time>, 0.0954, ).*", "<rate>"),
 ]
 

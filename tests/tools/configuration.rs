@@ -61,6 +61,9 @@ fn kafkas_file_works_as_people_save_it() {
         "listeners=A://:1,\\",
         "   CONTROLLER://:2, B://127.0.0.1:3",
         "advertised.listeners=B://b:4",
+        "listener.security.protocol.map=A:PLAINTEXT,B:PLAINTEXT",
+        "sasl.enabled.mechanisms=SCRAM-SHA-512, PLAIN",
+        "listener.name.a.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;",
         "log.dirs=logs",
         "message.max.bytes=2MB",
     ];
@@ -82,6 +85,7 @@ fn kafkas_file_works_as_people_save_it() {
                 "listen\t127.0.0.1:3,0.0.0.0:1\t",
                 "advertise\tb:4\t",
                 "data-dir\tlogs\t",
+                "mechanisms\tPLAIN,SCRAM-SHA-512\t",
                 "max.message.bytes\t2000000\t",
                 "without effect here: node.id, num.io.threads\n",
             ],
@@ -138,6 +142,12 @@ fn no_retention_or_security_setting_is_dropped() {
             2,
             "mini-broker users",
         ),
+        ("sasl.enabled.mechanisms=PLAIN,GSSAPI", 2, "one or more of"),
+        (
+            "listeners=B://:1\nlistener.security.protocol.map=A:SSL",
+            2,
+            "listener B has no security protocol",
+        ),
         ("listeners=SASL_SSL://:1", 1, "has no users"),
         (
             "listeners=a://:1\nlistener.security.protocol.map=A:ssl",
@@ -170,6 +180,17 @@ fn no_retention_or_security_setting_is_dropped() {
             &[expected],
         );
     }
+}
+
+#[test]
+fn only_the_image_starts_without_a_protocol_map() {
+    let expected = ["listener A has no security protocol"];
+    check((b"listeners=A://:1", "", ""), 2, &expected);
+    check(
+        (b"", "DATA_DIR=d KAFKA_LISTENERS=A://:1", "--container"),
+        0,
+        &expected,
+    );
 }
 
 #[test]
@@ -263,5 +284,6 @@ fn a_volume_that_was_secured_before_its_first_start_takes_all_settings() {
     fs::create_dir(directory.join("d/topics/t")).unwrap();
     check_in(directory, sources, 0, &expected);
     let properties = fs::read_to_string(directory.join("d/broker.properties")).unwrap();
+    assert!(properties.contains("\ncluster.id=c\n"), "{properties}");
     assert!(properties.contains("security=on"), "{properties}");
 }

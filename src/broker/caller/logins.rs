@@ -189,6 +189,12 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
         self.own_state().waiters.set_deadline(connection, Some(now));
     }
 
+    pub(crate) fn is_mechanism_enabled(&self, name: &str) -> bool {
+        self.general()
+            .in_force(None)
+            .contains("sasl.enabled.mechanisms", name)
+    }
+
     /// `connections.max.reauth.ms`; zero if a login never expires.
     pub(crate) fn session_lifetime(&self) -> Duration {
         Duration::from_millis(

@@ -194,7 +194,7 @@ impl Defaults {
                 Kind::Ratio => Type::Double,
                 Kind::Boolean => Type::Boolean,
                 Kind::Word(_) => Type::String,
-                Kind::List(_) | Kind::Replicas => Type::List,
+                Kind::List(_) | Kind::Set(_) | Kind::Replicas => Type::List,
             },
             is_read_only: !entry.has_runtime_default(),
             values: values

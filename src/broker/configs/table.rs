@@ -195,6 +195,7 @@ pub(super) const TABLE: &[Entry] = &[
     broker("log.retention.check.interval.ms", number(1, i64::MAX), 300_000).is(Config::RetentionCheckIntervalMs),
     broker("num.partitions", number(1, INT_MAX), 1).is(Config::NumPartitions),
     broker("offsets.retention.minutes", number(1, INT_MAX), 7 * 24 * 60).is(Config::OffsetsRetentionMinutes),
+    broker("sasl.enabled.mechanisms", Kind::Set(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]), 0b111),
     broker("transaction.max.timeout.ms", number(1, INT_MAX), 900_000),
     broker("transactional.id.expiration.ms", number(1, INT_MAX), 7 * DAY_MS),
 ];

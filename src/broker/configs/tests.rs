@@ -320,7 +320,7 @@ fn an_unknown_name_gets_a_suggestion() {
         );
     }
     let message = topic("colour", "1").unwrap_err().message;
-    assert!(message.contains("the settings are cleanup.policy, "));
+    assert!(message.contains("topics describe` lists the settings"));
 }
 
 #[test]

@@ -16,6 +16,8 @@ pub(super) enum Kind {
     Word(&'static [&'static str]),
     /// A list that equals one of these after spaces and repetitions are removed; the value is its index.
     List(&'static [&'static str]),
+    /// One or more of these words; the value has the bit of each index.
+    Set(&'static [&'static str]),
     /// `*`, or a list of `<partition>:<broker>`.
     Replicas,
 }
@@ -54,6 +56,9 @@ impl Kind {
             Self::Boolean => text.to_ascii_lowercase().parse::<bool>().ok()?.into(),
             Self::Word(words) => index(words, text)?,
             Self::List(lists) => index(lists, &normalized(text)?)?,
+            Self::Set(words) => text.split(',').try_fold(0, |bits: i64, item| {
+                Some(bits | 1 << index(words, item.trim())?)
+            })?,
             Self::Replicas => {
                 let list = normalized(text).filter(|list| list.len() <= REPLICAS_BYTES_MAX)?;
                 let is_replica = |item: &str| {
@@ -83,6 +88,13 @@ impl Kind {
                     .and_then(|index| words.get(index));
                 word.map(ToString::to_string).unwrap_or_default()
             }
+            Self::Set(words) => {
+                let chosen = words
+                    .iter()
+                    .enumerate()
+                    .filter(|(index, _)| number >> index & 1 == 1);
+                chosen.map(|(_, word)| *word).collect::<Vec<_>>().join(",")
+            }
             // The default.
             Self::Replicas => String::new(),
         }
@@ -96,6 +108,7 @@ impl Kind {
                 max: i64::MAX,
             } => format!("a plain number from -1 to {}, -1 for no limit", i64::MAX),
             Self::Number { min, max } => format!("a plain number from {min} to {max}"),
+            Self::Set(words) => format!("one or more of {}", words.join(",")),
             Self::Ratio => "a decimal from 0 to 1, as in 0.25".to_owned(),
             Self::Boolean => "false or true".to_owned(),
             Self::Word(words) | Self::List(words) => {

@@ -1,14 +1,16 @@
 //! The container image: its defaults, and volumes from releases that ignored most of Kafka's variables.
 
+use std::fmt::Display;
 use std::fs;
-use std::io::{self, Write};
 use std::path::Path;
 
 use crate::api::quoted;
 use crate::broker::configs::{InForce, Overrides};
 use crate::cli::Failure;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::{KAFKA_VARIABLES, PROPERTIES, TOPICS, create_with_parents};
+use crate::storage::data_dir::{
+    DataDir, KAFKA_VARIABLES, PROPERTIES, TOPICS, create_with_parents, parse_properties, read_text,
+};
 
 use super::plan::{Origin, Plan, Rank};
 use super::properties::variable;
@@ -91,33 +93,36 @@ fn keeps_less(value: &str, default: &str) -> bool {
         .map_or(value != default, |(value, default)| value < default)
 }
 
-/// Gives a new directory its cluster id, and marks it as one to which all variables apply.
-pub(super) fn prepare(directory: &Path) -> Result<(), Failure> {
+/// Gives a directory without topics its cluster id, and marks it as one to which all variables apply.
+pub(super) fn prepare(directory: &Path, warnings: &mut Vec<String>) -> Result<(), Failure> {
+    let id = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"]
+        .into_iter()
+        .find_map(variable);
+    let id = id.as_ref().map(|id| id.to_string_lossy());
+    let stored = fs::read_to_string(directory.join(PROPERTIES))
+        .ok()
+        .and_then(|text| parse_properties(&text).ok());
+    let id = id.filter(|id| stored.is_none_or(|stored| stored.cluster_id != *id));
     if may_have_records(directory) {
+        warnings.extend(id.map(|_| {
+            format!(
+                "CLUSTER_ID is ignored because {} holds the topics of another cluster id",
+                directory.display()
+            )
+        }));
         return Ok(());
     }
-    let create = |name: &str, text: &str| -> io::Result<()> {
-        create_with_parents(&DiskFs, directory)
-            .map_err(|error| io::Error::other(error.to_string()))?;
-        let mut file = fs::File::create(directory.join(name))?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()
-    };
-    let failed = |error| {
+    let failed = |error: &dyn Display| {
         Failure::Failed(format!(
             "cannot write to {}: {error}; mount a volume that this user may write, or set DATA_DIR",
             directory.display()
         ))
     };
-    create(KAFKA_VARIABLES, "").map_err(failed)?;
-    let Some(id) = ["CLUSTER_ID", "KAFKA_CLUSTER_ID", "KAFKA_KRAFT_CLUSTER_ID"]
-        .into_iter()
-        .find_map(variable)
-        .filter(|_| !has_data(directory))
-    else {
-        return Ok(());
-    };
-    let id = id.to_string_lossy();
+    create_with_parents(&DiskFs, directory).map_err(|error| failed(&error))?;
+    fs::File::create(directory.join(KAFKA_VARIABLES))
+        .and_then(|file| file.sync_all())
+        .map_err(|error| failed(&error))?;
+    let Some(id) = id else { return Ok(()) };
     if !id
         .bytes()
         .all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
@@ -127,9 +132,21 @@ pub(super) fn prepare(directory: &Path) -> Result<(), Failure> {
             quoted(id.as_bytes())
         )));
     }
-    create(
-        PROPERTIES,
-        &format!("format=1\nbroker.id=0\ncluster.id={id}\n"),
-    )
-    .map_err(failed)
+    set_cluster_id(directory, &id).map_err(|error| Failure::Failed(error.to_string()))
+}
+
+/// Keeps what `secure` or `users` wrote before the first start.
+fn set_cluster_id(directory: &Path, id: &str) -> Result<(), Box<dyn std::error::Error>> {
+    let (locked, path) = (
+        DataDir::lock(DiskFs, directory)?,
+        directory.join(PROPERTIES),
+    );
+    let text = read_text(&DiskFs, &path)?;
+    let lines = text.as_deref().unwrap_or("format=1\nbroker.id=0").lines();
+    let kept: Vec<_> = lines
+        .filter(|line| !line.trim_start().starts_with("cluster.id"))
+        .collect();
+    Ok(locked
+        .checkpoints()
+        .replace_text(&path, &format!("{}\ncluster.id={id}\n", kept.join("\n")))?)
 }

@@ -58,6 +58,8 @@ const TRANSLATED: &[&str] = &[
     "listener.security.protocol.map",
 ];
 
+const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
+
 /// How many typing errors a name may have to get a suggestion.
 const TYPOS_MAX: usize = 2;
 
@@ -152,6 +154,8 @@ fn apply(
         "authorizer.class.name" if matches(value, &["*.StandardAuthorizer", "*.AclAuthorizer"]) => {
             plan.needs_users = Some(origin.to_string());
         }
+        // Kafka requires this line for SCRAM. Unlike the one for PLAIN, it defines no users.
+        _ if name.ends_with(".sasl.jaas.config") && value.starts_with(SCRAM_MODULE) => {}
         _ if broker_names().any(|known| known == name) => {
             plan.set_settings([(name, value)], origin)?;
         }

@@ -125,12 +125,11 @@ fn require_protection(
             .find(|(key, _)| key.trim() == name);
         let protocol = mapped.map_or(name.as_str(), |(_, protocol)| protocol.trim());
         let shown = quoted(protocol.as_bytes());
-        if mapped.is_some()
-            && !matches!(
-                protocol,
-                "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL"
-            )
-        {
+        let is_known = matches!(
+            protocol,
+            "PLAINTEXT" | "SSL" | "SASL_PLAINTEXT" | "SASL_SSL"
+        );
+        if mapped.is_some() && !is_known {
             return Err(format!(
                 "listener.security.protocol.map: '{shown}' is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
             ));
@@ -139,6 +138,18 @@ fn require_protection(
             protocol.contains("SSL") || protocol.contains("TLS"),
             protocol.contains("SASL"),
         );
+        if !is_known {
+            let message = format!(
+                "{origin}: listener {shown} has no security protocol; add {shown}:PLAINTEXT or {shown}:SASL_SSL to listener.security.protocol.map"
+            );
+            // The released image started without a map.
+            if origin.rank != Rank::KafkaVariable || !protocols.is_empty() {
+                return Err(message);
+            }
+            if !plan.warnings.contains(&message) {
+                plan.warnings.push(message);
+            }
+        }
         used.insert((has_tls, has_login));
         let cause = format!("{origin} ({shown})");
         if has_tls {

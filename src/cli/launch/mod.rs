@@ -53,7 +53,7 @@ fn flags() -> clap::Command {
 }
 
 pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let plan = launch.plan(matches).map_err(Failure::Usage)?;
+    let mut plan = launch.plan(matches).map_err(Failure::Usage)?;
     let args = parse(&plan)?;
     serve::check(&args)?;
     let data_dir = plan.data_dir();
@@ -67,7 +67,7 @@ pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Fai
     }
     let mut banner = "";
     if launch.container {
-        container::prepare(&data_dir)?;
+        container::prepare(&data_dir, &mut plan.warnings)?;
         banner = container::BANNER;
     }
     serve::run_with(&args, &plan.warnings, banner)

@@ -145,6 +145,7 @@ impl Sasl {
         let mut mechanisms: Vec<_> = [PLAIN]
             .into_iter()
             .chain(Mechanism::all().map(Named::name))
+            .filter(|name| caller.is_mechanism_enabled(name))
             .collect();
         let is_final = self
             .login

@@ -80,6 +80,23 @@ fn handshake_version_0_is_followed_by_bare_frames() {
 }
 
 #[test]
+fn only_enabled_mechanisms_are_accepted() {
+    let sim = Sim::new(0);
+    sim.configure("sasl.enabled.mechanisms", "SCRAM-SHA-512, SCRAM-SHA-256");
+    scenario_in(&sim, async |sim, _| {
+        assert_eq!(
+            sim.connect("plain").await.handshake(1, "PLAIN").await,
+            Err(Error::Kafka(ErrorCode::UNSUPPORTED_SASL_MECHANISM))
+        );
+        sim.connect("scram")
+            .await
+            .scram("root", PASSWORD)
+            .await
+            .unwrap();
+    });
+}
+
+#[test]
 fn an_expired_login_is_renewed_only_by_the_same_user_and_mechanism() {
     let sim = Sim::new(0);
     sim.configure("connections.max.reauth.ms", "5000");
