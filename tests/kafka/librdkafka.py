@@ -34,7 +34,7 @@ CLASSIC_FAILURES = dict.fromkeys(["0102", "0113"], "a subtest expects two member
 
 # Further ones with group.protocol=consumer.
 CONSUMER_FAILURES = {"0045": "it expects the matches of a regex in a later assignment than named topics; here they come together"}
-CONSUMER_SKIPS = {"0113/g_incremental_assign_call_eager": "classic groups only", "0132": "classic groups only"}
+CONSUMER_SKIPS = dict.fromkeys(["0084", "0113/g_incremental_assign_call_eager", "0132"], "classic groups only")
 
 
 def run(protocol="classic"):

@@ -32,6 +32,13 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, regex_lite::Error> {
 pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> HeartbeatResult<()> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_join = request.epoch == Heartbeat::JOIN;
+    if is_join && request.rebalance_timeout_ms.is_none() {
+        // librdkafka can send such a partial heartbeat after it left. Kafka's INVALID_REQUEST is fatal to it; on this error it rejoins.
+        return Err((
+            HeartbeatFault::UnknownMember,
+            "joining needs a rebalance timeout".to_owned(),
+        ));
+    }
     let problems = [
         (
             is_blank(request.group) || request.group.len() > NAME_BYTES_MAX,
@@ -56,10 +63,6 @@ pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> HeartbeatResult<()
         (
             request.epoch == Heartbeat::LEAVE_STATIC && request.instance.is_none(),
             "leaving with epoch -2 needs an instance id",
-        ),
-        (
-            is_join && request.rebalance_timeout_ms.is_none(),
-            "joining needs a rebalance timeout",
         ),
         (
             is_join && request.owned.as_ref().is_none_or(|owned| !owned.is_empty()),
