@@ -1,4 +1,4 @@
-"""The tests of franz-go's client that need a broker, but no share groups and no SASL."""
+"""The tests of franz-go's client that need a broker, but no SASL."""
 
 import os
 import re
@@ -14,6 +14,7 @@ TESTS = """
     ConsumeMaxDecompressBatchBytes GroupETL TxnEtl UnknownGroupOffsetFetchPinned Client_Produce Client_ProduceLargeMessages
     PauseIssue489 PauseIssueOct2023 IssueFetchLargerThanBrokerMaxReadBytes
     Issue325 Issue337 Issue434 Issue523 Issue648 Issue769 Issue810 Issue831 Issue865 Issue1034
+    848RegexBrokerResolves ConsumeRegexShareSkipsInternal ShareGroup ShareGroupETL ShareGroupAckOnClose ShareGroupOffsetsAdmin
 """
 
 # Tests that skip themselves, and why. Any other skip fails the suite.

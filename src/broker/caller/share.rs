@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use super::Caller;
 use crate::api::share::{
-    Ack, Jobs, PartitionId, Receipt, SessionKey, ShareCounters, ShareFetch, ShareFetched,
-    ShareProgress, Take,
+    Ack, Jobs, PartitionId, Receipt, SessionKey, ShareFetch, ShareFetched, ShareProgress, Take,
 };
 use crate::api::{Code, ErrorCode, GroupFault, RequestError, Target, quoted};
 use crate::auth::Operation::{Create, Delete, Read, Write};
@@ -114,10 +113,6 @@ impl<F: Fs> Caller<'_, F> {
             .if_visible(Group(group))
             .filter(|_| self.sees(Topic(topic.as_bytes())))?;
         broker.share_progress(group, topic, partition)
-    }
-
-    pub(crate) fn share_counters(&self) -> ShareCounters {
-        self.general().groups.shares.counters
     }
 
     /// Begins a request in a share session; its last one has no epoch. Returns the duration of the group's locks.

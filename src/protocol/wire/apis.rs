@@ -213,6 +213,13 @@ apis! {
     69 ConsumerGroupDescribe 0..=1 flexible from 0, consumer_groups::ConsumerGroupDescribeRequest<'a> => ConsumerGroupDescribeResponse<'a>;
     74 ListConfigResources 0..=1 flexible from 0, admin::ListConfigResourcesRequest => ListConfigResourcesResponse<'a>;
     75 DescribeTopicPartitions 0..=0 flexible from 0, admin::DescribeTopicPartitionsRequest<'a> => DescribeTopicPartitionsResponse<'a>;
+    76 ShareGroupHeartbeat 1..=1 flexible from 0, share_groups::ShareGroupHeartbeatRequest<'a> => ShareGroupHeartbeatResponse<'a>;
+    77 ShareGroupDescribe 1..=1 flexible from 0, share_groups::ShareGroupDescribeRequest<'a> => ShareGroupDescribeResponse<'a>;
+    78 ShareFetch 1..=2 flexible from 0, share_groups::ShareFetchRequest<'a> => ShareFetchResponse<'a>;
+    79 ShareAcknowledge 1..=2 flexible from 0, share_groups::ShareAcknowledgeRequest<'a> => ShareAcknowledgeResponse<'a>;
+    90 DescribeShareGroupOffsets 0..=1 flexible from 0, share_groups::DescribeShareGroupOffsetsRequest<'a> => DescribeShareGroupOffsetsResponse<'a>;
+    91 AlterShareGroupOffsets 0..=0 flexible from 0, share_groups::AlterShareGroupOffsetsRequest<'a> => AlterShareGroupOffsetsResponse<'a>;
+    92 DeleteShareGroupOffsets 0..=0 flexible from 0, share_groups::DeleteShareGroupOffsetsRequest<'a> => DeleteShareGroupOffsetsResponse<'a>;
 }
 
 impl ApiVersionsResponse<'_> {

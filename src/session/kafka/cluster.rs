@@ -24,6 +24,7 @@ const TRANSACTION: i8 = 1;
 /// Kafka's features that the broker has, each at one fixed level.
 const FEATURES: &[(&str, i16)] = &[
     ("group.version", 1),
+    ("share.version", 1),
     ("transaction.version", 2),
     // 4.3-IV0. Consoles derive Kafka's version from it.
     ("metadata.version", 30),

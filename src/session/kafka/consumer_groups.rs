@@ -4,7 +4,8 @@ use super::errors::code_of;
 use super::groups::{Hosts, state_name};
 use super::{Client, Context, Served, once};
 use crate::api::{
-    Code, GroupDetails, GroupKind, Heartbeat, HeartbeatFault, PartitionSet, RequestError,
+    Code, GroupDetails, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, PartitionSet,
+    RequestError,
 };
 use crate::auth::Resource;
 use crate::fs::Fs;
@@ -48,27 +49,32 @@ impl Client {
         } else {
             context.caller.consumer_heartbeat(heartbeat)
         };
-        context.answer(&match &result {
-            Ok(reply) => ConsumerGroupHeartbeatResponse {
-                member_id: Some(&reply.member),
-                member_epoch: reply.epoch,
-                heartbeat_interval_ms: i32::try_from(reply.interval.as_millis())
-                    .unwrap_or(i32::MAX),
-                assignment: reply.assignment.as_ref().map(|partitions| Assignment {
-                    topic_partitions: by_topic(partitions),
-                }),
-                ..Default::default()
-            },
-            Err(error) => ConsumerGroupHeartbeatResponse {
-                error_code: code_of(error),
-                error_message: Some(&error.message),
-                ..Default::default()
-            },
-        })
+        context.answer(&heartbeat_response(&result))
     }
 }
 
-fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
+pub(super) fn heartbeat_response(
+    result: &Result<HeartbeatReply, RequestError>,
+) -> ConsumerGroupHeartbeatResponse<'_> {
+    match result {
+        Ok(reply) => ConsumerGroupHeartbeatResponse {
+            member_id: Some(&reply.member),
+            member_epoch: reply.epoch,
+            heartbeat_interval_ms: i32::try_from(reply.interval.as_millis()).unwrap_or(i32::MAX),
+            assignment: reply.assignment.as_ref().map(|partitions| Assignment {
+                topic_partitions: by_topic(partitions),
+            }),
+            ..Default::default()
+        },
+        Err(error) => ConsumerGroupHeartbeatResponse {
+            error_code: code_of(error),
+            error_message: Some(&error.message),
+            ..Default::default()
+        },
+    }
+}
+
+pub(super) fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
     let partitions = topics.iter().flat_map(|topic| {
         topic
             .partitions
@@ -96,10 +102,35 @@ pub(super) fn describe<F: Fs>(
     request: &ConsumerGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let ids = once(&request.group_ids, |id| *id);
+    let call = context.call;
+    describe_groups(
+        (&request.group_ids, GroupKind::Consumer),
+        request.include_authorized_operations,
+        context,
+        |groups, out| {
+            encode(
+                &ConsumerGroupDescribeResponse {
+                    throttle_time_ms: 0,
+                    groups,
+                },
+                call,
+                out,
+            );
+        },
+    )
+}
+
+/// Describes groups of one kind, and lets `write` encode the response.
+pub(super) fn describe_groups<F: Fs>(
+    (ids, kind): (&[&str], GroupKind),
+    with_operations: bool,
+    context: &mut Context<'_, F>,
+    write: impl FnOnce(Vec<ConsumerGroup<'_>>, &mut Vec<u8>),
+) -> Served {
+    let ids = once(ids, |id| *id);
     let found: Vec<_> = ids
         .iter()
-        .map(|id| context.caller.group_details(id, GroupKind::Consumer))
+        .map(|id| context.caller.group_details(id, kind))
         .collect();
     let hosts = Hosts::of(
         found
@@ -114,10 +145,8 @@ pub(super) fn describe<F: Fs>(
         .map(|(group_id, result)| match result {
             Ok(details) => ConsumerGroup {
                 group_id,
-                authorized_operations: context.operations(
-                    request.include_authorized_operations,
-                    Resource::Group(group_id.as_bytes()),
-                ),
+                authorized_operations: context
+                    .operations(with_operations, Resource::Group(group_id.as_bytes())),
                 ..described(details, &hosts)
             },
             Err(error) => ConsumerGroup {
@@ -127,11 +156,8 @@ pub(super) fn describe<F: Fs>(
                 ..Default::default()
             },
         });
-    let response = ConsumerGroupDescribeResponse {
-        throttle_time_ms: 0,
-        groups: groups.collect(),
-    };
-    encode(&response, context.call, context.out.tail_mut());
+    let groups = groups.collect();
+    write(groups, context.out.tail_mut());
     Served::Answered
 }
 

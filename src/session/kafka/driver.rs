@@ -63,7 +63,10 @@ impl Session {
                 }
                 break;
             }
-            let keeps_copy = matches!(client.waiting, Some(kafka::Waiting::Making(_)));
+            let keeps_copy = matches!(
+                client.waiting,
+                Some(kafka::Waiting::Making(_) | kafka::Waiting::Share(_))
+            );
             client.retained_bytes = if keeps_copy { frame.len() } else { 0 };
             done += size_of::<i32>() + frame.len();
         }
@@ -132,6 +135,16 @@ impl Session {
         decoded: &Result<(Header<'_>, Request<'_>), Refusal<'_>>,
         turn: &mut Turn<'_, F>,
     ) -> bool {
+        if let Ok((header, Request::ShareFetch(_))) = decoded {
+            header
+                .client_id
+                .unwrap_or_default()
+                .clone_into(&mut client.fetcher_id);
+            // It carries acknowledgements, so above the quota it waits rather than getting an empty response.
+            if self.throttle(Direction::Consume, &client.fetcher_id, 0, &mut turn.gate) > 0 {
+                return false;
+            }
+        }
         let served = match decoded {
             Ok((header, Request::Fetch(_)))
                 if self.throttle_fetch(client, header, &mut turn.gate) =>
@@ -159,7 +172,7 @@ impl Session {
             }
         };
         if served == Served::Answered {
-            let is_fetch = matches!(decoded, Ok((_, Request::Fetch(_))));
+            let is_fetch = matches!(decoded, Ok((_, Request::Fetch(_) | Request::ShareFetch(_))));
             let asked = if is_fetch {
                 Asked::KafkaRead
             } else {

@@ -216,20 +216,10 @@ impl PendingFetch {
         };
         let mut frame = Vec::with_capacity((results.len() + 2) * PARTITION_BYTES);
         let places = wire::encode(&response, self.call, &mut frame);
-        let mut from = 0;
-        for (place, (_, result)) in places.into_iter().zip(results) {
-            for piece in result.map(|data| data.fetched.pieces).unwrap_or_default() {
-                out.tail_mut()
-                    .extend_from_slice(frame.get(from..place).unwrap_or_default());
-                from = place;
-                match piece {
-                    Piece::File(range) => out.push_file(range),
-                    Piece::Bytes(bytes) => out.tail_mut().extend_from_slice(&bytes),
-                }
-            }
-        }
-        out.tail_mut()
-            .extend_from_slice(frame.get(from..).unwrap_or_default());
+        let pieces = results
+            .into_iter()
+            .map(|(_, result)| result.map(|data| data.fetched.pieces).unwrap_or_default());
+        write_spliced(&frame, places.into_iter().zip(pieces), out);
     }
 
     fn describe(&self, result: &Result<PartitionData, ErrorCode>) -> FetchPartitionResult<'static> {
@@ -258,4 +248,26 @@ impl PendingFetch {
             ..FetchPartitionResult::default()
         }
     }
+}
+
+/// Writes a frame with batches inserted at these positions.
+pub(super) fn write_spliced(
+    frame: &[u8],
+    batches: impl Iterator<Item = (usize, Vec<Piece>)>,
+    out: &mut Outbox,
+) {
+    let mut from = 0;
+    for (place, pieces) in batches {
+        for piece in pieces {
+            out.tail_mut()
+                .extend_from_slice(frame.get(from..place).unwrap_or_default());
+            from = place;
+            match piece {
+                Piece::File(range) => out.push_file(range),
+                Piece::Bytes(bytes) => out.tail_mut().extend_from_slice(&bytes),
+            }
+        }
+    }
+    out.tail_mut()
+        .extend_from_slice(frame.get(from..).unwrap_or_default());
 }

@@ -25,6 +25,8 @@ mod progress;
 mod quotas;
 mod replication;
 mod sasl;
+mod share_fetch;
+mod share_groups;
 mod topic_ids;
 mod topic_pages;
 mod topics;
@@ -178,6 +180,7 @@ pub(super) enum Served {
 #[derive(Debug)]
 enum Waiting {
     Fetch(fetch::PendingFetch),
+    Share(Box<share_fetch::PendingShare>),
     Making(Box<making::Making>),
     Member(groups::Asked),
 }
@@ -307,15 +310,6 @@ impl Client {
         context: &mut Context<'_, F>,
     ) -> Served {
         match request {
-            // The session serves logins, and requests that wait for the flush.
-            Request::SaslHandshake(_)
-            | Request::SaslAuthenticate(_)
-            | Request::Produce(_)
-            | Request::OffsetCommit(_)
-            | Request::AddPartitionsToTxn(_)
-            | Request::AddOffsetsToTxn(_)
-            | Request::TxnOffsetCommit(_)
-            | Request::EndTxn(_) => Served::Close,
             Request::ApiVersions(request) => self.api_versions(request, context),
             Request::Metadata(request) => self.metadata(request, context),
             Request::FindCoordinator(request) => self.find_coordinator(request, context),
@@ -347,6 +341,17 @@ impl Client {
             Request::DescribeTransactions(request) => transaction_admin::describe(request, context),
             Request::ListTransactions(request) => transaction_admin::list(request, context),
             Request::InitProducerId(request) => produce::init_producer_id(request, context),
+            _ => self.dispatch_group(header, request, context),
+        }
+    }
+
+    fn dispatch_group<F: Fs>(
+        &mut self,
+        header: &Header<'_>,
+        request: &Request<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
+        match request {
             Request::OffsetFetch(request) => offsets::offset_fetch(request, context),
             Request::OffsetDelete(request) => offsets::offset_delete(request, context),
             Request::JoinGroup(request) => self.join_group(header, request, context),
@@ -358,8 +363,23 @@ impl Client {
                 self.consumer_heartbeat(header, request, context)
             }
             Request::ConsumerGroupDescribe(request) => consumer_groups::describe(request, context),
+            Request::ShareGroupHeartbeat(request) => self.share_heartbeat(header, request, context),
+            Request::ShareGroupDescribe(request) => share_groups::describe(request, context),
+            Request::ShareFetch(request) => self.share_fetch(request, context),
+            Request::ShareAcknowledge(request) => self.share_acknowledge(request, context),
+            Request::DescribeShareGroupOffsets(request) => {
+                share_groups::describe_offsets(request, context)
+            }
+            Request::AlterShareGroupOffsets(request) => {
+                share_groups::alter_offsets(request, context)
+            }
+            Request::DeleteShareGroupOffsets(request) => {
+                share_groups::delete_offsets(request, context)
+            }
             Request::ListGroups(request) => groups::list_groups(request, context),
             Request::DeleteGroups(request) => groups::delete_groups(request, context),
+            // The session serves logins, and requests that wait for the flush.
+            _ => Served::Close,
         }
     }
 
@@ -415,7 +435,7 @@ impl Client {
 
     /// Whether its parked request is a fetch.
     pub(super) fn is_fetching(&self) -> bool {
-        matches!(self.waiting, Some(Waiting::Fetch(_)))
+        matches!(self.waiting, Some(Waiting::Fetch(_) | Waiting::Share(_)))
     }
 
     /// Answers the parked fetch, if enough has come or its time is over, or goes on with the topics that are being made.
@@ -424,6 +444,7 @@ impl Client {
             Some(Waiting::Fetch(fetch)) => {
                 self.finish_fetch(fetch, caller.poll_fetch(), caller, out)
             }
+            Some(Waiting::Share(pending)) => self.resume_share(pending, caller, out),
             Some(Waiting::Making(mut making)) => {
                 let Resumed::Reply(answer) = caller.resume() else {
                     self.waiting = Some(Waiting::Making(making));

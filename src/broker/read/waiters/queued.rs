@@ -20,7 +20,10 @@ impl Waiters {
                 group: same,
                 keys: known,
                 ..
-            }) if (*same, known) == (group, &keys) => return true,
+            }) if (*same, known) == (group, &keys) => {
+                self.set_deadline(connection, Some(deadline));
+                return true;
+            }
             Some(&Wait::Queued { ticket, .. }) => ticket,
             _ => self.last_ticket + 1,
         };

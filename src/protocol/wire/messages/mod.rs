@@ -12,5 +12,6 @@ pub(crate) mod groups;
 pub(crate) mod offsets;
 pub(crate) mod produce_fetch;
 pub(crate) mod security;
+pub(crate) mod share_groups;
 pub(crate) mod topics;
 pub(crate) mod transactions;

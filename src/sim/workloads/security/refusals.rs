@@ -24,7 +24,8 @@ const KAFKA: &[(&str, &str)] = &[
     (
         "GROUP_AUTHORIZATION_FAILED",
         "OffsetCommit OffsetFetch OffsetDelete FindCoordinator JoinGroup Heartbeat LeaveGroup SyncGroup DescribeGroups DeleteGroups \
-         ConsumerGroupHeartbeat ConsumerGroupDescribe",
+         ConsumerGroupHeartbeat ConsumerGroupDescribe ShareGroupHeartbeat ShareGroupDescribe ShareFetch ShareAcknowledge \
+         DescribeShareGroupOffsets AlterShareGroupOffsets DeleteShareGroupOffsets",
     ),
     (
         "TRANSACTIONAL_ID_AUTHORIZATION_FAILED",
@@ -342,10 +343,12 @@ fn no_request_changes_a_directory_that_another_broker_has_taken() {
                 exchange(&sim, Some("root"), &request.replace("named", name)).await;
             }
             // Readers may still join groups.
-            for api in APIS
-                .iter()
-                .filter(|api| !matches!(api.name, "JoinGroup" | "ConsumerGroupHeartbeat"))
-            {
+            for api in APIS.iter().filter(|api| {
+                !matches!(
+                    api.name,
+                    "JoinGroup" | "ConsumerGroupHeartbeat" | "ShareGroupHeartbeat"
+                )
+            }) {
                 call_variants(sim.kafka_user("root").await, api, api.served_from, name).await;
             }
         }

@@ -1,0 +1,413 @@
+//! `ShareFetch` and `ShareAcknowledge`. A request first waits for the flush that stores its acknowledgements, then for records.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use super::errors::{code_and_message, invalid_request};
+use super::fetch::write_spliced;
+use super::topics::millis;
+use super::{Client, Context, Served, Waiting};
+use crate::api::share::{Ack, AcquiredBatches, PartitionId, SessionKey, ShareFetch};
+use crate::api::{Code, Piece, RequestError, ShareFault};
+use crate::auth::quota::Direction;
+use crate::auth::{Operation, Resource};
+use crate::broker::Caller;
+use crate::fs::Fs;
+use crate::outbox::Outbox;
+use crate::protocol::wire::messages::share_groups::{
+    AcknowledgedPartition, AcknowledgedTopic, AcknowledgementBatch, AcquiredRecords,
+    ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchPartition, ShareFetchRequest,
+    ShareFetchResponse, ShareFetchTopic, ShareTopic,
+};
+use crate::protocol::wire::{Call, ErrorCode, Records, Uuid, encode};
+
+/// The epochs that open and close a session.
+const OPEN: i32 = 0;
+const CLOSE: i32 = -1;
+
+/// The `share_acquire_mode` with a strict `max_records`.
+const RECORD_LIMIT: i8 = 1;
+
+const ID_BYTES_MAX: usize = 249;
+
+/// A request without its response yet.
+#[derive(Debug)]
+pub(super) struct PendingShare {
+    call: Call,
+    key: SessionKey,
+    /// `None` for a `ShareAcknowledge`.
+    fetch: Option<ShareFetch>,
+    awaits_flush: bool,
+    /// The lock duration, or the error of the whole request.
+    result: Result<Duration, RequestError>,
+    partitions: BTreeMap<PartitionId, PartitionResult>,
+}
+
+#[derive(Debug, Default)]
+struct PartitionResult {
+    acknowledged: Option<Result<(), RequestError>>,
+    fetched: Option<Result<AcquiredBatches, RequestError>>,
+}
+
+impl Client {
+    pub(super) fn share_fetch<F: Fs>(
+        &mut self,
+        request: &ShareFetchRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
+        let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
+        let mut pending = PendingShare::new(context.call, request.group_id, request.member_id);
+        pending.fetch = Some(ShareFetch {
+            max_records: u64::try_from(request.max_records)
+                .ok()
+                .filter(|_| epoch != CLOSE)
+                .unwrap_or(0),
+            is_exact: request.share_acquire_mode == RECORD_LIMIT,
+            max_bytes: u64::try_from(request.max_bytes)
+                .unwrap_or(0)
+                .min(caller.fetch_allowance(&self.fetcher_id).unwrap_or(u64::MAX)),
+            deadline: caller.now().mono + millis(request.max_wait_ms),
+        });
+        pending.result = pending.check_ids(caller).and_then(|()| {
+            if request.is_renew_ack && [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms] != [0; 4] {
+                return Err(invalid_request("a request that renews locks must fetch nothing: set its limits and its wait to 0"));
+            }
+            if epoch == OPEN && partitions(&request.topics).any(|(_, batches)| !batches.is_empty()) {
+                return Err(invalid_request("the request that opens a share session cannot acknowledge records"));
+            }
+            let added: Vec<_> = partitions(&request.topics).map(|(id, _)| id).collect();
+            let forgotten: Vec<_> = super::consumer_groups::partition_set(&request.forgotten_topics_data).into_iter().collect();
+            caller.enter_share_session(&pending.key, (epoch != CLOSE).then_some(epoch), &added, &forgotten)
+        });
+        pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
+        self.continue_share(pending, caller, context.out)
+    }
+
+    pub(super) fn share_acknowledge<F: Fs>(
+        &mut self,
+        request: &ShareAcknowledgeRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Served {
+        let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
+        let mut pending = PendingShare::new(context.call, request.group_id, request.member_id);
+        pending.result = pending.check_ids(caller).and_then(|()| match epoch {
+            OPEN => Err(RequestError::new(
+                Code::Share(ShareFault::SessionEpoch),
+                "only ShareFetch opens a share session",
+            )),
+            _ => caller.enter_share_session(
+                &pending.key,
+                (epoch != CLOSE).then_some(epoch),
+                &[],
+                &[],
+            ),
+        });
+        pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
+        self.continue_share(pending, caller, context.out)
+    }
+
+    pub(super) fn resume_share<F: Fs>(
+        &mut self,
+        mut pending: Box<PendingShare>,
+        caller: &mut Caller<'_, F>,
+        out: &mut Outbox,
+    ) -> Served {
+        if std::mem::take(&mut pending.awaits_flush)
+            && let Some(error) = caller.share_flush_error()
+        {
+            for partition in pending
+                .partitions
+                .values_mut()
+                .filter(|partition| partition.acknowledged == Some(Ok(())))
+            {
+                partition.acknowledged = Some(Err(error.clone()));
+            }
+        }
+        self.continue_share(pending, caller, out)
+    }
+
+    fn continue_share<F: Fs>(
+        &mut self,
+        mut pending: Box<PendingShare>,
+        caller: &mut Caller<'_, F>,
+        out: &mut Outbox,
+    ) -> Served {
+        if pending.awaits_flush || !pending.try_fetch(caller) {
+            self.waiting = Some(Waiting::Share(pending));
+            return Served::Parked;
+        }
+        if pending.fetch.is_some() {
+            let bytes = pending
+                .partitions
+                .values()
+                .map(PartitionResult::bytes)
+                .sum();
+            pending.write_fetched(
+                caller.charge(Direction::Consume, &self.fetcher_id, bytes),
+                out,
+            );
+        } else {
+            pending.write_acknowledged(out);
+        }
+        Served::Answered
+    }
+}
+
+impl PendingShare {
+    fn new(call: Call, group: Option<&str>, member: Option<&str>) -> Box<Self> {
+        let key = SessionKey {
+            group: group.unwrap_or_default().into(),
+            member: member.unwrap_or_default().into(),
+        };
+        Box::new(Self {
+            call,
+            key,
+            fetch: None,
+            awaits_flush: false,
+            result: Ok(Duration::ZERO),
+            partitions: BTreeMap::new(),
+        })
+    }
+
+    fn check_ids<F: Fs>(&self, caller: &Caller<'_, F>) -> Result<(), RequestError> {
+        caller.check(Operation::Read, Resource::Group(self.key.group.as_bytes()))?;
+        if [&self.key.group, &self.key.member]
+            .iter()
+            .all(|id| (1..=ID_BYTES_MAX).contains(&id.len()))
+        {
+            return Ok(());
+        }
+        Err(invalid_request(format!(
+            "the group id and the member id must have 1 to {ID_BYTES_MAX} bytes"
+        )))
+    }
+
+    /// Applies the acknowledgements, and closes the session after its last request.
+    fn acknowledge<F: Fs>(
+        &mut self,
+        topics: &[ShareTopic],
+        may_renew: bool,
+        epoch: i32,
+        caller: &mut Caller<'_, F>,
+    ) {
+        if self.result.is_err() {
+            return;
+        }
+        // As in Kafka, the last entry of a repeated partition counts.
+        for (id, batches) in partitions(topics).collect::<BTreeMap<_, _>>() {
+            let acknowledged = (self.fetch.is_none() || !batches.is_empty())
+                .then(|| caller.share_acknowledge(&self.key, id, &parse_acks(batches, may_renew)?));
+            self.awaits_flush |= acknowledged == Some(Ok(()));
+            self.partitions.insert(
+                id,
+                PartitionResult {
+                    acknowledged,
+                    fetched: None,
+                },
+            );
+        }
+        if epoch == CLOSE
+            && let Err(error) = caller.close_share_session(&self.key)
+        {
+            self.result = Err(error);
+        }
+        if self.awaits_flush {
+            caller.await_share_flush();
+        }
+    }
+
+    /// Returns false if the request waits for records.
+    fn try_fetch<F: Fs>(&mut self, caller: &mut Caller<'_, F>) -> bool {
+        let Some(fetch) = self
+            .fetch
+            .filter(|fetch| fetch.max_records > 0 && self.result.is_ok())
+        else {
+            return true;
+        };
+        match caller.share_fetch(&self.key, fetch) {
+            Ok(None) => return false,
+            Ok(Some(fetched)) => {
+                for (id, result) in fetched {
+                    self.partitions.entry(id).or_default().fetched = Some(result);
+                }
+            }
+            // The session or the permission ended during the wait. The acknowledgements stand, and the next request gets the error.
+            Err(_) => caller.stop(),
+        }
+        true
+    }
+
+    fn by_topic<'a, P>(
+        &'a self,
+        describe: impl Fn(&'a PartitionResult, i32) -> P,
+    ) -> impl Iterator<Item = (Uuid, Vec<P>)> {
+        let mut topics = BTreeMap::<_, Vec<P>>::new();
+        for (&(topic_id, number), result) in &self.partitions {
+            topics
+                .entry(topic_id)
+                .or_default()
+                .push(describe(result, number.cast_signed()));
+        }
+        topics.into_iter()
+    }
+
+    fn write_acknowledged(&self, out: &mut Outbox) {
+        let topics = self.by_topic(|result, partition_index| {
+            let (error_code, error_message) = status(result.acknowledged.as_ref());
+            AcknowledgedPartition {
+                partition_index,
+                error_code,
+                error_message,
+                ..Default::default()
+            }
+        });
+        let (error_code, error_message) = code_and_message(&self.result);
+        let response = ShareAcknowledgeResponse {
+            error_code,
+            error_message,
+            acquisition_lock_timeout_ms: self.result.as_ref().copied().map_or(0, as_millis),
+            responses: topics
+                .map(|(topic_id, partitions)| AcknowledgedTopic {
+                    topic_id,
+                    partitions,
+                })
+                .collect(),
+            ..Default::default()
+        };
+        encode(&response, self.call, out.tail_mut());
+    }
+
+    fn write_fetched(self, throttle: Duration, out: &mut Outbox) {
+        let (error_code, error_message) = code_and_message(&self.result);
+        let response = ShareFetchResponse {
+            throttle_time_ms: as_millis(throttle),
+            error_code,
+            error_message,
+            acquisition_lock_timeout_ms: self.result.as_ref().copied().map_or(0, as_millis),
+            responses: self
+                .by_topic(PartitionResult::describe)
+                .map(|(topic_id, partitions)| ShareFetchTopic {
+                    topic_id,
+                    partitions,
+                })
+                .collect(),
+            node_endpoints: Vec::new(),
+        };
+        let mut frame = Vec::new();
+        let places = encode(&response, self.call, &mut frame);
+        let pieces = self.partitions.into_values().map(|result| {
+            result
+                .fetched
+                .and_then(Result::ok)
+                .unwrap_or_default()
+                .pieces
+        });
+        write_spliced(&frame, places.into_iter().zip(pieces), out);
+    }
+}
+
+impl PartitionResult {
+    fn bytes(&self) -> u64 {
+        self.fetched
+            .iter()
+            .flatten()
+            .flat_map(|batches| &batches.pieces)
+            .map(Piece::len)
+            .sum()
+    }
+
+    fn describe(&self, partition_index: i32) -> ShareFetchPartition<'_> {
+        let (error_code, error_message) = status(self.fetched.as_ref());
+        let (acknowledge_error_code, acknowledge_error_message) =
+            status(self.acknowledged.as_ref());
+        let ranges = self
+            .fetched
+            .iter()
+            .flatten()
+            .flat_map(|batches| &batches.ranges);
+        let acquired = ranges.map(|(offsets, count)| AcquiredRecords {
+            first_offset: offsets.start,
+            last_offset: offsets.end - 1,
+            delivery_count: count.cast_signed(),
+        });
+        ShareFetchPartition {
+            partition_index,
+            error_code,
+            error_message,
+            acknowledge_error_code,
+            acknowledge_error_message,
+            records: Records::Spliced(usize::try_from(self.bytes()).unwrap_or(usize::MAX)),
+            acquired_records: acquired.collect(),
+            ..Default::default()
+        }
+    }
+}
+
+fn status<T>(result: Option<&Result<T, RequestError>>) -> (ErrorCode, Option<&str>) {
+    result.map_or((ErrorCode::NONE, None), code_and_message)
+}
+
+fn as_millis(duration: Duration) -> i32 {
+    duration.as_millis().try_into().unwrap_or(i32::MAX)
+}
+
+fn partitions(
+    topics: &[ShareTopic],
+) -> impl Iterator<Item = (PartitionId, &[AcknowledgementBatch])> {
+    topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(|partition| {
+            (
+                (topic.topic_id, partition.partition_index.cast_unsigned()),
+                &*partition.acknowledgement_batches,
+            )
+        })
+    })
+}
+
+/// One partition's acknowledgements as ascending ranges, with equal neighbors merged.
+fn parse_acks(
+    batches: &[AcknowledgementBatch],
+    may_renew: bool,
+) -> Result<Vec<(Range<i64>, Ack<'static>)>, RequestError> {
+    let (mut acks, mut next) = (Vec::<(Range<i64>, Ack<'_>)>::new(), i64::MIN);
+    for batch in batches {
+        let (first, last, types) = (
+            batch.first_offset,
+            batch.last_offset,
+            &batch.acknowledge_types,
+        );
+        let end = last.saturating_add(1);
+        if first < next
+            || end <= first
+            || types.len() != 1 && types.len() as u64 != end.abs_diff(first)
+        {
+            return Err(invalid_request(format!(
+                "invalid acknowledgement of offsets {first} to {last}: ranges must ascend, and have one type or one for each offset"
+            )));
+        }
+        for (start, &kind) in (first..end).zip(types) {
+            let ack = match kind {
+                // 0 is an offset without a record.
+                0 | 1 => Ack::Accept,
+                2 => Ack::Release {
+                    delay: Duration::ZERO,
+                },
+                3 => Ack::Reject { reason: b"" },
+                4 if may_renew => Ack::Renew { lock: None },
+                _ => {
+                    return Err(invalid_request(format!(
+                        "invalid acknowledgement type {kind}; use 0 to 3, or 4 with IsRenewAck"
+                    )));
+                }
+            };
+            next = if types.len() == 1 { end } else { start + 1 };
+            match acks.last_mut() {
+                Some((offsets, same)) if offsets.end == start && *same == ack => offsets.end = next,
+                _ => acks.push((start..next, ack)),
+            }
+        }
+    }
+    Ok(acks)
+}
