@@ -159,6 +159,17 @@ class Secured:
             files = self.add_user(mechanism, "--write", mechanism, "--read", mechanism)
             expect(kcat(files.edited("SCRAM-SHA-512", mechanism), mechanism), f"^{mechanism}$")
 
+    def check_groups(self):
+        """The consumer protocol and share groups need Read on the topic and on the group."""
+        for kind in ("consumer", "share"):
+            command = python(kind, "confluent-kafka==2.16.2")
+            for resource in ("topic", "group"):
+                name = f"{kind}-{resource}"
+                files = self.add_user(name, "--write", name, "--read", name)
+                expect(command(files, name), f"^{name}$")
+                self.local("acls", "deny", name, "read", f"--{resource}", name)
+                expect(command(files, name), DENIED, name)
+
     def check_tools(self):
         """kafka-configs and kafka-acls manage a user that kcat then logs in as."""
         connection = ["--bootstrap-server", self.admin.server, "--command-config", self.admin.java]
@@ -189,7 +200,7 @@ def run():
     server = broker.Broker(["--plaintext", "none"])
     with server:
         secured = Secured(server)
-        others = {"mechanisms": secured.check_mechanisms, "tools": secured.check_tools}
+        others = {"mechanisms": secured.check_mechanisms, "groups": secured.check_groups, "tools": secured.check_tools}
         failures, unavailable = [], []
         for name in os.environ.get("TESTS", "").replace(",", " ").split() or [*CLIENTS, *others]:
             try:

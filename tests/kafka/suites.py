@@ -12,6 +12,7 @@ import mirror
 import mirror_command
 import rust_tests
 import security
+import share
 import streams
 import tools
 import transactions
@@ -45,9 +46,12 @@ ALL = {
     "rskafka-tests": Suite(rust_tests.rskafka),
     "groups-classic": Suite(lambda: groups.run("classic")),
     "groups-consumer": Suite(lambda: groups.run("consumer")),
+    "share-alone": Suite(share.alone),
+    "share-together": Suite(share.together),
     "kill-librdkafka": Suite(kills.librdkafka),
     "kill-java": Suite(kills.java),
     "transactions": Suite(transactions.librdkafka),
+    "transactions-consumer": Suite(lambda: transactions.librdkafka("consumer")),
     "transactions-tool": Suite(transactions.tool),
     "transactions-flink": Suite(transactions.flink),
     "transactions-spring": Suite(transactions.spring),

@@ -28,7 +28,7 @@ def kill_after_commit(running, program):
     running.restart()
 
 
-def librdkafka():
+def librdkafka(*protocol):
     """Copies a topic, aborting every third transaction; the client checks the copy with a read_committed consumer."""
     command = [installs.python("confluent-kafka==2.16.2"), os.path.join(streams.CLIENTS, "python", "exactly_once.py")]
     values = [str(number) for number in range(600)]
@@ -36,7 +36,7 @@ def librdkafka():
     with running as address:
         running.ask("CREATE in partitions=1")
         running.ask("CREATE out")
-        with programs.Program("copy", [*command, address, str(len(values))], running.directory) as program:
+        with programs.Program("copy", [*command, address, str(len(values)), *protocol], running.directory) as program:
             for start in (0, 200):
                 running.run("produce", "in", text="\n".join(values[start:start + 200]))
                 kill_after_commit(running, program)

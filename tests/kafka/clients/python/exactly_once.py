@@ -1,4 +1,4 @@
-"""Copies `in` to `out` in transactions, aborts every third, and checks the copy: ADDRESS COUNT."""
+"""Copies `in` to `out` in transactions, aborts every third, and checks the copy: ADDRESS COUNT [PROTOCOL]. With a protocol it joins its group."""
 
 import itertools
 import sys
@@ -9,7 +9,9 @@ COUNT = int(sys.argv[2])
 # With its default strategy, librdkafka 2.16 can hang when its only broker restarts.
 COMMON = {"bootstrap.servers": sys.argv[1], "metadata.recovery.strategy": "none", "reconnect.backoff.max.ms": 200}
 
-consumer = Consumer(COMMON | {"group.id": "copy", "enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10})
+MEMBER = {"group.protocol": sys.argv[3]} if sys.argv[3:] else {}
+
+consumer = Consumer(COMMON | MEMBER | {"group.id": "copy", "enable.auto.commit": False, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 10})
 producer = Producer(COMMON | {"transactional.id": "copy"})
 producer.init_transactions()
 
@@ -36,14 +38,27 @@ def copy(messages, commits):
     return False
 
 
-consumer.assign([TopicPartition("in", 0)])
+def rewind():
+    """Continues at the committed offset."""
+    if MEMBER:
+        (position,) = consumer.committed([TopicPartition("in", 0)])
+        consumer.seek(TopicPartition("in", 0, max(position.offset, 0)))
+    else:
+        consumer.assign([TopicPartition("in", 0)])
+
+
+if MEMBER:
+    consumer.subscribe(["in"])
+else:
+    rewind()
 for number, batch in enumerate(filter(None, iter(poll, None))):
     if not copy(batch, number % 3 != 2):
-        # Back to the committed offset.
-        consumer.assign([TopicPartition("in", 0)])
+        rewind()
     elif batch[-1].offset() == COUNT - 1:
         break
 
+consumer.close()
+consumer = Consumer(COMMON | {"group.id": "check"})
 consumer.assign([TopicPartition("out", 0, 0), TopicPartition("out", 1, 0)])
 copied = itertools.islice(itertools.chain.from_iterable(iter(poll, None)), COUNT)
 assert sorted(int(message.value()) for message in copied) == list(range(COUNT))

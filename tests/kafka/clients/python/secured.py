@@ -15,17 +15,33 @@ def fail(error, _message=None):
         os._exit(1)
 
 
-def confluent():
+def confluent(protocol="classic"):
     from confluent_kafka import Consumer, Producer
 
     producer = Producer({**conf, "error_cb": fail, "broker.address.family": "v4"})
     producer.produce(topic, topic, callback=fail)
     producer.flush()
-    consumer = Consumer({**conf, "group.id": topic, "auto.offset.reset": "earliest"})
+    consumer = Consumer({**conf, "group.id": topic, "group.protocol": protocol, "auto.offset.reset": "earliest"})
     consumer.subscribe([topic])
     message = consumer.poll()
     fail(message.error())
     print(message.value().decode())
+    consumer.close()
+
+
+def share():
+    """Produces until a record arrives, because the group starts at the end of the topic."""
+    from confluent_kafka import Producer, ShareConsumer
+
+    producer = Producer({**conf, "error_cb": fail, "broker.address.family": "v4"})
+    consumer = ShareConsumer({**conf, "group.id": topic})
+    consumer.subscribe([topic])
+    while not (messages := list(consumer.poll(0.2))):
+        producer.produce(topic, topic, callback=fail)
+        producer.flush()
+    for error in [messages[0].error(), *consumer.commit_sync().values()]:
+        fail(error)
+    print(messages[0].value().decode())
     consumer.close()
 
 
@@ -41,4 +57,4 @@ def kafka_python():
     consumer.close()
 
 
-{"confluent": confluent, "kafka-python": kafka_python}[library]()
+{"confluent": confluent, "consumer": lambda: confluent("consumer"), "share": share, "kafka-python": kafka_python}[library]()
