@@ -117,7 +117,7 @@ impl<'r> Checks<'r> {
     fn check_gaps(&mut self, position: u64, offset: i64) {
         // Kafka's first offset entry comes after one interval, together with its first time entry.
         if self.offset_row == 1 && position > 0 && (!self.may_lack_rows || self.time_row > 2) {
-            let what = format!("points to position {position}: the rows before it are missing");
+            let what = format!("points to position {position}: the entries before it are missing");
             self.offset_faults.push(RowFault { row: 1, what });
         }
         let times = self.times.map_or(&[][..], |times| &times.rows);
@@ -127,7 +127,7 @@ impl<'r> Checks<'r> {
             && indexed.map(|row| row.timestamp) < self.max_timestamp
         {
             self.time_fault(format!(
-                "follows a gap: no row has the largest timestamp up to offset {offset}"
+                "follows a gap: no entry has the largest timestamp up to offset {offset}"
             ));
         }
     }
@@ -199,14 +199,14 @@ impl<'r> Checks<'r> {
         match self.offsets {
             None => self.offset_faults.push(whole("is missing")),
             Some(rows) if rows.rows.is_empty() && !self.may_lack_rows => {
-                self.offset_faults.push(whole("has no row"));
+                self.offset_faults.push(whole("has no entries"));
             }
             Some(_) => {}
         }
         match self.times {
             None => self.time_faults.push(whole("is missing")),
             Some(rows) if rows.rows.is_empty() && !self.may_lack_rows => {
-                self.time_faults.push(whole("has no row"));
+                self.time_faults.push(whole("has no entries"));
             }
             Some(_) => {}
         }
@@ -236,7 +236,7 @@ impl<'r> Checks<'r> {
             && largest > last
             && self.time_faults.is_empty()
         {
-            let what = format!("its last row has timestamp {last}, the log goes up to {largest}");
+            let what = format!("its last entry has timestamp {last}, the log goes up to {largest}");
             self.time_faults.push(RowFault { row: 0, what });
         }
     }

@@ -181,7 +181,7 @@ pub fn fault(style: Style, fault: &RowFault, out: &mut Vec<u8>) {
 fn fault_text(fault: &RowFault) -> String {
     match fault.row {
         0 => format!("index: {}", fault.what),
-        row => format!("row {row}: {}", fault.what),
+        row => format!("entry {row}: {}", fault.what),
     }
 }
 

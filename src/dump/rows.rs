@@ -58,13 +58,13 @@ pub fn read<R: Row>(file: &impl File) -> io::Result<Rows<R>> {
                 unused_rows = 0;
             }
             if last_used.is_some_and(|before| !row.may_follow(&before)) {
-                found.fault("is not above the row before it");
+                found.fault("is not above the entry before it");
             }
             found.rows.push(row);
             last_used = Some(row);
         }
         if rest > 0 {
-            let what = format!("{} after the last row", counted(rest, "byte"));
+            let what = format!("{} after the last entry", counted(rest, "byte"));
             found.faults.push(RowFault { row: 0, what });
         }
         position += filled as u64;

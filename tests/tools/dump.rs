@@ -88,14 +88,14 @@ fn dump_prints_indexes_as_kafkas_tool_does_and_verifies_them() {
     let (code, out, _) = tool(&["dump", "--verify", str(&index)]);
     assert_eq!(code, 1);
     assert!(
-        out.ends_with("damaged row 2: points to position 351, where no record starts\n"),
+        out.ends_with("damaged entry 2: points to position 351, where no record starts\n"),
         "{out}"
     );
     edit(&index, |bytes| bytes.truncate(39));
     let (code, out, _) = tool(&["dump", "--json", str(&index)]);
     assert_eq!(code, 1);
     assert!(
-        out.ends_with("{\"row\":null,\"error\":\"7 bytes after the last row\"}\n"),
+        out.ends_with("{\"row\":null,\"error\":\"7 bytes after the last entry\"}\n"),
         "{out}"
     );
 }
