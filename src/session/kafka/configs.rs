@@ -260,6 +260,9 @@ fn resources<F: Fs>(types: &[i8], caller: &Caller<'_, F>) -> Result<Vec<(i8, Str
     Ok(found)
 }
 
+/// The type and name of a resource, and the result of altering it.
+type Altered = ((i8, String), Result<(), Refused>);
+
 pub(super) fn alter_configs<F: Fs>(
     request: &AlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
@@ -285,11 +288,13 @@ pub(super) fn alter_configs<F: Fs>(
             }
             Ok(changes)
         };
-        let result = once.clone().and_then(|()| {
-            change(place, request.validate_only, &mut context.caller, wanted)
-                .map_err(|error| refused(&error))
-        });
-        ((place.0, place.1.to_owned()), result)
+        alter_resource(
+            place,
+            once,
+            request.validate_only,
+            &mut context.caller,
+            wanted,
+        )
     });
     let Some(results) = results else {
         return Served::Unfinished;
@@ -320,11 +325,13 @@ pub(super) fn change_configs<F: Fs>(
             });
             changes.collect()
         };
-        let result = once.clone().and_then(|()| {
-            change(place, request.validate_only, &mut context.caller, wanted)
-                .map_err(|error| refused(&error))
-        });
-        ((place.0, place.1.to_owned()), result)
+        alter_resource(
+            place,
+            once,
+            request.validate_only,
+            &mut context.caller,
+            wanted,
+        )
     });
     let Some(results) = results else {
         return Served::Unfinished;
@@ -335,24 +342,31 @@ pub(super) fn change_configs<F: Fs>(
     })
 }
 
-/// Applies the changes that `wanted` derives from the current settings and the entity's own source.
-fn change<'a, F: Fs>(
+/// Applies the changes that `wanted` derives from the current settings and the entity's own source, unless `once` refuses a repeated resource.
+fn alter_resource<'a, F: Fs>(
     (kind, name): (i8, &str),
+    once: &Result<(), Refused>,
     validate_only: bool,
     caller: &mut Caller<'_, F>,
     wanted: impl FnOnce(&[Setting], Source) -> Result<Changes<'a>, RequestError>,
-) -> Result<(), RequestError> {
-    let entity = Entity::new(kind, name)?;
-    let (resource, own) = entity.scope();
-    caller.check(Operation::AlterConfigs, resource)?;
-    let changes = wanted(&entity.settings(caller)?, own)?;
-    if changes.is_empty() {
-        return Ok(());
-    }
-    let configs = changes
-        .iter()
-        .map(|(name, value)| (*name, value.as_deref().unwrap_or(DEFAULT)));
-    entity.alter(configs.collect(), validate_only, caller)
+) -> Altered {
+    let apply = || {
+        let entity = Entity::new(kind, name)?;
+        let (resource, own) = entity.scope();
+        caller.check(Operation::AlterConfigs, resource)?;
+        let changes = wanted(&entity.settings(caller)?, own)?;
+        if changes.is_empty() {
+            return Ok(());
+        }
+        let configs = changes
+            .iter()
+            .map(|(name, value)| (*name, value.as_deref().unwrap_or(DEFAULT)));
+        entity.alter(configs.collect(), validate_only, caller)
+    };
+    let result = once
+        .clone()
+        .and_then(|()| apply().map_err(|error| refused(&error)));
+    ((kind, name.to_owned()), result)
 }
 
 /// The value of a setting after an incremental change.
@@ -392,7 +406,7 @@ fn new_value(
     Ok(Some(items.join(",")))
 }
 
-fn altered((place, result): &((i8, String), Result<(), Refused>)) -> AlterConfigsResult<'_> {
+fn altered((place, result): &Altered) -> AlterConfigsResult<'_> {
     let error = result.as_ref().err();
     AlterConfigsResult {
         error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
