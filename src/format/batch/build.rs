@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+use std::io;
+
 use super::head::{Attributes, crc};
 use super::{
     BASE_TIMESTAMP_AT, BATCH_BYTES_MAX, BatchHead, CRC_AT, CRC_FROM, HEAD_BYTES, LENGTH_FROM,
@@ -110,7 +112,13 @@ impl BatchBuilder {
 
     /// Completes the batch. A codec works through `scratch`, and is left out where it would not make the batch smaller.
     pub fn finish(self, codec: Codec, scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> EntryHead {
-        let codec = compress_tail(codec, self.start + HEAD_BYTES, scratch, out, |_, _| true);
+        let codec = compress_tail(
+            codec,
+            self.start + HEAD_BYTES,
+            scratch,
+            out,
+            compression::compress,
+        );
         let head = BatchHead {
             base_offset: self.base_offset,
             length: 0,
@@ -162,7 +170,19 @@ pub fn retain(
     scratch: &mut Vec<u8>,
     limit: usize,
     out: &mut Vec<u8>,
+    keep: impl FnMut(&StoredRecord<'_>) -> bool,
+) -> Result<BatchHead, DecodeError> {
+    retain_with(entry, scratch, limit, out, keep, compression::compress)
+}
+
+/// [`retain`] with any encoder.
+pub(super) fn retain_with(
+    entry: &[u8],
+    scratch: &mut Vec<u8>,
+    limit: usize,
+    out: &mut Vec<u8>,
     mut keep: impl FnMut(&StoredRecord<'_>) -> bool,
+    encode: impl FnOnce(Codec, &[u8], &mut Vec<u8>) -> io::Result<()>,
 ) -> Result<BatchHead, DecodeError> {
     let (before, batch) = frame(entry)?;
     let mut all = records(entry, scratch, limit)?;
@@ -187,22 +207,18 @@ pub fn retain(
     // `records` refused an unknown codec.
     let codec = before.attributes.codec().unwrap_or(Codec::None);
     // The result replaces the only copy of the records, so the encoder is not trusted.
-    let codec = compress_tail(
-        codec,
-        start + HEAD_BYTES,
-        scratch,
-        out,
-        |compressed, plain| {
-            let is_same = compression::decodes_to(codec, compressed, plain);
-            if !is_same {
-                log::error!(
-                    "the {codec} encoder failed on the batch at offset {}; it is stored uncompressed",
-                    before.base_offset
-                );
-            }
-            is_same
-        },
-    );
+    let checked = |codec, plain: &[u8], compressed: &mut Vec<u8>| {
+        encode(codec, plain, compressed)?;
+        if compression::decodes_to(codec, compressed, plain) {
+            return Ok(());
+        }
+        log::error!(
+            "the {codec} encoder failed on the batch at offset {}; it is stored uncompressed",
+            before.base_offset
+        );
+        Err(io::ErrorKind::InvalidData.into())
+    };
+    let codec = compress_tail(codec, start + HEAD_BYTES, scratch, out, checked);
     head.attributes = before.attributes.with_codec(codec);
     Ok(seal(head, out.get_mut(start..).unwrap_or_default()))
 }
@@ -244,21 +260,20 @@ fn set_crc(batch: &mut [u8]) {
     put_at(batch, CRC_AT, &crc.to_be_bytes());
 }
 
-/// Replaces what stands from `from` on by its compressed form, if that is smaller and passes `verify`. Returns the codec that the bytes then have.
+/// Replaces what stands from `from` on by its compressed form, if `encode` succeeds and that is smaller. Returns the codec that the bytes then have.
 fn compress_tail(
     codec: Codec,
     from: usize,
     scratch: &mut Vec<u8>,
     out: &mut Vec<u8>,
-    verify: impl FnOnce(&[u8], &[u8]) -> bool,
+    encode: impl FnOnce(Codec, &[u8], &mut Vec<u8>) -> io::Result<()>,
 ) -> Codec {
     if codec == Codec::None {
         return codec;
     }
     scratch.clear();
     let plain = out.get(from..).unwrap_or_default();
-    let result = compression::compress(codec, plain, scratch);
-    if result.is_err() || scratch.len() >= plain.len() || !verify(scratch, plain) {
+    if plain.is_empty() || encode(codec, plain, scratch).is_err() || scratch.len() >= plain.len() {
         return Codec::None;
     }
     out.truncate(from);

@@ -1,10 +1,11 @@
 //! Batches that this side builds, and the fields that a broker sets in them.
 
+use super::super::build::retain_with;
 use super::super::{
     BatchBuilder, HEAD_BYTES, check, records, set_append_time, set_create_time, set_place,
 };
 use super::{LIMIT, Owned, all_batches, seed};
-use crate::format::compression::Codec;
+use crate::format::compression::{Codec, compress};
 use crate::record::Record;
 
 const CODECS: [Codec; 5] = [
@@ -190,5 +191,45 @@ fn a_broker_sets_place_and_time_in_the_bytes_as_they_are() {
             assert_eq!(batch, original);
         }
         assert_eq!(batch[HEAD_BYTES..], original[HEAD_BYTES..]);
+    }
+}
+
+#[test]
+fn a_compacted_batch_is_stored_uncompressed_if_the_encoder_changes_its_records() {
+    let record = Record {
+        timestamp: 5,
+        key: Some(b"key"),
+        value: Some(&[b'v'; 500]),
+        headers: &[],
+    };
+    for codec in CODECS {
+        let (mut scratch, mut original) = (Vec::new(), Vec::new());
+        let mut builder = BatchBuilder::new(0, 5, &mut original);
+        assert!((0..3).all(|offset| builder.push(offset, &record, &mut original)));
+        builder.finish(codec, &mut scratch, &mut original);
+        for (flipped, cut, expected) in [(0, 0, codec), (1, 0, Codec::None), (0, 1, Codec::None)] {
+            let faulty = |codec, plain: &[u8], out: &mut Vec<u8>| {
+                let mut plain = plain.to_vec();
+                plain[100] ^= flipped;
+                compress(codec, &plain, out).map(|()| out.truncate(out.len() - cut))
+            };
+            let mut out = Vec::new();
+            retain_with(
+                &original,
+                &mut scratch,
+                LIMIT,
+                &mut out,
+                |stored| stored.offset != 1,
+                faulty,
+            )
+            .unwrap();
+            assert_eq!(check(&out).unwrap().0.attributes.codec(), Ok(expected));
+            let found = records(&out, &mut scratch, LIMIT).unwrap();
+            assert!(
+                found
+                    .map(|stored| (stored.offset, stored.record))
+                    .eq([(0, record), (2, record)])
+            );
+        }
     }
 }
