@@ -262,6 +262,10 @@ impl<F: Fs> Broker<F> {
                 self.fail_sync(key, &Error::ReadOnly);
             }
         }
+        let delay_ms = self
+            .in_force(None)
+            .number("group.initial.rebalance.delay.ms");
+        self.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
         self.load_commits(now);
         self.note_rewinds(is_clean);
         self.load_transactions(clock);

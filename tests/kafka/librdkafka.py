@@ -20,6 +20,9 @@ TESTS = """
     0093 0098 0099 0102 0103 0112 0113 0114 0118 0122 0123 0125 0127 0129 0130 0132 0137 0140
 """
 
+# 0102 and 0113 expect two members in the first rebalance, which Kafka's default delay gives them.
+FLAGS = ["--config", "num.partitions=4", "--config", "group.initial.rebalance.delay.ms=3000"]
+
 # Failures that are understood. Another one fails the suite, and so does one of these that passes.
 FAILURES = {
     "0081": "ACL requests need a broker with users; what comes before them passes",
@@ -28,9 +31,6 @@ FAILURES = {
 
 # Tests that skip themselves, and why. Any other skip fails the suite.
 SKIPS = {}
-
-# Further ones with classic groups.
-CLASSIC_FAILURES = dict.fromkeys(["0102", "0113"], "a subtest expects two members in the first rebalance; there is no group.initial.rebalance.delay.ms")
 
 # Further ones with group.protocol=consumer.
 CONSUMER_FAILURES = {"0045": "it expects the matches of a regex in a later assignment than named topics; here they come together"}
@@ -41,12 +41,12 @@ def run(protocol="classic"):
     directory = runner()
     numbers = os.environ.get("TESTS", TESTS).replace(",", " ").split()
     results = {}
-    with broker.Broker(["--config", "num.partitions=4"]) as address, tempfile.NamedTemporaryFile("w") as settings, ThreadPoolExecutor(6) as threads:
+    with broker.Broker(FLAGS) as address, tempfile.NamedTemporaryFile("w") as settings, ThreadPoolExecutor(6) as threads:
         settings.write(f"metadata.broker.list={address}\nbroker.address.family=v4\ntest.topic.random=true\n")
         settings.flush()
         for found in threads.map(lambda number: run_test(directory, settings.name, number, protocol), numbers):
             results |= found
-    failures, skips = (CONSUMER_FAILURES, CONSUMER_SKIPS) if protocol == "consumer" else (CLASSIC_FAILURES, {})
+    failures, skips = (CONSUMER_FAILURES, CONSUMER_SKIPS) if protocol == "consumer" else ({}, {})
     judge("librdkafka", results, FAILURES | failures, SKIPS | skips)
 
 

@@ -74,6 +74,8 @@ pub(super) struct Group {
     pub(super) pending: BTreeMap<Rc<str>, Duration>,
     /// While members join or the leader assigns: those who do not answer until then are left out.
     pub(super) joining_until: Option<Duration>,
+    /// The first rebalance of an empty group waits for more members until then.
+    pub(super) delayed_until: Option<Duration>,
     /// What [`super::Classic`] has in its table of deadlines.
     pub(super) scheduled: Option<Duration>,
     /// How many members [`super::Classic`] counted.
@@ -97,6 +99,7 @@ impl Group {
             members: BTreeMap::new(),
             pending: BTreeMap::new(),
             joining_until: None,
+            delayed_until: None,
             scheduled: None,
             counted: 0,
             counted_bytes: 0,
@@ -242,7 +245,9 @@ impl Group {
             return;
         }
         let have_all = self.pending.is_empty() && self.members.values().all(Member::is_joining);
-        if !have_all && !is_over {
+        self.delayed_until
+            .take_if(|until| *until <= mono || is_over || self.members.is_empty());
+        if self.delayed_until.is_some() || !have_all && !is_over {
             return;
         }
         // One with an instance name keeps its place until its session is over.
@@ -371,6 +376,7 @@ impl Group {
         sessions
             .chain(self.pending.values().copied())
             .chain(phase)
+            .chain(self.delayed_until)
             .min()
     }
 

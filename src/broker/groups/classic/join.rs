@@ -85,11 +85,13 @@ impl Classic {
                 group.pending.insert(Rc::clone(&new_id), until);
                 return Err((GroupFault::IdRequired, Some(new_id)));
             } else {
+                group.delay(mono.saturating_add(self.initial_delay));
                 group.add(&new_id, self.ids, join, mono, &mut self.answers);
                 (new_id, Next::Park)
             }
         } else if group.pending.remove(join.member).is_some() {
             let id: Rc<str> = join.member.into();
+            group.delay(mono.saturating_add(self.initial_delay));
             group.add(&id, self.ids, join, mono, &mut self.answers);
             (id, Next::Park)
         } else {
@@ -102,13 +104,8 @@ impl Classic {
             Next::Park => {
                 if let Some(member) = group.members.get_mut(&id) {
                     // A client that lost its connection may ask again before the first one is seen to be gone.
-                    refuse(
-                        &id,
-                        member.parked,
-                        GroupFault::UnknownMember,
-                        &mut self.answers,
-                    );
-                    member.parked = Some(Parked::Join(connection));
+                    let earlier = member.parked.replace(Parked::Join(connection));
+                    refuse(&id, earlier, GroupFault::UnknownMember, &mut self.answers);
                 }
                 group.complete_joining(false, mono, &mut self.answers);
                 Ok(None)
@@ -137,6 +134,13 @@ fn check_join(join: &Join<'_>) -> Result<(), GroupFault> {
 }
 
 impl Group {
+    /// Starts or extends the wait of an empty group for its first members.
+    fn delay(&mut self, until: Duration) {
+        if self.state == GroupState::Empty || self.delayed_until.is_some() {
+            self.delayed_until = Some(until);
+        }
+    }
+
     /// Adds a member; the others are to join again.
     fn add(
         &mut self,

@@ -60,6 +60,8 @@ pub(in crate::broker) struct Classic {
     /// Memory of all groups.
     bytes: usize,
     pub(in crate::broker) changes: Changes,
+    /// `group.initial.rebalance.delay.ms`.
+    pub(in crate::broker) initial_delay: Duration,
 }
 
 impl Classic {
@@ -75,6 +77,7 @@ impl Classic {
             members: 0,
             bytes: 0,
             changes: Changes::default(),
+            initial_delay: Duration::ZERO,
         }
     }
 

@@ -351,3 +351,31 @@ fn the_protocol_is_one_that_all_know_however_often_a_member_names_its_own() {
         assert_eq!(&*joined.protocol, "both");
     }
 }
+
+#[test]
+fn each_new_member_extends_the_initial_delay_up_to_the_rebalance_timeout() {
+    for (members, seconds) in [(1, 30), (2, 50), (3, REBALANCE.as_secs())] {
+        let mut rig = Rig::new();
+        rig.classic.initial_delay = Duration::from_secs(30);
+        let start = rig.now;
+        for number in 0..members {
+            rig.now = start + Duration::from_secs(20 * number);
+            rig.join(number, &join("", RANGE));
+            assert!(rig.answers().is_empty());
+        }
+        rig.now = start + Duration::from_secs(seconds);
+        assert_eq!(rig.classic.next_deadline(), Some(rig.now));
+        rig.classic.expire(rig.now);
+        let first = rig.joined();
+        assert_eq!(first.len() as u64, members);
+        rig.join(9, &join("", RANGE));
+        for (&number, joined) in &first {
+            rig.join(number, &join(&joined.member, RANGE));
+        }
+        assert_eq!(
+            rig.joined()[&9].generation,
+            2,
+            "later rebalances do not wait"
+        );
+    }
+}
