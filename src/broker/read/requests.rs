@@ -90,7 +90,7 @@ impl<F: Fs> Broker<F> {
             OffsetSpec::Offset(offset) => Ok(offset),
             OffsetSpec::Earliest => Ok(earliest),
             OffsetSpec::Latest => Ok(latest),
-            OffsetSpec::Last(n) => Ok(latest.saturating_sub_unsigned(n).max(earliest)),
+            OffsetSpec::Last(n) => log.offset_before_end(isolation, n),
             OffsetSpec::Time(time) => {
                 let found = log.offset_at_time_isolated(isolation, timestamp_of(time, now));
                 found.map(|found| found.map_or(latest, |(offset, _)| offset))

@@ -2,11 +2,13 @@
 
 use crate::api::CrcMode;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::format::{EntryHead, Layout};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::log::Log;
 use crate::storage::segment::lookup::Located;
 use crate::storage::{Aborted, Error};
+use crate::work::{self, Budget};
 
 /// Bytes that a lookup by time reads at once, after the index led it to an aborted record.
 const SEARCH_BYTES: u64 = 64 * 1024;
@@ -22,12 +24,9 @@ impl<F: Fs> Log<F> {
         &mut self,
         offset: i64,
     ) -> Result<(Option<&'static str>, i64), Error> {
-        let Some((base, found)) = self.locate(offset, self.as_stored())? else {
+        let Some((entry, head)) = self.batch_at(offset)? else {
             return Ok((None, offset));
         };
-        let head = self.with_view(base, |_, window| {
-            Ok(BatchHead::parse(window.slice(found.position, HEAD_BYTES as u64)?).ok())
-        })?;
         let state = head.and_then(|head| {
             let open = self
                 .open_transaction(head.producer_id)
@@ -38,7 +37,58 @@ impl<F: Fs> Log<F> {
                 .then_some("aborted")
                 .or(open.map(|_| "open"))
         });
-        Ok((state, found.head.last_offset))
+        Ok((state, entry.last_offset))
+    }
+
+    /// The first entry at or after an offset, and its header if it is a batch.
+    fn batch_at(&mut self, offset: i64) -> Result<Option<(EntryHead, Option<BatchHead>)>, Error> {
+        let Some((base, found)) = self.locate(offset, self.as_stored())? else {
+            return Ok(None);
+        };
+        let head = self.with_view(base, |view, window| {
+            let head = BatchHead::parse(window.slice(found.position, HEAD_BYTES as u64)?);
+            Ok(head.ok().filter(|_| view.bounds.layout == Layout::V3))
+        })?;
+        Ok(Some((found.head, head)))
+    }
+
+    /// The offset that is `count` before the end, not counting the markers and aborted records that the reader skips. Once the search
+    /// has used a work budget, all earlier offsets count.
+    pub(crate) fn offset_before_end(
+        &mut self,
+        isolation: Isolation,
+        mut count: u64,
+    ) -> Result<i64, Error> {
+        let (earliest, mut end) = (self.log_start_offset(), self.read_end(isolation));
+        let budget = Budget::new(work::PHASE);
+        loop {
+            let start = end.saturating_sub_unsigned(count).max(earliest);
+            if count == 0
+                || start == earliest
+                || budget.is_spent()
+                || !self.producers.transactions.may_overlap(start, end)
+            {
+                return Ok(start);
+            }
+            work::charge(work::CALL);
+            let head = match self.batch_at(end - 1) {
+                Err(Error::Corrupt(_)) => None,
+                found => found?
+                    .and_then(|(_, head)| head)
+                    .filter(|head| head.base_offset < end),
+            };
+            let is_skipped = head.is_some_and(|head| {
+                head.attributes.is_control()
+                    || isolation == Isolation::Committed
+                        && self.producers.transactions.is_aborted(&head)
+            });
+            let mut first = head.map_or(end - 1, |head| head.base_offset);
+            if !is_skipped {
+                first = first.max(start);
+                count -= end.abs_diff(first);
+            }
+            end = first;
+        }
     }
 
     /// Moves the end of a file range (position and offset) back to the batch that begins at `stop`.

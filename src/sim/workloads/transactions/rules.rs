@@ -468,3 +468,21 @@ fn a_later_ack_wins_over_a_staged_offset() {
         assert_eq!(committed(&mut s.text, "a").await, Some(1));
     });
 }
+
+#[test]
+fn relative_offsets_skip_markers_and_aborted_records() {
+    run(async |s| {
+        s.pipeline("PUT txn/0 a").await;
+        for (value, outcome) in [("b", Commit), ("x", Abort), ("c", Commit), ("y", Abort)] {
+            s.send(FIRST, value).await;
+            s.end(outcome).await.unwrap();
+        }
+        for (option, expected) in [("", "cbaaa"), ("isolation=uncommitted", "ycxbaa")] {
+            for (count, value) in (1..).zip(expected.chars()) {
+                let line = format!("READ txn/0 -{count} max=1 {option}");
+                assert_eq!(s.text.command(&line).await.unwrap()[0], 1, "{line}");
+                assert!(s.text.read_line().await.unwrap().ends_with(value), "{line}");
+            }
+        }
+    });
+}
