@@ -1,4 +1,4 @@
-//! Deletes groups and offsets on request. The tombstones are synced before memory changes, so a request that fails leaves the group in place.
+//! Deletes groups and offsets on request. The tombstones are synced before memory changes, so a failure to store them leaves the group in place.
 
 use crate::api::{ApiError, Now, Target};
 use crate::broker::Broker;
@@ -43,7 +43,7 @@ impl<F: Fs> Broker<F> {
             self.groups.forget(group);
             self.drop_empty_metadata(group);
         }
-        Ok(())
+        self.erase_stale_offsets(|place| deletions.contains(place), now)
     }
 
     /// Also stores the earlier changes that wait for a flush: without them, a restart could restore a part of a group.

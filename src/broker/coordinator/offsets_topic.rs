@@ -94,6 +94,7 @@ impl<F: Fs> Broker<F> {
         if !crate::broker::is_internal(topic) {
             // Offsets that could not be read may belong to an earlier topic of this name.
             self.check_commits()?;
+            self.erase_stale_offsets(|place| place.topic == topic, now)?;
         }
         self.write_forgotten(topic, now).map_err(|mut error| {
             error.message = format!(

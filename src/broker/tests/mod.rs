@@ -11,7 +11,7 @@
 //! - `durability`: `flush.messages`, `flush.ms`
 //! - `topics`: `auto.create.topics.enable`, `num.partitions`
 //! - `tests/server/groups.rs`: `offsets.retention.minutes`
-//! - `src/sim/workloads/transactions/rules.rs`: `transaction.max.timeout.ms`, `transactional.id.expiration.ms`
+//! - `src/sim/workloads/transactions/rules/mod.rs`: `transaction.max.timeout.ms`, `transactional.id.expiration.ms`
 //! - `src/broker/configs/tests.rs`: unknown names, and values out of range
 
 #![allow(

@@ -64,6 +64,10 @@ pub(in crate::broker) struct Transactions {
     pub(in crate::broker) tombstones: Vec<Rc<str>>,
     /// The ids that have staged an offset.
     staged: BTreeMap<OffsetKey, BTreeSet<Rc<str>>>,
+    /// Offsets that an id no longer stages, but that its stored record may still have. A start would restore them.
+    pub(in crate::broker) stale: BTreeMap<Rc<str>, BTreeSet<OffsetKey>>,
+    /// The plain commits of this turn that replace a staged or stale offset of an id.
+    pub(in crate::broker) replacements: Vec<(Rc<str>, usize)>,
     /// The transaction of each text connection, or why it was aborted.
     by_connection: BTreeMap<ConnectionId, Result<Rc<str>, String>>,
     bytes: usize,
@@ -274,16 +278,15 @@ impl Transactions {
         }
     }
 
-    /// The ids that this flush attends to.
+    /// The ids that this flush attends to. Stale offsets do not wait for a retry, because another transaction may be replacing them.
     pub(in crate::broker) fn due(&mut self, mono: Duration) -> Vec<Rc<str>> {
         let retries = self.retry_at <= mono;
         if retries {
             self.retry_at = mono + RETRY;
         }
-        let due = self
-            .unsettled
-            .iter()
-            .filter(|(_, unsettled)| retries || unsettled.error.is_none());
+        let due = self.unsettled.iter().filter(|(id, unsettled)| {
+            retries || unsettled.error.is_none() || self.stale.contains_key(*id)
+        });
         due.map(|(id, _)| Rc::clone(id)).collect()
     }
 
@@ -301,6 +304,7 @@ impl Transactions {
             self.retain_offsets(id, |_, _| false);
         }
         self.unsettled.remove(id);
+        self.stale.remove(id);
         let Some(txn) = self.by_id.get_mut(id) else {
             return;
         };

@@ -48,21 +48,24 @@ impl Transactions {
 
     /// A plain commit waits for the flush. If it is stored, it wins over the offsets that were staged before it.
     pub(in crate::broker) fn note_plain_commit(&mut self, place: Place<'_>, pending: usize) {
-        if self.staged.is_empty() {
+        if self.staged.is_empty() && self.stale.is_empty() {
             return;
         }
         let key = OffsetKey::new(place);
-        for id in self.staged.get(&key).into_iter().flatten() {
+        let stale = self.stale.iter().filter(|(_, keys)| keys.contains(&key));
+        let staging = self.staged.get(&key).into_iter().flatten();
+        for id in staging.chain(stale.map(|(id, _)| id)) {
             if let Some(staged) = self
                 .by_id
                 .get_mut(id)
                 .and_then(|txn| txn.offsets.get_mut(&key))
             {
                 staged.pending = Some(pending);
-                // `pending` is valid for this flush only, so it must attend to the id.
-                self.unsettled.entry(Rc::clone(id)).or_default();
-                self.retry_at = std::time::Duration::ZERO;
             }
+            self.replacements.push((Rc::clone(id), pending));
+            // `pending` is valid for this flush only, so it must attend to the id.
+            self.unsettled.entry(Rc::clone(id)).or_default();
+            self.retry_at = std::time::Duration::ZERO;
         }
     }
 
@@ -100,6 +103,10 @@ impl Transactions {
                 self.staged.remove(key);
             }
             self.unsettled.entry(Rc::clone(id)).or_default().is_dirty = true;
+            self.stale
+                .entry(Rc::clone(id))
+                .or_default()
+                .insert(key.clone());
             false
         });
     }

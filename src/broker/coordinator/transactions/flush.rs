@@ -3,7 +3,8 @@
 //! 1. The data of ending transactions is stored. Usually an earlier turn did that.
 //! 2. The state records are stored. A record with a decision is the commit point: a start completes it.
 //! 3. Markers and offsets are appended, and stored by the ordinary flush.
-//! 4. Records that held offsets are stored again without them, so that no start overwrites a later commit.
+//! 4. Records that held offsets are stored again without them, so that no start overwrites a later commit. Until that succeeds,
+//!    no commit or deletion of those offsets is acknowledged.
 //!
 //! "Stored" means synced, except under `--fsync never`, where the order of the writes covers a killed process.
 
@@ -14,9 +15,10 @@ use crate::api::word::escape;
 use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Target, quoted};
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::coordinator::state_log::StateLog;
+use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::transactions::Decision;
 use crate::broker::{Broker, errors};
-use crate::clock::Clock;
+use crate::clock::{Clock, ManualClock};
 use crate::fs::Fs;
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::FsyncPolicy;
@@ -51,24 +53,13 @@ impl<F: Fs> Broker<F> {
         self.transactions.expire(now);
         let owner = self.check_owner(now);
         let ids = self.transactions.due(now.mono).into_iter();
-        let mut all: Vec<Settling> = ids
-            .map(|id| {
-                let decision = self.transactions.get(&id).and_then(|txn| txn.decision);
-                Settling {
-                    id,
-                    decision,
-                    keys: Vec::new(),
-                    error: owner.clone().err(),
-                }
-            })
+        let mut all: Vec<_> = ids
+            .map(|id| self.settling(id, owner.clone().err()))
             .collect();
         if owner.is_err() {
             return all;
         }
-        for settling in all
-            .iter_mut()
-            .filter(|settling| settling.decision.is_some())
-        {
+        for settling in &mut all {
             self.store_data(settling, clock);
         }
         self.store_records(&mut all, now);
@@ -80,8 +71,44 @@ impl<F: Fs> Broker<F> {
         all
     }
 
+    fn settling(&self, id: Rc<str>, error: Option<ApiError>) -> Settling {
+        let decision = self.transactions.get(&id).and_then(|txn| txn.decision);
+        Settling {
+            id,
+            decision,
+            keys: Vec::new(),
+            error,
+        }
+    }
+
+    /// Takes step 4 now, for a deletion whose response does not wait for the flush.
+    pub(in crate::broker) fn erase_stale_offsets(
+        &mut self,
+        is_deleted: impl Fn(Place<'_>) -> bool,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let stale = self.transactions.stale.iter();
+        let stale = stale.filter(|(_, keys)| keys.iter().any(|key| is_deleted(key.place())));
+        let mut all: Vec<_> = stale
+            .map(|(id, _)| self.settling(Rc::clone(id), None))
+            .collect();
+        if all.is_empty() {
+            return Ok(());
+        }
+        for settling in &mut all {
+            self.store_data(settling, &ManualClock::new(now));
+        }
+        self.store_records(&mut all, now);
+        all.into_iter()
+            .find_map(|settling| settling.error)
+            .map_or(Ok(()), Err)
+    }
+
     /// Step 1. A batch that fails here was never acknowledged, so the decision does not depend on it.
     fn store_data(&mut self, settling: &mut Settling, clock: &dyn Clock) {
+        if settling.decision.is_none() {
+            return;
+        }
         let unsettled = self.transactions.unsettled.get(&settling.id);
         let last_error = unsettled.and_then(|unsettled| unsettled.error.as_ref());
         // An open transaction holds back retention, which would make room.
@@ -150,6 +177,9 @@ impl<F: Fs> Broker<F> {
         let stored = self.store_state(STATE, now);
         for settling in appended {
             settling.note(stored.clone());
+            if stored.is_ok() {
+                self.transactions.stale.remove(&settling.id);
+            }
             if let Some(unsettled) = self.transactions.unsettled.get_mut(&settling.id) {
                 unsettled.is_dirty = stored.is_err();
             }
@@ -248,6 +278,17 @@ impl<F: Fs> Broker<F> {
                 );
             }
             unsettled.error = Some(error);
+        }
+        for (id, pending) in std::mem::take(&mut self.transactions.replacements) {
+            if self.transactions.stale.contains_key(&id) {
+                let message = format!(
+                    "a restart could replace this commit with a transaction's offset, because {} cannot be written; commit again",
+                    STATE.topic
+                );
+                self.groups
+                    .committed
+                    .fail(pending, ApiError::new(ErrorCode::Storage, message));
+            }
         }
     }
 

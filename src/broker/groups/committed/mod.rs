@@ -257,6 +257,13 @@ impl Committed {
         self.decided.push(error);
     }
 
+    /// Reports a commit of the last flush as failed, although it may be stored.
+    pub(in crate::broker) fn fail(&mut self, pending: usize, error: ApiError) {
+        if let Some(result) = self.decided.get_mut(pending) {
+            result.get_or_insert(error);
+        }
+    }
+
     /// Why the last flush could not write the commit at that place.
     pub(in crate::broker) fn error(&self, place: usize) -> Option<&ApiError> {
         self.decided.get(place)?.as_ref()

@@ -1,5 +1,7 @@
 //! Scripted scenarios: Kafka's rules, and anomalies that Jepsen found in other brokers.
 
+mod disk_errors;
+
 use std::path::Path;
 
 use super::client::{FIRST, Partition, Producer, SECOND, TABLE, committed, create_topics, read};

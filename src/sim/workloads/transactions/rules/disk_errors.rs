@@ -1,0 +1,87 @@
+//! Scenarios in which each sync in turn fails.
+
+use super::super::client::{FIRST, SECOND, committed};
+use super::{Scene, run};
+use crate::fs::fault::FaultKind;
+use crate::record::TxnOutcome::Commit;
+use crate::sim::disk::Burst;
+use crate::sim::world::Crash;
+
+impl Scene {
+    fn fail_sync_after(&self, skip: u32) {
+        self.sim.disk.borrow_mut().bursts.push_back(Burst {
+            kind: FaultKind::NoSpaceAtSync,
+            includes_reads: false,
+            skip,
+            failures: 1,
+        });
+    }
+
+    /// Returns whether the sync has failed; otherwise it no longer will.
+    fn end_failure(&self) -> bool {
+        self.sim.disk.borrow_mut().bursts.pop_front().is_none()
+    }
+}
+
+#[test]
+fn an_acknowledged_commit_or_deletion_survives_a_failed_write_of_the_transaction_state() {
+    for (line, expected) in [("COMMIT a txn/0 0", Some(0)), ("FORGET a", None)] {
+        for is_before_commit in [true, false] {
+            run(async move |s| {
+                for skip in 0.. {
+                    s.send(FIRST, "x").await;
+                    s.pipeline("COMMIT a txn/0 1").await;
+                    s.producer.stage(&mut s.kafka, 1).await.unwrap();
+                    s.fail_sync_after(skip);
+                    let is_ended = !is_before_commit && s.end(Commit).await.is_ok();
+                    let is_acknowledged = s.pipeline(line).await == "OK";
+                    let has_failed = s.end_failure();
+                    s.restart(None).await;
+                    if !is_ended {
+                        s.end(Commit).await.unwrap();
+                    }
+                    if is_acknowledged {
+                        assert_eq!(
+                            committed(&mut s.text, "a").await,
+                            expected,
+                            "{line}, sync {skip}"
+                        );
+                    }
+                    if !has_failed {
+                        assert!(is_acknowledged && skip > 1);
+                        break;
+                    }
+                }
+            });
+        }
+    }
+}
+
+#[test]
+fn a_failed_sync_at_startup_does_not_tear_the_open_transaction() {
+    run(async |s| {
+        for skip in 0.. {
+            s.send(FIRST, "").await;
+            s.end(Commit).await.unwrap();
+            s.send(FIRST, "x").await;
+            s.send(SECOND, "x").await;
+            s.sim.crash(Crash::Kill);
+            s.fail_sync_after(skip);
+            s.sim.connect("text").await.command("PING").await.unwrap();
+            let has_failed = s.end_failure();
+            s.restart(None).await;
+            s.send(FIRST, "").await;
+            s.end(Commit).await.unwrap();
+            for partition in [FIRST, SECOND] {
+                assert_eq!(
+                    s.values(partition).await.len(),
+                    skip as usize + 1,
+                    "sync {skip}"
+                );
+            }
+            if !has_failed {
+                break;
+            }
+        }
+    });
+}
