@@ -9,6 +9,7 @@ use std::path::Path;
 use crate::api::{ApiError, ErrorCode, counted, quoted};
 use crate::broker::is_internal;
 use crate::format::Layout;
+use crate::format::Reason;
 use crate::storage::Error;
 
 /// What a peer is told of an engine's error in that partition.
@@ -80,6 +81,19 @@ pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> ApiError 
             ApiError::new(ErrorCode::Storage, format!("{place} has no offsets left"))
         }
     }
+}
+
+/// As [`of_partition`], for a reader.
+pub(super) fn of_read(error: &Error, topic: &str, number: u32) -> ApiError {
+    let Error::Unreadable(reason @ Reason::TooLarge(_)) = error else {
+        return of_partition(error, topic, number);
+    };
+    ApiError::new(
+        ErrorCode::MessageTooLarge,
+        format!(
+            "the next batch of {topic}/{number} is intact, but {reason}; read it with a Kafka client, or with `mini-broker consume` without a group"
+        ),
+    )
 }
 
 /// What the peer of an append is told where the system refused something.

@@ -4,7 +4,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::format::batch::{self, BatchHead, BatchRecords, UNPACKED_BYTES_MAX};
+use crate::format::batch::{
+    self, BatchHead, BatchRecords, STORED_UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX,
+};
 use crate::format::{Content, DecodeError, EntryHead, LAYOUT_BYTES, Layout};
 use crate::fs::{File, Fs, OpenMode};
 use crate::record::StoredRecord;
@@ -334,7 +336,7 @@ impl Pass<'_> {
             }
             Ok((_, Content::Batch { head, bytes, .. })) => {
                 let mut unpacked = Vec::new();
-                let event = match batch::records(bytes, &mut unpacked, UNPACKED_BYTES_MAX) {
+                let event = match batch::records(bytes, &mut unpacked, STORED_UNPACKED_BYTES_MAX) {
                     Ok(records) => {
                         let is_marker = head.attributes.is_control();
                         self.summary.records += if is_marker { 0 } else { records.len() as u64 };

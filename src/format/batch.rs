@@ -53,8 +53,11 @@ pub const HEAD_BYTES: usize = 61;
 pub const MAGIC: u8 = 2;
 /// Where the magic stands: a batch is told from the other layouts by it, and by a first byte below 0x80.
 pub const MAGIC_AT: usize = 16;
-/// Readers decompress no batch beyond so many bytes. Kafka's clients bound a batch by `max.message.bytes` before they compress it, which is far less.
-pub const UNPACKED_BYTES_MAX: usize = 64 << 20;
+/// The broker decompresses no batch beyond this many bytes. It is the largest request that Kafka accepts by default, so whatever could reach
+/// Kafka uncompressed fits.
+pub const UNPACKED_BYTES_MAX: usize = 100 << 20;
+/// The same for consumers and offline tools, which hold up no other client: 0.2.0 stored batches of any decompressed size.
+pub(crate) const STORED_UNPACKED_BYTES_MAX: usize = BATCH_BYTES_MAX;
 /// The longest batch: its position in a segment must fit 31 bits.
 pub const BATCH_BYTES_MAX: usize = i32::MAX as usize;
 

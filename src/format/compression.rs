@@ -87,49 +87,61 @@ pub fn decompress(
 ) -> Result<(), Reason> {
     #[cfg(feature = "broker")]
     let start = out.len();
-    let result = decompress_strict(codec, input, limit, out);
+    let result = decompress_strict(codec, input, limit, out, &mut |_| {});
     #[cfg(feature = "broker")]
     if result == Err(Reason::Compressed(Codec::Lz4)) {
         out.truncate(start);
-        let result = lz4::decode_lenient(input, start.saturating_add(limit), out);
+        let result = lz4::decode_lenient(
+            input,
+            &mut Output {
+                bytes: out,
+                room: limit,
+                consume: &mut |_| {},
+            },
+        );
         crate::work::charge(out.len() - start);
         return result.map_err(|error| error.reason(codec, limit));
     }
     result
 }
 
-/// As [`decompress`], for bytes that are not stored yet: accepts only the framings that Kafka reads.
+/// As [`decompress`], for bytes that are not stored yet: accepts only the framings that Kafka reads. `consume` gets `out` after each
+/// block, and may remove bytes from it.
 pub(super) fn decompress_strict(
     codec: Codec,
     input: &[u8],
     limit: usize,
     out: &mut Vec<u8>,
+    consume: &mut dyn FnMut(&mut Vec<u8>),
 ) -> Result<(), Reason> {
-    let start = out.len();
-    let end = out.len().saturating_add(limit);
+    let out = &mut Output {
+        bytes: out,
+        room: limit,
+        consume,
+    };
     let result = match codec {
-        Codec::None => plain(input, end, out),
+        Codec::None => out.push(input),
         #[cfg(feature = "broker")]
-        Codec::Gzip => codecs::gunzip(input, end, out),
+        Codec::Gzip => codecs::gunzip(input, out),
         #[cfg(feature = "broker")]
-        Codec::Snappy => codecs::unsnap(input, end, out),
+        Codec::Snappy => codecs::unsnap(input, out),
         #[cfg(feature = "broker")]
-        Codec::Lz4 => lz4::decode(input, end, out),
+        Codec::Lz4 => lz4::decode(input, out),
         #[cfg(feature = "broker")]
-        Codec::Zstd => codecs::unzstd(input, end, out),
+        Codec::Zstd => codecs::unzstd(input, out),
         // A client without codecs asks for single records instead.
         #[cfg(not(feature = "broker"))]
         Codec::Gzip | Codec::Snappy | Codec::Lz4 | Codec::Zstd => Err(Failed::Damaged),
     };
     let unseen = usize::from(result.is_err()) * FAILED_BLOCK_BYTES;
-    crate::work::charge(input.len() + out.len() - start + unseen);
+    crate::work::charge(input.len() + (limit - out.room) + unseen);
     result.map_err(|error| error.reason(codec, limit))
 }
 
 /// Whether `compressed` decodes to exactly `original`.
 pub(super) fn decodes_to(codec: Codec, compressed: &[u8], original: &[u8]) -> bool {
     let mut decoded = Vec::with_capacity(original.len());
-    decompress_strict(codec, compressed, original.len(), &mut decoded).is_ok()
+    decompress_strict(codec, compressed, original.len(), &mut decoded, &mut |_| {}).is_ok()
         && decoded == original
 }
 
@@ -172,13 +184,31 @@ impl Failed {
     }
 }
 
-/// Appends what a decoder has ready, if the output stays within its end.
-fn plain(part: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
-    if part.len() > end - out.len() {
-        return Err(Failed::TooLarge);
+/// Where a decoder puts its blocks.
+struct Output<'a> {
+    bytes: &'a mut Vec<u8>,
+    /// What is left of the limit.
+    room: usize,
+    consume: &'a mut dyn FnMut(&mut Vec<u8>),
+}
+
+impl Output<'_> {
+    /// Counts a block against the limit.
+    fn reserve(&mut self, len: usize) -> Result<(), Failed> {
+        self.room = self.room.checked_sub(len).ok_or(Failed::TooLarge)?;
+        Ok(())
     }
-    out.extend_from_slice(part);
-    Ok(())
+
+    fn push(&mut self, block: &[u8]) -> Result<(), Failed> {
+        self.reserve(block.len())?;
+        self.bytes.extend_from_slice(block);
+        self.end_block();
+        Ok(())
+    }
+
+    fn end_block(&mut self) {
+        (self.consume)(self.bytes);
+    }
 }
 
 #[cfg(test)]

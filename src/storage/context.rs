@@ -20,6 +20,9 @@ use super::segment::sealed::Handles;
 use super::tail_cache::TailCache;
 use super::{Error, FsyncPolicy};
 
+/// A batch that decompresses to more is the last compressed one of its request. Producers retry the others.
+const LAST_BATCH_BYTES: usize = 64 << 20;
+
 /// Empty write buffers that are kept for later appends, at the most.
 const SPARE_BUFFERS_MAX: usize = 8;
 /// Larger buffers (after a large batch) are freed.
@@ -48,7 +51,7 @@ pub struct LogContext<F: Fs> {
     /// Bytes decompressed for the current request, those of refused batches included.
     decompressed_bytes: Cell<usize>,
     /// Whether a batch of the current request exceeded the decompression limit.
-    is_over_limit: Cell<bool>,
+    pub(super) is_over_limit: Cell<bool>,
     /// The batch that was read last, of the log with that id.
     read_batch: RefCell<Unpacked>,
     read_from: Cell<u64>,
@@ -191,7 +194,7 @@ impl<F: Fs> LogContext<F> {
         look: impl FnOnce(BatchRecords<'_>) -> T,
     ) -> Result<T, Error> {
         let bytes_max = bytes_max.min(UNPACKED_BYTES_MAX);
-        self.decode(batch, |scratch| {
+        self.decode(batch, |scratch, _| {
             batch::records(batch, scratch, bytes_max).map(look)
         })
     }
@@ -201,8 +204,12 @@ impl<F: Fs> LogContext<F> {
     /// # Errors
     /// As [`Self::look_into`].
     pub(super) fn validate(&self, batch: &[u8]) -> Result<Summary, Error> {
-        self.decode(batch, |scratch| {
-            batch::validate(batch, scratch, UNPACKED_BYTES_MAX)
+        self.decode(batch, |scratch, discarded| {
+            let result = batch::validate(batch, scratch, UNPACKED_BYTES_MAX, discarded);
+            if scratch.len() + *discarded > LAST_BATCH_BYTES {
+                self.is_over_limit.set(true);
+            }
+            result
         })
     }
 
@@ -214,24 +221,25 @@ impl<F: Fs> LogContext<F> {
         summary.ok()?.min_timestamp
     }
 
-    /// Runs `decode` with the shared buffer, and accounts for what it decompressed.
+    /// Runs `decode` with the shared buffer, and accounts for what it decompressed: what is in the buffer, and what it counted as discarded.
     fn decode<T>(
         &self,
         batch: &[u8],
-        decode: impl FnOnce(&mut Vec<u8>) -> Result<T, DecodeError>,
+        decode: impl FnOnce(&mut Vec<u8>, &mut usize) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
         let is_compressed = |head: BatchHead| head.attributes.codec() != Ok(Codec::None);
         if self.is_over_limit.get() && BatchHead::parse(batch).is_ok_and(is_compressed) {
             return Err(Error::Busy);
         }
         let mut unpacked = self.unpacked.borrow_mut();
-        let seen = decode(&mut unpacked);
+        let mut discarded = 0;
+        let seen = decode(&mut unpacked, &mut discarded);
         let work = match &seen {
             Err(DecodeError::Corrupt(Reason::TooLarge(limit))) => {
                 self.is_over_limit.set(true);
                 *limit
             }
-            _ => unpacked.len(),
+            _ => unpacked.len() + discarded,
         };
         self.decompressed_bytes
             .update(|bytes| bytes.saturating_add(work));

@@ -62,7 +62,7 @@ pub enum Error {
     },
     /// The records in a batch cannot be read, where they must be looked at.
     Unreadable(Reason),
-    /// An earlier batch of the request exceeded the decompression limit, so this one was not decoded.
+    /// An earlier batch used up the decompression limit of the request, so this one was not decoded.
     Busy,
     /// The record does not fit the partition's record version.
     Unstorable(EncodeError),

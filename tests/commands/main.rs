@@ -9,6 +9,7 @@
 mod consume;
 mod groups;
 mod habits;
+mod large_batches;
 mod lost;
 mod pipes;
 mod produce;

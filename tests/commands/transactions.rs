@@ -7,7 +7,7 @@ use mini_broker::client::{Admin, Error, Message, Producer, TransactionOptions};
 
 use super::*;
 
-fn tool(args: &[&str], path: &Path) -> (i32, String) {
+pub(super) fn tool(args: &[&str], path: &Path) -> (i32, String) {
     let output = Command::new(BINARY).args(args).arg(path).output().unwrap();
     (
         output.status.code().unwrap(),

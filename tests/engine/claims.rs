@@ -69,7 +69,7 @@ fn many_records_in_few_bytes_are_taken() {
 }
 
 #[test]
-fn only_a_batch_over_the_limit_ends_decompression_for_its_request() {
+fn only_a_very_large_batch_ends_decompression_for_its_request() {
     let mut world = start(LogConfig {
         cleanup: CleanupPolicy::Compact,
         max_message_bytes: 1 << 20,
@@ -88,15 +88,16 @@ fn only_a_batch_over_the_limit_ends_decompression_for_its_request() {
     let valid = batch(33 << 20, Codec::Zstd);
     append(&valid).unwrap();
     append(&valid).unwrap();
-    let oversized = append(&batch(64 << 20, Codec::Zstd));
+    let oversized = append(&batch(100 << 20, Codec::Zstd));
     assert!(matches!(
         oversized,
         Err(Error::Unreadable(Reason::TooLarge(_)))
     ));
     assert!(matches!(append(&valid), Err(Error::Busy)));
     append(&batch(10, Codec::None)).unwrap();
-    assert_eq!(world.context.end_request() >> 20, 33 + 33 + 64);
-    append(&valid).unwrap();
+    assert_eq!(world.context.end_request() >> 20, 33 + 33 + 100);
+    append(&batch(99 << 20, Codec::Zstd)).unwrap();
+    assert!(matches!(append(&valid), Err(Error::Busy)));
 }
 
 #[test]

@@ -73,7 +73,7 @@ impl<F: Fs> Broker<F> {
         if must_tell {
             log::error!("topic={topic} partition={number}: {error}");
         }
-        errors::of_partition(error, topic, number)
+        errors::of_read(error, topic, number)
     }
 
     /// The offset that a reader means.

@@ -177,7 +177,7 @@ impl<F: Fs> Broker<F> {
             record_version: Layout::V3,
             ..*partition.log.config()
         };
-        let checked = self.context.check_batch(&upgraded, batch, now.wall_ms);
+        let checked = self.context.precheck_batch(&upgraded, batch, now.wall_ms);
         checked.map_err(|error| self.refuse_batch(key, batch, &error))?;
         Ok(true)
     }
@@ -230,10 +230,8 @@ impl<F: Fs> Broker<F> {
     ) -> Result<(), ApiError> {
         announced(topic, config.record_version, count, batch)?;
         if config.record_version == Layout::V3 {
-            let checked = self.context.check_batch(config, batch, now.wall_ms);
-            return checked
-                .map(drop)
-                .map_err(|error| errors::of_partition(&error, topic, 0));
+            let checked = self.context.precheck_batch(config, batch, now.wall_ms);
+            return checked.map_err(|error| errors::of_partition(&error, topic, 0));
         }
         let check = |record: Record<'_>| config.check_record(&record, now.wall_ms).map(drop);
         let checked = self

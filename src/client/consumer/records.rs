@@ -5,7 +5,9 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::format::batch::{self, BatchRecords, Place, UNPACKED_BYTES_MAX};
+use crate::format::batch::{
+    self, BatchRecords, Place, STORED_UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX,
+};
 use crate::format::{self, DecodeError, EntryHead, Header, Layout};
 use crate::record::{Record, StoredRecord};
 
@@ -129,7 +131,10 @@ impl Chunk {
                 batch::frame(rest)?
             };
             // What is too much for one poll is fetched again by the next.
-            let room = UNPACKED_BYTES_MAX.saturating_sub(self.unpacked.len());
+            let room = match start {
+                0 => STORED_UNPACKED_BYTES_MAX,
+                _ => UNPACKED_BYTES_MAX.saturating_sub(self.unpacked.len()),
+            };
             let unpacked = batch::unpack_behind(entry, &mut self.unpacked, room)?;
             let records = batch::records_at(entry, &unpacked, &self.unpacked)?;
             let count = if head.base_offset < from {

@@ -139,7 +139,9 @@ fn unpack(
     let decompressed = scratch.len() - start;
     let unpacked = scratch.get(start..).unwrap_or_default();
     let plain = if is_plain { stored } else { unpacked };
-    let blocks = check_records(head, plain, |_, _| {}).map_err(DecodeError::Corrupt)?;
+    let blocks = Checker::new(head)
+        .finish(plain, |_, _| {})
+        .map_err(DecodeError::Corrupt)?;
     let used = decompressed.saturating_add(blocks);
     if used > limit {
         return Err(DecodeError::Corrupt(Reason::TooLarge(limit)));
@@ -338,7 +340,7 @@ fn lossy_len(name: &[u8]) -> usize {
 /// `None` where the lengths do not add up, `Some(None)` for null.
 #[expect(clippy::option_option, reason = "null is a value")]
 #[inline]
-fn take_field<'a>(fields: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
+pub(super) fn take_field<'a>(fields: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let len = varint::take_int(fields)?;
     if len == -1 {
         return Some(None);
@@ -353,38 +355,66 @@ fn take_header<'a>(headers: &mut &'a [u8]) -> Option<crate::format::Header<'a>> 
     Some((name, take_field(headers)?))
 }
 
-/// Checks that the bytes are the records that the head announces. Returns how many bytes their headers take in the scratch buffer.
-/// `visit` gets each record's create time, and whether it has a key.
-#[inline]
-pub(super) fn check_records(
-    head: &BatchHead,
-    plain: &[u8],
-    mut visit: impl FnMut(i64, bool),
-) -> Result<usize, Reason> {
-    let count = usize::try_from(head.count).map_err(|_| Reason::Records)?;
-    if count > plain.len() / RECORD_BYTES_MIN {
-        return Err(Reason::Records);
-    }
-    let mut rest = plain;
-    let mut blocks = 0usize;
-    let mut next = 0;
-    for _ in 0..count {
-        let record = Fields::take(&mut rest).ok_or(Reason::Records)?;
-        let delta = i64::from(record.offset_delta);
-        if !(next..=i64::from(head.last_offset_delta)).contains(&delta) {
-            return Err(Reason::Offset(head.base_offset.wrapping_add(delta)));
+/// Checks that bytes are the records that a header announces. They may come in pieces.
+pub(super) struct Checker<'a> {
+    head: &'a BatchHead,
+    /// Records that are still to come.
+    left: i32,
+    /// The smallest offset delta that the next one may have.
+    next: i64,
+    header_bytes: usize,
+}
+
+impl<'a> Checker<'a> {
+    pub(super) fn new(head: &'a BatchHead) -> Self {
+        Self {
+            head,
+            left: head.count,
+            next: 0,
+            header_bytes: 0,
         }
-        next = delta + 1;
-        visit(
-            head.base_timestamp.wrapping_add(record.timestamp_delta),
-            record.key.is_some(),
-        );
-        blocks = blocks.saturating_add(record.block_bytes().ok_or(Reason::Headers)?);
     }
-    if !rest.is_empty() {
-        return Err(Reason::Records);
+
+    /// Checks records up to the first that is incomplete or malformed, and returns their length. `visit` gets each record's create time, and
+    /// whether it has a key.
+    #[inline]
+    pub(super) fn take(
+        &mut self,
+        plain: &[u8],
+        mut visit: impl FnMut(i64, bool),
+    ) -> Result<usize, Reason> {
+        let (head, mut rest, mut len) = (self.head, plain, 0);
+        while self.left > 0
+            && let Some(record) = Fields::take(&mut rest)
+        {
+            let delta = i64::from(record.offset_delta);
+            if !(self.next..=i64::from(head.last_offset_delta)).contains(&delta) {
+                return Err(Reason::Offset(head.base_offset.wrapping_add(delta)));
+            }
+            visit(
+                head.base_timestamp.wrapping_add(record.timestamp_delta),
+                record.key.is_some(),
+            );
+            let header_bytes = record.block_bytes().ok_or(Reason::Headers)?;
+            self.header_bytes = self.header_bytes.saturating_add(header_bytes);
+            (self.left, self.next) = (self.left - 1, delta + 1);
+            len += record.bytes.len();
+        }
+        Ok(len)
     }
-    Ok(blocks)
+
+    /// Checks the last piece. Returns how many bytes the headers of all records take in the scratch buffer.
+    #[inline]
+    pub(super) fn finish(
+        mut self,
+        plain: &[u8],
+        visit: impl FnMut(i64, bool),
+    ) -> Result<usize, Reason> {
+        if self.take(plain, visit)? < plain.len() || self.left != 0 {
+            return Err(Reason::Records);
+        }
+        Ok(self.header_bytes)
+    }
 }
 
 /// Writes the headers of all records as layout 2 has them, for [`BatchRecords`] to find: for each record with headers a length and a block.

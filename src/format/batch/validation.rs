@@ -1,10 +1,13 @@
 //! What the records of a batch say, as opposed to what its header claims.
 
-use super::records::check_records;
-use super::{BatchHead, HEAD_BYTES, UNPACKED_BYTES_MAX, check, frame, records};
+use super::records::{Checker, take_field};
+use super::{BatchHead, HEAD_BYTES, UNPACKED_BYTES_MAX, check, frame, records, varint};
 use crate::format::compression::{Codec, decompress_strict};
 use crate::format::{DecodeError, EntryHead, Reason};
 use crate::record::NO_TIMESTAMP;
+
+/// Decompressed bytes are checked and discarded when there are this many: fresh memory costs more time than decompression.
+const WINDOW_BYTES: usize = 1 << 20;
 
 /// Facts about the records of a valid batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,8 +20,8 @@ pub(crate) struct Summary {
     pub(crate) has_keys: bool,
 }
 
-/// Checks every record of a batch in one pass, without allocating beyond `scratch`, which holds the decompressed bytes afterwards. What passes,
-/// [`super::records`] can read with the same `limit`.
+/// Checks every record of a batch in one pass, without allocating beyond `scratch`. Decompressed bytes that are no longer in `scratch` afterwards
+/// are added to `discarded`. What passes, [`super::records`] can read with the same `limit`.
 ///
 /// # Errors
 /// The records cannot be decoded, contradict the header's count or offsets, or exceed `limit`.
@@ -26,32 +29,84 @@ pub(crate) fn validate(
     entry: &[u8],
     scratch: &mut Vec<u8>,
     limit: usize,
+    discarded: &mut usize,
 ) -> Result<Summary, DecodeError> {
     scratch.clear();
     let (head, batch) = frame(entry)?;
     let mut records = batch.get(HEAD_BYTES..).unwrap_or_default();
     let codec = head.attributes.codec().map_err(Reason::Codec);
     let codec = codec.map_err(DecodeError::Corrupt)?;
-    if codec != Codec::None {
-        decompress_strict(codec, records, limit, scratch).map_err(DecodeError::Corrupt)?;
-        records = scratch;
-    }
     let mut summary = Summary {
         min_timestamp: None,
         max_timestamp: i64::MIN,
         has_keys: true,
     };
-    let header_bytes = check_records(&head, records, |timestamp, has_key| {
+    let mut visit = |timestamp, has_key: bool| {
         if timestamp != NO_TIMESTAMP && summary.min_timestamp.is_none_or(|min| timestamp < min) {
             summary.min_timestamp = Some(timestamp);
         }
         summary.max_timestamp = summary.max_timestamp.max(timestamp);
         summary.has_keys &= has_key;
-    });
-    if header_bytes.map_err(DecodeError::Corrupt)? > limit - scratch.len() {
+    };
+    let mut checker = Checker::new(&head);
+    if codec != Codec::None {
+        let mut checked = Ok(());
+        let result = decompress_strict(codec, records, limit, scratch, &mut |window| {
+            let before = window.len();
+            if before < WINDOW_BYTES {
+                return;
+            }
+            checked = checked.and_then(|()| {
+                let len = checker.take(window, &mut visit)?;
+                window.drain(..len);
+                shorten(window)
+            });
+            if checked.is_err() {
+                window.clear();
+            }
+            *discarded += before - window.len();
+        });
+        result.and(checked).map_err(DecodeError::Corrupt)?;
+        records = scratch;
+    }
+    let header_bytes = checker
+        .finish(records, visit)
+        .map_err(DecodeError::Corrupt)?;
+    if header_bytes.saturating_add(scratch.len() + *discarded) > limit {
         return Err(DecodeError::Corrupt(Reason::TooLarge(limit)));
     }
     Ok(summary)
+}
+
+/// Removes what has arrived of the value of an incomplete record, and lowers both lengths. The completed record is valid if the original is.
+fn shorten(record: &mut Vec<u8>) -> Result<(), Reason> {
+    let mut rest = record.as_slice();
+    let Some(len) = varint::take_int(&mut rest) else {
+        return Ok(());
+    };
+    // A complete record is left over only if it is malformed, or beyond the count.
+    let len = usize::try_from(len).ok().filter(|&len| len > rest.len());
+    let (len, len_end) = (len.ok_or(Reason::Records)?, record.len() - rest.len());
+    let mut find_value = || {
+        // Attributes, timestamp delta, offset delta and key.
+        rest.split_off_first()?;
+        varint::take_long(&mut rest)?;
+        varint::take_int(&mut rest)?;
+        take_field(&mut rest)?;
+        let start = record.len() - rest.len();
+        let value_len = usize::try_from(varint::take_int(&mut rest)?).ok()?;
+        Some((start..record.len() - rest.len(), value_len))
+    };
+    if let Some((field, value_len)) = find_value() {
+        let removed = value_len.min(rest.len());
+        record.drain(field.end..field.end + removed);
+        varint::overwrite(
+            record.get_mut(field).unwrap_or_default(),
+            value_len - removed,
+        );
+        varint::overwrite(record.get_mut(..len_end).unwrap_or_default(), len - removed);
+    }
+    Ok(())
 }
 
 impl BatchHead {
@@ -84,6 +139,67 @@ mod tests {
     use crate::format::batch::BatchBuilder;
     use crate::record::Record;
 
+    /// Three records with headers and values of this length.
+    fn batch_of(value_len: usize, codec: Codec) -> Vec<u8> {
+        let (mut bytes, value) = (Vec::new(), vec![7; value_len]);
+        let mut builder = BatchBuilder::new(0, 0, &mut bytes);
+        for offset in 0..3 {
+            let record = Record {
+                timestamp: offset,
+                key: Some(b"k"),
+                value: Some(&value),
+                headers: b"\0\x01\0\0\0\x01n\0\0\0\x01v",
+            };
+            assert!(builder.push(offset, &record, &mut bytes));
+        }
+        builder.finish(codec, &mut Vec::new(), &mut bytes);
+        bytes
+    }
+
+    #[test]
+    fn large_values_are_validated_in_a_small_window_and_with_the_limit_of_readers() {
+        for codec in (1..5).filter_map(Codec::from_number) {
+            let (bytes, mut whole) = (batch_of(2 * WINDOW_BYTES + 1, codec), Vec::new());
+            assert!(records(&bytes, &mut whole, usize::MAX).is_ok());
+            let mut scratch = Vec::new();
+            let mut run = |limit| {
+                validate(&bytes, &mut scratch, limit, &mut 0).map(|summary| summary.max_timestamp)
+            };
+            let limit = whole.len() - 1;
+            assert_eq!(run(limit + 1), Ok(2), "{codec}");
+            assert_eq!(
+                run(limit),
+                Err(DecodeError::Corrupt(Reason::TooLarge(limit)))
+            );
+            assert!(scratch.capacity() <= 2 * WINDOW_BYTES, "{codec}");
+        }
+    }
+
+    #[test]
+    fn a_shortened_record_is_valid_exactly_if_the_original_is() -> Result<(), DecodeError> {
+        let bytes = batch_of(70, Codec::None);
+        let (head, (_, original)) = (frame(&bytes)?.0, bytes.split_at(HEAD_BYTES));
+        for bit in 0..8 * original.len() {
+            let flip = |(at, byte): (usize, &u8)| byte ^ u8::from(at == bit / 8) << (bit % 8);
+            let plain: Vec<u8> = original.iter().enumerate().map(flip).collect();
+            let expected = Checker::new(&head).finish(&plain, |_, _| {});
+            for piece_len in [1, 37] {
+                let (mut checker, mut window) = (Checker::new(&head), Vec::new());
+                let result = plain.chunks(piece_len).try_for_each(|piece| {
+                    window.extend(piece);
+                    window.drain(..checker.take(&window, |_, _| {})?);
+                    shorten(&mut window)
+                });
+                assert_eq!(
+                    result.and(checker.finish(&window, |_, _| {})),
+                    expected,
+                    "bit {bit}"
+                );
+            }
+        }
+        Ok(())
+    }
+
     #[test]
     fn validation_allocates_nothing_after_the_first_batch() {
         for codec in (0..5).filter_map(Codec::from_number) {
@@ -104,7 +220,12 @@ mod tests {
                 max_timestamp: 498,
                 has_keys: false,
             };
-            let mut run = || assert_eq!(validate(&bytes, &mut scratch, 1 << 20), Ok(expected));
+            let mut run = || {
+                assert_eq!(
+                    validate(&bytes, &mut scratch, 1 << 20, &mut 0),
+                    Ok(expected)
+                )
+            };
             run();
             assert_eq!(allocation_counter::measure(run).count_total, 0, "{codec}");
         }

@@ -80,6 +80,16 @@ pub(super) fn put(number: i64, out: &mut Vec<u8>) {
     out.extend_from_slice(bytes.get(..used).unwrap_or_default());
 }
 
+/// Replaces the varint that fills `field` with a smaller number, padded to the same length.
+#[cfg(feature = "broker")]
+pub(super) fn overwrite(field: &mut [u8], number: usize) {
+    let mut folded = number << 1;
+    for byte in field {
+        *byte = *byte & 0x80 | folded.to_le_bytes()[0] & 0x7f;
+        folded >>= 7;
+    }
+}
+
 #[inline]
 fn fold(number: i64) -> u64 {
     ((number << 1) ^ (number >> 63)).cast_unsigned()

@@ -9,7 +9,7 @@ use flate2::bufread::GzDecoder;
 use flate2::write::GzEncoder;
 use zstd::zstd_safe::{DCtx, InBuffer, OutBuffer, ResetDirective};
 
-use super::{Failed, plain};
+use super::{Failed, Output};
 
 /// What Java, and those who follow it, put in front of snappy blocks: a name, the version 1, and the oldest version that can read it.
 pub(super) const XERIAL_HEAD: [u8; 16] = *b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01";
@@ -21,6 +21,8 @@ const XERIAL_BLOCK: usize = 32 << 10;
 const SNAPPY_RATIO_MAX: usize = 22;
 /// The first bytes of a gzip member: magic and method.
 const GZIP_MAGIC: [u8; 3] = [0x1f, 0x8b, 8];
+/// Output that is requested from the gzip decoder at a time.
+const GZIP_BLOCK: usize = 128 << 10;
 /// A decoder that grew beyond this many bytes is freed after its batch.
 const DECODER_KEPT_MAX: usize = 10 << 20;
 
@@ -46,7 +48,7 @@ pub(super) fn gzip(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Like Java, reads consecutive members and ignores anything else after the last one.
-pub(super) fn gunzip(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
+pub(super) fn gunzip(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let mut decoder = GZIP
         .take()
         .unwrap_or_else(|| GzDecoder::new(Cursor::default()));
@@ -55,14 +57,15 @@ pub(super) fn gunzip(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
     loop {
         let rest = std::mem::take(decoder.get_mut());
         decoder.reset(rest);
-        let allowed = (end - out.len()) as u64;
-        let result = (&mut decoder)
-            .take(allowed.saturating_add(1))
-            .read_to_end(out);
-        if out.len() > end {
-            return Err(Failed::TooLarge);
+        loop {
+            let wanted = out.room.min(GZIP_BLOCK) + 1;
+            let len = (&mut decoder).take(wanted as u64).read_to_end(out.bytes)?;
+            out.reserve(len)?;
+            out.end_block();
+            if len < wanted {
+                break;
+            }
         }
-        result?;
         if !decoder.get_mut().fill_buf()?.starts_with(&GZIP_MAGIC) {
             break;
         }
@@ -71,10 +74,10 @@ pub(super) fn gunzip(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
     Ok(())
 }
 
-pub(super) fn unsnap(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
+pub(super) fn unsnap(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let (magic, _) = XERIAL_HEAD.split_at(XERIAL_MAGIC);
     if !input.starts_with(magic) {
-        return unsnap_block(input, end, out);
+        return unsnap_block(input, out);
     }
     let mut rest = input;
     while !rest.is_empty() {
@@ -87,23 +90,22 @@ pub(super) fn unsnap(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
         let (block, behind) = behind
             .split_at_checked(u32::from_be_bytes(*len) as usize)
             .ok_or(Failed::Damaged)?;
-        unsnap_block(block, end, out)?;
+        unsnap_block(block, out)?;
         rest = behind;
     }
     Ok(())
 }
 
-fn unsnap_block(block: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
+fn unsnap_block(block: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let announced = snap::raw::decompress_len(block)?;
     if announced / SNAPPY_RATIO_MAX > block.len() {
         return Err(Failed::Damaged);
     }
-    let start = out.len();
-    if announced > end - start {
-        return Err(Failed::TooLarge);
-    }
-    out.resize(start + announced, 0);
-    snap::raw::Decoder::new().decompress(block, out.get_mut(start..).unwrap_or_default())?;
+    out.reserve(announced)?;
+    let start = out.bytes.len();
+    out.bytes.resize(start + announced, 0);
+    snap::raw::Decoder::new().decompress(block, out.bytes.get_mut(start..).unwrap_or_default())?;
+    out.end_block();
     Ok(())
 }
 
@@ -125,7 +127,7 @@ pub(super) fn snap_blocks(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Reads consecutive frames, skippable ones included. The library refuses windows above 128 MiB, as it does in Kafka.
-pub(super) fn unzstd(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
+pub(super) fn unzstd(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let (mut decoder, mut block) = ZSTD
         .take()
         .unwrap_or_else(|| (DCtx::create(), Vec::with_capacity(DCtx::out_size())));
@@ -138,7 +140,7 @@ pub(super) fn unzstd(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
         let missing = decoder
             .decompress_stream(&mut OutBuffer::around(&mut block), &mut source)
             .map_err(|_| Failed::Damaged)?;
-        plain(&block, end, out)?;
+        out.push(&block)?;
         if source.pos() == input.len() {
             if missing == 0 {
                 break;

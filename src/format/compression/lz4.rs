@@ -4,12 +4,13 @@
 //! block size, up to 4 MiB, for every batch.
 
 use std::cell::RefCell;
+use std::hash::Hasher;
 use std::io::{self, BufRead, Write};
 
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use twox_hash::XxHash32;
 
-use super::{Failed, plain};
+use super::{Failed, Output};
 
 const MAGIC: [u8; 4] = 0x184D_2204_u32.to_le_bytes();
 /// Version 1, independent blocks, no dictionary: Java reads nothing else.
@@ -36,7 +37,7 @@ pub(super) fn encode(input: &[u8], out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Also reads linked blocks and frames without an end mark, which 0.2.0 stored.
-pub(super) fn decode_lenient(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
+pub(super) fn decode_lenient(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let mut decoder = FrameDecoder::new(input);
     loop {
         let part = decoder.fill_buf()?;
@@ -44,13 +45,13 @@ pub(super) fn decode_lenient(input: &[u8], end: usize, out: &mut Vec<u8>) -> Res
         if len == 0 {
             return Ok(());
         }
-        plain(part, end, out)?;
+        out.push(part)?;
         decoder.consume(len);
     }
 }
 
 /// Decodes one complete frame. Like Java, ignores what follows it.
-pub(super) fn decode(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), Failed> {
+pub(super) fn decode(input: &[u8], out: &mut Output<'_>) -> Result<(), Failed> {
     let descriptor = input.strip_prefix(&MAGIC).ok_or(Failed::Damaged)?;
     let mut rest = descriptor;
     let [flags, size_code] = take(&mut rest)?;
@@ -64,7 +65,13 @@ pub(super) fn decode(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
     };
     let (descriptor, _) = descriptor.split_at(descriptor.len() - rest.len());
     require(take(&mut rest)? == [checksum(descriptor)[1]])?;
-    let start = out.len();
+    let (room, mut content) = (out.room, XxHash32::with_seed(0));
+    let mut push = |block: &[u8]| {
+        if flags & CONTENT_CHECKSUM != 0 {
+            content.write(block);
+        }
+        out.push(block)
+    };
     loop {
         let field = u32::from_le_bytes(take(&mut rest)?);
         if field == 0 {
@@ -75,21 +82,19 @@ pub(super) fn decode(input: &[u8], end: usize, out: &mut Vec<u8>) -> Result<(), 
         let block = rest.split_off(..len).ok_or(Failed::Damaged)?;
         require(flags & BLOCK_CHECKSUMS == 0 || take(&mut rest)? == checksum(block))?;
         if field & UNCOMPRESSED == 0 {
-            decode_block(block, block_max, end, out)?;
+            decode_block(block, block_max, &mut push)?;
         } else {
-            plain(block, end, out)?;
+            push(block)?;
         }
     }
-    let (_, content) = out.split_at(start);
-    require(content_size == 0 || content_size == content.len() as u64)?;
-    require(flags & CONTENT_CHECKSUM == 0 || take(&mut rest)? == checksum(content))
+    require(content_size == 0 || content_size == (room - out.room) as u64)?;
+    require(flags & CONTENT_CHECKSUM == 0 || take(&mut rest)? == content.finish_32().to_le_bytes())
 }
 
 fn decode_block(
     block: &[u8],
     block_max: usize,
-    end: usize,
-    out: &mut Vec<u8>,
+    push: impl FnOnce(&[u8]) -> Result<(), Failed>,
 ) -> Result<(), Failed> {
     BLOCK.with_borrow_mut(|buffer| {
         if buffer.len() < block_max {
@@ -97,7 +102,7 @@ fn decode_block(
         }
         let (room, _) = buffer.split_at_mut(block_max);
         let len = lz4_flex::block::decompress_into(block, room)?;
-        plain(room.split_at(len).0, end, out)
+        push(room.split_at(len).0)
     })
 }
 

@@ -5,7 +5,7 @@
 use std::io;
 
 use crate::api::{CrcMode, Explanation, RecordState, SegmentInfo};
-use crate::format::{Content, Layout, StoredRecords, v2};
+use crate::format::{Content, DecodeError, Layout, Reason, StoredRecords, v2};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records, StoredRecord};
 
@@ -83,6 +83,8 @@ enum Ended {
     AtLimit,
     /// Before a whole batch whose records cannot be read.
     Unreadable { position: u64, next: i64 },
+    /// Before an intact batch that exceeds the decompression limit.
+    TooLarge(Reason),
 }
 
 impl<F: Fs> Log<F> {
@@ -172,11 +174,13 @@ impl<F: Fs> Log<F> {
                 read_from(view, window, &found, filter, &mut give)
             });
             match ended {
-                Err(_) | Ok(Ended::Unreadable { .. }) if give.has_some() => break,
+                Err(_) | Ok(Ended::Unreadable { .. } | Ended::TooLarge(_)) if give.has_some() => {
+                    break;
+                }
                 Err(error) => return Err(error),
-                Ok(Ended::Here) => break,
-                Ok(Ended::AtLimit) if give.is_full() => break,
-                Ok(Ended::AtLimit) => {}
+                Ok(Ended::TooLarge(reason)) => return Err(Error::Unreadable(reason)),
+                Ok(Ended::AtLimit) if !give.is_full() => {}
+                Ok(Ended::Here | Ended::AtLimit) => break,
                 Ok(Ended::Unreadable { position, next }) => {
                     return Err(self.damage(base, position, offset, next));
                 }
@@ -414,6 +418,9 @@ fn read_from<F: Fs>(
                 Ok(true) => give.next_offset = head.last_offset + 1,
                 Ok(false) => return Ok(Ended::Here),
                 Err(_) if give.crc == CrcMode::Skip => give.next_offset = head.last_offset + 1,
+                Err(DecodeError::Corrupt(reason @ Reason::TooLarge(_))) => {
+                    return Ok(Ended::TooLarge(reason));
+                }
                 Err(_) => {
                     let next = head.last_offset + 1;
                     return Ok(Ended::Unreadable { position, next });

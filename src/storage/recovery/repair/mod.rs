@@ -12,7 +12,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 
-use crate::format::batch::{self, UNPACKED_BYTES_MAX};
+use crate::format::batch::{self, STORED_UNPACKED_BYTES_MAX};
 use crate::format::{DecodeError, LAYOUT_BYTES, Layout};
 use crate::fs::{DirEntry, Fs, OpenMode, move_directory_aside};
 use crate::storage::recovery::txn_audit::{Loss, audit};
@@ -363,7 +363,8 @@ impl SegmentPlan {
                     let bytes = window.slice(position, u64::from(head.length))?;
                     // 0.2.0 stored batches without decoding them, so a valid checksum is not enough.
                     if bounds.layout == Layout::V3
-                        && let Err(error) = batch::records(bytes, &mut scratch, UNPACKED_BYTES_MAX)
+                        && let Err(error) =
+                            batch::records(bytes, &mut scratch, STORED_UNPACKED_BYTES_MAX)
                     {
                         self.damaged.push(Stretch {
                             position,
