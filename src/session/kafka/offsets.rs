@@ -52,16 +52,7 @@ pub(crate) fn commit<F: Fs>(
         for partition in &topic.partitions {
             let index = partition.partition_index;
             let metadata = partition.committed_metadata.unwrap_or_default();
-            // As in Kafka, an unknown partition is reported before a wrong membership.
-            let allowed = allowed.map_err(|code| match code {
-                ErrorCode::GROUP_AUTHORIZATION_FAILED => code,
-                _ if Some(index.cast_unsigned())
-                    < caller.partition_count(topic.name.as_bytes()) =>
-                {
-                    code
-                }
-                _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
-            });
+            let allowed = allowed.map_err(|code| commit_refusal(code, topic.name, index, caller));
             let ticket = match topic_ids::check(topic.name, topic.topic_id).and(allowed) {
                 Err(code) => Err(code),
                 Ok(()) if metadata.len() > METADATA_BYTES_MAX => {
@@ -83,6 +74,21 @@ pub(crate) fn commit<F: Fs>(
         topics.push((topic.name.into(), topic.topic_id, partitions));
     }
     Committing { call, topics }
+}
+
+/// The error for one partition of a refused commit. As in Kafka, an unknown partition is reported before anything but a missing permission.
+pub(super) fn commit_refusal<F: Fs>(
+    code: ErrorCode,
+    topic: &str,
+    index: i32,
+    caller: &Caller<'_, F>,
+) -> ErrorCode {
+    match code {
+        ErrorCode::GROUP_AUTHORIZATION_FAILED
+        | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => code,
+        _ if Some(index.cast_unsigned()) < caller.partition_count(topic.as_bytes()) => code,
+        _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+    }
 }
 
 fn check_committer<F: Fs>(

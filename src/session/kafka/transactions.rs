@@ -1,7 +1,7 @@
 //! The requests of transactional producers. Each is answered after the flush.
 
 use super::errors::code_of;
-use super::offsets::{METADATA_BYTES_MAX, code_of_commit, target};
+use super::offsets::{METADATA_BYTES_MAX, code_of_commit, commit_refusal, target};
 use crate::api::{Asked, Code, CommittedOffset, Membership, RequestError, TxnError, TxnProducer};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -260,7 +260,9 @@ fn commit_offsets<F: Fs>(
     let mut results = Vec::new();
     for topic in &request.topics {
         results.extend(topic.partitions.iter().map(|partition| {
-            allowed?;
+            allowed.map_err(|code| {
+                commit_refusal(code, topic.name, partition.partition_index, caller)
+            })?;
             let metadata = partition.committed_metadata.unwrap_or_default();
             if metadata.len() > METADATA_BYTES_MAX {
                 return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
