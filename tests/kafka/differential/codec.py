@@ -53,6 +53,7 @@ def inline(structure, common):
         inline(field, common)
 
 
+@functools.cache
 def within(versions, version):
     """Whether a range such as `3`, `3-5`, `3+` or `none` has the version."""
     if versions in (None, "none"):

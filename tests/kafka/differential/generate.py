@@ -11,15 +11,21 @@ from . import codec
 ODD = 0.07
 NOW = int(time.time() * 1000)
 SUBSCRIPTION = struct.pack(">hii", 0, 0, -1)
+# Share consumers choose a UUID, in Base64.
+SHARE_MEMBER = "bWluaS1icm9rZXItdGVzdA"
 
 # In other APIs, what Kafka does with a repeated topic, partition or group is an accident of its data structures.
 REFUSE_REPEATS = ("CreateTopics", "CreatePartitions", "IncrementalAlterConfigs")
 
 # By field, or by API and field: usual values, then odd ones.
 VALUES = {
+    "AcknowledgeTypes": ([[1], [1], [2], [3]], [[0], [4], [1, 2], [1, 1, 1], [], [9]]),
     "Acks": ([1, -1], [2]),
     "AllowAutoTopicCreation": ([False], [True]),
+    "AlterClientQuotas.Key": (["producer_byte_rate", "consumer_byte_rate"], ["colour", "request_percentage"]),
+    "AlterClientQuotas.Value": ([1e9, 2e9], [0, -1, 1e9 + 0.5]),
     "Assignment": ([SUBSCRIPTION], [b""]),
+    "BatchSize": ([100], [1]),
     "BrokerIds": ([[0]], [[7], [0, 0], []]),
     "ClientSoftwareName": (["test"], ["", "a b"]),
     "ClientSoftwareVersion": (["1.0"], ["-"]),
@@ -41,15 +47,22 @@ VALUES = {
     "DescribeQuorum.TopicName": (["__cluster_metadata"], ["other"]),
     "ElectionType": ([0, 1], []),
     "EndpointType": ([1], [2, 3]),
+    "EntityName": (["anna", None], [""]),
+    "EntityType": (["user", "client-id"], ["other"]),
     "FetchOffset": ([0, 0, 1, 3], [-1, 1000]),
+    "FirstOffset": ([0, 0, 1], [2]),
     "ForgottenTopicsData": ([[]], []),
     "GroupInstanceId": ([None], ["instance"]),
+    "IsRenewAck": ([False], [True]),
     "IsolationLevel": ([0, 1], []),
     "JoinGroup.Name": (["range"], ["other"]),
     "KeyType": ([0, 1], [2]),
+    "LastOffset": ([1], [0, 3, 1000]),
     "LeaderEpoch": ([0], [-1, 1]),
+    "Match": (["anna", None], []),
+    "MatchType": ([0, 1, 2], [3]),
     "MaxBytes": ([1 << 20], [0, 1]),
-    "MaxRecords": ([100], []),
+    "MaxRecords": ([100, 100, 1], []),
     "Metadata": ([SUBSCRIPTION], []),
     "NumPartitions": ([1, 2, -1], [0, -2]),
     "Offset": ([0, 1, -1], [-2, 1000]),
@@ -65,9 +78,14 @@ VALUES = {
     "ResourceTypes": ([[], [2], [4, 32]], [[16], [3]]),
     "ResponsePartitionLimit": ([1, 2, 2000], [0]),
     "SaslHandshake.Mechanism": (["PLAIN", "SCRAM-SHA-256"], ["other"]),
-    "ServerAssignor": ([None, "uniform", "range"], ["other"]),
+    "ServerAssignor": ([None], ["uniform", "range", "other"]),
     "SessionEpoch": ([-1], [0, 1]),
     "SessionTimeoutMs": ([300_000], [1, 2_000_000]),
+    "ShareAcquireMode": ([0, 1], []),
+    # Kafka loads a partition's share state during the first fetch.
+    "ShareFetch.MaxWaitMs": ([400], []),
+    "ShareFetch.MinBytes": ([1], []),
+    "StartOffset": ([0, 1, 2], []),
     "StateFilters": ([[], ["Ongoing"]], [["other"]]),
     "StatesFilter": ([[], ["Stable"], ["empty"]], [["other"]]),
     "TimeoutMs": ([30_000], []),
@@ -111,6 +129,9 @@ class Assigned:
 
     def resolve(self, learned):
         return learned.get(self.key, self.otherwise)
+
+    def __repr__(self):
+        return f"<{self.key[1]}>"
 
 
 @dataclass(frozen=True)
@@ -176,6 +197,15 @@ def crc32c(data):
     return crc ^ 0xFFFFFFFF
 
 
+def describe(value):
+    """A request on one line. `<x>` stands for the value that the broker assigned to x."""
+    if isinstance(value, dict):
+        return " ".join(f"{name}={describe(inner)}" for name, inner in value.items())
+    if isinstance(value, list):
+        return f"[{', '.join(map(describe, value))}]"
+    return value.hex() if isinstance(value, bytes) else repr(value)[:120]
+
+
 def resolve(value, learned):
     """A request as one broker gets it."""
     if isinstance(value, dict):
@@ -208,6 +238,8 @@ class Generator:
             if "Share" in api
             else kinds.get(api[:4], ["classic", "consumer", "simple"])
         )
+        if api.endswith(("Groups", "Configs")):
+            usual.append("share")
         self.group = prefix + self.pick(usual, ["simple", "missing"])
         self.transaction = self.pick(
             [prefix + "txn"] + [None] * 2 * (api in ("Produce", "InitProducerId")),
@@ -262,7 +294,8 @@ class Generator:
                 ("CreateTopics", "Assignments"),
                 ("ConsumerGroupHeartbeat", "TopicPartitions"),
             )
-            count = self.pick([0], [1, 2]) if is_rare else self.pick([1], [0, 2, 2])
+            usual = [0, 0, 1] if (self.api, name) == ("ShareFetch", "AcknowledgementBatches") else [1]
+            count = self.pick([0], [1, 2]) if is_rare else self.pick(usual, [0, 2, 2])
             elements = [self.value(codec.element(field), parent) for _ in range(count)]
             return (
                 elements
@@ -307,6 +340,10 @@ class Generator:
                 return self.group
             case "string", "TransactionalId" | "TransactionalIds":
                 return self.transaction
+            case "string", "MemberId" if "Share" in self.api:
+                return SHARE_MEMBER
+            case _, "ShareSessionEpoch":
+                return self.pick([Assigned((name, self.group), 0)], [-1, 0, 99])
             case "string", "MemberId":
                 first = "member" if self.api.endswith("GroupHeartbeat") else ""
                 return self.pick([Assigned((name, self.group), first)], ["stranger"])

@@ -1,102 +1,216 @@
-"""Intended differences. Each key is the first cell of a row in docs/kafka.md; its patterns match the start of
-`<line of compare.differences> <- <request> <- <earlier requests of the episode>`.
-"""
+"""Intended differences. Each key of `KNOWN` is the first cell of a row in docs/kafka.md."""
+
+import re
+from dataclasses import dataclass
+
+
+@dataclass
+class Known:
+    """Patterns for a whole line of `compare.differences`, for a part of its request, and for the start of an earlier request."""
+
+    line: str
+    request: str = ""
+    earlier: str = ""
+
+    def matches(self, difference):
+        return (
+            re.fullmatch(self.line, difference.line, re.DOTALL)
+            and re.search(self.request, difference.request)
+            and re.search(f"(?m)^(?:{self.earlier})", "\n".join(difference.history))
+        )
+
+
+NO_GROUP = r"then DescribeGroups\S+ErrorCode: NONE / GROUP_ID_NOT_FOUND"
+TRANSACTION = r"then DescribeTransactions\.TransactionStates\[\w+\]\."
+END_OFFSET = r"then ListOffsets\S+\.Offset: \d+ / \d+"
+BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
+GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
+# Errors that a request gets for the broker's state, whatever else is wrong with it.
+STATE_ERRORS = "UNKNOWN_TOPIC_OR_PARTITION|UNKNOWN_TOPIC_ID|TOPIC_ALREADY_EXISTS|INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
+# Other errors, and the value in a request that deserves them.
+FAULTS = {
+    "CORRUPT_MESSAGE": "flaw='(checksum|cut)'",
+    "INVALID_CONFIG": r"Name='colour'|ConfigOperation=[23]|Value='(Compact|compact,|23|x|-[123]|[02]|true|no|soon)'",
+    "INVALID_CONFIG|INVALID_REQUEST": r"Value=None|(Name='[\w.]+') .*\1",
+    "INVALID_PARTITIONS": r"(NumPartitions|Count)=(0|-2)|Count=-1",
+    "INVALID_RECORD": "flaw='(count|cut|deltas|no key|twice)'",
+    "INVALID_REPLICATION_FACTOR": "ReplicationFactor=[03]",
+    "INVALID_REQUEST|INVALID_REPLICA_ASSIGNMENT": "BrokerIds",
+    "INVALID_REQUIRED_ACKS": "Acks=2",
+    "INVALID_TIMESTAMP": "flaw='(future|old)'",
+    "OFFSET_METADATA_TOO_LARGE": "CommittedMetadata='xxx",
+    "UNKNOWN_LEADER_EPOCH|FENCED_LEADER_EPOCH": "CurrentLeaderEpoch=(1|-2)",
+    "UNSUPPORTED_VERSION": "Timestamp=-[3-7]",
+}
 
 KNOWN = {
     "APIs and features": [
-        r"ApiVersions\.\w+\[.*\]: present / absent",
-        r"ApiVersions\.ApiKeys\[(24|66)\]\.MaxVersion",
-        r"ApiVersions\.SupportedFeatures\S+(MinVersion:|: absent / present)",
+        Known(r"ApiVersions\.ApiKeys\[\d+\]: present / absent"),
+        Known(r"ApiVersions\.ApiKeys(\[24\]\.MaxVersion: 5 / 3|\[66\]\.MaxVersion: 2 / 1)"),
+        Known(r"ApiVersions\.\w+Features\[(eligible\.leader\.replicas|kraft|share|streams)\.version\]: present / absent"),
+        Known(r"ApiVersions\.SupportedFeatures\S+MinVersion: \d+ / \d+"),
+        Known(r"ApiVersions\.SupportedFeatures\S+: absent / present", r"^ApiVersions 3"),
     ],
     "Replication factor": [
-        r"CreateTopics.*: INVALID_REPLICATION_FACTOR / [^<]*<- [^<]*'ReplicationFactor': 3"
+        Known(r"CreateTopics\S+: INVALID_REPLICATION_FACTOR / NONE", r"ReplicationFactor=3"),
     ],
     "Controller quorum": [
-        r"DescribeQuorum\S*(Listeners|LogEndOffset|ReplicaDirectoryId|HighWatermark|LeaderEpoch)"
+        Known(r"DescribeQuorum\S+\.(LogEndOffset|ReplicaDirectoryId|HighWatermark|LeaderEpoch): \w+ / 0+"),
+        Known(r"DescribeQuorum\S+Listeners(\[BROKER\]: absent / present|\[CONTROLLER\]: present / absent)"),
     ],
-    "Misspelt topic": [r"Metadata.*: UNKNOWN_TOPIC_OR_PARTITION / NONE"],
+    "Topic that `Metadata` creates": [
+        Known(r"Metadata\S+: UNKNOWN_TOPIC_OR_PARTITION / NONE", r"^Metadata [0-3] |AllowAutoTopicCreation=True"),
+    ],
     "Impossible topic name": [
-        r"[^<]*bad name.*: UNKNOWN_TOPIC_OR_PARTITION / INVALID_TOPIC_EXCEPTION"
+        Known(r"\S+\[(2 )?bad name\]\S+: UNKNOWN_TOPIC_OR_PARTITION / INVALID_TOPIC_EXCEPTION"),
     ],
     "Request with several faults": [
-        r"[^<]*ErrorCode: (UNKNOWN_TOPIC_OR_PARTITION|TOPIC_ALREADY_EXISTS|UNSUPPORTED_VERSION) / (?!NONE|absent)",
-        r"[^<]*: INVALID_\w+ / UNKNOWN_TOPIC_OR_PARTITION",
-        r"Produce.*: (INVALID_TXN_STATE|TRANSACTION_ABORTABLE) / (CORRUPT|INVALID_RE|INVALID_TI|MESSAGE)",
+        *(Known(rf".*ErrorCode: (({STATE_ERRORS}) / ({codes})|({codes}) / ({STATE_ERRORS}))", fault) for codes, fault in FAULTS.items()),
     ],
-    "Request that Kafka fails on": [r"[^<]*ErrorCode: UNKNOWN_SERVER_ERROR / "],
     "Batch with offset deltas other than 0, 1, 2 …": [
-        r"Produce.*: NONE / INVALID_RECORD[^<]*<- [^<]*flaw='deltas'"
+        Known(r"Produce\S+: (NONE|UNKNOWN_SERVER_ERROR) / INVALID_RECORD", r"flaw='deltas'"),
     ],
     "Partition or group named twice in a request": [
-        r"\w*AlterConfigs.*\]\+: INVALID_REQUEST / absent"
+        Known(r"IncrementalAlterConfigs\.Responses\[.*\]\+: INVALID_REQUEST / absent"),
     ],
-    "Size of a partition": [r"DescribeLogDirs.*PartitionSize: [1-9]\d* / 0 "],
+    "Size of a partition": [
+        Known(r"DescribeLogDirs\S+PartitionSize: \d+ / 0", earlier=r"DeleteRecords .*NONE$"),
+    ],
     "Logins on a broker without users": [
-        r"Sasl\w+\.ErrorCode: ILLEGAL_SASL_STATE / ",
-        r"AlterUserScram.* / CLUSTER_AUTHORIZATION_FAILED",
+        Known(r"SaslHandshake\.ErrorCode: ILLEGAL_SASL_STATE / (NONE|UNSUPPORTED_SASL_MECHANISM)"),
+        Known(r"AlterUserScramCredentials\S+: \w+ / CLUSTER_AUTHORIZATION_FAILED"),
     ],
     "Group without members or offsets": [
-        r"(ListGroups.*: present / absent|.*: Empty / Dead|.*: NONE / GROUP_ID_NOT_FOUND).* <- (DeleteTopics|OffsetDelete|TxnOffsetCommit|OffsetCommit [^<]*xxx)",
+        Known(NO_GROUP, r"^(DeleteTopics|OffsetDelete|TxnOffsetCommit) |-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)"),
+        Known(
+            r"(then DescribeGroups|DeleteGroups|OffsetDelete)\S+: NONE / GROUP_ID_NOT_FOUND",
+            earlier=r".*-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)",
+        ),
+    ],
+    "New partitions": [
+        Known(r"then OffsetFetch\S+Partitions\[[1-3]\]: absent / NONE", r"^CreatePartitions"),
     ],
     "`DescribeGroups` during a rebalance": [
-        r"DescribeGroups.*MemberAssignment: .* / b'' .* <- SyncGroup.* <- JoinGroup"
+        Known(r"then DescribeGroups\S+MemberAssignment: \S+ / b''", r"^JoinGroup"),
     ],
-    "[Consumer protocol](groups.md#the-consumer-protocol)": [r"ConsumerGroupHeartbeat\.HeartbeatIntervalMs"],
-    "ConsumerGroupHeartbeat to an unknown group": [r"ConsumerGroupHeartbeat\.ErrorCode: GROUP_ID_NOT_FOUND / UNKNOWN_MEMBER_ID"],
+    "[Consumer protocol](groups.md#the-consumer-protocol)": [
+        Known(r"ConsumerGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
+    ],
+    "ConsumerGroupHeartbeat to an unknown group": [
+        Known(r"ConsumerGroupHeartbeat\.ErrorCode: GROUP_ID_NOT_FOUND / UNKNOWN_MEMBER_ID"),
+    ],
+    "First `ConsumerGroupHeartbeat` after a restart": [
+        Known(r"ConsumerGroupHeartbeat\.Assignment: None / present", earlier=r"restart"),
+    ],
     "Change of a member's assignor": [
-        r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d"
+        Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"ServerAssignor='", earlier=r"ConsumerGroupHeartbeat"),
+    ],
+    "Assignment epoch of an empty group": [
+        Known(r"then ConsumerGroupDescribe\S+AssignmentEpoch: \d+ / \d+", r"MemberEpoch=-1"),
     ],
     "Group settings": [
-        r"DescribeConfigs\.Results\[32 \w+\]\.Configs\[(share|streams|consumer\.(assign|heartbeat))"
-    ],
-    "`InitProducerId` without a transactional id": [
-        r"InitProducerId.*: INVALID_REQUEST / NONE <- [^<]*'TransactionalId': None"
+        Known(rf"{GROUP_SETTING}\[(share|streams)\.[\w.]+\]: present / absent"),
+        Known(rf"{GROUP_SETTING}\[consumer\.heartbeat\.interval\.ms\]\.Value: 5000 / 500"),
+        Known(rf"{GROUP_SETTING}\[\w+\.assignment\.interval\.ms\]\.(Value|ConfigSource|Synonyms).*"),
     ],
     "Transactional batch without a producer id": [
-        r"Produce.* / INVALID_PRODUCER_ID_MAPPING <- [^<]*producer='missing'"
+        Known(r"Produce\S+: NONE / INVALID_PRODUCER_ID_MAPPING", r"producer='missing'"),
     ],
     "`TxnOffsetCommit`": [
-        r"TxnOffsetCommit.*: NONE / INVALID_TXN_STATE.* <- (AddOffsetsToTxn|TxnOffsetCommit 5)",
-        r"EndTxn.*: INVALID_TXN_STATE / NONE.* <- TxnOffsetCommit 5",
+        Known(
+            r"TxnOffsetCommit\S+: \w+ / (INVALID_TXN_STATE|TRANSACTION_ABORTABLE)",
+            r"^TxnOffsetCommit [0-4]",
+            earlier=r"AddOffsetsToTxn .*NONE$|TxnOffsetCommit 5",
+        ),
+        Known(rf"{TRANSACTION}(TransactionState: \w+ / Ongoing|TransactionStartTimeMs: unset / set)", r"^TxnOffsetCommit 5 .*(=\[\]|-> UNKNOWN_TOPIC)"),
+    ],
+    "`AddPartitionsToTxn` without partitions, malformed transactional Produce": [
+        Known(
+            rf"{TRANSACTION}(TransactionState: Ongoing / \w+|TransactionStartTimeMs: set / unset|Topics\[.*)",
+            r"^AddPartitionsToTxn .*=\[\]|^Produce 1[23] .*-> (INVALID_REQUIRED_ACKS|INVALID_RECORD|CORRUPT_MESSAGE|INVALID_TIMESTAMP)",
+        ),
+    ],
+    "Abort without an open transaction": [
+        Known(rf"{TRANSACTION}TransactionStartTimeMs: set / unset", r"^EndTxn 5 .*Committed=False"),
     ],
     "Partition of a transaction that gets no record": [
-        r"[^<]*(Offset|Watermark|Records|Size|Timestamp|OUT_OF_RANGE|ActiveProducers).* <- (AddPartitionsToTxn|Produce 1[23]).* <- (EndTxn|InitProducerId)",
+        Known(END_OFFSET, r"^(EndTxn|InitProducerId) .*NONE$", earlier=r"AddPartitionsToTxn .*NONE$|Produce 1[23] .*-> (?!NONE)"),
     ],
     "`InitProducerId` during a transaction": [
-        r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]"
+        Known(r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*", earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5"),
+        Known(END_OFFSET, r"^InitProducerId .*-> PRODUCER_FENCED"),
     ],
     "Commit with a generation to a group that never had members": [
-        r"\w*OffsetCommit[^<]*: (UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND) / ILLEGAL_GENERATION"
+        Known(r"\w*OffsetCommit\S+: (UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND) / ILLEGAL_GENERATION", r"GenerationId\w*=\d"),
     ],
     "`ConsumerGroupDescribe` after a topic is deleted": [
-        r"ConsumerGroupDescribe.*TopicPartitions[^<]*: absent / present.* <- DeleteTopics"
+        Known(r"then ConsumerGroupDescribe\S+TopicPartitions\[[\w ]+\]: absent / present", r"^DeleteTopics"),
     ],
-    "Leader epoch": [r"[^<]*(LeaderEpoch: [1-9]\d* / 0|: FENCED_LEADER_EPOCH / |NodeEndpoints: present).* <- restart"],
-    "`ConsumerGroupDescribe` during a revocation": [
-        r"ConsumerGroupDescribe[^<]*\.Assignment\.[^<]*: present / absent(.* <- ConsumerGroupHeartbeat){2}",
+    "Leader epoch": [
+        Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),
     ],
-    "Deleting an unknown setting": [r"Incremental[^<]*: NONE / INVALID_CONFIG <- [^<]*'colour', 'ConfigOperation': 1"],
-    "`ListOffsets` by time": [r"ListOffsets[^<]*: \d+ / -1 .* <- (EndTxn|InitProducerId)"],
-    "Response to a duplicate batch": [r"Produce[^<]*LogAppendTimeMs: \d+ / -1"],
+    "Deleting an unknown setting": [
+        Known(r"IncrementalAlterConfigs.*: NONE / INVALID_CONFIG", r"'colour' ConfigOperation=1"),
+    ],
+    "`ListOffsets` by time": [
+        Known(r"ListOffsets\S+\.(Offset|Timestamp|LeaderEpoch): \d+ / -1", r"Timestamp=(\d|-3)", earlier=r"EndTxn .*NONE$"),
+    ],
+    "Response to a duplicate batch": [
+        Known(r"Produce\S+LogAppendTimeMs: \d+ / -1", r"sequence=\d", earlier=r"Produce .*sequence=\d.*NONE$"),
+    ],
     "Broker settings": [
-        r"DescribeConfigs\.Results\[4 0?\]\.Configs\[(?!log\.retention\.bytes)",
-        r"\w*AlterConfigs\.Responses\[4 .*: NONE / INVALID_REQUEST[^<]*<- [^<]*'(colour|num\.partitions)'",
-        r"ListConfigResources\.ConfigResources\[8 0\]",
+        Known(rf"{BROKER_SETTING}\[(?!log\.retention\.bytes)[\w.]+\]: present / absent"),
+        Known(rf"{BROKER_SETTING}\[(log\.dirs|listeners|advertised\.listeners)\].*Value: .*"),
+        Known(r"\w*AlterConfigs\.Responses\[4 0?\]\.ErrorCode: NONE / INVALID_REQUEST", r"'(colour|num\.partitions)'"),
+        Known(r"ListConfigResources\.ConfigResources\[8 0\]: present / absent"),
+        Known(rf"{BROKER_SETTING}\[(broker\.id|node\.id|log\.dirs)\]\.(ConfigSource: 4 / 5|Synonyms.*)"),
+        Known(rf"{BROKER_SETTING}\[log\.cleaner\.(backoff\.ms|dedupe\.buffer\.size)\]\.ReadOnly: False / True"),
+        Known(rf"{BROKER_SETTING}\[log\.initial\.task\.delay\.ms\]: absent / present"),
+    ],
+    "Quotas": [
+        Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"request_percentage"),
+        Known(r"DescribeClientQuotas\.ErrorCode: UNSUPPORTED_VERSION / INVALID_REQUEST", r"EntityType='other'"),
+        Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"'colour' \S+ Remove=True"),
     ],
     "`min.insync.replicas`": [
-        r"[^<]*\[min\.insync\.replicas\]\.(ConfigSource: 3|Synonyms)",
-        r"AlterConfigs\.Responses\[4 \]\.ErrorCode: INVALID_CONFIG / ",
+        Known(r".*Configs\[min\.insync\.replicas\]\.(ConfigSource: 3 / 5|Synonyms\[\S+ 3\]: present / absent)"),
+        Known(r"AlterConfigs\.Responses\[4 \]\.ErrorCode: INVALID_CONFIG / (NONE|INVALID_REQUEST)"),
     ],
     "Descriptions of settings": [
-        r"DescribeConfigs.*\.Documentation: ",
-        r"[^<]*\.Synonyms\[\S+ 5\]: ",
-        r"[^<]*\.Configs\[record\.version\]: absent",
+        Known(r"DescribeConfigs.*\.Documentation: .* / None"),
+        Known(r"DescribeConfigs.*\.Synonyms\[\S+ 5\]: (absent / present|present / absent)"),
+        Known(r".*\.Configs\[record\.version\]: absent / present"),
+        Known(rf"{BROKER_SETTING}\[log\.(flush\.interval|retention|roll|roll\.jitter)\.ms\]\.Value: None / \d+"),
     ],
     "Response to `CreateTopics`": [
-        r"CreateTopics.*\.Value: (\S*,? \S+|[+.]\d+|1|1e-4|False) / ",
-        r"CreateTopics\S+TopicId: set / unset[^<]*<- [^<]*'validateOnly': True",
+        Known(r"CreateTopics\S+\.Value: (\S*,? \S+|[+.]\d+|1|1e-4|False) / \S+"),
+        Known(r"CreateTopics\S+TopicId: set / unset", r"validateOnly=True"),
     ],
     "Null as the value of a setting": [
-        r"(CreateTopics|AlterConfigs).*: INVALID_(CONFIG|REQUEST) / [^<]*<- [^<]*'Value': None"
+        Known(r"(CreateTopics|AlterConfigs).*: INVALID_(CONFIG|REQUEST) / NONE", r"Value=None"),
+    ],
+    "`ConsumerGroupDescribe` during a revocation": [
+        Known(
+            r"then ConsumerGroupDescribe\S+\.Assignment\.TopicPartitions\[[\w ]+\]: present / absent",
+            r"^ConsumerGroupHeartbeat .*SubscribedTopicNames=\[.*TopicPartitions=(None|\[T)",
+        ),
+    ],
+    "First consumer of a group": [
+        Known(rf"{BROKER_SETTING}\[group\.initial\.rebalance\.delay\.ms\]\.(ConfigSource: 4 / 5|Synonyms.*)"),
+    ],
+    "`InitProducerId` without a transactional id": [
+        Known(r"InitProducerId\.ErrorCode: INVALID_REQUEST / NONE", r"TransactionalId=None.*=(-1|32000)"),
+    ],
+    "Aborted transactions in a Fetch response": [
+        Known(r"Fetch\S+AbortedTransactions\[\]\+*: present / absent", r"MaxBytes=[01]\b"),
+    ],
+    "Setting named twice in `CreateTopics` or `AlterConfigs`": [
+        Known(r"(CreateTopics|AlterConfigs).*: (NONE|INVALID_REQUEST) / INVALID_CONFIG", r"Configs=\[(Name='[\w.]+') [^]]*\1"),
+    ],
+    "Coordinator epoch in `DescribeProducers`": [
+        Known(r"DescribeProducers\S+CoordinatorEpoch: \d / -1", earlier=r"EndTxn .*NONE$"),
+    ],
+    "`Metadata` with both ids and names": [
+        Known(r"Metadata\.Topics\[[\w ]+\]\+?: absent / \w+", r"^Metadata 1[23] (?=.*TopicId=<)(?=.*TopicId='0)"),
     ],
 }
