@@ -11,6 +11,9 @@ use crate::fs::Fs;
 impl<F: Fs> Broker<F> {
     /// Selects a group without members for [`Broker::sync_deletions`].
     pub(in crate::broker) fn queue_group_deletion(&mut self, group: &[u8]) {
+        if let Ok(id) = std::str::from_utf8(group) {
+            self.classic.drop_pending(id);
+        }
         let deletions = &mut self.groups.deletions;
         deletions.groups.insert(group.into());
         for (topic, partition, _) in self.groups.committed.of_group(group) {

@@ -61,3 +61,14 @@ fn a_member_whose_heartbeat_waited_for_the_disk_stays() {
     let gone = rig.broker.heartbeat(&membership, now);
     assert_eq!(gone, Err(GroupFault::UnknownMember));
 }
+
+#[test]
+fn a_client_that_only_has_an_id_does_not_keep_a_deleted_group() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    let (now, mut request) = (rig.now(), join("mail"));
+    request.asks_for_id = true;
+    rig.broker.join_group(ALICE, &request, now);
+    assert_eq!(rig.broker.group_count(), 1);
+    rig.broker.delete_group(b"mail", now).unwrap();
+    assert_eq!(rig.broker.group_count(), 0);
+}

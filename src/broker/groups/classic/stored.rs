@@ -130,6 +130,18 @@ impl Classic {
         }
     }
 
+    /// Invalidates the ids of clients that have not joined with them yet.
+    pub(in crate::broker) fn drop_pending(&mut self, name: &str) {
+        if let Some(group) = self
+            .groups
+            .get_mut(name)
+            .filter(|group| group.members.is_empty())
+        {
+            group.pending.clear();
+            self.schedule(name);
+        }
+    }
+
     /// Deletes a group unless it has members.
     pub(in crate::broker) fn delete_empty(&mut self, name: &str) {
         if !self.has_members(name)
