@@ -80,7 +80,6 @@ def both(root, target):
 def librdkafka_client(root, target):
     """The newest librdkafka is in a wheel, its header in the distribution's package (its interface is stable)."""
     directory = os.path.join(target, "librdkafka")
-    source = os.path.join(root, "benches", "compare", "clients", "kafka.c")
     client = os.path.join(directory, "kafka")
     if not glob.glob(os.path.join(directory, "wheel", "*.libs", "librdkafka-*.so*")):
         os.makedirs(directory, exist_ok=True)
@@ -89,8 +88,10 @@ def librdkafka_client(root, target):
         unpack_debian(["librdkafka-dev"], directory)
     library = glob.glob(os.path.join(directory, "wheel", "*.libs", "librdkafka-*.so*"))[0]
     include = os.path.join(directory, "root", "usr", "include", "librdkafka")
-    compile_ = ["gcc", "-O2", "-Wall", "-Wextra", "-o", client, source, "-I", include, library]
-    call([*compile_, f"-Wl,-rpath,{os.path.dirname(library)}", "-lpthread"])
+    for name in ("kafka", "application"):
+        source = os.path.join(root, "benches", "compare", "clients", f"{name}.c")
+        compile_ = ["gcc", "-O2", "-Wall", "-Wextra", "-o", os.path.join(directory, name), source, "-I", include, library]
+        call([*compile_, f"-Wl,-rpath,{os.path.dirname(library)}", "-lpthread"])
     return client, LIBRDKAFKA_WHEEL
 
 

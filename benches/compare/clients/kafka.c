@@ -109,6 +109,8 @@ static rd_kafka_t *consumer(void) {
     /* As the Java consumer does, and mini-broker's. */
     set(conf, "check.crcs", "true");
     set(conf, "fetch.min.bytes", "1");
+    /* By default a full queue stops fetching for a second, which costs a faster broker more often. */
+    set(conf, "fetch.queue.backoff.ms", "1");
     set(conf, "socket.nagle.disable", "true");
     char error[ERROR_BYTES];
     rd_kafka_t *handle = rd_kafka_new(RD_KAFKA_CONSUMER, conf, error, sizeof error);
@@ -128,7 +130,9 @@ static void *consume(void *argument) {
     if (rd_kafka_consume_start(topic, partition, RD_KAFKA_OFFSET_BEGINNING)) die("consume", "start");
     rd_kafka_message_t **batch = calloc(BATCH, sizeof *batch);
     while (c->done < c->records) {
-        ssize_t n = rd_kafka_consume_batch(topic, partition, 1000, batch, BATCH);
+        /* The call waits for its timeout unless it gets as many records as it asks for. */
+        long left = c->records - c->done;
+        ssize_t n = rd_kafka_consume_batch(topic, partition, 1000, batch, (size_t)(left < BATCH ? left : BATCH));
         if (n < 0) die("consume", rd_kafka_err2str(rd_kafka_last_error()));
         for (ssize_t i = 0; i < n; i++) {
             if (batch[i]->err) die("consume", rd_kafka_message_errstr(batch[i]));

@@ -1,0 +1,192 @@
+"""Application and bulk traffic through librdkafka, on mini-broker and on a warm Kafka in turn. README.md has the method."""
+
+import argparse
+import contextlib
+import itertools
+import json
+import os
+import statistics
+import sys
+import tempfile
+import threading
+import time
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+import peers
+import processes
+
+Result = dict[str, float]
+
+
+class Workload(NamedTuple):
+    partitions: int
+    producers: int
+    groups: int
+    rate: int
+    codec: str
+    linger_ms: int
+    cleanup_policy: str = "delete"
+
+
+WORKLOADS = {
+    "single": Workload(1, 1, 1, 2_000, "none", 0),
+    "service": Workload(12, 4, 2, 5_000, "none", 5),
+    "wide": Workload(100, 4, 1, 5_000, "lz4", 5),
+    "quiet": Workload(1_000, 1, 4, 200, "none", 0),
+    "table": Workload(6, 1, 1, 100_000, "zstd", 20, "compact"),
+}
+CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
+NAMES = (*WORKLOADS, "busy-disk", "bulk", *(f"codec-{codec}" for codec in CODECS))
+
+# Kafka is warm when a run saves less than this share of the CPU time of the run before.
+STEADY = 0.1
+WARM_UPS_MAX = 8
+
+
+@contextlib.contextmanager
+def appending(directory: str, size: int, interval: float, syncs: bool) -> Iterator[list[float]]:
+    """Appends to a file at a fixed rate. Yields the latencies in ms, counted from when each append was due."""
+    stop, block = threading.Event(), os.urandom(size)
+    latencies: list[float] = []
+
+    def append() -> None:
+        with tempfile.TemporaryFile(dir=directory, buffering=0) as file:
+            due = time.monotonic()
+            while not stop.wait(due - time.monotonic()):
+                file.write(block)
+                if syncs:
+                    os.fdatasync(file)
+                latencies.append((time.monotonic() - due) * 1000)
+                due += interval
+
+    thread = threading.Thread(target=append)
+    thread.start()
+    try:
+        yield latencies
+    finally:
+        stop.set()
+        thread.join()
+
+
+class Subject:
+    """A running broker. Every measurement uses a new topic."""
+
+    def __init__(self, peer: peers.Kafka, durability: str, seconds: int) -> None:
+        self.peer, self.durability, self.seconds = peer, durability, seconds
+        self.numbers = itertools.count()
+        self.directory = str(peer.directory)
+        self.raw = os.path.join(self.directory, "client.log")
+
+    @contextlib.contextmanager
+    def topic(self, partitions: int, cleanup_policy: str = "delete") -> Iterator[str]:
+        name, config = f"t{next(self.numbers)}", {"cleanup.policy": cleanup_policy}
+        self.peer.admin(lambda admin, client: client.create_topics([admin.NewTopic(name, partitions, 1, config=config)]))
+        self.wait_until_idle()
+        yield name
+        self.peer.delete(name, partitions)
+        self.wait_until_idle()
+
+    def wait_until_idle(self) -> None:
+        """Both brokers go on creating or deleting files after their response."""
+        for _ in range(100):
+            if self.timed(lambda: time.sleep(0.2)) < 0.02:
+                break
+        os.sync()
+
+    def timed(self, work: Callable[[], object]) -> float:
+        before = processes.cpu_seconds(self.peer.process.pid)
+        work()
+        return float(processes.cpu_seconds(self.peer.process.pid) - before)
+
+    def traffic(self, topic: str, load: Workload, seconds: int) -> Result:
+        shape = (load.producers, load.groups, load.rate, seconds, load.codec, load.linger_ms, self.peer.process.pid)
+        client = os.path.join(os.path.dirname(self.peer.files["client"]), "application")
+        return dict(processes.last_json(processes.client([client, self.peer.address(), topic, *map(str, shape)], self.raw)[0]))
+
+    def busy_disk(self) -> Result:
+        load = WORKLOADS["service"]
+        with self.topic(load.partitions) as topic, appending(self.directory, 1_000_000, 0.01, syncs=False):
+            if self.durability == peers.FSYNC:
+                return self.traffic(topic, load, self.seconds)
+            with appending(self.directory, 8192, 0.005, syncs=True) as syncs:
+                result = self.traffic(topic, load, self.seconds)
+            return {**result, "p99 of one synced file, ms": statistics.quantiles(syncs, n=100)[-1]}
+
+    def bulk(self) -> Result:
+        records, result = self.seconds * 500_000, {}
+
+        def transfer(verb: str, topic: str) -> None:
+            done, _ = self.peer.librdkafka(self.raw, verb, self.peer.address(), topic, 1, 1, records, 100)
+            result[f"{verb}, million records/s"] = records / done["seconds"] / 1e6
+
+        with self.topic(1) as topic:
+            result["CPU, s"] = self.timed(lambda: transfer("produce", topic))
+            result["CPU of consume, s"] = self.timed(lambda: transfer("consume", topic))
+        return result
+
+    def measure(self, name: str) -> Result:
+        if name in WORKLOADS:
+            load = WORKLOADS[name]
+            with self.topic(load.partitions, load.cleanup_policy) as topic:
+                return self.traffic(topic, load, self.seconds)
+        if name.startswith("codec-"):
+            with self.topic(1) as topic:
+                return self.traffic(topic, Workload(1, 1, 0, 500_000, name.removeprefix("codec-"), 20), 1)
+        return self.bulk() if name == "bulk" else self.busy_disk()
+
+    def warm_up(self, name: str) -> None:
+        before = float("inf")
+        for _ in range(WARM_UPS_MAX):
+            cpu = self.measure(name)["CPU, s"]
+            print(f"{name}: warm-up, {cpu:.2f} s of CPU", file=sys.stderr)
+            if cpu > before * (1 - STEADY):
+                return
+            before = cpu
+
+
+def table(results: dict[str, dict[str, list[Result]]], labels: list[str]) -> str:
+    lines = [["Workload", "Median of", *labels], ["---", "---", *["---:"] * len(labels)]]
+    for name, runs in results.items():
+        for figure in dict.fromkeys(figure for rounds in runs.values() for figure in rounds[0]):
+            values = [[run[figure] for run in runs.get(label, []) if figure in run] for label in labels]
+            lines.append([name, figure, *(f"{statistics.median(found):.3g}" if found else "" for found in values)])
+    return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+
+
+def measure(out: str, arguments: argparse.Namespace, files: dict[str, str], with_kafka: bool) -> None:
+    """Writes applications.md, and every single run to applications.json."""
+    brokers: dict[str, tuple[peers.Kafka, str]] = {"Kafka": (peers.Kafka(files), peers.NONE)} if with_kafka else {}
+    brokers["never"] = (peers.MiniBrokerForKafka(files), peers.NONE)
+    brokers["always"] = (peers.MiniBrokerForKafka(files), peers.FSYNC)
+    if arguments.baseline:
+        brokers["baseline"] = (peers.MiniBrokerForKafka({**files, "broker": arguments.baseline}), peers.NONE)
+    results: dict[str, dict[str, list[Result]]] = {}
+    with contextlib.ExitStack() as running:
+        subjects = {}
+        for label, (peer, durability) in brokers.items():
+            peer.start(os.path.join(out, label), durability)
+            running.callback(peer.stop)
+            subjects[label] = Subject(peer, durability, 3 if arguments.quick else 6)
+        for name in arguments.workloads or NAMES:
+            labels = [label for label in subjects if takes_part(label, name)]
+            if "Kafka" in labels and not arguments.quick:
+                subjects["Kafka"].warm_up(name)
+            for label in labels * arguments.repeats:
+                result = subjects[label].measure(name)
+                results.setdefault(name, {}).setdefault(label, []).append(result)
+                print(f"{name}: {label}: {result}", file=sys.stderr)
+    text = table(results, list(brokers))
+    print(text)
+    for suffix, content in (("md", text), ("json", json.dumps(results))):
+        with open(os.path.join(out, f"applications.{suffix}"), "w", encoding="utf-8") as file:
+            file.write(content)
+
+
+def takes_part(label: str, name: str) -> bool:
+    """Whether a goal needs this broker's result for the workload."""
+    if label == "baseline":
+        return name in ("service", "wide")
+    if name == "busy-disk":
+        return label != "Kafka"
+    return label != "always" or not name.startswith("codec-")
