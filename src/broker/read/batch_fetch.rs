@@ -25,6 +25,8 @@ pub(crate) struct FetchOptions {
     pub(crate) isolation: Isolation,
     /// Whether the partitions are kept for the connection's next fetch.
     pub(crate) is_session: bool,
+    /// If set, slots are read in cyclic order from this one. Otherwise those that waited longest come first.
+    pub(crate) first_slot: Option<usize>,
 }
 
 #[derive(Debug, Default)]

@@ -68,6 +68,7 @@ impl<F: Fs> Broker<F> {
             size,
             isolation: Isolation::Uncommitted,
             is_session: false,
+            first_slot: None,
         };
         let changes = parts.into_iter().map(Some).enumerate().collect();
         self.start_fetch(connection, changes, options, now)
@@ -261,6 +262,11 @@ impl<F: Fs> Broker<F> {
     fn read_pending(&mut self, fetch: &mut BatchFetch) -> SlotResults {
         let mut room = self.response_room(fetch.options.size.max_bytes);
         let mut last = None;
+        if let Some(first) = fetch.options.first_slot {
+            fetch
+                .pending
+                .sort_unstable_by_key(|index| index.wrapping_sub(first));
+        }
         let mut results = Vec::with_capacity(fetch.pending.len());
         for &index in &fetch.pending {
             let Some(slot) = fetch.slots.get_mut(index) else {

@@ -111,6 +111,7 @@ impl<'a> Reader<'a> {
         Ok(taken)
     }
 
+    #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
         let (taken, rest) = self.rest.split_first_chunk().ok_or(Fault::Short {
             needed: N,
@@ -121,6 +122,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Seven bits a byte, the lowest first.
+    #[inline]
     fn varint(&mut self) -> Result<u32, Fault> {
         let mut value = 0;
         for shift in (0..35).step_by(7) {
@@ -155,6 +157,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads the field with this name.
+    #[inline]
     pub(crate) fn read<T: Decode<'a>>(
         &mut self,
         field: &'static str,
@@ -169,6 +172,7 @@ impl<'a> Reader<'a> {
     }
 
     /// The number of tagged fields that end a structure.
+    #[inline]
     pub(crate) fn tag_count(&mut self) -> Result<u32, Fault> {
         if self.flexible { self.varint() } else { Ok(0) }
     }
@@ -222,6 +226,7 @@ impl<'a, T: DecodeNullable<'a>> Decode<'a> for Option<T> {
 macro_rules! numbers {
     ($($number:ty)*) => { $(
         impl Decode<'_> for $number {
+#[inline]
             fn decode(reader: &mut Reader<'_>) -> Result<Self, Fault> {
                 reader.array().map(Self::from_be_bytes)
             }

@@ -29,6 +29,7 @@ impl<'o> Writer<'o> {
         }
     }
 
+    #[inline]
     fn varint(&mut self, mut value: u32) {
         while value > 0x7F {
             self.out.push(value.to_le_bytes()[0] | 0x80);
@@ -38,6 +39,7 @@ impl<'o> Writer<'o> {
     }
 
     /// A length or count; `None` for null. A frame, and so all that is in one, is shorter than 2 GiB.
+    #[inline]
     fn length(&mut self, length: Option<usize>, is_string: bool) {
         let length = length.map_or(-1, |length| i32::try_from(length).unwrap_or(i32::MAX));
         if self.flexible {
@@ -50,6 +52,7 @@ impl<'o> Writer<'o> {
     }
 
     /// Ends a structure.
+    #[inline]
     pub(crate) fn tags(&mut self, tags: &Tags) {
         if self.flexible {
             self.varint(tags.count);
@@ -120,6 +123,7 @@ impl<T: EncodeNullable> Encode for Option<T> {
 macro_rules! numbers {
     ($($number:ty)*) => { $(
         impl Encode for $number {
+#[inline]
             fn encode(&self, writer: &mut Writer<'_>) {
                 writer.out.extend_from_slice(&self.to_be_bytes());
             }
@@ -157,6 +161,7 @@ impl Encode for Uuid {
 }
 
 impl Encode for ErrorCode {
+    #[inline]
     fn encode(&self, writer: &mut Writer<'_>) {
         self.code().encode(writer);
     }
@@ -211,6 +216,7 @@ impl<T: Encode> Encode for Vec<T> {
 }
 
 impl Encode for Records<'_> {
+    #[inline]
     fn encode(&self, writer: &mut Writer<'_>) {
         match *self {
             Self::Inline(bytes) => bytes.encode(writer),

@@ -1,5 +1,7 @@
 //! Fetch. The response is written around the batches, which are not decoded.
 
+use std::rc::Rc;
+
 use crate::api::{FetchSize, Piece};
 use crate::auth::quota::Direction;
 use crate::broker::{Caller, FetchOptions, PartitionData, SlotResults};
@@ -12,7 +14,7 @@ use crate::protocol::wire::{self, Call, ErrorCode, Records};
 use crate::record::Isolation;
 
 use super::errors::code_of_word;
-use super::fetch_session::{FetchSession, TopicCheck};
+use super::fetch_session::{Entry, FetchSession, TopicCheck};
 use super::topics::millis;
 use super::{Client, Context, Served, Waiting};
 
@@ -33,7 +35,8 @@ pub(super) struct PendingFetch {
     session: Box<FetchSession>,
 }
 
-type Results = Vec<(usize, Result<PartitionData, ErrorCode>)>;
+type PartitionResult = Result<PartitionData, ErrorCode>;
+type Results = Vec<(usize, PartitionResult)>;
 
 impl Client {
     pub(super) fn fetch<F: Fs>(
@@ -69,7 +72,8 @@ impl Client {
                 wait: millis(if may_wait { request.max_wait_ms } else { 0 }),
             },
             isolation,
-            is_session: session.id != 0,
+            is_session: session.is_kept,
+            first_slot: (session.id == 0).then_some(session.first_slot),
         };
         let results = context.caller.start_fetch(changes, options);
         let fetch = PendingFetch {
@@ -99,18 +103,29 @@ impl Client {
                     .iter()
                     .all(|topic| topic.topic.len() <= NAME_BYTES_MAX)
         };
+        if request.session_epoch == -1
+            && let Some(last) = self
+                .fetch_session
+                .take_if(|last| last.id == 0 && last.align(request))
+        {
+            return Ok(last);
+        }
         if matches!(request.session_epoch, -1 | 0) {
-            let mut id = 0;
-            if request.session_epoch == 0 && partitions > 0 && fits(0) {
-                id = successor(context.shared.last_fetch_session);
-                context.shared.last_fetch_session = id;
+            let mut session = Box::new(FetchSession::new(uses_topic_ids, partitions));
+            session.is_kept = partitions > 0 && fits(0);
+            if request.session_epoch == 0 && session.is_kept {
+                session.id = successor(context.shared.last_fetch_session);
+                context.shared.last_fetch_session = session.id;
             }
             self.fetch_session = None;
             context.caller.close_fetch_session();
-            return Ok(Box::new(FetchSession::new(id, uses_topic_ids, partitions)));
+            return Ok(session);
         }
         let not_found = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
-        let session = self.fetch_session.as_mut();
+        let session = self
+            .fetch_session
+            .as_mut()
+            .filter(|session| session.id != 0);
         let session = session
             .filter(|session| session.id == request.session_id && fits(session.entries.len()));
         let session = session.ok_or(not_found)?;
@@ -137,14 +152,14 @@ impl Client {
             return Served::Parked;
         };
         if fetch.session.entries.is_empty() {
-            fetch.session.id = 0;
+            (fetch.session.id, fetch.session.is_kept) = (0, false);
             caller.close_fetch_session();
         }
         let results = fetch.select(results, caller);
         let before = out.len();
         fetch.write(results, out);
         caller.charge(Direction::Consume, &self.fetcher_id, out.len() - before);
-        self.fetch_session = Some(fetch.session).filter(|session| session.id != 0);
+        self.fetch_session = Some(fetch.session).filter(|session| session.is_kept);
         Served::Answered
     }
 }
@@ -155,7 +170,7 @@ fn successor(number: i32) -> i32 {
 }
 
 impl PendingFetch {
-    /// The partitions that the response lists: those with records, an error, or offsets that the client does not know.
+    /// The partitions with records, an error, or offsets that the client does not know.
     fn select<F: Fs>(&mut self, results: SlotResults, caller: &Caller<'_, F>) -> Results {
         let session = &mut *self.session;
         let mut topics = TopicCheck::default();
@@ -186,27 +201,44 @@ impl PendingFetch {
                     .iter()
                     .map(|(&slot, &code)| (slot, Err(code))),
             );
-            selected.sort_by_key(|(slot, _)| *slot);
+            selected.sort_by_key(|(slot, _)| slot.wrapping_sub(session.first_slot));
         }
         selected
     }
 
+    /// The partitions of the response, each with its result unless it is idle.
+    fn listed<'a>(&'a self, results: &'a Results) -> Vec<(&'a Entry, Option<&'a PartitionResult>)> {
+        let entries = &self.session.entries;
+        let mut results = results.iter().peekable();
+        if self.session.id != 0 {
+            return results
+                .filter_map(|(slot, result)| Some((entries.get(*slot)?, Some(result))))
+                .collect();
+        }
+        let mut listed = Vec::with_capacity(entries.len());
+        listed.extend(self.session.listed_slots().filter_map(|slot| {
+            let result = results.next_if(|(next, _)| *next == slot);
+            Some((entries.get(slot)?, result.map(|(_, result)| result)))
+        }));
+        listed
+    }
+
     fn write(&self, results: Results, out: &mut Outbox) {
-        let entry = |slot: usize| self.session.entries.get(slot);
-        let topic = |slot| entry(slot).map(|entry| (entry.topic_id, &entry.part.topic));
-        let responses = results
-            .chunk_by(|a, b| topic(a.0) == topic(b.0))
+        let listed = self.listed(&results);
+        let responses = listed
+            .chunk_by(|(a, _), (b, _)| {
+                Rc::ptr_eq(&a.part.topic, &b.part.topic)
+                    || a.topic_id == b.topic_id && a.part.topic == b.part.topic
+            })
             .filter_map(|run| {
-                let (topic_id, topic) = topic(run.first()?.0)?;
-                let partitions = run.iter().map(|(slot, result)| FetchPartitionResult {
-                    partition_index: entry(*slot)
-                        .map_or(-1, |entry| entry.part.partition.cast_signed()),
-                    ..self.describe(result)
-                });
+                let (first, _) = run.first()?;
                 Some(FetchTopicResult {
-                    topic,
-                    topic_id,
-                    partitions: partitions.collect(),
+                    topic: &first.part.topic,
+                    topic_id: first.topic_id,
+                    partitions: run
+                        .iter()
+                        .map(|&(entry, result)| self.describe(entry, result))
+                        .collect(),
                 })
             });
         let response = FetchResponse {
@@ -214,34 +246,47 @@ impl PendingFetch {
             responses: responses.collect(),
             ..FetchResponse::default()
         };
-        let mut frame = Vec::with_capacity((results.len() + 2) * PARTITION_BYTES);
-        let places = wire::encode(&response, self.call, &mut frame);
+        let mut frame = Vec::with_capacity((listed.len() + 2) * PARTITION_BYTES);
+        let mut places = wire::encode(&response, self.call, &mut frame);
+        let mut has_result = listed.iter().map(|(_, result)| result.is_some());
+        places.retain(|_| has_result.next() == Some(true));
         let pieces = results
             .into_iter()
             .map(|(_, result)| result.map(|data| data.fetched.pieces).unwrap_or_default());
         write_spliced(&frame, places.into_iter().zip(pieces), out);
     }
 
-    fn describe(&self, result: &Result<PartitionData, ErrorCode>) -> FetchPartitionResult<'static> {
-        let data = match result {
-            Ok(data) => data,
-            &Err(error_code) => {
+    #[inline]
+    fn describe(
+        &self,
+        entry: &Entry,
+        result: Option<&PartitionResult>,
+    ) -> FetchPartitionResult<'static> {
+        let partition_index = entry.part.partition.cast_signed();
+        let (pieces, aborted) = match result {
+            None => Default::default(),
+            Some(Ok(data)) => (data.fetched.pieces.as_slice(), data.aborted.as_slice()),
+            Some(&Err(error_code)) => {
                 return FetchPartitionResult {
+                    partition_index,
                     error_code,
                     high_watermark: -1,
                     ..FetchPartitionResult::default()
                 };
             }
         };
-        let bytes: u64 = data.fetched.pieces.iter().map(Piece::len).sum();
-        let aborted = data.aborted.iter().map(|aborted| AbortedTransaction {
+        let bytes: u64 = pieces.iter().map(Piece::len).sum();
+        let aborted = aborted.iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id,
             first_offset: aborted.first_offset,
         });
+        let [high_watermark, last_stable_offset, log_start_offset] =
+            entry.reported.unwrap_or([-1; 3]);
         FetchPartitionResult {
-            high_watermark: data.fetched.high_watermark,
-            last_stable_offset: data.last_stable_offset,
-            log_start_offset: data.fetched.log_start,
+            partition_index,
+            high_watermark,
+            last_stable_offset,
+            log_start_offset,
             aborted_transactions: (self.isolation == Isolation::Committed)
                 .then(|| aborted.collect()),
             records: Records::Spliced(usize::try_from(bytes).unwrap_or(usize::MAX)),

@@ -1,4 +1,7 @@
 //! The partitions of a Fetch. With a fetch session (KIP-227) they are kept for the connection's next requests, which list only changes.
+//!
+//! Clients without sessions repeat their list, librdkafka from another starting point each time. It is kept too, so that the broker visits only the
+//! partitions that changed.
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -9,7 +12,7 @@ use crate::api::FetchPart;
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::protocol::wire::messages::produce_fetch::FetchRequest;
+use crate::protocol::wire::messages::produce_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::wire::{ErrorCode, Uuid};
 
 use super::errors::code_of;
@@ -21,6 +24,17 @@ type Key = (Uuid, Option<Rc<str>>, i32);
 
 fn key(id: Uuid, name: &Rc<str>, index: i32) -> Key {
     (id, (id == NO_ID).then(|| Rc::clone(name)), index)
+}
+
+fn partitions<'a>(
+    request: &'a FetchRequest<'a>,
+) -> impl Iterator<Item = (&'a FetchTopic<'a>, &'a FetchPartition)> {
+    request.topics.iter().flat_map(|topic| {
+        topic
+            .partitions
+            .iter()
+            .map(move |partition| (topic, partition))
+    })
 }
 
 #[derive(Debug)]
@@ -35,8 +49,12 @@ pub(super) struct Entry {
 /// The partitions that a connection fetches. Their keys in `entries` are the broker's slots.
 #[derive(Debug, Default)]
 pub(super) struct FetchSession {
-    /// 0 if it lasts for one request only.
+    /// 0 if the client has no session: every request and response lists all partitions.
     pub(super) id: i32,
+    /// Whether it outlives the request.
+    pub(super) is_kept: bool,
+    /// Without a session, the slot that the request lists first. The others follow in cyclic order.
+    pub(super) first_slot: usize,
     /// The epoch of the last request.
     pub(super) epoch: i32,
     pub(super) uses_topic_ids: bool,
@@ -48,12 +66,65 @@ pub(super) struct FetchSession {
 }
 
 impl FetchSession {
-    pub(super) fn new(id: i32, uses_topic_ids: bool, partitions: usize) -> Self {
+    pub(super) fn new(uses_topic_ids: bool, partitions: usize) -> Self {
         Self {
-            id,
             uses_topic_ids,
             entries: Slab::with_capacity(partitions),
             ..Self::default()
+        }
+    }
+
+    /// Whether a request without a session lists the same partitions as the last one, in the same cyclic order. Sets `first_slot` if so.
+    pub(super) fn align(&mut self, request: &FetchRequest<'_>) -> bool {
+        let mut listed = partitions(request).peekable();
+        let is_same = |entry: &Entry, (topic, partition): (&FetchTopic<'_>, &FetchPartition)| {
+            entry.part.partition.cast_signed() == partition.partition
+                && entry.topic_id == topic.topic_id
+                && *entry.part.topic == *topic.topic
+        };
+        let first = listed.peek().and_then(|&first| {
+            self.entries
+                .iter()
+                .position(|(_, entry)| is_same(entry, first))
+        });
+        self.first_slot = first.unwrap_or(0);
+        self.listed_slots().all(|slot| {
+            self.entries
+                .get(slot)
+                .zip(listed.next())
+                .is_some_and(|(entry, next)| is_same(entry, next))
+        }) && listed.next().is_none()
+    }
+
+    /// The slots in the order of a request without a session.
+    pub(super) fn listed_slots(&self) -> impl Iterator<Item = usize> + use<> {
+        (self.first_slot..self.entries.len()).chain(0..self.first_slot)
+    }
+
+    /// Applies an aligned request.
+    fn repeat<F: Fs>(
+        &mut self,
+        request: &FetchRequest<'_>,
+        caller: &Caller<'_, F>,
+        changed: &mut Vec<usize>,
+    ) {
+        let mut topics = TopicCheck::default();
+        for (slot, (_, partition)) in self.listed_slots().zip(partitions(request)) {
+            let Some(entry) = self.entries.get_mut(slot) else {
+                continue;
+            };
+            let max_bytes = u64::try_from(partition.partition_max_bytes).unwrap_or(0);
+            let wanted = (
+                partition.fetch_offset,
+                max_bytes,
+                partition.current_leader_epoch,
+            );
+            if wanted != (entry.part.offset, entry.part.max_bytes, entry.leader_epoch)
+                || topics.check(entry, caller).is_err()
+            {
+                (entry.part.offset, entry.part.max_bytes, entry.leader_epoch) = wanted;
+                changed.push(slot);
+            }
         }
     }
 
@@ -64,7 +135,11 @@ impl FetchSession {
         caller: &Caller<'_, F>,
     ) -> Vec<(usize, Option<FetchPart>)> {
         let mut changed: Vec<usize> = std::mem::take(&mut self.refused).into_keys().collect();
-        for topic in &request.topics {
+        let is_repeated = self.id == 0 && !self.entries.is_empty();
+        if is_repeated {
+            self.repeat(request, caller, &mut changed);
+        }
+        for topic in request.topics.iter().filter(|_| !is_repeated) {
             let name: Rc<str> = topic.topic.into();
             changed.extend(topic.partitions.iter().map(|partition| {
                 self.insert(Entry {
@@ -139,6 +214,7 @@ impl FetchSession {
 pub(super) struct TopicCheck(Option<(Rc<str>, Result<(), ErrorCode>)>);
 
 impl TopicCheck {
+    #[inline]
     pub(super) fn check<F: Fs>(
         &mut self,
         entry: &Entry,

@@ -179,3 +179,27 @@ fn a_waiting_fetch_does_not_reread_what_it_has_counted() {
         assert!(client.text().len() > 400_000);
     }
 }
+
+#[test]
+fn a_repeated_fetch_without_a_session_lists_every_partition_in_its_own_order() {
+    let (mut rig, client) = with_session();
+    let fetch = |rig: &mut Rig, offsets: &[(i32, i64)]| {
+        rig.fetch(
+            &client,
+            &FetchRequest {
+                max_bytes: 1,
+                ..request(-1, offsets)
+            },
+        )
+        .unwrap()
+    };
+    assert_eq!(fetch(&mut rig, &[(0, 0), (1, 0), (2, 0)]), "0 1 2");
+    rig.lines("PUT t/0 x\nPUT t/2 x\n");
+    assert_eq!(fetch(&mut rig, &[(1, 0), (2, 0), (0, 0)]), "1 2+ 0");
+    assert_eq!(fetch(&mut rig, &[(2, 1), (0, 0), (1, 9)]), "2 0+ 1!");
+    assert_eq!(fetch(&mut rig, &[(0, 1), (1, 0), (2, 0)]), "0 1 2+");
+    assert_eq!(fetch(&mut rig, &[(0, 1), (2, 1), (1, 0)]), "0 2 1");
+    assert_eq!(fetch(&mut rig, &[(0, 1), (2, 1)]), "0 2");
+    rig.lines("DELETE t\n");
+    assert_eq!(fetch(&mut rig, &[(2, 1), (0, 1)]), "2! 0!");
+}
