@@ -145,6 +145,7 @@ pub struct Broker<F: Fs> {
     last_heard: Duration,
     /// Which partitions are to be written and synced, and when.
     durability: Durability,
+    journal: write::journal::Journaling<F>,
     waiters: Waiters,
     /// Set by the event loop while it serves a connection.
     pub(crate) response_memory: ResponseMemory,

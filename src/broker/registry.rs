@@ -27,6 +27,8 @@ pub(super) struct Topic {
     pub(super) name: Box<str>,
     /// Tells it from an earlier topic of that name.
     pub(super) uuid: TopicUuid,
+    /// Whether its file has the id of another topic, and not `uuid`.
+    pub(super) has_duplicate_id: bool,
     pub(super) overrides: Overrides,
     /// Keys of its partitions, by number.
     pub(super) partitions: Vec<PartitionKey>,

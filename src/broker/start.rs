@@ -12,7 +12,7 @@ use crate::api::PartitionKey;
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
-use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
+use crate::storage::{Error, Log, LogContext, StartFrom, journal, sync_opened};
 
 use super::configs::{Config, Defaults, InForce, Overrides};
 use super::groups::Groups;
@@ -27,6 +27,7 @@ use super::upkeep::compaction::Cleaner;
 use super::upkeep::deletions::Removals;
 use super::upkeep::retention::Retention;
 use super::write::durability::Durability;
+use super::write::journal::Journaling;
 use super::write::ownership::Ownership;
 use super::write::space::Space;
 use super::write::sync_together::TOGETHER_MIN;
@@ -47,6 +48,15 @@ fn startup_configs(settings: &Settings) -> Result<Overrides, String> {
     Ok(defaults)
 }
 
+/// The time until retention first runs.
+fn initial_delay(broker: &Overrides) -> Duration {
+    InForce {
+        broker,
+        topic: None,
+    }
+    .time(Config::InitialTaskDelayMs)
+}
+
 impl<F: Fs> Broker<F> {
     /// Locks the data directory and opens every partition in it. `bind` is called before anything is changed, and where the directory
     /// is not new once the lock is held: where it fails (the port is in use), the start changes nothing.
@@ -61,17 +71,15 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Self, String> {
         let startup = startup_configs(&settings)?;
         let started = clock.now();
-        let in_force = InForce {
-            broker: &startup,
-            topic: None,
-        };
-        let delay = in_force.time(Config::InitialTaskDelayMs);
+        let delay = initial_delay(&startup);
         let words = |error: Error| error.to_string();
         let mut data_dir = claim(&fs, &settings.data_dir, bind)?;
         let defaults_by_source = Defaults::load(&fs, &settings.data_dir, startup)?;
         let security = Security::load(&fs, &settings.data_dir)?;
         let is_clean = data_dir.begin().map_err(words)?;
         let loaded = data_dir.load_topics().map_err(words)?;
+        let kept = journal::recover(&fs, &settings.data_dir, data_dir.checkpoints());
+        let journal = Journaling::new(kept.map_err(words)?);
         let is_read_only = data_dir.is_read_only();
         let is_synced =
             !is_clean && !is_read_only && !loaded.topics.is_empty() && data_dir.sync_all();
@@ -101,6 +109,7 @@ impl<F: Fs> Broker<F> {
             turn: 0,
             last_heard: Duration::ZERO,
             durability: Durability::default(),
+            journal,
             waiters: Waiters::default(),
             response_memory: super::ResponseMemory::default(),
             groups: Groups::new(started.mono),
@@ -188,7 +197,10 @@ impl<F: Fs> Broker<F> {
         let (config, now) = (self.in_force(Some(&overrides)).log_config(), clock.now());
         let (name, mut logs) = (file.name.as_str(), Vec::new());
         for number in 0..file.partitions {
-            match self.open_logs(name, number..number + 1, config, start, now) {
+            let replayed = self.check_replayed(name, number);
+            match replayed
+                .and_then(|()| self.open_logs(name, number..number + 1, config, start, now))
+            {
                 Ok(opened) => logs.extend(opened),
                 Err(error)
                     if file.partitions == 1 || is_internal(name) || is_machine_wide(&error) =>
@@ -287,6 +299,7 @@ impl<F: Fs> Broker<F> {
         if is_synced && let Err(error) = self.fs.sync_all(&root) {
             is_synced = false;
             if error.kind() != io::ErrorKind::Unsupported && !is_out_of_descriptors(&error) {
+                self.fail_journaled_logs(&error);
                 failure.get_or_insert_with(|| format!("syncfs failed: {error}"));
             }
         }
@@ -335,7 +348,10 @@ impl<F: Fs> Broker<F> {
             .as_ref()
             .map(|error| error.message.clone());
         let unclosed = self.close_logs();
-        failure = failure.or(unclosed);
+        let journal = self.close_journal(clock.now().mono);
+        failure = failure
+            .or(unclosed)
+            .or(journal.err().map(|error| error.to_string()));
         for id in self.topics.doubtful() {
             if let Err(error) = self.restore_topic(id) {
                 failure.get_or_insert(error.message);

@@ -18,11 +18,11 @@ use crate::storage::data_dir::{Checkpoints, DataDir, partition_dir_name, topics_
 use crate::storage::recovery::repair::{
     PartitionPlan, SegmentPlan, apply, finish_interrupted, plan,
 };
-use crate::storage::{Error, FsyncPolicy, LogContext};
+use crate::storage::{Error, FsyncPolicy, LogContext, journal};
 
 use super::Failure;
 use super::target::{check_directory, write_as_owner};
-use super::verify::config_faults;
+use super::verify::{config_faults, note_journal};
 
 /// Show how a data directory would be repaired; repair it with --yes.
 ///
@@ -253,6 +253,7 @@ fn plans<F: Fs>(
 
 /// What would be done.
 fn look(root: &Path, by_hand: &[String], report: &mut String) -> Result<ExitCode, Error> {
+    note_journal(root)?;
     let plans = plans(&DiskFs, root, &Checkpoints::load(DiskFs, root), false)?;
     for (place, _, plan) in &plans {
         describe(place, plan, "would be", report);
@@ -272,6 +273,15 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
     let mut data_dir = DataDir::lock(DiskFs, root)?;
     let is_clean = data_dir.begin()?;
     let checkpoints = Rc::clone(data_dir.checkpoints());
+    if let Some(failures) = journal::recover(&DiskFs, root, &checkpoints)? {
+        let cause = failures
+            .values()
+            .next()
+            .map_or("the journal cannot be removed", String::as_str);
+        return Err(Error::io("repair", root)(io::Error::other(format!(
+            "{cause}; fix that, or move journal.0 and journal.1 away to accept the loss of the newest records"
+        ))));
+    }
     for topic in topics_of(&DiskFs, root)? {
         for partition in 0..topic.partitions {
             let dir = root.join(partition_dir_name(&topic.name, partition));

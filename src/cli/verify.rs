@@ -12,7 +12,8 @@ use crate::dump::Error;
 use crate::dump::directory::{self, Totals};
 use crate::dump::print::{self, Style};
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::TopicFile;
+use crate::storage::data_dir::{Checkpoints, TopicFile};
+use crate::storage::journal::Contents;
 
 use super::Failure;
 use super::dump::{finish, pause};
@@ -45,10 +46,32 @@ Examples:
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
     Defaults::load(&DiskFs, &args.dir, Overrides::default()).map_err(Failure::Failed)?;
+    note_journal(&args.dir).map_err(|error| Failure::Failed(error.to_string()))?;
     let mut out = BufWriter::new(super::stdio::stdout());
     let mut damaged = 0;
     let result = check(args, &mut out, &mut damaged);
     finish(result, || damaged)
+}
+
+/// Says on stderr if the segments lack records that the journal has. That is not damage.
+pub(super) fn note_journal(root: &Path) -> Result<(), crate::storage::Error> {
+    let (journal, checkpoints) = (
+        Contents::read(&DiskFs, root)?,
+        Checkpoints::load(DiskFs, root),
+    );
+    let partitions = journal.partitions(&checkpoints);
+    let count = partitions
+        .filter(|redo| redo.is_needed(false).unwrap_or(false))
+        .count();
+    if count > 0 {
+        // The note is optional, so a closed stderr is no error.
+        let _ = writeln!(
+            std::io::stderr(),
+            "the newest records of {} are only in the journal and are not checked; the next startup or `mini-broker repair --yes` restores them",
+            crate::api::counted(count as u64, "partition")
+        );
+    }
+    Ok(())
 }
 
 fn check(args: &Args, out: &mut impl Write, damaged: &mut u64) -> Result<(), Error> {

@@ -30,6 +30,8 @@ pub(super) struct Machine {
     pub(super) busy_step_ms: i64,
     /// Memory and work budgets in place of the defaults.
     pub(super) budgets: Option<(usize, usize)>,
+    /// The size of each journal file.
+    pub(super) journal_bytes: Option<usize>,
     tasks: Vec<Task>,
     /// When the server's poll times out.
     deadline: i64,
@@ -44,6 +46,7 @@ impl Machine {
             fs: FaultFs::new(MemFs::new()),
             busy_step_ms: 1,
             budgets: None,
+            journal_bytes: None,
             tasks: Vec::new(),
             deadline: 0,
             accepted: 0,
@@ -99,6 +102,11 @@ impl Machine {
         let files = sim.disk.borrow().files.clone();
         sim.disk.borrow_mut().has_failed = false;
         sim.disk.borrow_mut().has_failed_to_write = false;
+        let journal = sim.settings.borrow().data_dir.join("journal.0");
+        sim.sometimes(
+            "start with a journal",
+            crate::fs::Fs::exists(&files, &journal).unwrap(),
+        );
         files.set_capacity(None);
         files.set_time(sim.now().wall_ms);
         let disk = sim.clone();
@@ -113,7 +121,10 @@ impl Machine {
         };
         match Broker::open(self.fs.clone(), settings, &sim, || Ok(())) {
             _ if !sim.up.get() => {}
-            Ok(broker) => {
+            Ok(mut broker) => {
+                if let Some(bytes) = self.journal_bytes {
+                    broker.use_small_journal(bytes);
+                }
                 let mut server = Server::new(broker, Box::new(sim.clone()), limits);
                 if let Some((memory, work)) = self.budgets {
                     server.set_budgets(memory, work);

@@ -55,6 +55,9 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
     let faults = Faults::choose(&sim);
     workloads(&sim);
     let mut machine = Machine::new(&sim);
+    if !seed.is_multiple_of(3) {
+        machine.journal_bytes = Some(sim.pick(&[4096, 1 << 14, 1 << 16]));
+    }
     if seed % 4 == 3 {
         // So small that requests wait for memory and take several turns. All clients must still finish.
         machine.budgets = Some((

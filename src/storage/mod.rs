@@ -25,6 +25,7 @@ mod config;
 mod context;
 pub mod data_dir;
 mod error;
+pub(crate) mod journal;
 mod log;
 pub mod names;
 mod read;
@@ -51,5 +52,6 @@ pub use segment::time_index::TimeRow;
 
 /// Earlier paths of these modules, for programs that use them.
 pub use cleanup::{compaction as cleaner, forecast, retention};
+pub(crate) use log::journaled::SyncTarget;
 pub use recovery::repair;
 pub use segment::{walk, window};

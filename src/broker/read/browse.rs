@@ -221,7 +221,7 @@ impl<F: Fs> Broker<F> {
             info: partition.info(),
             traffic: partition.traffic,
             records: partition.log.record_count(),
-            recovery_point: partition.log.durable_offset(),
+            recovery_point: partition.log.recovery_point(),
         })
     }
 

@@ -32,6 +32,7 @@ mod figures;
 mod forecast;
 mod full_disk;
 mod groups;
+mod journal;
 #[path = "../../../tests/harness/long.rs"]
 mod long;
 mod making;

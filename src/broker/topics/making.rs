@@ -227,13 +227,12 @@ impl<F: Fs> Broker<F> {
         if config.cleanup.compacts() {
             self.cleaner.wake(now.mono);
         }
+        // A copied topic file repeats an id, and requests by id must not reach the wrong topic.
+        let unique_id = file.id.filter(|id| self.topics.find_uuid(*id).is_none());
         let topic = Topic {
             name: file.name.as_str().into(),
-            uuid: file
-                .id
-                // A copied topic file repeats an id, and requests by id must not reach the wrong topic.
-                .filter(|id| self.topics.find_uuid(*id).is_none())
-                .unwrap_or_else(|| derived_id(&self.cluster_id(), &file.name)),
+            uuid: unique_id.unwrap_or_else(|| derived_id(&self.cluster_id(), &file.name)),
+            has_duplicate_id: unique_id != file.id,
             overrides,
             partitions: Vec::new(),
             sticky: Sticky::default(),

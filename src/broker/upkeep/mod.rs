@@ -76,6 +76,7 @@ impl<F: Fs> Broker<F> {
         {
             self.sync_sealed(key, due, started);
         }
+        self.journal_slice(started);
         self.making_slice(clock.now());
         self.deletion_slice(clock);
         if self.removals.is_due() {
@@ -179,7 +180,7 @@ impl<F: Fs> Broker<F> {
                 continue;
             };
             partition.is_moved = false;
-            let (number, durable) = (partition.number, partition.log.durable_offset());
+            let (number, durable) = (partition.number, partition.log.recovery_point());
             if let Some(topic) = self.topics.get(partition.topic) {
                 self.context
                     .checkpoints

@@ -29,6 +29,8 @@ pub(in crate::broker) struct Durability {
     pub(in crate::broker) moved: Vec<PartitionKey>,
     /// When recovery-point is replaced, where a durable end moved.
     pub(in crate::broker) checkpoint_due: Option<Duration>,
+    /// When the journal has background work.
+    pub(in crate::broker) journal_due: Option<Duration>,
     /// When to sync sealed segments that were not synced at the roll; each partition once.
     pub(in crate::broker) sealed: BTreeSet<(Duration, PartitionKey)>,
     /// No sealed segment is synced before this.
@@ -48,7 +50,12 @@ impl Durability {
             return Some(Duration::ZERO);
         }
         let due = self.due.first().map(|&(due, _)| due);
-        let times = [due, self.checkpoint_due, self.sealed_due()];
+        let times = [
+            due,
+            self.checkpoint_due,
+            self.journal_due,
+            self.sealed_due(),
+        ];
         times.into_iter().flatten().min()
     }
 }

@@ -35,6 +35,7 @@ impl<F: Fs> Broker<F> {
                     partition.log.enable_tail_cache();
                 }
             }
+            self.journal_appends(&dirty, clock);
             self.sync_together(&dirty, clock);
             for key in dirty.drain(..) {
                 self.flush_partition(key, clock);

@@ -27,11 +27,12 @@ impl<F: Fs> Broker<F> {
     /// Opens the log of such a partition anew, if there is room.
     pub(super) fn reopen_log(&mut self, key: PartitionKey, now: Now) {
         self.last_heard = self.last_heard.max(now.mono);
-        let is_being_cleaned = self.cleaner.is_cleaning(key);
+        // Reopening truncates refused records, which a journal entry could bring back over newer ones.
+        let must_wait = self.cleaner.is_cleaning(key) || self.close_journal(now.mono).is_err();
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
-        if is_being_cleaned {
+        if must_wait {
             return self.schedule_reopening(key);
         }
         match partition.log.reopen(now.wall_ms) {

@@ -8,6 +8,7 @@ mod batches;
 pub(super) mod durability;
 mod flush;
 mod full_disk;
+pub(super) mod journal;
 pub(super) mod ownership;
 pub(super) mod route;
 pub(super) mod space;

@@ -1,4 +1,4 @@
-//! Under `always`, where a turn wrote to many partitions: one sync of the whole file system in place of an fdatasync for each.
+//! Under `always`, where a turn wrote to many partitions without the journal: one sync of the whole file system in place of an fdatasync for each.
 //!
 //! A disk's flush is then paid once and not once for each file: a thousand partitions cost a tenth. But the file system may hold much that
 //! is not ours, and that is waited for as well. So both ways are timed, and where the one call took longer than single ones would
@@ -84,11 +84,28 @@ impl<F: Fs> Broker<F> {
     /// Writes and syncs the partitions of this turn together, if that is the shorter way. What is left to do of them, all of them if
     /// not, is done partition by partition behind it.
     pub(in crate::broker) fn sync_together(&mut self, dirty: &[PartitionKey], clock: &dyn Clock) {
-        if self.settings.fsync != FsyncPolicy::Always
-            || !self.durability.together.is_wanted(dirty.len())
-        {
+        if self.settings.fsync != FsyncPolicy::Always || dirty.len() < 2 {
             return;
         }
+        let is_unsynced = |key: &PartitionKey| {
+            self.partitions
+                .get(*key)
+                .is_some_and(|found| found.log.is_dirty())
+        };
+        let unsynced: Vec<PartitionKey> = dirty.iter().copied().filter(is_unsynced).collect();
+        if self.durability.together.is_wanted(unsynced.len()) {
+            return self.sync_file_system(&unsynced, clock);
+        }
+        for key in unsynced {
+            if let Some(log) = self.partitions.get_mut(key).map(|found| &mut found.log)
+                && let Err(error) = log.write().map(|()| log.prepare_sync())
+            {
+                self.fail_turn(key, &error);
+            }
+        }
+    }
+
+    fn sync_file_system(&mut self, dirty: &[PartitionKey], clock: &dyn Clock) {
         let mut written = Vec::with_capacity(dirty.len());
         for &key in dirty {
             let Some(partition) = self.partitions.get_mut(key) else {
@@ -113,6 +130,7 @@ impl<F: Fs> Broker<F> {
                 self.durability.together.rest();
                 return;
             }
+            self.fail_journaled_logs(&error);
             // It does not say whose bytes were lost, and a later sync of them may succeed.
             for &key in dirty {
                 if let Some(partition) = self.partitions.get_mut(key)

@@ -77,6 +77,7 @@ const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 pub(crate) const DEFAULTS: &str = "defaults";
 /// Marks a directory that the container created when it already applied all of Kafka's variables.
 pub(crate) const KAFKA_VARIABLES: &str = "kafka-variables";
+pub(crate) const JOURNAL: [&str; 2] = ["journal.0", "journal.1"];
 pub(crate) const TOPICS: &str = "topics";
 
 /// The data directory, locked until this is dropped.

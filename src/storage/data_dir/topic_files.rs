@@ -378,8 +378,9 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 13] = [
-    "tls",
+const OURS: [&str; 14] = [
+    super::JOURNAL[0],
+    super::JOURNAL[1],
     "tls",
     super::SECURITY,
     super::LOCK,

@@ -24,6 +24,8 @@ pub(in crate::storage) struct Marks {
     next: i64,
     written: Mark,
     durable: Mark,
+    /// Where the durable records begin that only the journal has on disk.
+    journaled_from: Option<Mark>,
     published: Mark,
 }
 
@@ -38,6 +40,7 @@ impl Marks {
                 offset: durable,
                 ..end
             },
+            journaled_from: None,
             published: end,
         }
     }
@@ -102,6 +105,23 @@ impl Marks {
     /// Everything written is durable.
     pub(in crate::storage) fn note_durable(&mut self) {
         self.durable = self.written;
+        self.journaled_from = None;
+    }
+
+    /// Everything written is durable through the journal.
+    pub(in crate::storage) fn note_journaled(&mut self) {
+        self.journaled_from.get_or_insert(self.durable);
+        self.durable = self.written;
+    }
+
+    /// The end of what is durable without the journal.
+    pub(in crate::storage) fn synced(&self) -> Mark {
+        self.journaled_from.unwrap_or(self.durable)
+    }
+
+    /// The journaled records below `end` are synced in their segment.
+    pub(in crate::storage) fn note_synced(&mut self, end: Mark) {
+        self.journaled_from = (end != self.durable).then_some(end);
     }
 
     /// Everything below the start of segment `base` is durable. Returns whether that is news.

@@ -9,6 +9,7 @@ mod append;
 mod batches;
 pub(super) mod health;
 pub(super) mod in_use;
+pub(super) mod journaled;
 pub(super) mod marks;
 pub(super) mod producers;
 pub(super) mod renames;
@@ -103,6 +104,11 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// The contents of the buffer are lost, and the log end offset is back at [`Log::written_offset`].
     pub fn write(&mut self) -> Result<(), Error> {
+        self.write_then(|_, _| {})
+    }
+
+    /// [`Log::write`] that passes the bytes to `written` if it succeeds.
+    fn write_then(&mut self, written: impl FnOnce(&Self, &[u8])) -> Result<(), Error> {
         if self.buffer.is_empty() {
             return Ok(());
         }
@@ -110,7 +116,9 @@ impl<F: Fs> Log<F> {
         let mut buffer = std::mem::take(&mut self.buffer);
         self.active.layout.seal(&mut buffer);
         let bytes = buffer.len() as u64;
-        let result = self.write_entries(&buffer);
+        let result = self
+            .write_entries(&buffer)
+            .inspect(|()| written(self, &buffer));
         buffer.clear();
         self.context.give_buffer(buffer);
         match result {
@@ -166,6 +174,14 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
+    /// Has the disk start on the unsynced bytes, so that the syncs of several logs overlap.
+    pub(crate) fn prepare_sync(&self) {
+        let from = self.active.writeback_from;
+        self.active
+            .log
+            .start_writeback(from, self.active.written.bytes - from);
+    }
+
     fn start_writeback(&mut self) {
         let active = &mut self.active;
         let (from, now_ms) = (active.writeback_from, active.last_append_ms);
@@ -218,10 +234,10 @@ impl<F: Fs> Log<F> {
     /// As [`Log::sync`].
     pub fn synced_with_all(&mut self) -> Result<(), Error> {
         let has_more = !self.buffer.is_empty() || self.has_background();
-        if self.health.is_read_only || has_more || self.marks.is_durable() {
+        if self.health.is_read_only || has_more || self.marks.synced() == self.marks.written() {
             return self.sync();
         }
-        let durable = self.marks.durable();
+        let durable = self.marks.synced();
         let from = if durable.base == self.active.base {
             durable.position
         } else {
@@ -356,6 +372,7 @@ impl<F: Fs> Log<F> {
             self.sync()?;
             self.sync_indexes(&self.active.index, &self.active.time);
         }
+        self.sync_journaled()?;
         if self.segments.append_times().has_deferred() {
             self.write_append_times();
         }

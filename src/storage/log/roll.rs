@@ -60,6 +60,8 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         let path = segment_file(&self.dir, base, "log");
+        // The journal is replayed into the last segment only.
+        self.sync_journaled()?;
         if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
             self.sync_active()?;
         }

@@ -1,0 +1,149 @@
+//! Small appends that are durable through the journal.
+
+use super::*;
+
+const INTERVAL: Duration = Duration::from_secs(10);
+
+fn rig_with_journal(configs: &[(&str, &str)]) -> Rig {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.broker.use_small_journal(8192);
+    rig.create("a", 3, configs);
+    rig.put_keyed("start", "k", Some("v"));
+    rig.later(INTERVAL);
+    rig.later(INTERVAL);
+    assert!(has_journal(&rig));
+    rig
+}
+
+fn has_journal(rig: &Rig) -> bool {
+    rig.mem
+        .exists(&rig.settings.data_dir.join("journal.0"))
+        .unwrap()
+}
+
+/// Appends to all partitions in one turn, and returns those that acknowledged.
+fn put_all(rig: &mut Rig, value: &str) -> Vec<&'static str> {
+    let runs = ["a/0", "a/1", "a/2"].map(|target| (target, rig.append(target, None, value)));
+    rig.flush();
+    let is_stored = |run: &Run| rig.broker.verdict(run).good_below > run.first_offset;
+    let stored = runs
+        .iter()
+        .filter(|(_, run)| run.as_ref().is_ok_and(is_stored))
+        .map(|run| run.0)
+        .collect();
+    rig.broker.end_turn();
+    stored
+}
+
+/// A power cut that also loses the journal.
+fn crashed_without_journal(rig: &Rig) -> Rig {
+    let mem = rig.mem.crash(&mut |_| 0);
+    crate::storage::journal::remove(&mem, &rig.settings.data_dir).unwrap();
+    Rig::start(mem, rig.settings.clone()).unwrap()
+}
+
+#[test]
+fn one_sync_makes_the_appends_of_a_turn_durable() {
+    let mut rig = rig_with_journal(&[]);
+    let before = rig.stat("fsyncs_total");
+    assert_eq!(put_all(&mut rig, "x").len(), 3);
+    assert_eq!(rig.stat("fsyncs_total") - before, 1);
+    assert!(crashed_without_journal(&rig).values("a/2").is_empty());
+    let recovered = rig.crashed();
+    assert!(!has_journal(&recovered));
+    assert_eq!(recovered.crashed().values("a/2"), ["x"]);
+}
+
+#[test]
+fn a_read_between_append_and_flush_costs_no_extra_sync() {
+    let mut rig = rig_with_journal(&[]);
+    rig.put("a/0", "w");
+    rig.append("a/0", None, "x").unwrap();
+    assert_eq!(rig.values("a/0"), ["w"]);
+    let before = rig.stat("fsyncs_total");
+    put_all(&mut rig, "y");
+    assert_eq!(rig.stat("fsyncs_total") - before, 1);
+    assert_eq!(rig.crashed().values("a/0"), ["w", "x", "y"]);
+}
+
+#[test]
+fn only_repeated_flushes_of_several_partitions_create_a_journal() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 3, &[]);
+    for _ in 0..63 {
+        rig.put("a/0", "x");
+        put_all(&mut rig, "x");
+    }
+    rig.later(INTERVAL);
+    assert!(!has_journal(&rig));
+    put_all(&mut rig, "x");
+    rig.later(INTERVAL);
+    assert!(has_journal(&rig));
+}
+
+#[test]
+fn segments_are_complete_after_a_checkpoint_and_after_a_clean_shutdown() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    rig.later(INTERVAL);
+    assert_eq!(crashed_without_journal(&rig).values("a/1"), ["x"]);
+    put_all(&mut rig, "y");
+    rig.broker.close(&rig.clock).unwrap();
+    assert!(!has_journal(&rig));
+    assert_eq!(crashed_without_journal(&rig).values("a/1"), ["x", "y"]);
+}
+
+#[test]
+fn a_recreated_topic_gets_no_records_of_the_deleted_one() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "old");
+    rig.reply(&Request::Delete(b"a"));
+    rig.settle();
+    rig.create("a", 3, &[]);
+    rig.put("a/0", "new");
+    let mut recovered = rig.crashed();
+    assert_eq!(recovered.values("a/0"), ["new"]);
+    assert!(recovered.values("a/1").is_empty());
+}
+
+#[test]
+fn no_disk_error_loses_an_acknowledged_record() {
+    for kind in [FaultKind::Io, FaultKind::NoSpaceAtSync] {
+        for at in 0..150 {
+            let mut rig = rig_with_journal(&[("segment.bytes", "6000")]);
+            rig.fail_at(at, kind);
+            let mut acknowledged = Vec::new();
+            for round in 0..12 {
+                let value = format!("{round:700}");
+                acknowledged.extend(
+                    put_all(&mut rig, &value)
+                        .into_iter()
+                        .map(|target| (target, value.clone())),
+                );
+                rig.later(Duration::from_millis(600));
+            }
+            let mut recovered = rig.crashed();
+            for (target, value) in acknowledged {
+                assert!(
+                    recovered.values(target).contains(&value),
+                    "{kind:?} at {at}: {target} {}",
+                    value.trim()
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_startup_that_cannot_replay_keeps_the_journal_and_reuses_no_offset() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    let mem = rig.mem.crash(&mut |_| 0);
+    mem.set_capacity(Some(0));
+    let mut full = Rig::start(mem, rig.settings.clone()).unwrap();
+    full.mem.set_capacity(None);
+    full.later(INTERVAL);
+    assert!(put_all(&mut full, "y").is_empty());
+    assert_eq!(full.put("start", "served"), (0, 1));
+    assert_eq!(full.restarted().values("a/0"), ["x"]);
+}

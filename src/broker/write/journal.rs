@@ -1,0 +1,306 @@
+//! Decides when the journal is created, written, checkpointed and removed. Appends that it does not take are synced in their segments.
+
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use crate::api::PartitionKey;
+use crate::broker::Broker;
+use crate::clock::Clock;
+use crate::fs::task::Task;
+use crate::fs::{File, Fs, OpenMode};
+use crate::storage::data_dir::FORMAT_3;
+use crate::storage::journal::{self, Contents, Failures, Journal};
+use crate::storage::{Error, FsyncPolicy, SyncTarget};
+
+/// The journal is created after this many flushes of several partitions.
+const FLUSHES_BEFORE: u32 = 64;
+
+/// The longest time until a journaled record's segment is synced.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The interval at which background tasks are polled.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The pause after a failure, before the journal is created again.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Background syncs of the segments that the inactive file covers.
+#[derive(Debug)]
+struct Checkpoint {
+    targets: Vec<(PartitionKey, SyncTarget)>,
+    task: Task<Vec<io::Result<()>>>,
+}
+
+#[derive(Debug)]
+enum State<F: Fs> {
+    /// No files; counts the flushes of several partitions.
+    Absent(u32),
+    Creating(Task<io::Result<()>>),
+    Open(Journal<F>),
+    /// The files could not be replayed or removed yet.
+    Closing,
+    /// The files of an earlier process stay for the next startup.
+    Kept(Failures),
+}
+
+/// The journal and its background work.
+#[derive(Debug)]
+pub(in crate::broker) struct Journaling<F: Fs> {
+    state: State<F>,
+    checkpoint: Option<Checkpoint>,
+    not_before: Duration,
+    flushes_before: u32,
+    file_bytes: usize,
+}
+
+impl<F: Fs> Journaling<F> {
+    /// Takes the result of [`journal::recover`].
+    pub(in crate::broker) fn new(kept: Option<Failures>) -> Self {
+        Self {
+            state: kept.map_or(State::Absent(0), State::Kept),
+            checkpoint: None,
+            not_before: Duration::ZERO,
+            flushes_before: FLUSHES_BEFORE,
+            file_bytes: journal::FILE_BYTES,
+        }
+    }
+}
+
+impl<F: Fs> Broker<F> {
+    /// Makes the journal small, and creates it at the first flush.
+    #[cfg(test)]
+    pub(crate) fn use_small_journal(&mut self, file_bytes: usize) {
+        (self.journal.flushes_before, self.journal.file_bytes) = (0, file_bytes);
+    }
+
+    /// Fails for a partition that lacks journaled records: opening it would assign their offsets again.
+    pub(in crate::broker) fn check_replayed(
+        &self,
+        topic: &str,
+        partition: u32,
+    ) -> Result<(), Error> {
+        if let State::Kept(failures) = &self.journal.state
+            && let Some(cause) = failures.get(&(topic.to_owned(), partition))
+            && !self.data_dir.is_read_only()
+        {
+            let dir = self.data_dir.partition_dir(topic, partition);
+            return Err(Error::io("recovery", &dir)(io::Error::other(cause.clone())));
+        }
+        Ok(())
+    }
+
+    /// Makes the small appends of a turn durable with one sync.
+    pub(in crate::broker) fn journal_appends(&mut self, dirty: &[PartitionKey], clock: &dyn Clock) {
+        if self.settings.fsync != FsyncPolicy::Always {
+            return;
+        }
+        if let State::Absent(flushes) = &mut self.journal.state {
+            *flushes = flushes.saturating_add(u32::from(dirty.len() > 1));
+            if *flushes >= self.journal.flushes_before {
+                self.durability.journal_due = Some(self.journal.not_before);
+            }
+            return;
+        }
+        let mut written = dirty.to_vec();
+        written.retain(|&key| self.write_journaled(key).unwrap_or(false));
+        let State::Open(journal) = &mut self.journal.state else {
+            return;
+        };
+        if written.is_empty() {
+            return;
+        }
+        let started = clock.now().mono;
+        if let Err(error) = journal.commit() {
+            return self.suspend_journal(&error, started);
+        }
+        self.stats
+            .note_sync(clock.now().mono.saturating_sub(started));
+        let due = self
+            .durability
+            .journal_due
+            .get_or_insert(started + CHECKPOINT_INTERVAL);
+        if journal.is_nearly_full() {
+            *due = Duration::ZERO;
+        }
+        for key in written {
+            if let Some(partition) = self.partitions.get_mut(key) {
+                partition.log.note_journaled();
+            }
+        }
+    }
+
+    fn write_journaled(&mut self, key: PartitionKey) -> Option<bool> {
+        let State::Open(journal) = &mut self.journal.state else {
+            return None;
+        };
+        let partition = self.partitions.get_mut(key)?;
+        let topic = self.topics.get(partition.topic)?;
+        // A partition on another disk must stay complete without this one.
+        if topic.has_duplicate_id
+            || !partition.is_synced_with_all(&self.fs, &self.settings.data_dir)
+        {
+            return None;
+        }
+        let written = partition.log.write_journaled(journal, topic.uuid);
+        written.map_err(|error| self.fail_turn(key, &error)).ok()
+    }
+
+    /// Starts or finishes the journal's background work, if it is due.
+    pub(in crate::broker) fn journal_slice(&mut self, now: Duration) {
+        if self.durability.journal_due.is_none_or(|due| due > now) {
+            return;
+        }
+        self.durability.journal_due = Some(now + POLL_INTERVAL);
+        let result = match self.journal.state {
+            State::Open(_) => self.advance_checkpoint(now).map_err(io::Error::other),
+            _ => self.advance_creation(),
+        };
+        if let Err(error) = result {
+            self.suspend_journal(&error, now);
+        }
+    }
+
+    fn advance_creation(&mut self) -> io::Result<()> {
+        let (root, file_bytes) = (self.settings.data_dir.clone(), self.journal.file_bytes);
+        if let State::Creating(task) = &mut self.journal.state {
+            if task.is_over() {
+                std::mem::replace(task, Task::over(Ok(()))).wait()?;
+                self.journal.state = State::Open(Journal::open(&self.fs, &root, file_bytes)?);
+                self.durability.journal_due = None;
+            }
+            return Ok(());
+        }
+        // It must not take the space that records need.
+        let needed = self
+            .settings
+            .min_free_bytes
+            .saturating_add(8 * file_bytes as u64);
+        if self.fs.free_bytes(&root)? < needed || !self.fs.is_synced_with(&root, &root)? {
+            (self.journal.state, self.durability.journal_due) = (State::Absent(0), None);
+            return Ok(());
+        }
+        self.context
+            .checkpoints
+            .raise_format(FORMAT_3, "the journal")
+            .map_err(io::Error::other)?;
+        self.journal.state = State::Creating(
+            self.fs
+                .spawn(move |fs| journal::create(fs, &root, file_bytes)),
+        );
+        Ok(())
+    }
+
+    fn advance_checkpoint(&mut self, now: Duration) -> Result<(), Error> {
+        let State::Open(journal) = &mut self.journal.state else {
+            return Ok(());
+        };
+        let checkpoint = self.journal.checkpoint.get_or_insert_with(|| {
+            journal.switch();
+            let keys = self
+                .partitions
+                .keys_of(|partition| partition.log.needs_journal());
+            let targets = keys.into_iter().filter_map(|key| {
+                let (path, target) = self.partitions.get(key)?.log.sync_target();
+                Some((path, (key, target)))
+            });
+            let (paths, targets): (Vec<PathBuf>, _) = targets.unzip();
+            let task = self.fs.spawn(move |fs| {
+                paths
+                    .iter()
+                    .map(|path| fs.open(path, OpenMode::Read)?.sync_data())
+                    .collect()
+            });
+            Checkpoint { targets, task }
+        });
+        if !checkpoint.task.is_over() {
+            return Ok(());
+        }
+        if !journal.is_nearly_full() {
+            self.durability.journal_due =
+                (!journal.is_empty()).then_some(now + CHECKPOINT_INTERVAL);
+        }
+        self.finish_checkpoint(now)
+    }
+
+    /// Waits for the checkpoint in flight. After an error, the inactive file must not be overwritten.
+    fn finish_checkpoint(&mut self, now: Duration) -> Result<(), Error> {
+        let mut outcome = Ok(());
+        if let Some(Checkpoint { targets, task }) = self.journal.checkpoint.take() {
+            for ((key, target), result) in targets.into_iter().zip(task.wait()) {
+                let Some(partition) = self.partitions.get_mut(key) else {
+                    continue;
+                };
+                match partition.log.finish_background_sync(target, result) {
+                    Ok(()) => self.note_moved(key, now),
+                    Err(error) => {
+                        self.fail_sync(key, &error);
+                        outcome = Err(error);
+                    }
+                }
+            }
+        }
+        outcome
+    }
+
+    #[cold]
+    fn suspend_journal(&mut self, cause: &io::Error, now: Duration) {
+        log::warn!("appends are synced without the journal for now: {cause}");
+        if let Err(error) = self.close_journal(now) {
+            log::error!("the journal stays until the next startup: {error}");
+        }
+    }
+
+    /// A failed `syncfs` does not say which file lost writes.
+    pub(in crate::broker) fn fail_journaled_logs(&mut self, error: &io::Error) {
+        for key in self
+            .partitions
+            .keys_of(|partition| partition.log.needs_journal())
+        {
+            if let Some(partition) = self.partitions.get_mut(key) {
+                let error = partition.log.sync_failed(error);
+                self.fail_sync(key, &error);
+            }
+        }
+    }
+
+    /// Makes every segment complete on disk, and removes the journal that this process wrote.
+    pub(in crate::broker) fn close_journal(&mut self, now: Duration) -> Result<(), Error> {
+        (self.durability.journal_due, self.journal.not_before) = (None, now + RETRY_INTERVAL);
+        if matches!(self.journal.state, State::Absent(_) | State::Kept(_)) {
+            return Ok(());
+        }
+        self.journal.state = State::Closing;
+        // Logs that fail here still need the journal, and are replayed below.
+        drop(self.finish_checkpoint(now));
+        let mut failed = std::collections::BTreeMap::new();
+        for key in self
+            .partitions
+            .keys_of(|partition| partition.log.needs_journal())
+        {
+            if let Some(Err(error)) = self
+                .partitions
+                .get_mut(key)
+                .map(|found| found.log.sync_journaled())
+            {
+                self.fail_sync(key, &error);
+                let (topic, number) = self.place(key);
+                failed.insert((topic.to_owned(), number), key);
+            }
+            self.note_moved(key, now);
+        }
+        let root = &self.settings.data_dir;
+        if !failed.is_empty() {
+            for redo in Contents::read(&self.fs, root)?.partitions(&self.context.checkpoints) {
+                let key = failed.get(&(redo.topic.to_owned(), redo.partition));
+                if let Some(partition) = key.and_then(|&key| self.partitions.get_mut(key)) {
+                    redo.apply()?;
+                    partition.log.note_replayed();
+                }
+            }
+        }
+        journal::remove(&self.fs, root)?;
+        self.journal.state = State::Absent(0);
+        Ok(())
+    }
+}

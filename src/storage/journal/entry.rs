@@ -1,0 +1,124 @@
+//! The bytes of a journal file. docs/format.md has the layout.
+
+use crate::storage::data_dir::TopicUuid;
+
+/// Random bytes that start every entry of one pass over a file. They tell its entries from the remains of earlier passes.
+pub(super) type Salt = [u8; 8];
+
+/// The most bytes that an entry adds to its data.
+pub(super) const OVERHEAD_MAX: usize = 61 + 249;
+
+/// A copy of one write to a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::storage) struct Entry<'a> {
+    pub(in crate::storage) topic_id: TopicUuid,
+    pub(in crate::storage) topic: &'a str,
+    pub(in crate::storage) partition: u32,
+    /// The base offset of the segment.
+    pub(in crate::storage) base: i64,
+    pub(in crate::storage) position: u64,
+    /// The offset after its last record.
+    pub(in crate::storage) end_offset: i64,
+    pub(in crate::storage) data: &'a [u8],
+}
+
+impl<'a> Entry<'a> {
+    #[expect(
+        clippy::cast_possible_truncation,
+        reason = "topic names and journaled writes are short"
+    )]
+    pub(super) fn encode(&self, salt: Salt, out: &mut Vec<u8>) {
+        let body: [&[u8]; 8] = [
+            &self.topic_id,
+            &self.partition.to_be_bytes(),
+            &self.base.to_be_bytes(),
+            &self.position.to_be_bytes(),
+            &self.end_offset.to_be_bytes(),
+            &[self.topic.len() as u8],
+            self.topic.as_bytes(),
+            self.data,
+        ];
+        let len: usize = body.iter().map(|field| field.len()).sum();
+        out.extend_from_slice(&salt);
+        out.extend_from_slice(&(len as u32).to_be_bytes());
+        let start = out.len();
+        for field in body {
+            out.extend_from_slice(field);
+        }
+        let crc = crc32fast::hash(out.split_at(start).1);
+        out.extend_from_slice(&crc.to_be_bytes());
+    }
+
+    fn decode(mut body: &'a [u8]) -> Option<Self> {
+        Some(Self {
+            topic_id: take(&mut body)?,
+            partition: u32::from_be_bytes(take(&mut body)?),
+            base: i64::from_be_bytes(take(&mut body)?),
+            position: u64::from_be_bytes(take(&mut body)?),
+            end_offset: i64::from_be_bytes(take(&mut body)?),
+            topic: {
+                let [len] = take(&mut body)?;
+                str::from_utf8(body.split_off(..usize::from(len))?).ok()?
+            },
+            data: body,
+        })
+    }
+}
+
+/// The intact entries of the latest pass over a file.
+pub(super) fn entries(mut file: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+    let salt: Option<Salt> = file.first_chunk().copied();
+    let frames = std::iter::from_fn(move || {
+        take(&mut file).filter(|found| Some(*found) == salt)?;
+        let len = u32::from_be_bytes(take(&mut file)?) as usize;
+        let body = file.split_off(..len).filter(|_| len > 0)?;
+        Some((body, u32::from_be_bytes(take(&mut file)?)))
+    });
+    frames
+        .filter(|(body, crc)| crc32fast::hash(body) == *crc)
+        .filter_map(|(body, _)| Entry::decode(body))
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    bytes.split_off(..N)?.try_into().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ENTRY: Entry<'_> = Entry {
+        topic_id: [1; 16],
+        topic: "t",
+        partition: 2,
+        base: 3,
+        position: 4,
+        end_offset: 5,
+        data: b"data",
+    };
+
+    #[test]
+    fn torn_damaged_and_stale_entries_are_not_read() {
+        let mut file = Vec::new();
+        for salt in [7, 7, 6] {
+            ENTRY.encode([salt; 8], &mut file);
+        }
+        let len = file.len() / 3;
+        assert_eq!(len, OVERHEAD_MAX - 248 + ENTRY.data.len());
+        for end in 0..=file.len() {
+            assert_eq!(
+                entries(&file[..end]).collect::<Vec<_>>(),
+                vec![ENTRY; (end / len).min(2)]
+            );
+        }
+        for at in 0..2 * len {
+            let mut damaged = file.clone();
+            damaged[at] ^= 0x40;
+            let found: Vec<_> = entries(&damaged).collect();
+            assert!(
+                found == [ENTRY] || found.is_empty() && (8..12).contains(&at),
+                "byte {at}"
+            );
+        }
+    }
+}

@@ -1,0 +1,201 @@
+//! Copies the journal's entries back into their segments.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use crate::fs::{File, Fs, OpenMode, ReadAt, read_file};
+use crate::storage::Error;
+use crate::storage::data_dir::{
+    Checkpoints, Found, JOURNAL, PROPERTIES, TOPICS, TopicUuid, derived_id, is_topic_name,
+    parse_properties, partition_dir_name, read_text,
+};
+use crate::storage::names::{FileKind, file_kind, segment_file};
+
+use super::entry::{Entry, entries};
+use super::files::{FILE_BYTES, remove};
+
+/// The partitions that may lack acknowledged records because their replay failed, with the cause.
+pub(crate) type Failures = BTreeMap<(String, u32), String>;
+
+/// The journal's files, read into memory.
+#[derive(Debug)]
+pub(crate) struct Contents<'a, F: Fs> {
+    fs: &'a F,
+    root: &'a Path,
+    files: Vec<Vec<u8>>,
+}
+
+/// The entries of one partition, ordered by position.
+#[derive(Debug)]
+pub(crate) struct Redo<'a, F: Fs> {
+    contents: &'a Contents<'a, F>,
+    pub(crate) topic: &'a str,
+    pub(crate) partition: u32,
+    entries: Vec<Entry<'a>>,
+}
+
+/// Replays and removes the journal of a locked directory whose logs are not open. Returns `Some` if the journal has to stay.
+pub(crate) fn recover<F: Fs>(
+    fs: &F,
+    root: &Path,
+    checkpoints: &Checkpoints<F>,
+) -> Result<Option<Failures>, Error> {
+    let contents = Contents::read(fs, root)?;
+    if contents.files.is_empty() {
+        return Ok(None);
+    }
+    let mut kept: Option<Failures> = None;
+    for redo in contents.partitions(checkpoints) {
+        if let Err(error) = redo.apply() {
+            let failures = kept.get_or_insert_default();
+            // After a kill the segment lacks nothing, so a full or read-only disk can still serve it.
+            if redo.is_needed(true).unwrap_or(true) {
+                log::error!(
+                    "{}/{} lacks records until the journal is replayed: {error}",
+                    redo.topic,
+                    redo.partition
+                );
+                failures.insert((redo.topic.to_owned(), redo.partition), error.to_string());
+            }
+        }
+    }
+    if kept.is_none()
+        && let Err(error) = remove(fs, root)
+    {
+        log::warn!("the journal stays until the next startup: {error}");
+        kept = Some(Failures::new());
+    }
+    Ok(kept)
+}
+
+impl<'a, F: Fs> Contents<'a, F> {
+    /// Reads those of the files that exist.
+    pub(crate) fn read(fs: &'a F, root: &'a Path) -> Result<Self, Error> {
+        let mut files = Vec::new();
+        for path in JOURNAL.map(|name| root.join(name)) {
+            let read = fs
+                .exists(&path)
+                .and_then(|exists| exists.then(|| read_file(fs, &path, FILE_BYTES)).transpose());
+            files.extend(read.map_err(Error::io("read", &path))?);
+        }
+        Ok(Self { fs, root, files })
+    }
+
+    /// The partitions that have entries above their recovery point.
+    pub(crate) fn partitions(
+        &self,
+        checkpoints: &Checkpoints<F>,
+    ) -> impl Iterator<Item = Redo<'_, F>> {
+        let mut partitions: BTreeMap<(&str, u32), Vec<Entry<'_>>> = BTreeMap::new();
+        for entry in self.files.iter().flat_map(|file| entries(file)) {
+            if is_topic_name(entry.topic)
+                && checkpoints.recovery_point(entry.topic, entry.partition) < Some(entry.end_offset)
+            {
+                partitions
+                    .entry((entry.topic, entry.partition))
+                    .or_default()
+                    .push(entry);
+            }
+        }
+        partitions
+            .into_iter()
+            .map(move |((topic, partition), mut entries)| {
+                entries.sort_by_key(|entry| entry.position);
+                Redo {
+                    contents: self,
+                    topic,
+                    partition,
+                    entries,
+                }
+            })
+    }
+
+    /// `None` if the topic is deleted.
+    fn topic_id(&self, name: &str) -> io::Result<Option<TopicUuid>> {
+        let found = Found::read(self.fs, &self.root.join(TOPICS).join(name), name)?;
+        let found = found.map_err(|fault| io::Error::other(format!("topics/{name}: {fault}")))?;
+        let Some(Found::Topic(file)) = found else {
+            return Ok(None);
+        };
+        if file.id.is_some() {
+            return Ok(file.id);
+        }
+        let text = read_text(self.fs, &self.root.join(PROPERTIES))?.unwrap_or_default();
+        let identity =
+            parse_properties(&text).map_err(|fault| io::Error::other(fault.to_string()))?;
+        Ok(Some(derived_id(&identity.cluster_id, name)))
+    }
+}
+
+impl<F: Fs> Redo<'_, F> {
+    /// Writes the entries and syncs the segment. Equal bytes are written too: after a failed sync, only the page cache may have them.
+    pub(crate) fn apply(&self) -> Result<(), Error> {
+        let applied = self.open(OpenMode::Write).and_then(|found| {
+            let Some((file, entries)) = found else {
+                return Ok(());
+            };
+            for entry in entries {
+                file.write_all_at(entry.data, entry.position)?;
+            }
+            file.sync_data()
+        });
+        applied.map_err(Error::io("journal replay", &self.dir()))
+    }
+
+    /// Whether [`Self::apply`] would change the segment.
+    pub(crate) fn is_needed(&self, drops_cache: bool) -> io::Result<bool> {
+        let Some((file, entries)) = self.open(OpenMode::Read)? else {
+            return Ok(false);
+        };
+        if drops_cache {
+            file.drop_cache();
+        }
+        for entry in entries {
+            let mut stored = vec![0; entry.data.len()];
+            if file.read_at(&mut stored, entry.position)? < stored.len() || stored != entry.data {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    fn dir(&self) -> PathBuf {
+        self.contents
+            .root
+            .join(partition_dir_name(self.topic, self.partition))
+    }
+
+    /// The last segment and its entries. Earlier segments were synced when they were sealed, and compaction may have rewritten them.
+    fn open(&self, mode: OpenMode) -> io::Result<Option<(F::File, Vec<Entry<'_>>)>> {
+        let (fs, dir) = (self.contents.fs, self.dir());
+        let Some(topic_id) = self.contents.topic_id(self.topic)? else {
+            return Ok(None);
+        };
+        let names = match fs.read_dir(&dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            names => names?,
+        };
+        let bases = names
+            .iter()
+            .filter_map(|found| match file_kind(found.name.to_str()?) {
+                FileKind::Log(base) => Some(base),
+                _ => None,
+            });
+        let Some(base) = bases.max() else {
+            return Ok(None);
+        };
+        let file = fs.open(&segment_file(&dir, base, "log"), mode)?;
+        let mut len = file.len()?;
+        let mut entries = self.entries.clone();
+        entries.retain(|entry| {
+            // In a copy of a running broker, the journal can be much newer than the segment.
+            let applies = entry.topic_id == topic_id && entry.base == base && entry.position <= len;
+            if applies {
+                len = len.max(entry.position + entry.data.len() as u64);
+            }
+            applies
+        });
+        Ok(Some((file, entries)))
+    }
+}

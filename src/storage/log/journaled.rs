@@ -1,0 +1,132 @@
+//! Records that are durable in the journal, but not yet in their segment.
+
+use std::io;
+use std::path::PathBuf;
+
+use crate::fs::{Fs, ReadAt, is_out_of_descriptors};
+use crate::storage::Error;
+use crate::storage::data_dir::TopicUuid;
+use crate::storage::journal::{Entry, Journal};
+use crate::storage::names::segment_file;
+
+use super::Log;
+use super::marks::Mark;
+
+/// What a background sync of a log's active segment covers.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct SyncTarget {
+    log: u64,
+    end: Mark,
+}
+
+impl<F: Fs> Log<F> {
+    /// Writes the buffer and pushes a copy to the journal, if it accepts the unsynced bytes. Returns whether it did.
+    pub(crate) fn write_journaled(
+        &mut self,
+        journal: &mut Journal<F>,
+        topic_id: TopicUuid,
+    ) -> Result<bool, Error> {
+        let from = self.marks.durable();
+        if !self.is_dirty() || self.health.is_read_only || from.base != self.active.base {
+            return Ok(false);
+        }
+        self.close_batch();
+        let len = self.active.written.bytes - from.position + self.buffer.len() as u64;
+        let Some(len) = usize::try_from(len)
+            .ok()
+            .filter(|len| journal.accepts(*len))
+        else {
+            return Ok(false);
+        };
+        let mut push = |log: &Self, data: &[u8]| {
+            journal.push(&Entry {
+                topic_id,
+                topic: &log.topic,
+                partition: log.partition,
+                base: from.base,
+                position: from.position,
+                end_offset: log.marks.next(),
+                data,
+            });
+        };
+        if self.marks.is_durable() {
+            return self.write_then(push).map(|()| true);
+        }
+        // A read in this turn has already written some of the records.
+        self.write()?;
+        let mut data = vec![0; len];
+        let read = self
+            .active
+            .log
+            .get()
+            .and_then(|file| file.read_at(&mut data, from.position));
+        self.note_rest()?;
+        let is_whole = read.is_ok_and(|read| read == len);
+        if is_whole {
+            push(self, &data);
+        }
+        Ok(is_whole)
+    }
+
+    /// The journal has committed the entry of [`Self::write_journaled`].
+    pub(crate) fn note_journaled(&mut self) {
+        self.marks.note_journaled();
+        self.store_producers();
+    }
+
+    /// Whether acknowledged records depend on the journal.
+    pub(crate) fn needs_journal(&self) -> bool {
+        self.marks.synced() != self.marks.durable()
+    }
+
+    /// The offset below which the segments themselves are synced.
+    pub(crate) fn recovery_point(&self) -> i64 {
+        self.marks.synced().offset
+    }
+
+    /// Syncs the active segment if it has journaled records. They are acknowledged, so the durable end does not move.
+    pub(crate) fn sync_journaled(&mut self) -> Result<(), Error> {
+        if !self.needs_journal() {
+            return Ok(());
+        }
+        if self.health.is_read_only {
+            return Err(self.refusal());
+        }
+        self.synced(self.active.log.sync_data())?;
+        self.note_replayed();
+        Ok(())
+    }
+
+    /// All journaled records are synced in the segment.
+    pub(crate) fn note_replayed(&mut self) {
+        self.marks.note_synced(self.marks.durable());
+    }
+
+    /// The file to sync in the background, and the argument for [`Self::finish_background_sync`].
+    pub(crate) fn sync_target(&self) -> (PathBuf, SyncTarget) {
+        let target = SyncTarget {
+            log: self.id,
+            end: self.marks.durable(),
+        };
+        (segment_file(&self.dir, self.active.base, "log"), target)
+    }
+
+    /// Takes the result of a sync through another descriptor. After an error, the log still needs its journal entries.
+    pub(crate) fn finish_background_sync(
+        &mut self,
+        target: SyncTarget,
+        result: io::Result<()>,
+    ) -> Result<(), Error> {
+        if target.log != self.id || target.end.offset <= self.recovery_point() {
+            return Ok(());
+        }
+        // A failed write that this log has already seen is not reported to a new descriptor.
+        if self.health.is_read_only || result.as_ref().is_err_and(is_out_of_descriptors) {
+            return self.sync_journaled();
+        }
+        self.note_rest()?;
+        self.synced(result)?;
+        self.marks.note_synced(target.end);
+        Ok(())
+    }
+}
