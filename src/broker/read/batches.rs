@@ -94,7 +94,9 @@ impl<F: Fs> Broker<F> {
         let session = fetches.take(connection);
         let mut fetch =
             session.unwrap_or_else(|| BatchFetch::new(connection, options, changes.len()));
-        fetch.options = options;
+        if std::mem::replace(&mut fetch.options, options).isolation != options.isolation {
+            (0..fetch.slots.len()).for_each(|index| fetch.mark_changed(index));
+        }
         for (index, part) in changes {
             fetches.set(&mut fetch, index, part);
         }
