@@ -12,7 +12,7 @@ use crate::api::PartitionKey;
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
-use crate::storage::{Error, Log, LogContext, StartFrom, journal, sync_opened};
+use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
 
 use super::configs::{Config, Defaults, InForce, Overrides};
 use super::groups::Groups;
@@ -78,8 +78,6 @@ impl<F: Fs> Broker<F> {
         let security = Security::load(&fs, &settings.data_dir)?;
         let is_clean = data_dir.begin().map_err(words)?;
         let loaded = data_dir.load_topics().map_err(words)?;
-        let kept = journal::recover(&fs, &settings.data_dir, data_dir.checkpoints());
-        let journal = Journaling::new(kept.map_err(words)?);
         let is_read_only = data_dir.is_read_only();
         let is_synced =
             !is_clean && !is_read_only && !loaded.topics.is_empty() && data_dir.sync_all();
@@ -89,6 +87,8 @@ impl<F: Fs> Broker<F> {
 
         let checkpoints = Rc::clone(data_dir.checkpoints());
         let context = LogContext::new(fs.clone(), settings.fsync, checkpoints);
+        let kept = context.replay_journal(&settings.data_dir).map_err(words)?;
+        let journal = Journaling::new(kept.is_some());
         context.note_time(clock.now());
         context.sync_at_once(is_synced);
         context.upgrade(&settings.data_dir, &loaded);
@@ -197,10 +197,7 @@ impl<F: Fs> Broker<F> {
         let (config, now) = (self.in_force(Some(&overrides)).log_config(), clock.now());
         let (name, mut logs) = (file.name.as_str(), Vec::new());
         for number in 0..file.partitions {
-            let replayed = self.check_replayed(name, number);
-            match replayed
-                .and_then(|()| self.open_logs(name, number..number + 1, config, start, now))
-            {
+            match self.open_logs(name, number..number + 1, config, start, now) {
                 Ok(opened) => logs.extend(opened),
                 Err(error)
                     if file.partitions == 1 || is_internal(name) || is_machine_wide(&error) =>

@@ -279,7 +279,8 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
             .next()
             .map_or("the journal cannot be removed", String::as_str);
         return Err(Error::io("repair", root)(io::Error::other(format!(
-            "{cause}; fix that, or move journal.0 and journal.1 away to accept the loss of the newest records"
+            "{cause}; {}",
+            journal::REMEDY
         ))));
     }
     for topic in topics_of(&DiskFs, root)? {

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -14,6 +14,7 @@ use crate::fs::Fs;
 
 use super::ages::Ages;
 use super::data_dir::Checkpoints;
+use super::journal::{self, Failures};
 use super::segment::open_files::{OpenFiles, Spare};
 use super::segment::records::UNPACKED_KEPT_MAX;
 use super::segment::sealed::Handles;
@@ -59,6 +60,8 @@ pub struct LogContext<F: Fs> {
     /// Directories of new logs that are to be synced together.
     new_dirs: RefCell<Option<Vec<PathBuf>>>,
     syncs_at_once: Cell<bool>,
+    /// The result of replaying the journal.
+    replayed: OnceCell<Option<Failures>>,
 }
 
 impl<F: Fs> LogContext<F> {
@@ -84,6 +87,7 @@ impl<F: Fs> LogContext<F> {
             next_log_id: Cell::new(0),
             new_dirs: RefCell::default(),
             syncs_at_once: Cell::new(false),
+            replayed: OnceCell::new(),
         }
     }
 
@@ -91,6 +95,15 @@ impl<F: Fs> LogContext<F> {
     /// by themselves, and keep their torn ends until [`sync_opened`](super::sync_opened). Returns what was told before.
     pub fn sync_at_once(&self, is_so: bool) -> bool {
         self.syncs_at_once.replace(is_so)
+    }
+
+    /// Runs [`journal::recover`] once, before the first log is opened.
+    pub(crate) fn replay_journal(&self, root: &Path) -> Result<Option<&Failures>, Error> {
+        if let Some(kept) = self.replayed.get() {
+            return Ok(kept.as_ref());
+        }
+        let kept = journal::recover(&self.fs, root, &self.checkpoints)?;
+        Ok(self.replayed.get_or_init(|| kept).as_ref())
     }
 
     pub(super) fn syncs_at_once(&self) -> bool {

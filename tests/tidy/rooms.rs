@@ -6,7 +6,7 @@ use super::{Source, assert_none, sources};
 
 /// Which folders the files of a folder may import; those directly in the parent are free to all. `.` stands for the files in the parent itself.
 const ROOMS: &[(&str, &str, &[&str])] = &[
-    ("storage", ".", &["data_dir", "segment"]),
+    ("storage", ".", &["journal", "data_dir", "segment"]),
     ("storage", "segment", &[]),
     ("storage", "data_dir", &[]),
     ("storage", "journal", &["data_dir"]),

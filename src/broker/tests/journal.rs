@@ -147,3 +147,29 @@ fn a_startup_that_cannot_replay_keeps_the_journal_and_reuses_no_offset() {
     assert_eq!(full.put("start", "served"), (0, 1));
     assert_eq!(full.restarted().values("a/0"), ["x"]);
 }
+
+#[test]
+fn the_log_start_never_passes_the_synced_end_of_a_segment() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    rig.trim("a/0", 1);
+    assert_eq!(crashed_without_journal(&rig).offsets("a/0"), [(0, 1, 1)]);
+}
+
+#[test]
+fn offsets_after_a_damaged_entry_are_not_reused() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    put_all(&mut rig, "y");
+    let mem = rig.mem.crash(&mut |_| 0);
+    let file = mem
+        .open(
+            &rig.settings.data_dir.join("journal.0"),
+            crate::fs::OpenMode::Write,
+        )
+        .unwrap();
+    crate::fs::File::write_all_at(&file, b"damage", 70).unwrap();
+    let mut recovered = Rig::start(mem, rig.settings.clone()).unwrap();
+    assert_eq!(recovered.put("a/0", "z"), (0, 2));
+    assert_eq!(recovered.values("a/1"), ["x", "y"]);
+}

@@ -268,11 +268,11 @@ impl<F: Fs> Broker<F> {
         check_own_name(target.topic)?;
         let (key, _) = self.find_partition(target)?;
         let log = &mut self.written(key)?.log;
-        if offset <= log.durable_offset() || offset > log.high_watermark() {
+        if offset <= log.recovery_point() || offset > log.high_watermark() {
             return Ok(());
         }
         let before = Before::of(log);
-        let synced = log.sync();
+        let synced = log.sync().and_then(|()| log.sync_journaled());
         self.note_work(key, before, now.mono);
         synced.map_err(|error| self.explain_error(key, &error))
     }
@@ -283,7 +283,7 @@ impl<F: Fs> Broker<F> {
             let topic = check_own_name(target.topic).ok()?;
             let (key, number) = self.find_partition(target).ok()?;
             let log = &self.partitions.get(key)?.log;
-            let end = log.durable_offset().min(log.high_watermark());
+            let end = log.recovery_point().min(log.high_watermark());
             (log.log_start_offset() < offset && offset <= end).then_some((topic, number, offset))
         });
         // After a failure, each trim tries by itself and reports its error.

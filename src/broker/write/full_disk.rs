@@ -28,7 +28,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn reopen_log(&mut self, key: PartitionKey, now: Now) {
         self.last_heard = self.last_heard.max(now.mono);
         // Reopening truncates refused records, which a journal entry could bring back over newer ones.
-        let must_wait = self.cleaner.is_cleaning(key) || self.close_journal(now.mono).is_err();
+        let must_wait = self.cleaner.is_cleaning(key) || !self.try_close_journal(now.mono);
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };

@@ -10,7 +10,7 @@ use crate::clock::Clock;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::FORMAT_3;
-use crate::storage::journal::{self, Contents, Failures, Journal};
+use crate::storage::journal::{self, Contents, Journal};
 use crate::storage::{Error, FsyncPolicy, SyncTarget};
 
 /// The journal is created after this many flushes of several partitions.
@@ -38,10 +38,10 @@ enum State<F: Fs> {
     Absent(u32),
     Creating(Task<io::Result<()>>),
     Open(Journal<F>),
-    /// The files could not be replayed or removed yet.
-    Closing,
+    /// The files could not be replayed or removed at this time.
+    Closing(Duration),
     /// The files of an earlier process stay for the next startup.
-    Kept(Failures),
+    Kept,
 }
 
 /// The journal and its background work.
@@ -55,10 +55,13 @@ pub(in crate::broker) struct Journaling<F: Fs> {
 }
 
 impl<F: Fs> Journaling<F> {
-    /// Takes the result of [`journal::recover`].
-    pub(in crate::broker) fn new(kept: Option<Failures>) -> Self {
+    pub(in crate::broker) fn new(is_kept: bool) -> Self {
         Self {
-            state: kept.map_or(State::Absent(0), State::Kept),
+            state: if is_kept {
+                State::Kept
+            } else {
+                State::Absent(0)
+            },
             checkpoint: None,
             not_before: Duration::ZERO,
             flushes_before: FLUSHES_BEFORE,
@@ -72,22 +75,6 @@ impl<F: Fs> Broker<F> {
     #[cfg(test)]
     pub(crate) fn use_small_journal(&mut self, file_bytes: usize) {
         (self.journal.flushes_before, self.journal.file_bytes) = (0, file_bytes);
-    }
-
-    /// Fails for a partition that lacks journaled records: opening it would assign their offsets again.
-    pub(in crate::broker) fn check_replayed(
-        &self,
-        topic: &str,
-        partition: u32,
-    ) -> Result<(), Error> {
-        if let State::Kept(failures) = &self.journal.state
-            && let Some(cause) = failures.get(&(topic.to_owned(), partition))
-            && !self.data_dir.is_read_only()
-        {
-            let dir = self.data_dir.partition_dir(topic, partition);
-            return Err(Error::io("recovery", &dir)(io::Error::other(cause.clone())));
-        }
-        Ok(())
     }
 
     /// Makes the small appends of a turn durable with one sync.
@@ -264,13 +251,19 @@ impl<F: Fs> Broker<F> {
         }
     }
 
+    /// [`Self::close_journal`] at most once a second, however many partitions wait for it. Returns whether it succeeded.
+    pub(super) fn try_close_journal(&mut self, now: Duration) -> bool {
+        let is_recent = matches!(self.journal.state, State::Closing(tried) if now.saturating_sub(tried).as_secs() == 0);
+        !is_recent && self.close_journal(now).is_ok()
+    }
+
     /// Makes every segment complete on disk, and removes the journal that this process wrote.
     pub(in crate::broker) fn close_journal(&mut self, now: Duration) -> Result<(), Error> {
         (self.durability.journal_due, self.journal.not_before) = (None, now + RETRY_INTERVAL);
-        if matches!(self.journal.state, State::Absent(_) | State::Kept(_)) {
+        if matches!(self.journal.state, State::Absent(_) | State::Kept) {
             return Ok(());
         }
-        self.journal.state = State::Closing;
+        self.journal.state = State::Closing(now);
         // Logs that fail here still need the journal, and are replayed below.
         drop(self.finish_checkpoint(now));
         let mut failed = std::collections::BTreeMap::new();

@@ -339,8 +339,9 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         // A start takes a log that ends below its start for whole, and the start for wrong.
-        if offset > self.marks.durable().offset {
+        if offset > self.recovery_point() {
             self.sync_written()?;
+            self.sync_journaled()?;
         }
         let mut moved = checkpoints.move_log_start(&self.topic, self.partition, offset);
         if moved.as_ref().is_err_and(Error::is_disk_full) && self.drop_doomed_indexes(offset) {

@@ -65,8 +65,8 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The intact entries of the latest pass over a file.
-pub(super) fn entries(mut file: &[u8]) -> impl Iterator<Item = Entry<'_>> {
+/// The entries of the latest pass over a file; `None` for one with a wrong CRC.
+pub(super) fn entries(mut file: &[u8]) -> impl Iterator<Item = Option<Entry<'_>>> {
     let salt: Option<Salt> = file.first_chunk().copied();
     let frames = std::iter::from_fn(move || {
         take(&mut file).filter(|found| Some(*found) == salt)?;
@@ -74,9 +74,7 @@ pub(super) fn entries(mut file: &[u8]) -> impl Iterator<Item = Entry<'_>> {
         let body = file.split_off(..len).filter(|_| len > 0)?;
         Some((body, u32::from_be_bytes(take(&mut file)?)))
     });
-    frames
-        .filter(|(body, crc)| crc32fast::hash(body) == *crc)
-        .filter_map(|(body, _)| Entry::decode(body))
+    frames.map(|(body, crc)| Entry::decode(body).filter(|_| crc32fast::hash(body) == crc))
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
@@ -107,14 +105,14 @@ mod tests {
         assert_eq!(len, OVERHEAD_MAX - 248 + ENTRY.data.len());
         for end in 0..=file.len() {
             assert_eq!(
-                entries(&file[..end]).collect::<Vec<_>>(),
+                entries(&file[..end]).flatten().collect::<Vec<_>>(),
                 vec![ENTRY; (end / len).min(2)]
             );
         }
         for at in 0..2 * len {
             let mut damaged = file.clone();
             damaged[at] ^= 0x40;
-            let found: Vec<_> = entries(&damaged).collect();
+            let found: Vec<_> = entries(&damaged).flatten().collect();
             assert!(
                 found == [ENTRY] || found.is_empty() && (8..12).contains(&at),
                 "byte {at}"

@@ -39,6 +39,10 @@ pub(crate) fn create<F: Fs>(fs: &F, root: &Path, file_bytes: usize) -> io::Resul
         let file = fs.open(&root.join(name), OpenMode::CreateNew)?;
         for position in (0..file_bytes).step_by(PAGE.len()) {
             file.write_all_at(&PAGE, position as u64)?;
+            // In steps, so that the syncs of appends do not queue after a whole file.
+            if position > 0 && position.is_multiple_of(64 * PAGE.len()) {
+                file.sync_data()?;
+            }
         }
         file.sync_data()?;
     }

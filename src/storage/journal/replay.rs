@@ -18,12 +18,18 @@ use super::files::{FILE_BYTES, remove};
 /// The partitions that may lack acknowledged records because their replay failed, with the cause.
 pub(crate) type Failures = BTreeMap<(String, u32), String>;
 
+/// What to do about a journal that cannot be replayed.
+pub(crate) const REMEDY: &str =
+    "fix that, or move journal.0 and journal.1 away to accept the loss of the newest records";
+
 /// The journal's files, read into memory.
 #[derive(Debug)]
 pub(crate) struct Contents<'a, F: Fs> {
     fs: &'a F,
     root: &'a Path,
     files: Vec<Vec<u8>>,
+    /// Whether an intact entry follows a damaged one.
+    has_damage: bool,
 }
 
 /// The entries of one partition, ordered by position.
@@ -47,7 +53,13 @@ pub(crate) fn recover<F: Fs>(
     }
     let mut kept: Option<Failures> = None;
     for redo in contents.partitions(checkpoints) {
-        if let Err(error) = redo.apply() {
+        let applied = redo.apply().map(|end| {
+            // Recovery reports what is missing below the recovery point, and does not reuse those offsets.
+            if let Some(end) = end.filter(|_| contents.has_damage) {
+                checkpoints.set_recovery_point(redo.topic, redo.partition, end);
+            }
+        });
+        if let Err(error) = applied {
             let failures = kept.get_or_insert_default();
             // After a kill the segment lacks nothing, so a full or read-only disk can still serve it.
             if redo.is_needed(true).unwrap_or(true) {
@@ -61,7 +73,9 @@ pub(crate) fn recover<F: Fs>(
         }
     }
     if kept.is_none()
-        && let Err(error) = remove(fs, root)
+        && let Err(error) = checkpoints
+            .write_recovery_point()
+            .and_then(|()| remove(fs, root))
     {
         log::warn!("the journal stays until the next startup: {error}");
         kept = Some(Failures::new());
@@ -77,9 +91,21 @@ impl<'a, F: Fs> Contents<'a, F> {
             let read = fs
                 .exists(&path)
                 .and_then(|exists| exists.then(|| read_file(fs, &path, FILE_BYTES)).transpose());
+            let read =
+                read.map_err(|error| io::Error::new(error.kind(), format!("{error}; {REMEDY}")));
             files.extend(read.map_err(Error::io("read", &path))?);
         }
-        Ok(Self { fs, root, files })
+        let has_damage = files.iter().any(|file| {
+            entries(file)
+                .skip_while(Option::is_some)
+                .any(|entry| entry.is_some())
+        });
+        Ok(Self {
+            fs,
+            root,
+            files,
+            has_damage,
+        })
     }
 
     /// The partitions that have entries above their recovery point.
@@ -88,7 +114,7 @@ impl<'a, F: Fs> Contents<'a, F> {
         checkpoints: &Checkpoints<F>,
     ) -> impl Iterator<Item = Redo<'_, F>> {
         let mut partitions: BTreeMap<(&str, u32), Vec<Entry<'_>>> = BTreeMap::new();
-        for entry in self.files.iter().flat_map(|file| entries(file)) {
+        for entry in self.files.iter().flat_map(|file| entries(file)).flatten() {
             if is_topic_name(entry.topic)
                 && checkpoints.recovery_point(entry.topic, entry.partition) < Some(entry.end_offset)
             {
@@ -129,16 +155,19 @@ impl<'a, F: Fs> Contents<'a, F> {
 }
 
 impl<F: Fs> Redo<'_, F> {
-    /// Writes the entries and syncs the segment. Equal bytes are written too: after a failed sync, only the page cache may have them.
-    pub(crate) fn apply(&self) -> Result<(), Error> {
+    /// Writes the entries and syncs the segment. Returns their end offset.
+    ///
+    /// Equal bytes are written too: after a failed sync, only the page cache may have them.
+    pub(crate) fn apply(&self) -> Result<Option<i64>, Error> {
         let applied = self.open(OpenMode::Write).and_then(|found| {
             let Some((file, entries)) = found else {
-                return Ok(());
+                return Ok(None);
             };
-            for entry in entries {
+            for entry in &entries {
                 file.write_all_at(entry.data, entry.position)?;
             }
-            file.sync_data()
+            file.sync_data()?;
+            Ok(entries.last().map(|entry| entry.end_offset))
         });
         applied.map_err(Error::io("journal replay", &self.dir()))
     }
@@ -190,7 +219,9 @@ impl<F: Fs> Redo<'_, F> {
         let mut entries = self.entries.clone();
         entries.retain(|entry| {
             // In a copy of a running broker, the journal can be much newer than the segment.
-            let applies = entry.topic_id == topic_id && entry.base == base && entry.position <= len;
+            let applies = entry.topic_id == topic_id
+                && entry.base == base
+                && (entry.position <= len || self.contents.has_damage);
             if applies {
                 len = len.max(entry.position + entry.data.len() as u64);
             }

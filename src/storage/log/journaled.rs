@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use crate::fs::{Fs, ReadAt, is_out_of_descriptors};
+use crate::fs::{File, Fs, ReadAt, is_out_of_descriptors};
 use crate::storage::Error;
 use crate::storage::data_dir::TopicUuid;
 use crate::storage::journal::{Entry, Journal};
@@ -126,6 +126,10 @@ impl<F: Fs> Log<F> {
         }
         self.note_rest()?;
         self.synced(result)?;
+        // If another process saw a failed write first, only the writing descriptor still reports it. Beyond the end there is nothing to wait for.
+        if let Some(file) = self.active.log.get_open() {
+            self.synced(file.finish_writeback(u32::MAX.into(), 1))?;
+        }
         self.marks.note_synced(target.end);
         Ok(())
     }

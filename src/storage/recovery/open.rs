@@ -38,6 +38,13 @@ impl<F: Fs> Log<F> {
         now_ms: i64,
     ) -> Result<(Self, OpenReport), Error> {
         let dir = data_dir.join(format!("{topic}-{partition}"));
+        // A log that lacks journaled records would assign their offsets again.
+        if let Some(failures) = context.replay_journal(data_dir)?
+            && let Some(cause) = failures.get(&(topic.to_owned(), partition))
+            && !context.checkpoints.is_read_only()
+        {
+            return Err(Error::io("recovery", &dir)(io::Error::other(cause.clone())));
+        }
         let opening = |is_unwritable| Opening {
             is_synced: context.syncs_at_once()
                 && context.fs.is_synced_with(&dir, data_dir).unwrap_or(false),
