@@ -1,0 +1,339 @@
+"""The requests that `heavy` measures. Each job builds on the state that those before it leave, and fails if the broker refuses it."""
+import functools
+import gzip
+import re
+import socket
+import subprocess
+import threading
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from http.client import HTTPConnection
+from struct import pack, unpack
+from typing import BinaryIO
+
+NO_ERROR = bytes(2)
+TIMEOUT = pack(">i", 300_000)
+NULL_ARRAY = pack(">i", -1)
+NULL_TEXT = pack(">h", -1)
+
+
+@dataclass
+class Broker:
+    binary: str
+    data_dir: str
+    port: int
+    # What a job leaves for the next: open connections, and a transactional producer's id and epoch.
+    clients: list[BinaryIO] = field(default_factory=list)
+    producer: bytes = b""
+
+    def connect(self, data: bytes = b"") -> BinaryIO:
+        """Sends `data` on a new connection. Long data is sent in the background, because the broker may respond before it reads on."""
+        client = socket.create_connection(("127.0.0.1", self.port), 300)
+        stream = client.makefile("rwb")
+
+        def send() -> None:
+            with client:
+                client.sendall(data)
+
+        if len(data) > 8192:
+            threading.Thread(target=send).start()
+        else:
+            send()
+        return stream
+
+
+Job = Callable[[Broker], object]
+
+
+def text(value: str) -> bytes:
+    return pack(">h", len(value)) + value.encode()
+
+
+def sized(value: bytes) -> bytes:
+    return pack(">i", len(value)) + value
+
+
+def array(items: Iterable[bytes]) -> bytes:
+    listed = list(items)
+    return pack(">i", len(listed)) + b"".join(listed)
+
+
+def compact(value: str) -> bytes:
+    return unsigned(len(value) + 1) + value.encode()
+
+
+def compact_array(items: Iterable[bytes]) -> bytes:
+    listed = list(items)
+    return unsigned(len(listed) + 1) + b"".join(listed)
+
+
+def varint(number: int) -> bytes:
+    return unsigned(number << 1)
+
+
+def unsigned(number: int) -> bytes:
+    out = b""
+    while number > 127:
+        out, number = out + bytes([number & 127 | 128]), number >> 7
+    return out + bytes([number])
+
+
+@functools.cache
+def batch(size: int) -> bytes:
+    """A gzip batch with one record of `size` zeros."""
+    record = b"\0\0\0\1" + varint(size) + bytes(size) + b"\0"
+    now = int(time.time() * 1000)
+    body = pack(">hiqqqhii", 1, 0, now, now, -1, -1, -1, 1) + gzip.compress(varint(len(record)) + record)
+    crc = 0xFFFFFFFF
+    for byte in body:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    return pack(">qiibI", 0, len(body) + 9, -1, 2, crc ^ 0xFFFFFFFF) + body
+
+
+def check_lines(response: bytes) -> None:
+    if not response or response.startswith(b"ERR ") or b"\nERR " in response:
+        raise ValueError(re.findall(rb"ERR .*", response)[:1] or "the connection was closed")
+
+
+def lines(requests: Iterable[str], clients: int = 1) -> Job:
+    data = "".join(f"{request}\n" for request in [*requests, "QUIT"]).encode()
+
+    def run(broker: Broker) -> None:
+        for client in [broker.connect(data) for _ in range(clients)]:
+            with client:
+                check_lines(client.read())
+
+    return run
+
+
+def follow(request: str, count: int, clients: int = 1) -> Job:
+    """Each client reads `count` lines, and stays connected until `disconnect`."""
+
+    def run(broker: Broker) -> None:
+        broker.clients = [broker.connect(f"{request}\n".encode()) for _ in range(clients)]
+        for client in broker.clients:
+            for _ in range(count):
+                check_lines(client.readline())
+
+    return run
+
+
+def disconnect(broker: Broker) -> None:
+    while broker.clients:
+        broker.clients.pop().close()
+
+
+def steps(*jobs: Job) -> Job:
+    return lambda broker: [job(broker) for job in jobs]
+
+
+def frame(key: int, version: int, body: bytes) -> bytes:
+    """The body of a flexible version begins with the header's tagged fields."""
+    return sized(pack(">hhi", key, version, 1) + text("heavy") + body)
+
+
+def response_of(client: BinaryIO, expected: bytes) -> bytes:
+    """The next response, with its correlation id. It must contain `expected`."""
+    response = client.read(unpack(">i", client.read(4))[0])
+    if expected not in response:
+        raise ValueError(f"no {expected!r} in {response[:100]!r} ... {response[-100:]!r}")
+    return response
+
+
+def kafka(key: int, version: int, bodies: bytes | list[bytes], expected: bytes) -> Callable[[Broker], bytes]:
+    frames = [frame(key, version, body) for body in ([bodies] if isinstance(bodies, bytes) else bodies)]
+
+    def run(broker: Broker) -> bytes:
+        with broker.connect(b"".join(frames)) as client:
+            return [response_of(client, expected) for _ in frames][-1]
+
+    return run
+
+
+def success(position: int) -> bytes:
+    """The start of a response whose error code comes after so many zeros."""
+    return pack(">i", 1) + bytes(position) + NO_ERROR
+
+
+def get(*paths: str) -> Job:
+    def run(broker: Broker) -> None:
+        client = HTTPConnection("127.0.0.1", broker.port)
+        for path in paths:
+            client.request("GET", path)
+            response = client.getresponse()
+            body = response.read()
+            if response.status != 200:
+                raise ValueError(f"{path}: {body!r}")
+        client.close()
+
+    return run
+
+
+def command(words: str, local: bool = False) -> Job:
+    def run(broker: Broker) -> None:
+        target = ["--data-dir", broker.data_dir] if local else ["--connect", f"127.0.0.1:{broker.port}"]
+        subprocess.run([broker.binary, *words.split(), *target], check=True, capture_output=True)
+
+    return run
+
+
+def wide(n: int, fields: bytes = b"") -> bytes:
+    return array([text("wide") + array(pack(">i", i) + fields for i in range(n))])
+
+
+def last_partition(n: int) -> bytes:
+    return pack(">i", n - 1) + NO_ERROR
+
+
+def each(n: int, before: bytes = b"", after: bytes = b"") -> bytes:
+    return array(before + text(f"t{i}") + after for i in range(n))
+
+
+def partitions(n: int) -> dict[str, Job]:
+    def produce(size: int, count: int) -> Job:
+        return kafka(0, 7, pack(">hh", -1, 1) + TIMEOUT + wide(count, sized(batch(size))), last_partition(count))
+
+    return {
+        "CREATE, partitions": lines([f"CREATE wide partitions={n} record.version=3"]),
+        "PUT, partitions": lines(f"PUT wide/{i} x" for i in range(n)),
+        "Produce, partitions": produce(100, n),
+        "Fetch": kafka(1, 4, pack(">iiiib", -1, 0, 1, 1 << 30, 0) + wide(n, pack(">qi", 0, 1 << 20)), last_partition(n)),
+        "ListOffsets by time": kafka(2, 1, NULL_ARRAY + wide(n, pack(">q", 1)), last_partition(n)),
+        "OffsetForLeaderEpoch": kafka(23, 2, wide(n, pack(">ii", -1, 0)), NO_ERROR + pack(">i", n - 1)),
+        "AT, EXPLAIN, SEGMENTS": lines(f"AT wide/{i} 1\nEXPLAIN wide/{i} 0\nSEGMENTS wide/{i}" for i in range(n)),
+        "TAIL by time, partitions": steps(follow("TAIL wide/* @1", 2 * n), disconnect),
+        "CONSUME, partitions": steps(follow("CONSUME all wide from=earliest ack=auto", 2 * n), disconnect),
+        "HTTP, partitions": get("/api/topics/wide", "/api/groups/all", "/metrics"),
+        "Produce, 4 MB decompressed each": produce(4_000_000, n // 10),
+    }
+
+
+def offsets(n: int) -> dict[str, Job]:
+    group, last = text("g"), text(f"t{n - 1}")
+    return {
+        "OffsetCommit": kafka(8, 2, group + pack(">ihq", -1, 0, -1) + wide(n, pack(">qh", 1, 0)), last_partition(n)),
+        "OffsetFetch": kafka(9, 1, group + wide(n), pack(">iq", n - 1, 1)),
+        "DESCRIBE, OFFSETS, COMMITTED": lines(["DESCRIBE wide", "OFFSETS wide", "COMMITTED g wide"]),
+        "groups describe, partitions": command("groups describe g"),
+        "groups reset, partitions": command("groups reset g --topic wide --to-earliest"),
+        "OffsetDelete": kafka(47, 0, group + wide(n), last_partition(n)),
+        "COMMIT, groups": lines(["CREATE few partitions=10", *(f"COMMIT t{i} few/0 0" for i in range(n))]),
+        "GROUPS, LAG": lines(["GROUPS", "LAG"]),
+        "HTTP, groups": get("/api/groups", "/api/topics/few", "/metrics"),
+        "ListGroups": kafka(16, 0, b"", last),
+        "DescribeGroups": kafka(15, 0, each(n), NO_ERROR + last),
+        "DeleteGroups": kafka(42, 0, each(n), last + NO_ERROR),
+    }
+
+
+def members(n: int) -> dict[str, Job]:
+    def join(broker: Broker) -> None:
+        protocols = text("bench") + array([text("p") + sized(b"")])
+        bodies = (text("classic") + TIMEOUT * 2 + text("") + text(f"m{i}") + protocols for i in range(n))
+        broker.clients = [broker.connect(frame(11, 5, body)) for body in bodies]
+        response_of(broker.clients[0], success(4))
+
+    def heartbeats(epoch: int) -> Job:
+        topics = compact_array([compact("few")])
+        bodies = [b"\0" + compact("new") + compact(f"m{i}") + pack(">ih", epoch, 0) + TIMEOUT + topics + b"\0\0\1\0" for i in range(n)]
+        return kafka(68, 1, bodies, success(5))
+
+    leaving = array(text("") + text(f"m{i}") for i in range(n))
+    return {
+        "CONSUME, members join": follow("CONSUME many few", 1, clients=n),
+        "CONSUME, members leave": disconnect,
+        "JoinGroup, members": join,
+        "LeaveGroup, members": steps(kafka(13, 3, text("classic") + leaving, text(f"m{n - 1}") + NO_ERROR), disconnect),
+        "ConsumerGroupHeartbeat, join": heartbeats(0),
+        "ConsumerGroupDescribe": kafka(69, 0, b"\0" + compact_array([compact("new")]) + b"\0\0", compact(f"m{n - 1}")),
+        "groups describe, HTTP, members": steps(command("groups describe new"), get("/api/groups/new")),
+        "ConsumerGroupHeartbeat, leave": heartbeats(-1),
+    }
+
+
+def transactions(n: int) -> dict[str, Job]:
+    last = f"t{n - 1}"
+
+    def init(broker: Broker) -> None:
+        broker.producer = kafka(22, 1, [text(f"t{i}") + TIMEOUT for i in range(n)], success(4))(broker)[-10:]
+
+    def request(key: int, body: bytes, expected: bytes, group: bytes = b"") -> Job:
+        return lambda broker: kafka(key, 1, text(last) + group + broker.producer + body, expected)(broker)
+
+    numbers = compact_array(pack(">i", i) for i in range(n))
+    return {
+        "InitProducerId, ids": init,
+        "AddPartitionsToTxn": request(24, wide(n), last_partition(n)),
+        "TxnOffsetCommit": steps(request(25, text("g"), success(4)), request(28, wide(n, pack(">qh", 1, 0)), last_partition(n), text("g"))),
+        "ListTransactions": kafka(66, 0, b"\0\1\1\0", compact(last)),
+        "DescribeTransactions": kafka(65, 0, b"\0" + compact_array(compact(f"t{i}") for i in range(n)) + b"\0", b"Ongoing"),
+        "EndTxn, offsets": request(26, b"\1", success(4)),
+        "TXN COMMIT, partitions": lines(["TXN BEGIN", *(f"PUT wide/{i} x" for i in range(n)), "TXN COMMIT"]),
+        "DescribeProducers": kafka(61, 0, b"\0\2" + compact("wide") + numbers + b"\0\0", last_partition(n)),
+        "TXN BEGIN, clients": follow("TXN BEGIN\nPUT wide/0 x", 2, clients=n),
+        "TXN LIST, HTTP": steps(lines(["TXN LIST"]), get("/api/transactions")),
+        "TXN, clients disconnect": disconnect,
+    }
+
+
+def records(n: int) -> dict[str, Job]:
+    return {
+        "PUT, segment rolls": lines(["CREATE rolls segment.bytes=1024", *["PUT rolls " + "x" * 900] * n]),
+        "READ, AT, SEGMENTS, segments": lines([f"READ rolls 0 max={n}", "AT rolls -0s", "SEGMENTS rolls"]),
+        "HTTP, segments": get("/api/topics/rolls/partitions/0", "/api/topics/rolls/records?search=y"),
+        "PUT, one partition": lines(["PUT long " + "x" * 100] * (100 * n)),
+        "READ, records": lines([f"READ long 0 max={100 * n}"]),
+        "READ, clients": lines(["READ long 0 max=5000"], clients=n),
+        "TAIL, records": steps(follow("TAIL long 0", 100 * n), disconnect),
+        "TAIL, clients": steps(follow("TAIL long -100", 100, clients=n), disconnect),
+        "CONSUME, records": steps(follow("CONSUME one long from=earliest ack=auto", 100 * n), disconnect),
+    }
+
+
+def topics(n: int) -> dict[str, Job]:
+    last, retention = text(f"t{n - 1}"), text("retention.ms")
+    altered = NO_ERROR + NULL_TEXT + b"\2" + last
+    return {
+        "CreateTopics": kafka(19, 2, each(n, after=pack(">ihii", 1, 1, 0, 0)) + TIMEOUT + b"\0", last + NO_ERROR),
+        "CreatePartitions": kafka(37, 0, each(n, after=pack(">ii", 2, -1)) + TIMEOUT + b"\0", last + NO_ERROR),
+        "Metadata, creating topics": kafka(3, 1, array(text(f"auto{i}") for i in range(n)), NO_ERROR + text(f"auto{n - 1}")),
+        "PUT, topics; SYNC": lines([*(f"PUT t{i} x" for i in range(n)), "SYNC"]),
+        "TOPICS, STATS": lines(["TOPICS", "STATS"]),
+        "HTTP, topics": get(f"/api/topics?limit={min(n, 1000)}", "/api/broker", "/metrics"),
+        "Metadata": kafka(3, 1, NULL_ARRAY, NO_ERROR + last),
+        "DescribeLogDirs": kafka(35, 1, NULL_ARRAY, last),
+        "DescribeConfigs": kafka(32, 1, each(n, b"\2", NULL_ARRAY) + b"\1", b"retention.ms"),
+        "AlterConfigs": kafka(33, 0, each(n, b"\2", array([retention + text("9000000")])) + b"\0", altered),
+        "IncrementalAlterConfigs": kafka(44, 0, each(n, b"\2", array([retention + b"\0" + text("8000000")])) + b"\0", altered),
+    }
+
+
+def deletions(n: int) -> dict[str, Job]:
+    return {
+        "TRIM, partitions": lines(f"TRIM wide/{i} 1" for i in range(n)),
+        "DeleteRecords": kafka(21, 0, wide(n, pack(">q", -1)) + TIMEOUT, pack(">iq", n - 1, 4) + NO_ERROR),
+        # CREATE waits until the files of the deleted topic are gone.
+        "DELETE and CREATE, partitions": lines(["DELETE wide", "CREATE wide"]),
+        "DeleteTopics": kafka(20, 1, each(n) + TIMEOUT, text(f"t{n - 1}") + NO_ERROR),
+    }
+
+
+def security(n: int) -> dict[str, Job]:
+    acls = each(n, b"\2", b"\3" + text("User:ann") + text("*") + b"\3\3")
+    quotas = each(n, pack(">i", 1) + text("client-id"), array([text("producer_byte_rate") + pack(">d?", 1e6, False)]))
+    last = text(f"t{n - 1}")
+    return {
+        "users add, acls allow": steps(command("users add root --admin", True), command("acls allow ANONYMOUS all --cluster", True)),
+        "CreateAcls": kafka(30, 1, acls, (NO_ERROR + NULL_TEXT) * n),
+        "DescribeAcls, SECURITY": steps(kafka(29, 1, b"\1" + NULL_TEXT + b"\1" + NULL_TEXT * 2 + b"\1\1", last), lines(["SECURITY"])),
+        "DeleteAcls": kafka(31, 1, acls, last),
+        "AlterClientQuotas": kafka(49, 0, quotas + b"\0", last),
+        "DescribeClientQuotas": kafka(48, 0, array([]) + b"\0", last),
+    }
+
+
+# In this order, because some file systems create files more slowly just after many were deleted.
+SECTIONS = [partitions, offsets, members, transactions, records, topics, deletions, security]
