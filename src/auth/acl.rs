@@ -84,12 +84,15 @@ impl Acl {
         let is_operation = self.operation == operation
             || self.operation == Operation::All
             || self.permission == Permission::Allow && self.operation.implies(operation);
-        is_operation
-            && (&*self.host == WILDCARD
-                || self
-                    .host
-                    .parse()
-                    .is_ok_and(|host: IpAddr| Some(host.to_canonical()) == address))
+        is_operation && self.covers_host(address)
+    }
+
+    pub(super) fn covers_host(&self, address: Option<IpAddr>) -> bool {
+        &*self.host == WILDCARD
+            || self
+                .host
+                .parse()
+                .is_ok_and(|host: IpAddr| Some(host.to_canonical()) == address)
     }
 }
 

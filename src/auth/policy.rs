@@ -142,7 +142,7 @@ impl Policy {
 
     /// Whether the principal may make requests other than a login.
     #[inline]
-    pub(crate) fn admits(&self, principal: &Principal) -> bool {
+    pub(crate) fn admits(&self, principal: &Principal, address: Option<IpAddr>) -> bool {
         !self.is_protected()
             || match principal {
                 Principal::Owner => true,
@@ -151,7 +151,7 @@ impl Policy {
                     .acls
                     .of_user(ANONYMOUS)
                     .iter()
-                    .any(|acl| acl.permission == Permission::Allow),
+                    .any(|acl| acl.permission == Permission::Allow && acl.covers_host(address)),
             }
     }
 

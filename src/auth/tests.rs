@@ -186,11 +186,11 @@ fn only_admins_change_admins_and_the_last_one_stays() {
         "remove-user other remove-user ann admin ann"
     ));
     assert!(
-        !policy.admits(&ann),
+        !policy.admits(&ann, None),
         "a new user does not inherit old logins"
     );
     assert!(!apply(policy, &root, "remove-user ann remove-user root"));
-    assert!(policy.admits(&root));
+    assert!(policy.admits(&root, None));
 }
 
 #[test]
@@ -243,4 +243,14 @@ fn the_most_specific_quota_applies_and_throttles_as_kafka_does() {
     assert_eq!(record("c", 2_500, 101), 2_500);
     assert_eq!(record("other", 2_500, 101), 0);
     assert_eq!(record("c", 2_500, 111), 0);
+}
+
+#[test]
+fn an_anonymous_allow_admits_only_its_host() {
+    let policy =
+        Policy::from_entries("admin root acl allow User:ANONYMOUS read topic literal t 192.0.2.1")
+            .unwrap();
+    let admitted = ["192.0.2.1", "192.0.2.2", "no address"]
+        .map(|host| policy.admits(&Principal::Anonymous, host.parse().ok()));
+    assert_eq!(admitted, [true, false, false]);
 }

@@ -44,7 +44,7 @@ impl<F: Fs> Caller<'_, F> {
                 .general()
                 .security
                 .policy
-                .admits(&self.identity().principal)
+                .admits(&self.identity().principal, self.identity().address)
     }
 
     #[inline]
