@@ -49,8 +49,14 @@ impl Budget {
         Self::new(self.units.saturating_add(extra))
     }
 
+    /// The work charged since its creation.
+    #[inline]
+    pub(crate) fn used(self) -> usize {
+        DONE.get().wrapping_sub(self.start)
+    }
+
     #[inline]
     pub(crate) fn is_spent(self) -> bool {
-        DONE.get().wrapping_sub(self.start) >= self.units
+        self.used() >= self.units
     }
 }

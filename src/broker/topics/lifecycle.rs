@@ -6,7 +6,7 @@
 #![forbid(unsafe_code)]
 
 use std::ops::Range;
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{
@@ -27,7 +27,10 @@ use crate::broker::upkeep::deletions::Removal;
 use crate::broker::{Broker, Outcome, errors};
 
 /// Files of a deleted topic that one slice removes at most.
-pub(in crate::broker) const DELETE_STEPS: usize = 64;
+pub(in crate::broker) const DELETE_STEPS: usize = 32;
+
+/// Logs of a deleted topic that one slice closes.
+const CLOSED_PER_SLICE: usize = 64;
 
 /// What is to be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -309,11 +312,17 @@ impl<F: Fs> Broker<F> {
             .remove(id)
             .map(|topic| topic.partitions)
             .unwrap_or_default();
-        for key in keys {
-            lent.extend(self.drop_partition(key, &name));
-        }
+        let mut logs: Vec<_> = keys
+            .into_iter()
+            .filter_map(|key| self.drop_partition(key, &name))
+            .collect();
+        lent.extend(logs.iter_mut().flat_map(Log::take_lent));
         let lent = Rc::new(lent);
-        self.removals.topics.push_back(Removal { deletion, lent });
+        self.removals.topics.push_back(Removal {
+            deletion,
+            logs,
+            lent,
+        });
         self.delete_slice();
         log::info!("deleted topic={name}");
         Ok(())
@@ -337,6 +346,12 @@ impl<F: Fs> Broker<F> {
         let Some(mut removal) = self.removals.topics.pop_front() else {
             return;
         };
+        removal
+            .logs
+            .truncate(removal.logs.len().saturating_sub(CLOSED_PER_SLICE));
+        if !removal.logs.is_empty() {
+            return self.removals.topics.push_front(removal);
+        }
         self.removals.files.take_big_files(&self.fs, &mut removal);
         for _ in 0..DELETE_STEPS {
             if removal.deletion.has_big_files() {
@@ -367,12 +382,9 @@ impl<F: Fs> Broker<F> {
         result
     }
 
-    /// Forgets a partition of a deleted topic: its appends of this turn get their verdict, its readers an error. What
-    /// was lent of its files is returned.
-    fn drop_partition(&mut self, key: PartitionKey, topic: &str) -> Vec<Weak<F::File>> {
-        let Some(mut partition) = self.partitions.remove(key) else {
-            return Vec::new();
-        };
+    /// Forgets a partition of a deleted topic: its appends of this turn get their verdict, its readers an error. Returns its log.
+    fn drop_partition(&mut self, key: PartitionKey, topic: &str) -> Option<Log<F>> {
+        let partition = self.partitions.remove(key)?;
         self.cleaner.forget(key);
         if let Some(due) = partition.sync_due {
             self.durability.due.remove(&(due, key));
@@ -390,7 +402,7 @@ impl<F: Fs> Broker<F> {
         };
         self.partitions.decide(key, verdict);
         self.waiters.end(key, &errors::topic_deleted(topic));
-        partition.log.take_lent()
+        Some(partition.log)
     }
 
     /// A deletion failed before its end was known, so the topic stays: whatever its file says now, it must not say that it is deleted,
@@ -440,6 +452,7 @@ impl<F: Fs> Broker<F> {
         if let Some(place) = removals.position(|removal| is_of_name(&removal.deletion))
             && let Some(removal) = self.removals.topics.remove(place)
         {
+            drop(removal.logs);
             self.remove_files(removal.deletion)?;
         }
         let place = self.removals.unfinished.iter().position(is_of_name);

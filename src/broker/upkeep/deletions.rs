@@ -10,7 +10,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
@@ -19,6 +19,7 @@ use std::time::Duration;
 use crate::clock::Clock;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode};
+use crate::storage::Log;
 use crate::storage::data_dir::{BIG_BYTES, Deletion, shortened};
 
 use super::{BUSY_TIME, DISK_POLL};
@@ -53,6 +54,8 @@ pub(in crate::broker) struct BigFile<F: Fs> {
 #[derive(Debug)]
 pub(in crate::broker) struct Removal<F: Fs> {
     pub(in crate::broker) deletion: Deletion,
+    /// Logs that are not closed yet. No file is removed before they are.
+    pub(in crate::broker) logs: Vec<Log<F>>,
     /// Files of the topic that were lent.
     pub(in crate::broker) lent: Rc<Vec<Weak<F::File>>>,
 }
@@ -113,7 +116,7 @@ pub(in crate::broker) struct Deletions<F: Fs> {
     /// Files that have a name until a time.
     doomed: BTreeMap<Term, Doomed<F>>,
     /// Maps each file name to its deletion. A segment that is compacted twice leaves the same name twice; the later deletion owns it.
-    owners: HashMap<PathBuf, Term>,
+    owners: BTreeMap<PathBuf, Term>,
     serial: u64,
 }
 
@@ -148,7 +151,7 @@ impl<F: Fs> Deletions<F> {
             resting_until: Duration::ZERO,
             is_stuck: false,
             doomed: BTreeMap::new(),
-            owners: HashMap::new(),
+            owners: BTreeMap::new(),
             serial: 0,
         }
     }
@@ -182,14 +185,18 @@ impl<F: Fs> Deletions<F> {
 
     /// Somebody else removes what is in that directory. Returns the files in it that a reader may still send from.
     pub(in crate::broker) fn forget(&mut self, directory: &Path) -> Vec<Weak<F::File>> {
-        let is_in_it = |path: &Path| path.parent() == Some(directory);
-        let forgotten = self.doomed.extract_if(.., |_, doomed| {
-            doomed.paths.first().is_none_or(|path| is_in_it(path))
-        });
-        let lent = forgotten.flat_map(|(_, doomed)| doomed.lent.to_vec());
-        let lent = lent.collect();
-        self.owners.retain(|path, _| !is_in_it(path));
-        lent
+        let inside = self
+            .owners
+            .range(directory.to_owned()..)
+            .map(|(path, _)| path);
+        let inside: Vec<PathBuf> = inside
+            .take_while(|path| path.starts_with(directory))
+            .cloned()
+            .collect();
+        let forgotten = inside
+            .iter()
+            .filter_map(|path| self.doomed.remove(&self.owners.remove(path)?));
+        forgotten.flat_map(|doomed| doomed.lent.to_vec()).collect()
     }
 
     /// Files that wait for their end.

@@ -471,6 +471,8 @@ impl<F: Fs> Log<F> {
 
 impl<F: Fs> Drop for Log<F> {
     fn drop(&mut self) {
+        // Three files and two mappings.
+        crate::work::charge(2 * crate::work::FILE);
         // Deleting a topic does not wait for the sync of its records.
         self.unsynced.leave();
         self.context.tails.remove(self.id);

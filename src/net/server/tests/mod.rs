@@ -110,6 +110,8 @@ struct Rig {
     clock: Rc<ManualClock>,
     /// The most memory in use at the end of a turn.
     peak: usize,
+    /// The most work of a turn.
+    longest_turn: usize,
 }
 
 impl Rig {
@@ -129,6 +131,7 @@ impl Rig {
             server,
             clock,
             peak: 0,
+            longest_turn: 0,
         }
     }
 
@@ -154,7 +157,9 @@ impl Rig {
     }
 
     fn turn(&mut self) {
+        let work = Budget::new(0);
         self.server.turn(self.clock.now());
+        self.longest_turn = self.longest_turn.max(work.used());
         self.peak = self.peak.max(self.server.table.memory.used());
     }
 
@@ -179,6 +184,18 @@ impl Rig {
             self.turn();
             self.settle();
         }
+    }
+
+    /// Runs until idle, and checks that no turn does more work than `phases` budgets.
+    #[track_caller]
+    fn settle_in_short_turns(&mut self, phases: usize) {
+        self.longest_turn = 0;
+        self.settle();
+        assert!(
+            self.longest_turn <= phases * crate::work::PHASE,
+            "{}",
+            self.longest_turn
+        );
     }
 
     /// The responses to lines on a new connection.

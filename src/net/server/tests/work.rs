@@ -124,3 +124,12 @@ fn an_append_waits_for_its_topic_instead_of_creating_the_rest_at_once() {
     rig.settle();
     assert_eq!(producer.text(), "OK 59 0\n");
 }
+
+#[test]
+fn the_partitions_of_a_deleted_topic_are_closed_over_several_turns() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=400\nPUT t/0 old\n");
+    let admin = rig.connect("DELETE t\nPUT t new\n");
+    rig.settle_in_short_turns(2);
+    assert_eq!(admin.text(), "OK\nOK 0 0\n");
+}
