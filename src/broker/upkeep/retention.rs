@@ -7,7 +7,7 @@
 #![forbid(unsafe_code)]
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BinaryHeap, HashSet, VecDeque};
 use std::time::Duration;
 
 use crate::api::{Now, PartitionKey};
@@ -43,7 +43,7 @@ enum Look {
 }
 
 /// What a look at a partition is for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(in crate::broker) enum Rules {
     All,
     /// Only segments below the log start go.
@@ -59,6 +59,8 @@ pub(in crate::broker) struct Retention {
     resting_until: Duration,
     /// Partitions to look at, and by which rules.
     left: VecDeque<(PartitionKey, Rules)>,
+    /// The entries that requests added to `left`, so that repeating a request does not grow it.
+    requested: HashSet<(PartitionKey, Rules)>,
     /// Whether the broker's own limit comes after them.
     is_pass: bool,
     total: Option<Total>,
@@ -81,6 +83,7 @@ impl Retention {
             due,
             resting_until: Duration::ZERO,
             left: VecDeque::new(),
+            requested: HashSet::new(),
             is_pass: false,
             total: None,
             retired: (0, 0),
@@ -89,7 +92,7 @@ impl Retention {
 
     /// Has a partition looked at soon.
     pub(in crate::broker) fn ask(&mut self, key: PartitionKey, rules: Rules) {
-        if self.left.back() != Some(&(key, rules)) {
+        if self.requested.insert((key, rules)) {
             self.left.push_back((key, rules));
         }
     }
@@ -158,6 +161,7 @@ impl<F: Fs> Broker<F> {
         });
         if look == Look::Nothing {
             self.retention.left.pop_front();
+            self.retention.requested.remove(&(key, rules));
         }
         look
     }
@@ -287,5 +291,19 @@ impl<F: Fs> Broker<F> {
             topic: topic.map(|topic| &topic.overrides),
         };
         in_force.time(Config::FileDeleteDelayMs)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeated_requests_queue_a_partition_once() {
+        let mut retention = Retention::new(Duration::ZERO);
+        for key in [0, 1, 0, 1] {
+            retention.ask(PartitionKey(key), Rules::All);
+        }
+        assert_eq!(retention.left.len(), 2);
     }
 }
