@@ -336,7 +336,7 @@ impl<F: Fs> Log<F> {
         let log_start = checkpoints.log_start(&self.topic, self.partition);
         let durable = self.first_base().max(log_start);
         if offset <= durable.min(self.earliest) {
-            return Ok(());
+            return checkpoints.confirm_log_starts();
         }
         // A start takes a log that ends below its start for whole, and the start for wrong.
         if offset > self.recovery_point() {

@@ -1,7 +1,17 @@
-//! The contents of recovery-point or log-start-offset in memory.
+//! The contents of recovery-point or log-start-offset in memory and as text.
+//!
+//! A long log-start-offset continues after a line `changes` with one checksummed line for each later write. A crash can tear only the last of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
+use std::io;
+use std::path::Path;
+
+use super::{TEXT_BYTES_MAX, is_topic_name};
+use crate::fs::{Fs, may_be_transient, read_file};
+
+/// The line between the table and its appended changes.
+pub(super) const CHANGES: &str = "changes\n";
 
 /// One of the files.
 #[derive(Debug, Default)]
@@ -13,11 +23,19 @@ pub(super) struct Table {
     pub(super) removed: BTreeSet<String>,
     /// The number of lines at the last write; 0 before the first.
     pub(super) written_lines: usize,
+    /// The file's length, and the length up to which changes may be appended to it.
+    pub(super) appendable: Option<(u64, u64)>,
+    /// Whether it was loaded with appended changes, the last of which may not be durable.
+    pub(super) is_unconfirmed: bool,
     /// Why the file could not be read, if it may be intact.
     pub(super) read_error: Option<std::io::Error>,
 }
 
 impl Table {
+    pub(super) fn lines(&self) -> usize {
+        self.offsets.values().map(BTreeMap::len).sum()
+    }
+
     pub(super) fn get(&self, topic: &str, partition: u32) -> Option<i64> {
         self.offsets.get(topic)?.get(&partition).copied()
     }
@@ -73,3 +91,99 @@ impl Table {
 
 /// What recovery-point and log-start-offset say: offsets by topic and partition.
 pub type Offsets = BTreeMap<String, BTreeMap<u32, i64>>;
+
+/// Reads recovery-point or log-start-offset, for the broker and for whoever checks it. One that is missing or empty has no lines.
+///
+/// # Errors
+/// Why it cannot be read; it then counts as 0 everywhere.
+pub fn read_checkpoint<F: Fs>(fs: &F, path: &Path) -> Result<Offsets, String> {
+    read_table(fs, path)
+        .map(|table| table.offsets)
+        .map_err(|error| error.to_string())
+}
+
+fn read_table<F: Fs>(fs: &F, path: &Path) -> io::Result<Table> {
+    let bytes = match read_file(fs, path, TEXT_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        bytes => bytes?,
+    };
+    let mut table = Table::default();
+    if bytes.is_empty() {
+        return Ok(table);
+    }
+    let text = String::from_utf8_lossy(&bytes);
+    let (lines, changes) = text.split_once(CHANGES).unwrap_or((&text, ""));
+    table.offsets = parse(lines).map_err(io::Error::other)?;
+    let mut changes = changes.split('\n').map(parse_change);
+    for (topic, partition, offset) in changes.by_ref().map_while(|change| change).flatten() {
+        table.raise(topic, partition, offset);
+    }
+    if changes.any(|change| change.is_some()) {
+        return Err(io::Error::other(
+            "a line of its changes has a wrong checksum",
+        ));
+    }
+    table.is_unconfirmed = table.is_dirty;
+    Ok(table)
+}
+
+/// The line that records these offsets after [`CHANGES`].
+pub(super) fn change_line(entries: &[(&str, u32, i64)]) -> String {
+    let entries = entries
+        .iter()
+        .map(|(topic, partition, offset)| format!("{topic} {partition} {offset}"));
+    let entries = entries.collect::<Vec<_>>().join(",");
+    format!("{entries} {}\n", checksum(&entries))
+}
+
+fn parse_change(line: &str) -> Option<Vec<(&str, u32, i64)>> {
+    let (entries, _) = line
+        .rsplit_once(' ')
+        .filter(|(entries, crc)| checksum(entries) == *crc)?;
+    entries.split(',').map(parse_line).collect()
+}
+
+fn checksum(text: &str) -> String {
+    format!("{:08x}", crc32c::crc32c(text.as_bytes()))
+}
+
+/// Nothing but what [`Table::text`] writes is understood, with the LF of its last line.
+fn parse(text: &str) -> Result<Offsets, String> {
+    let lines = text
+        .strip_suffix('\n')
+        .ok_or("its last line has no LF: the file is truncated")?;
+    let mut offsets = Offsets::new();
+    for (line, number) in lines.split('\n').zip(1..) {
+        let (topic, partition, offset) = parse_line(line)
+            .ok_or_else(|| format!("line {number} is not <topic> <partition> <offset>"))?;
+        let partitions = offsets.entry(topic.to_owned()).or_default();
+        partitions.insert(partition, offset);
+    }
+    Ok(offsets)
+}
+
+fn parse_line(line: &str) -> Option<(&str, u32, i64)> {
+    let mut fields = line.split(' ');
+    let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
+    let offset = offset.parse().ok().filter(|&offset| offset >= 0)?;
+    let is_line = fields.next().is_none() && is_topic_name(topic);
+    is_line.then_some((topic, partition.parse().ok()?, offset))
+}
+
+pub(super) fn load_table<F: Fs>(fs: &F, path: &Path) -> Table {
+    match read_table(fs, path) {
+        Ok(table) => table,
+        Err(error) => {
+            log::error!(
+                "{} cannot be read and counts as 0 everywhere: {error}",
+                path.display()
+            );
+            // The next write of it puts a whole one there.
+            Table {
+                is_dirty: true,
+                read_error: Some(error).filter(may_be_transient),
+                ..Table::default()
+            }
+        }
+    }
+}

@@ -3,21 +3,23 @@
 #![forbid(unsafe_code)]
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::fs::{File, Fs, OpenMode, is_read_only, may_be_transient};
+use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
 
-use super::checkpoint_table::{Offsets, Table};
-use super::{FORMAT_WITH_BATCHES, PROPERTIES, is_topic_name, properties, read_text};
+use super::checkpoint_table::{CHANGES, Table, change_line, load_table};
+use super::{FORMAT_3, FORMAT_WITH_BATCHES, PROPERTIES, properties, read_text};
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
 pub(super) const LOG_START: &str = "log-start-offset";
 pub(super) const TMP: &str = "tmp";
 pub(super) const SPARE: &str = "spare";
 const SPARE_BYTES: u64 = 64 * 1024;
+
+/// A log-start-offset with more lines gets its changes appended. A shorter one takes about one disk block either way.
+const REWRITTEN_LINES_MAX: usize = if cfg!(test) { 2 } else { 256 };
 
 /// Whether to rewrite a text file that may lag behind, after `changes` changes and `data_bytes` of records. Short files are always rewritten.
 /// For long ones, the bytes written stay proportional to the changes and the data.
@@ -151,12 +153,15 @@ impl<F: Fs> Checkpoints<F> {
         &self,
         starts: impl IntoIterator<Item = (&'a str, u32, i64)>,
     ) -> Result<(), Error> {
+        let starts: Vec<_> = starts.into_iter().collect();
+        let was_stored = !self.start.borrow().is_dirty;
         let mut before = Vec::new();
-        for (topic, partition, offset) in starts {
+        for &(topic, partition, offset) in &starts {
             before.push((topic, partition, self.log_start(topic, partition)));
             self.set_log_start(topic, partition, offset);
         }
-        let result = if before.is_empty() {
+        let result = if before.is_empty() || was_stored && self.append_log_starts(&starts).is_some()
+        {
             Ok(())
         } else {
             self.write_log_start()
@@ -171,6 +176,36 @@ impl<F: Fs> Checkpoints<F> {
             table.is_dirty = true;
         }
         result
+    }
+
+    /// Stores changes at the end of log-start-offset. `None` if that is not needed or not possible.
+    fn append_log_starts(&self, starts: &[(&str, u32, i64)]) -> Option<()> {
+        let table = &mut *self.start.borrow_mut();
+        let (len, len_max) = table.appendable.take_if(|_| table.is_dirty)?;
+        let line = change_line(starts);
+        let end = len + line.len() as u64;
+        let file = self
+            .fs
+            .open(&self.root.join(LOG_START), OpenMode::Write)
+            .ok()?;
+        // A backup made of hard links must keep its records.
+        if end > len_max || file.len().ok()? != len || file.has_other_names().ok()? {
+            return None;
+        }
+        file.write_all_at(line.as_bytes(), len).ok()?;
+        file.sync_data().ok()?;
+        (table.appendable, table.is_dirty) = (Some((end, len_max)), false);
+        Some(())
+    }
+
+    /// Makes sure that the log start offsets found at startup are durable.
+    pub(in crate::storage) fn confirm_log_starts(&self) -> Result<(), Error> {
+        let is_unconfirmed = self.start.borrow().is_unconfirmed;
+        if is_unconfirmed {
+            self.write_log_start()
+        } else {
+            Ok(())
+        }
     }
 
     /// Takes away a recovery point that the log belies; the next write of the file leaves it out.
@@ -357,73 +392,24 @@ impl<F: Fs> Checkpoints<F> {
         if !table.borrow().is_dirty {
             return Ok(());
         }
-        let text = table.borrow().text();
-        self.replace_text(&self.root.join(name), &text)?;
         let mut table = table.borrow_mut();
-        table.is_dirty = false;
-        table.removed.clear();
-        table.written_lines = table.offsets.values().map(BTreeMap::len).sum();
-        Ok(())
-    }
-}
-
-/// Reads recovery-point or log-start-offset, for the broker and for whoever checks it. One that is missing or empty has no lines.
-///
-/// # Errors
-/// Why it cannot be read; it then counts as 0 everywhere.
-pub fn read_checkpoint<F: Fs>(fs: &F, path: &Path) -> Result<Offsets, String> {
-    read_offsets(fs, path).map_err(|error| error.to_string())
-}
-
-fn read_offsets<F: Fs>(fs: &F, path: &Path) -> io::Result<Offsets> {
-    read_text(fs, path)?.map_or_else(
-        || Ok(Offsets::new()),
-        |text| parse(&text).map_err(io::Error::other),
-    )
-}
-
-/// Nothing but what [`Table::text`] writes is understood, with the LF of its last line.
-fn parse(text: &str) -> Result<Offsets, String> {
-    let lines = text
-        .strip_suffix('\n')
-        .ok_or("its last line has no LF: the file is truncated")?;
-    let mut offsets = Offsets::new();
-    for (line, number) in lines.split('\n').zip(1..) {
-        let (topic, partition, offset) = parse_line(line)
-            .ok_or_else(|| format!("line {number} is not <topic> <partition> <offset>"))?;
-        let partitions = offsets.entry(topic.to_owned()).or_default();
-        partitions.insert(partition, offset);
-    }
-    Ok(offsets)
-}
-
-fn parse_line(line: &str) -> Option<(&str, u32, i64)> {
-    let mut fields = line.split(' ');
-    let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
-    let offset = offset.parse().ok().filter(|&offset| offset >= 0)?;
-    let is_line = fields.next().is_none() && is_topic_name(topic);
-    is_line.then_some((topic, partition.parse().ok()?, offset))
-}
-
-fn load_table<F: Fs>(fs: &F, path: &Path) -> Table {
-    match read_offsets(fs, path) {
-        Ok(offsets) => Table {
-            offsets,
-            is_dirty: false,
-            ..Table::default()
-        },
-        Err(error) => {
-            log::error!(
-                "{} cannot be read and counts as 0 everywhere: {error}",
-                path.display()
-            );
-            // The next write of it puts a whole one there.
-            Table {
-                is_dirty: true,
-                read_error: Some(error).filter(may_be_transient),
-                ..Table::default()
-            }
+        let (mut text, lines) = (table.text(), table.lines());
+        let takes_changes = name == LOG_START
+            && lines > REWRITTEN_LINES_MAX
+            && self
+                .raise_format(FORMAT_3, "a long log-start-offset")
+                .is_ok();
+        if takes_changes {
+            text.push_str(CHANGES);
         }
+        table.appendable = None;
+        self.replace_text(&self.root.join(name), &text)?;
+        let len = text.len() as u64;
+        table.appendable = takes_changes.then_some((len, 4 * len));
+        (table.is_dirty, table.is_unconfirmed) = (false, false);
+        table.removed.clear();
+        table.written_lines = lines;
+        Ok(())
     }
 }
 

@@ -41,8 +41,8 @@ use crate::fs::{Fs, OpenMode, is_read_only, move_directory_aside, read_file};
 use super::Error;
 
 pub use append_times::append_time_faults;
-pub use checkpoint_table::Offsets;
-pub use checkpoints::{Checkpoints, read_checkpoint};
+pub use checkpoint_table::{Offsets, read_checkpoint};
+pub use checkpoints::Checkpoints;
 pub(super) use checkpoints::{remove_if_there, replace_whole};
 pub use cleaned::{cleaned_end, may_have_gaps};
 pub use deletion::{BIG_BYTES, Deletion, shortened};

@@ -5,6 +5,7 @@
     reason = "a test may panic"
 )]
 
+mod log_starts;
 mod topics;
 
 use super::*;
