@@ -29,6 +29,9 @@ const SPARE_BUFFERS_MAX: usize = 8;
 /// Larger buffers (after a large batch) are freed.
 const SPARE_BUFFER_BYTES_MAX: usize = 1024 * 1024;
 
+/// Idempotent producers that all partitions together remember: 256 MiB at 400 bytes each, which includes the unused part of a tree node.
+const PRODUCERS_MAX: usize = (256 << 20) / 400;
+
 /// What the logs of one broker share: the file system, the policy, the checkpoints, a cache of open segments, spare buffers.
 #[derive(Debug)]
 pub struct LogContext<F: Fs> {
@@ -43,6 +46,9 @@ pub struct LogContext<F: Fs> {
     /// Active segments.
     pub(super) files: Rc<OpenFiles<F>>,
     pub(super) tails: TailCache,
+    /// An upper bound of the idempotent producers in all logs. Logs add to it, and the broker recounts when it exceeds the limit.
+    pub(crate) producers: Cell<usize>,
+    pub(crate) producers_max: Cell<usize>,
     /// Memory for reading a log file, kept from read to read.
     pub(super) read_buffer: RefCell<Vec<u8>>,
     ages: RefCell<Ages>,
@@ -76,6 +82,8 @@ impl<F: Fs> LogContext<F> {
             handles,
             files: Rc::new(files),
             tails: TailCache::default(),
+            producers: Cell::new(0),
+            producers_max: Cell::new(PRODUCERS_MAX),
             read_buffer: RefCell::default(),
             ages: RefCell::default(),
             buffers: RefCell::default(),

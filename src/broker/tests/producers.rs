@@ -9,6 +9,10 @@ use crate::record::Record;
 
 /// A batch of two records by producer 7.
 fn batch(epoch: i16, sequence: i32) -> Vec<u8> {
+    batch_of(7, epoch, sequence)
+}
+
+fn batch_of(producer: i64, epoch: i16, sequence: i32) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut builder = BatchBuilder::new(0, 1000, &mut bytes);
     for offset in 0..2 {
@@ -21,7 +25,7 @@ fn batch(epoch: i16, sequence: i32) -> Vec<u8> {
         assert!(builder.push(offset, &record, &mut bytes));
     }
     builder.finish(Codec::None, &mut Vec::new(), &mut bytes);
-    let producer = [&7_i64.to_be_bytes()[..], &epoch.to_be_bytes()].concat();
+    let producer = [&producer.to_be_bytes()[..], &epoch.to_be_bytes()].concat();
     bytes[43..53].copy_from_slice(&producer);
     bytes[53..57].copy_from_slice(&sequence.to_be_bytes());
     // This computes the checksum anew.
@@ -217,4 +221,40 @@ fn a_wrong_append_time_does_not_expire_a_producer_that_has_no_snapshot() {
     times.write_all_at(b"0 7\n", 0).unwrap();
     let mut rig = Rig::start_at(files, rig.settings.clone(), rig.now().wall_ms).unwrap();
     assert_eq!(send(&mut rig, 0, 0).unwrap().run.first_offset, 0);
+}
+
+#[test]
+fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() {
+    let mut rig = rig();
+    rig.create("leaky", 2, &[("record.version", "3")]);
+    rig.broker.context.producers_max.set(50);
+    let send = |rig: &mut Rig, target: &'static str, producer| {
+        let now = rig.now();
+        let sent =
+            rig.broker
+                .append_encoded(target_of(target), &batch_of(producer, 0, 0), true, now);
+        rig.turn();
+        rig.broker.tick(&rig.clock);
+        let kept: usize = rig
+            .broker
+            .partitions
+            .iter()
+            .map(|partition| partition.log.producer_count())
+            .sum();
+        assert!(kept <= 50);
+        sent.unwrap().run.first_offset
+    };
+    send(&mut rig, "a/0", 0);
+    for producer in 0..100 {
+        send(&mut rig, "leaky/0", producer);
+        send(&mut rig, "leaky/1", producer);
+    }
+    assert_eq!(send(&mut rig, "a/0", 0), 0);
+    assert_eq!(send(&mut rig, "leaky/0", 99), 198);
+    assert_eq!(send(&mut rig, "leaky/0", 0), 200);
+    assert_eq!(
+        rig.crashed().broker.context.producers.get(),
+        201,
+        "recovered producers count"
+    );
 }

@@ -4,6 +4,7 @@
 
 pub(super) mod compaction;
 pub(super) mod deletions;
+mod producers;
 pub(super) mod retention;
 
 use std::time::Duration;
@@ -77,6 +78,7 @@ impl<F: Fs> Broker<F> {
             self.sync_sealed(key, due, started);
         }
         self.journal_slice(started);
+        self.evict_producers();
         self.making_slice(clock.now());
         self.deletion_slice(clock);
         if self.removals.is_due() {

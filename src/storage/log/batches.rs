@@ -152,7 +152,9 @@ impl<F: Fs> Log<F> {
         if let Some(sequence) = &Sequence::of(head)
             && self.producers.tracks(sequence)
         {
-            self.producers.note(sequence, first, timestamp, now_ms);
+            self.count_new_producers(|producers| {
+                producers.note(sequence, first, timestamp, now_ms)
+            });
         }
         if self.buffer.len() >= WRITE_BUFFER_BYTES {
             self.spill()?;
@@ -168,7 +170,7 @@ impl<F: Fs> Log<F> {
     /// order until this one is there.
     pub fn await_batch(&mut self, head: &BatchHead, now_ms: i64) {
         if let Some(sequence) = Sequence::of(head) {
-            self.producers.await_again(&sequence, now_ms);
+            self.count_new_producers(|producers| producers.await_again(&sequence, now_ms));
         }
     }
 

@@ -11,6 +11,7 @@ pub(super) mod health;
 pub(super) mod in_use;
 pub(super) mod journaled;
 pub(super) mod marks;
+mod producer_limit;
 pub(super) mod producers;
 pub(super) mod renames;
 mod roll;

@@ -302,10 +302,31 @@ impl Producers {
         if self.by_id.len() < PRODUCERS_MAX {
             return;
         }
-        let by_id = self.by_id.iter();
-        let mut seen: Vec<(i64, i64)> = by_id.map(|(id, known)| (known.seen_ms, *id)).collect();
-        let (_, &mut limit, _) = seen.select_nth_unstable(PRODUCERS_MAX / 8 - 1);
-        self.forget(|id, producer| (producer.seen_ms, id) <= limit);
+        let limit = self.nth_oldest(PRODUCERS_MAX / 8);
+        self.forget(|id, producer| Some((producer.seen_ms, id)) <= limit);
+    }
+
+    pub(in crate::storage) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Evicts all but the `count` most recently active producers. [`Self::revert`] does not undo this.
+    pub(in crate::storage) fn keep_newest(&mut self, count: usize) {
+        if let Some(limit) = self.nth_oldest(self.len().saturating_sub(count)) {
+            self.by_id
+                .retain(|id, producer| (producer.seen_ms, *id) > limit);
+        }
+    }
+
+    /// The last activity and id of the producer that is idle for the `n`th longest time, counted from 1.
+    fn nth_oldest(&self, n: usize) -> Option<(i64, i64)> {
+        let index = n.checked_sub(1)?;
+        let mut seen: Vec<_> = self
+            .by_id
+            .iter()
+            .map(|(id, known)| (known.seen_ms, *id))
+            .collect();
+        Some(*seen.select_nth_unstable(index).1)
     }
 
     fn forget(&mut self, goes: impl Fn(i64, &Producer) -> bool) {

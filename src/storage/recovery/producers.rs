@@ -53,6 +53,7 @@ impl<F: Fs> Log<F> {
         if txn_from < end {
             self.note_batches(txn_from, from, now_ms)?;
         }
+        self.count_recovered_producers();
         self.drop_obsolete_aborts();
         // Retention may take these segments next.
         if txn_from < self.active.base && self.marks.is_durable() && !self.health.is_unwritable {
@@ -156,6 +157,7 @@ impl<F: Fs> Log<F> {
                         && producers.tracks(&sequence)
                     {
                         producers.note(&sequence, head.base_offset, head.max_timestamp, seen_ms);
+                        producers.confirm();
                     }
                 })
             });
@@ -164,7 +166,6 @@ impl<F: Fs> Log<F> {
                 Err(error) => result = Err(error),
             }
         }
-        producers.confirm();
         self.producers = producers;
         result
     }
