@@ -238,7 +238,8 @@ impl<T: Transport> Connection<T> {
         }
         let mut budget = turn.read_budget;
         while budget > 0 && self.is_readable && self.awaits_bytes() && !turn.work.is_spent() {
-            let limit = memory.read_limit(&mut self.account, &mut self.session);
+            let limit =
+                memory.read_limit(&mut self.account, &mut self.session, self.stream.buffers());
             if limit == 0 {
                 break;
             }

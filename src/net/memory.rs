@@ -18,6 +18,13 @@ use crate::session::Session;
 const ALLOWANCE_MIN: usize = 64;
 const ALLOWANCE_MAX: usize = 64 * 1024;
 
+/// The bytes that TLS holds for a connection.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct TlsBuffers {
+    pub(super) input: usize,
+    pub(super) output: usize,
+}
+
 /// One connection's part of the budget.
 #[derive(Debug, Default)]
 pub(super) struct Account {
@@ -102,18 +109,20 @@ impl Memory {
     }
 
     /// Brings an account up to date with its session's buffers.
-    pub(super) fn update(&mut self, account: &mut Account, session: &mut Session) {
+    pub(super) fn update(&mut self, account: &mut Account, session: &mut Session, tls: TlsBuffers) {
         let retained = session.retained_bytes();
-        if retained == 0 && (session.input().take_consumed() || session.input().is_empty()) {
+        if retained == 0
+            && (session.input().take_consumed() || session.input().is_empty() && tls.input == 0)
+        {
             self.set_reserved(account, 0);
         }
         let shared = if account.reserved == 0 {
-            session.input().capacity() + retained
+            session.input().capacity() + retained + tls.input
         } else {
             0
         };
         self.shared = self.shared - std::mem::replace(&mut account.shared, shared) + shared;
-        let output = session.outbox().memory();
+        let output = session.outbox().memory() + tls.output;
         self.output = self.output - std::mem::replace(&mut account.output, output) + output;
         if session.needs_memory() {
             self.queue_response(account, session.id());
@@ -139,9 +148,17 @@ impl Memory {
     }
 
     /// How many bytes the connection may read now. With 0 it is queued for a reservation.
-    pub(super) fn read_limit(&mut self, account: &mut Account, session: &mut Session) -> usize {
-        self.update(account, session);
-        let (pending, allowance) = (session.input().pending().len(), self.allowance());
+    pub(super) fn read_limit(
+        &mut self,
+        account: &mut Account,
+        session: &mut Session,
+        tls: TlsBuffers,
+    ) -> usize {
+        self.update(account, session, tls);
+        let (pending, allowance) = (
+            session.input().pending().len() + tls.input,
+            self.allowance(),
+        );
         let declared = session.declared_request_bytes();
         let needed = declared.unwrap_or(Session::UNDECLARED_BYTES_MAX);
         if account.reserved >= needed {
@@ -158,7 +175,14 @@ impl Memory {
         let limit = free.max(allowance.saturating_sub(pending));
         if limit == 0 {
             account.is_reserving = true;
-            self.input_queue.push_back((session.id(), needed));
+            // A TLS record can be longer than the request that it completes.
+            let record = if tls.input > 0 {
+                Session::UNDECLARED_BYTES_MAX
+            } else {
+                0
+            };
+            self.input_queue
+                .push_back((session.id(), needed.max(record)));
         }
         limit
     }
@@ -174,6 +198,11 @@ impl Memory {
     pub(super) fn response_room(&self, account: &Account) -> Option<u64> {
         let is_next = self.output_queue.is_empty() || account.response == Response::Granted;
         (!is_next || self.is_output_full()).then(|| self.allowance() as u64)
+    }
+
+    /// How much ciphertext a connection may queue; `None` unless memory is short.
+    pub(super) fn tls_room(&self) -> Option<usize> {
+        self.is_output_full().then(|| self.allowance())
     }
 
     pub(super) fn queue_response(&mut self, account: &mut Account, id: ConnectionId) {

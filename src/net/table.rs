@@ -151,8 +151,11 @@ impl<T: Transport> Table<T> {
             self.dead.push(slot);
             return;
         }
-        self.memory
-            .update(&mut connection.account, &mut connection.session);
+        self.memory.update(
+            &mut connection.account,
+            &mut connection.session,
+            connection.stream.buffers(),
+        );
         self.has_partial_requests |= connection.session.has_partial_request();
         if !connection.is_queued && connection.wants_input() {
             connection.is_queued = true;

@@ -33,6 +33,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.table.memory.waiting() > 0
     }
 
+    #[cfg(test)]
+    pub(crate) fn memory_used(&self) -> usize {
+        self.table.memory.used()
+    }
+
     /// Passes free memory to the connections that have waited longest.
     pub(super) fn grant_memory(&mut self) {
         while let Some((id, bytes)) = self.table.memory.next_reservation() {

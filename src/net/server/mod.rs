@@ -381,6 +381,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     fn send(&mut self, slot: usize) {
+        let tls_room = self.table.memory.tls_room();
         let Some(connection) = self.table.get_mut(slot) else {
             return;
         };
@@ -395,6 +396,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             ColdReads::Wait
         };
         let owed = connection.session.backlog();
+        connection.stream.limit_output(tls_room);
         let progress = connection.output(cold);
         let sent = owed.saturating_sub(connection.session.backlog());
         work::charge(work::CALL + usize::try_from(sent).unwrap_or(0));

@@ -20,6 +20,15 @@ pub(super) const RECORD_BYTES: usize = 16 * 1024;
 /// The most plaintext that is encrypted before the transport has accepted the earlier ciphertext.
 const BATCH_BYTES: usize = 4 * RECORD_BYTES;
 
+/// The least, while memory is short.
+const BATCH_BYTES_MIN: usize = 512;
+
+/// Type, version and length.
+const HEADER_BYTES: usize = 5;
+
+/// rustls refuses a longer handshake message.
+const INPUT_BYTES_MAX: usize = 64 * 1024;
+
 /// Delivered checkpoints are dropped at most once in so many writes, because that takes a system call.
 const CHECKPOINTS_MIN: usize = 32;
 
@@ -28,6 +37,36 @@ const CHECKPOINTS_MIN: usize = 32;
 struct Position {
     ciphertext: u64,
     plaintext: u64,
+}
+
+/// The record that is being received. rustls does not report how much of it is buffered.
+#[derive(Debug, Default)]
+struct PartialRecord {
+    header: [u8; HEADER_BYTES],
+    received: usize,
+}
+
+impl PartialRecord {
+    fn advance(&mut self, mut input: &[u8]) {
+        while let Some(&byte) = input.first() {
+            let len = if let Some(slot) = self.header.get_mut(self.received) {
+                *slot = byte;
+                1
+            } else {
+                input.len().min(self.size() - self.received)
+            };
+            self.received += len;
+            if self.received == self.size() {
+                self.received = 0;
+            }
+            input = input.get(len..).unwrap_or_default();
+        }
+    }
+
+    fn size(&self) -> usize {
+        let [.., high, low] = self.header;
+        HEADER_BYTES + usize::from(u16::from_be_bytes([high, low]))
+    }
 }
 
 /// The TLS state of a connection.
@@ -39,7 +78,11 @@ pub(super) struct Records {
     /// Plaintext that was encrypted, and ciphertext that the transport accepted.
     written: Position,
     /// Plaintext encrypted since the last checkpoint.
-    batch_bytes: usize,
+    pub(super) batch_bytes: usize,
+    batch_bytes_max: usize,
+    partial: PartialRecord,
+    /// Input that rustls may hold: all since the last plaintext, or the end of the handshake.
+    pub(super) input_bytes: usize,
     /// Positions at which no ciphertext was queued: a peer with that ciphertext can decrypt all that plaintext.
     checkpoints: VecDeque<Position>,
     /// Whether `close_notify` has arrived.
@@ -57,6 +100,9 @@ impl Records {
             names: Some(Rc::clone(&identity.names)),
             written: Position::default(),
             batch_bytes: 0,
+            batch_bytes_max: BATCH_BYTES,
+            partial: PartialRecord::default(),
+            input_bytes: 0,
             checkpoints: VecDeque::with_capacity(CHECKPOINTS_MIN),
             is_input_closed: false,
             failure: None,
@@ -83,6 +129,10 @@ impl Records {
         buffer: &mut [u8],
         mut input: Range<usize>,
     ) -> io::Result<usize> {
+        self.partial
+            .advance(buffer.get(input.clone()).unwrap_or_default());
+        self.input_bytes = (self.input_bytes + input.len()).min(INPUT_BYTES_MAX);
+        let was_handshaking = self.connection.is_handshaking();
         let mut len = 0;
         while !input.is_empty() && !self.is_input_closed {
             input.start += self
@@ -100,17 +150,27 @@ impl Records {
             len = end;
             self.is_input_closed = state.peer_has_closed();
         }
+        if len > 0 || was_handshaking && !self.connection.is_handshaking() {
+            self.input_bytes = self.partial.received;
+        }
         // rustls shrinks its input buffer only when it starts a read. This saves 14 KiB for each idle connection.
         let _ = self.connection.read_tls(&mut NoInput);
         Ok(len)
     }
 
+    /// Limits the ciphertext that may wait for the transport; `None` restores the default.
+    pub(super) fn limit_output(&mut self, bytes: Option<usize>) {
+        self.batch_bytes_max = bytes.map_or(BATCH_BYTES, |bytes| {
+            bytes.clamp(BATCH_BYTES_MIN, BATCH_BYTES)
+        });
+    }
+
     /// How much plaintext can be encrypted now; fails with `WouldBlock` instead of returning 0.
     pub(super) fn room(&mut self, transport: &mut impl Transport) -> io::Result<usize> {
-        if self.batch_bytes >= BATCH_BYTES {
+        if self.batch_bytes >= self.batch_bytes_max {
             self.flush(transport)?;
         }
-        Ok(BATCH_BYTES - self.batch_bytes)
+        Ok(self.batch_bytes_max - self.batch_bytes)
     }
 
     /// Encrypts a prefix of `bytes`. The last batch stays queued until [`Records::flush`].

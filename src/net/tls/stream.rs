@@ -5,6 +5,7 @@ use std::io;
 use std::rc::Rc;
 
 use crate::api::FileRange;
+use crate::net::memory::TlsBuffers;
 use crate::net::transport::Transport;
 use crate::outbox::{Sink, copy_file};
 use crate::session::tls_info::TlsInfo;
@@ -63,6 +64,23 @@ impl<T: Transport> Stream<T> {
     /// Whether ciphertext waits for [`Stream::flush`].
     pub(in crate::net) fn has_queued_output(&self) -> bool {
         matches!(&self.mode, Mode::Tls(tls) if tls.connection.wants_write())
+    }
+
+    pub(in crate::net) fn buffers(&self) -> TlsBuffers {
+        match &self.mode {
+            Mode::Tls(tls) => TlsBuffers {
+                input: tls.input_bytes,
+                output: tls.batch_bytes,
+            },
+            Mode::Undecided(_) | Mode::Plain => TlsBuffers::default(),
+        }
+    }
+
+    /// See [`Records::limit_output`].
+    pub(in crate::net) fn limit_output(&mut self, bytes: Option<usize>) {
+        if let Some((tls, _)) = self.tls() {
+            tls.limit_output(bytes);
+        }
     }
 
     fn tls(&mut self) -> Option<(&mut Records, &mut T)> {

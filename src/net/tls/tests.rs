@@ -348,3 +348,70 @@ fn forbidden_plaintext_gets_only_ping_and_health() {
         }
     }
 }
+
+const BUDGET: usize = 256 * 1024;
+
+/// Clients that have finished their handshakes with a server that has little memory.
+fn crowd(world: &mut World) -> Vec<Client> {
+    world.server.set_budgets(BUDGET, crate::work::PHASE);
+    let clients = (0..30).map(|_| {
+        let mut client = world.connect(LOCAL);
+        while client.tls.is_handshaking() {
+            world.exchange(&mut client, usize::MAX);
+        }
+        client
+    });
+    clients.collect()
+}
+
+#[test]
+fn partial_records_wait_for_memory_and_then_complete() {
+    let mut world = World::new(Plaintext::None);
+    let mut clients = crowd(&mut world);
+    assert_eq!(world.server.memory_used(), 0);
+    let mut last_bytes = Vec::new();
+    for client in &mut clients {
+        client
+            .tls
+            .writer()
+            .write_all(format!("PUT t {}\n", "x".repeat(16_000)).as_bytes())
+            .unwrap();
+        let mut record = client.output();
+        last_bytes.extend(record.pop());
+        world.arrive(client, &record);
+        world.run();
+    }
+    let unread: usize = clients
+        .iter()
+        .map(|client| client.wire.input.borrow().len())
+        .sum();
+    assert!(clients.len() * 16_000 - unread < BUDGET);
+    for (client, byte) in clients.iter_mut().zip(last_bytes) {
+        world.arrive(client, &[byte]);
+    }
+    for client in &mut clients {
+        for _ in 0..10 {
+            world.exchange(client, usize::MAX);
+        }
+        assert!(client.received.starts_with(b"OK 0 "));
+    }
+}
+
+#[test]
+fn ciphertext_of_file_ranges_stays_within_the_budget() {
+    let mut world = World::new(Plaintext::Local);
+    let (plain, value) = (world.connect(LOCAL), "x".repeat(80_000));
+    world.plain(&plain, &format!("PRODUCE t -1 80000\n{value}\n"));
+    let mut clients = crowd(&mut world);
+    for client in &mut clients {
+        client.tls.writer().write_all(b"FETCH t 0\n").unwrap();
+        world.exchange(client, usize::MAX);
+    }
+    let used = world.server.memory_used();
+    assert!((BUDGET / 2..BUDGET + 64 * 1024).contains(&used), "{used}");
+    let last = clients.last_mut().unwrap();
+    for _ in 0..10 {
+        world.exchange(last, usize::MAX);
+    }
+    assert!(String::from_utf8_lossy(&last.received).contains(&value));
+}
