@@ -18,6 +18,7 @@ use super::memory::Memory;
 use super::socket::Peer;
 use super::transport::Transport;
 use crate::session::Session;
+use crate::work::{self, Budget};
 
 /// The connections, and which of them have something to do.
 #[derive(Debug)]
@@ -34,7 +35,7 @@ pub(super) struct Table<T> {
     /// Those to send to.
     owing: Vec<usize>,
     /// Those to remove; a slot may stand here twice.
-    dead: Vec<usize>,
+    dead: VecDeque<usize>,
     pub(super) memory: Memory,
     /// Whether a connection may be waiting for the rest of a request that has a deadline.
     pub(super) has_partial_requests: bool,
@@ -52,7 +53,7 @@ impl<T: Transport> Table<T> {
             served_by_ip: HashMap::new(),
             ready: VecDeque::new(),
             owing: Vec::new(),
-            dead: Vec::new(),
+            dead: VecDeque::new(),
             memory: Memory::new(),
             has_partial_requests: false,
         }
@@ -148,7 +149,7 @@ impl<T: Transport> Table<T> {
             }
         }
         if connection.stage == Stage::Dead {
-            self.dead.push(slot);
+            self.dead.push_back(slot);
             return;
         }
         self.memory.update(
@@ -219,15 +220,20 @@ impl<T: Transport> Table<T> {
         self.owing = list;
     }
 
-    /// Removes the dead; from here on their slots are used again.
-    pub(super) fn bury(&mut self, mut each: impl FnMut(Connection<T>)) {
-        for slot in self.dead.drain(..) {
+    /// Removes the dead, as many as the budget allows; from here on their slots are used again.
+    pub(super) fn bury(&mut self, budget: Budget, mut each: impl FnMut(Connection<T>)) {
+        while let Some(slot) = self.dead.pop_front_if(|_| !budget.is_spent()) {
             if self
                 .slots
                 .get(slot)
                 .is_some_and(|connection| connection.stage == Stage::Dead)
             {
+                work::charge(work::FILE);
                 let connection = self.slots.remove(slot);
+                // A budget may have left it in a queue.
+                if connection.is_queued {
+                    self.ready.retain(|queued| *queued != slot);
+                }
                 self.memory
                     .release(&connection.account, connection.session.id());
                 each(connection);

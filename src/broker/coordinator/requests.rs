@@ -43,6 +43,8 @@ impl<F: Fs> Broker<F> {
             .map_err(|message| ApiError::new(ErrorCode::BadArgument, message))?;
         let topic = self.topic_name(consume.topic)?;
         self.groups.set_time(now.wall_ms);
+        let partitions = self.partition_keys(&topic).len();
+        self.groups.make_room(consume.group, &topic, partitions)?;
         let subscription = self.groups.subscription(consume.group, &topic)?;
         self.waiters
             .park(connection, Wait::Consume(Vec::new()), None);
@@ -127,6 +129,19 @@ impl<F: Fs> Broker<F> {
             self.waiters.wake_all_queued(key);
         }
         for subscription in self.groups.of_topic(topic) {
+            let Some(group) = self
+                .groups
+                .get(subscription)
+                .map(|found| found.group.clone())
+            else {
+                continue;
+            };
+            let partitions = self.partition_keys(topic).len();
+            if let Err(error) = self.groups.make_room(&group, topic, partitions) {
+                for connection in self.groups.drop_subscription(subscription) {
+                    self.waiters.end_one(connection, error.clone());
+                }
+            }
             self.rebalance(subscription, "the topic has new partitions");
         }
     }

@@ -145,6 +145,8 @@ pub(super) enum Leave {
 pub(super) struct Groups {
     by_name: BTreeMap<Rc<[u8]>, Group>,
     subscriptions: Slab<Subscription>,
+    /// The partitions of all subscriptions.
+    part_count: usize,
     members: HashMap<ConnectionId, Member>,
     /// How many members there were so far.
     joined: u64,
@@ -174,6 +176,7 @@ impl Groups {
         Self {
             by_name: BTreeMap::new(),
             subscriptions: Slab::new(),
+            part_count: 0,
             members: HashMap::new(),
             joined: 0,
             underway: BTreeMap::new(),
@@ -355,6 +358,7 @@ impl Groups {
         let Some(subscription) = self.subscriptions.try_remove(id.0) else {
             return Vec::new();
         };
+        self.part_count -= subscription.parts.len();
         for connection in &subscription.members {
             self.members.remove(connection);
         }

@@ -300,12 +300,17 @@ impl Waiters {
         let mut last = None;
         while let Some((connection, _)) = self.waiter_after(known, last) {
             last = Some(connection);
+            let room = self.check_room(more.len());
             if let Some(Waiter {
                 wait: Wait::Tail(tail),
                 ..
             }) = self.connections.get_mut(&connection)
                 && tail.is_of_all
             {
+                if let Err(error) = room {
+                    self.end_one(connection, error);
+                    continue;
+                }
                 for &position in more {
                     let place = tail.follow(position);
                     self.by_partition.insert((position.key, connection), place);

@@ -465,12 +465,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
             *last_taken = now.mono;
         }
         let broker = &mut self.broker;
-        self.table.bury(|mut connection| {
-            commit_taken(&mut connection, broker, now);
-            let id = connection.session.id();
-            broker.forget(id);
-            log::debug!("connection={} closed", id.0);
-        });
+        self.table
+            .bury(Budget::new(self.phase_work), |mut connection| {
+                commit_taken(&mut connection, broker, now);
+                let id = connection.session.id();
+                broker.forget(id);
+                log::debug!("connection={} closed", id.0);
+            });
     }
 }
 

@@ -5,13 +5,42 @@
 
 use std::collections::BTreeSet;
 
-use crate::api::{AckMode, ConnectionId, Consume, PartitionKey, StartAt};
+use crate::api::{
+    AckMode, ApiError, ConnectionId, Consume, ErrorCode, PartitionKey, StartAt, counted,
+};
 
 use crate::broker::groups::line::underway::Sent;
 use crate::broker::groups::ownership::Assignor;
 use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, SubscriptionId, events};
 
+/// Partitions of all subscriptions together. Each takes about 50 bytes, and 500 while a member has it.
+const PARTS_MAX: usize = if cfg!(test) { 5000 } else { 1_000_000 };
+
 impl Groups {
+    /// Fails if a group cannot have a subscription of so many partitions.
+    pub(in crate::broker) fn make_room(
+        &mut self,
+        group: &[u8],
+        topic: &str,
+        partitions: usize,
+    ) -> Result<(), ApiError> {
+        let fits = |groups: &Self| {
+            let own = groups.find(group, topic).and_then(|id| groups.get(id));
+            groups.part_count + partitions <= PARTS_MAX + own.map_or(0, |own| own.parts.len())
+        };
+        if !fits(self) {
+            self.drop_unused();
+        }
+        if fits(self) {
+            return Ok(());
+        }
+        let message = format!(
+            "{topic} with {} would exceed the limit of {PARTS_MAX} for all groups of CONSUME; FORGET unused groups",
+            counted(partitions, "partition")
+        );
+        Err(ApiError::new(ErrorCode::BadArgument, message))
+    }
+
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.
     pub(in crate::broker) fn join(
         &mut self,
@@ -104,10 +133,16 @@ impl Groups {
         let Some(subscription) = self.subscriptions.get_mut(id.0) else {
             return Vec::new();
         };
+        self.part_count = self.part_count + keys.len() - subscription.parts.len();
         subscription.parts.resize_with(keys.len(), Part::default);
         events::rebalancing(&subscription.group, subscription.members.len(), reason);
         let ownership = &mut subscription.ownership;
         let count = u32::try_from(keys.len()).unwrap_or(u32::MAX);
+        // If each partition has a member of its own, further members change nothing.
+        let owner = |number| ownership.stake(ownership.target(((), number))?);
+        if (0..count).all(|number| owner(number).is_some_and(|stake| stake.target.len() == 1)) {
+            return Vec::new();
+        }
         for connection in &subscription.members {
             if let Some(member) = self.members.get(connection) {
                 ownership.subscribe((member.id, *connection), [((), count)].into());

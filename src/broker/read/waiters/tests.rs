@@ -159,3 +159,24 @@ fn followed_partitions_have_an_overall_limit() {
     assert!(waiters.check_room(FOLLOWED_MAX - 2).is_ok());
     assert!(waiters.check_room(FOLLOWED_MAX - 1).is_err());
 }
+
+#[test]
+fn a_tail_ends_if_its_topic_grows_beyond_the_limit() {
+    let mut waiters = Waiters::default();
+    let position = |key| Position {
+        key: PartitionKey(key),
+        number: key,
+        offset: 0,
+    };
+    waiters.park(
+        ConnectionId(1),
+        Wait::Tail(Tail::new(vec![position(0)], true)),
+        None,
+    );
+    waiters.add_partitions(PartitionKey(0), &vec![position(1); FOLLOWED_MAX]);
+    assert!(
+        waiters
+            .get(ConnectionId(1))
+            .is_some_and(|waiter| waiter.ended.is_some())
+    );
+}

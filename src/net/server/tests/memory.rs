@@ -136,3 +136,25 @@ fn partial_kafka_and_http_requests_have_a_deadline_and_lines_have_none() {
         [true, true, true, false, false]
     );
 }
+
+#[test]
+fn the_partitions_of_all_consume_groups_are_limited() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=50\nCREATE u\n");
+    let members: Vec<_> = (0..100)
+        .map(|group| rig.connect(format!("CONSUME g{group} t\n")))
+        .collect();
+    rig.settle();
+    let refused = |clients: &[Client]| {
+        clients
+            .iter()
+            .filter(|client| client.text().contains("limit of 5000"))
+            .count()
+    };
+    let late = rig.connect("CONSUME late u\n");
+    rig.settle();
+    assert_eq!((refused(&members), refused(&[late])), (0, 1));
+    rig.lines("PARTITIONS t 51\n");
+    assert_eq!(refused(&members), 2);
+    rig.lines("CONSUME late u\n");
+}

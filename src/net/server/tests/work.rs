@@ -133,3 +133,21 @@ fn the_partitions_of_a_deleted_topic_are_closed_over_several_turns() {
     rig.settle_in_short_turns(2);
     assert_eq!(admin.text(), "OK\nOK 0 0\n");
 }
+
+#[test]
+fn members_without_partitions_cause_no_assignment_and_leave_over_several_turns() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=2\n");
+    let work = Budget::new(0);
+    let members: Vec<_> = (0..800)
+        .map(|_| rig.connect("CONSUME g t from=earliest\n"))
+        .collect();
+    rig.settle();
+    assert!(work.used() < 800 * crate::work::FILE, "{}", work.used());
+    for member in &members[1..] {
+        rig.server.table.get_mut(member.slot).unwrap().stage = Stage::Dead;
+        rig.server.table.attend(member.slot);
+    }
+    rig.settle_in_short_turns(2);
+    assert!(members[0].text().ends_with("# assigned 0,1\n"));
+}
