@@ -6,6 +6,7 @@ use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use crate::auth::Resource::{Cluster, Group, Topic};
+use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Outcome, Resumed};
 use crate::fs::Fs;
 
@@ -67,6 +68,14 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         let connection = self.connection();
         self.own_state().resume(connection, now)
+    }
+
+    /// Parks the connection, to be resumed as soon as a turn has work budget left. [`Self::stop`] ends the wait.
+    pub(crate) fn yield_turn(&mut self) {
+        let connection = self.connection();
+        let waiters = &mut self.own_state().waiters;
+        waiters.park(connection, Wait::News(Vec::new()), None);
+        waiters.wake_one(connection);
     }
 
     /// Ends whatever the connection waits for.

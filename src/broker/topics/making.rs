@@ -16,8 +16,11 @@ use crate::broker::read::waiters::{Parked, Wait};
 use crate::broker::registry::{FlushRule, Topic, TopicId};
 use crate::broker::{Broker, Outcome, errors};
 
-/// So many partitions are made in one go, and in each slice.
-pub(in crate::broker) const SLICE_PARTITIONS: u32 = 16;
+/// Partitions that requests create in one turn without waiting.
+const TURN_PARTITIONS: u32 = 16;
+
+/// Partitions that a background slice creates, with two syncs each.
+pub(in crate::broker) const SLICE_PARTITIONS: u32 = 6;
 
 /// A topic that is being made or gets more partitions.
 #[derive(Debug)]
@@ -51,7 +54,7 @@ impl<F: Fs> Broker<F> {
     /// Whether so many partitions may be made at once in this turn; they are counted then.
     pub(in crate::broker) fn fits_turn(&mut self, partitions: u32) -> bool {
         let sum = self.made_in_turn.saturating_add(partitions);
-        let fits = sum <= SLICE_PARTITIONS;
+        let fits = sum <= TURN_PARTITIONS;
         if fits {
             self.made_in_turn = sum;
         }

@@ -5,9 +5,11 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{Code, ErrorCode as Word, Request as Ask, RequestError, counted};
+use crate::api::{
+    Code, ErrorCode as Word, Request as Ask, RequestError, Response as Answer, counted,
+};
 use crate::auth::{Operation, Resource};
-use crate::broker::{Caller, Outcome};
+use crate::broker::{Caller, Outcome, Resumed};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::topics::{
@@ -15,6 +17,7 @@ use crate::protocol::wire::messages::topics::{
     CreatePartitionsTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
 use crate::protocol::wire::{self as kafka, Call, ErrorCode};
+use crate::work::{self, Budget};
 
 use super::errors::{code_of, message_of};
 use super::topics::uuid_of;
@@ -27,6 +30,8 @@ pub(super) struct Making {
     kind: Kind,
     /// Whether the client only asks whether it could be done.
     is_trial: bool,
+    /// Whether it waits for its next turn rather than for a topic.
+    has_yielded: bool,
     /// In the order of the request.
     wanted: Vec<Wanted>,
     /// What became of the first of them: partitions that the topic has now.
@@ -83,6 +88,7 @@ impl Client {
         let making = Making {
             call: context.call,
             kind: Kind::CreateTopics,
+            has_yielded: false,
             is_trial: request.validate_only,
             wanted: wanted.collect(),
             results: Vec::new(),
@@ -110,11 +116,34 @@ impl Client {
         let making = Making {
             call: context.call,
             kind: Kind::CreatePartitions,
+            has_yielded: false,
             is_trial: request.validate_only,
             wanted: wanted.collect(),
             results: Vec::new(),
         };
         self.make(Box::new(making), &mut context.caller, context.out)
+    }
+
+    /// Continues a parked request, unless its current topic is still being created.
+    pub(super) fn resume_making<F: Fs>(
+        &mut self,
+        mut making: Box<Making>,
+        caller: &mut Caller<'_, F>,
+        out: &mut Outbox,
+    ) -> Served {
+        if making.has_yielded {
+            caller.stop();
+        } else {
+            match caller.resume() {
+                Resumed::Reply(Answer::Error(error)) => making.note(Err(error.into()), caller),
+                Resumed::Reply(_) => making.note(Ok(()), caller),
+                _ => {
+                    self.waiting = Some(super::Waiting::Making(making));
+                    return Served::Parked;
+                }
+            }
+        }
+        self.make(making, caller, out)
     }
 
     /// Goes on with the topics of a request, and answers it behind the last.
@@ -124,8 +153,16 @@ impl Client {
         caller: &mut Caller<'_, F>,
         out: &mut Outbox,
     ) -> Served {
+        let budget = Budget::new(work::PHASE / 2);
         while let Some(wanted) = making.wanted.get(making.results.len()) {
-            let begun = wanted.begin(making.is_trial, caller);
+            making.has_yielded = budget.is_spent();
+            work::charge(work::CALL);
+            let begun = if making.has_yielded {
+                caller.yield_turn();
+                None
+            } else {
+                wanted.begin(making.is_trial, caller)
+            };
             let Some(result) = begun else {
                 self.waiting = Some(super::Waiting::Making(making));
                 return Served::Parked;

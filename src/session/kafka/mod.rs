@@ -41,7 +41,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::api::{MemberAnswer, Request as Ask, RequestError, Response as Answer, counted};
-use crate::broker::{Caller, Resumed};
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, Refusal, Request, Response};
@@ -445,18 +445,7 @@ impl Client {
                 self.finish_fetch(fetch, caller.poll_fetch(), caller, out)
             }
             Some(Waiting::Share(pending)) => self.resume_share(pending, caller, out),
-            Some(Waiting::Making(mut making)) => {
-                let Resumed::Reply(answer) = caller.resume() else {
-                    self.waiting = Some(Waiting::Making(making));
-                    return Served::Parked;
-                };
-                let made = match answer {
-                    Answer::Error(error) => Err(error.into()),
-                    _ => Ok(()),
-                };
-                making.note(made, caller);
-                self.make(making, caller, out)
-            }
+            Some(Waiting::Making(making)) => self.resume_making(making, caller, out),
             waiting @ (Some(Waiting::Member(_)) | None) => {
                 self.waiting = waiting;
                 Served::Parked

@@ -104,6 +104,9 @@ fn topics_are_made_over_several_turns_and_answered_together() {
         2,
         &create(&[("few", 2), ("many", MANY), ("last", 3)]),
     );
+    bench
+        .session
+        .resume_other(&mut bench.broker.gate(bench.clock.now()));
     assert!(bench.session.is_waiting());
     assert_eq!(bench.broker.partition_count(b"few"), Some(2));
     assert_eq!(bench.broker.partition_count(b"many"), None);

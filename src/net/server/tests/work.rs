@@ -6,7 +6,9 @@ use crate::protocol::wire::client::decode_response;
 use crate::protocol::wire::messages::produce_fetch::{
     DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic, ProduceResponse,
 };
-use crate::protocol::wire::messages::topics::{DeleteTopicsRequest, DeleteTopicsResponse};
+use crate::protocol::wire::messages::topics::{
+    CreatableTopic, CreateTopicsRequest, DeleteTopicsRequest, DeleteTopicsResponse,
+};
 
 #[test]
 fn a_burst_of_segment_rolls_takes_many_turns() {
@@ -150,4 +152,27 @@ fn members_without_partitions_cause_no_assignment_and_leave_over_several_turns()
     }
     rig.settle_in_short_turns(2);
     assert!(members[0].text().ends_with("# assigned 0,1\n"));
+}
+
+#[test]
+fn creating_topics_takes_few_syncs_in_each_turn() {
+    let mut rig = Rig::new();
+    let names: Vec<_> = (0..20).map(|number| format!("t{number}")).collect();
+    let topics = names.iter().map(|name| CreatableTopic {
+        name,
+        num_partitions: 1,
+        replication_factor: 1,
+        ..CreatableTopic::default()
+    });
+    rig.connect(encoded(
+        &CreateTopicsRequest {
+            topics: topics.collect(),
+            ..CreateTopicsRequest::default()
+        },
+        4,
+    ));
+    rig.settle_in_short_turns(3);
+    rig.connect("CREATE wide partitions=40\n");
+    rig.settle_in_short_turns(3);
+    assert!(rig.lines("TOPICS\n").starts_with("OK 21\n"));
 }
