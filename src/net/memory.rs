@@ -122,7 +122,7 @@ impl Memory {
             0
         };
         self.shared = self.shared - std::mem::replace(&mut account.shared, shared) + shared;
-        let output = session.outbox().memory() + tls.output;
+        let output = session.outbox().memory() + session.unfinished_bytes() + tls.output;
         self.output = self.output - std::mem::replace(&mut account.output, output) + output;
         if session.needs_memory() {
             self.queue_response(account, session.id());
@@ -162,7 +162,12 @@ impl Memory {
         let declared = session.declared_request_bytes();
         let needed = declared.unwrap_or(Session::UNDECLARED_BYTES_MAX);
         if account.reserved >= needed {
-            return declared.unwrap_or(0).saturating_sub(pending).max(allowance);
+            let expected = if tls.input > 0 {
+                account.reserved
+            } else {
+                declared.unwrap_or(0)
+            };
+            return expected.saturating_sub(pending).max(allowance);
         }
         // A line may have announced a payload since. Waiting with a reservation could deadlock.
         self.set_reserved(account, 0);

@@ -170,7 +170,10 @@ impl Tails {
         let Some((slot, connection, memory)) = table.find_with_memory(id) else {
             return;
         };
-        broker.response_memory = connection.limit_responses(memory);
+        // It may have got its response since it was queued, and then needs no memory.
+        if connection.session.is_waiting() {
+            broker.response_memory = connection.limit_responses(memory);
+        }
         while connection.session.is_waiting() && connection.stage == Stage::Serving {
             if connection.session.is_tailing()
                 && (connection.session.backlog() > self.backlog_bytes_max

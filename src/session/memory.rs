@@ -10,6 +10,9 @@ use super::protocol::Protocol;
 /// Responses to appends are usually this many times shorter than their upper bound.
 const APPEND_RESPONSE_RATIO: u64 = 16;
 
+/// The work of encoding one byte of a response.
+pub(super) const WORK_PER_BYTE: usize = 4;
+
 /// The limit on a session's output while memory is short.
 #[derive(Debug, Default)]
 pub(super) struct ResponseRoom {
@@ -72,18 +75,23 @@ impl Session {
         room.min(self.backlog_bytes_max)
     }
 
-    /// Whether it cannot continue within its limit.
+    /// The memory of a response that takes several turns to build.
+    pub(crate) fn unfinished_bytes(&self) -> usize {
+        self.read_parts.as_ref().map_or(0, |parts| parts.bytes())
+    }
+
+    /// Whether it cannot continue within its limit. An unfinished response always continues, because only that frees its memory.
     pub(crate) fn needs_memory(&self) -> bool {
         self.room
             .bytes
             .is_some_and(|room| self.room.is_deferred || self.outbox.buffered() > room)
+            && self.unfinished_bytes() == 0
     }
 
     /// Counts the work of producing the output that was buffered since there were `before` bytes.
     pub(super) fn charge_output(&self, before: u64) {
-        const WORK_PER_BYTE: u64 = 4;
         let bytes = self.outbox.buffered().saturating_sub(before);
-        work::charge(work::CALL + usize::try_from(bytes * WORK_PER_BYTE).unwrap_or(0));
+        work::charge(work::CALL + usize::try_from(bytes).unwrap_or(0) * WORK_PER_BYTE);
     }
 
     /// Postpones a request whose response may be large, if memory is short. Returns whether it did.

@@ -29,6 +29,7 @@ use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::Codec;
 use crate::protocol::line::LineCodec;
+use crate::protocol::line::parts::ReadParts;
 use crate::work::Budget;
 
 pub(crate) use self::appends::{Append, Undecided};
@@ -116,6 +117,8 @@ pub(crate) struct Session {
     /// Whether it waits for a password check or for its quota. The broker says when it continues.
     is_paused: bool,
     reading: Option<Box<login::Reading>>,
+    /// The unfinished response to a long READ.
+    read_parts: Option<Box<ReadParts>>,
     /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
     in_transaction: bool,
     /// Appends and commits of this turn without an answer.
@@ -153,6 +156,7 @@ impl Session {
             is_ended: false,
             is_paused: false,
             reading: None,
+            read_parts: None,
             in_transaction: false,
             undecided: 0,
             undecided_records: 0,
@@ -191,7 +195,12 @@ impl Session {
 
     /// Owes the lines of an event that concerns this peer alone.
     pub(crate) fn encode_tail(&mut self, event: &TailEvent) {
-        self.codec.encode_tail(event, self.outbox.tail_mut());
+        match event {
+            TailEvent::Records { partition, records } if self.state == State::Parked => {
+                self.add_read_part(*partition, records)
+            }
+            _ => self.codec.encode_tail(event, self.outbox.tail_mut()),
+        }
     }
 
     /// Bytes owed to the peer.
@@ -215,7 +224,7 @@ impl Session {
 
     /// Whether it waits and nothing is owed. Owed bytes show by themselves whether the peer still takes any.
     pub(crate) fn is_idle(&self) -> bool {
-        self.is_waiting() && self.outbox.is_empty()
+        self.is_waiting() && self.outbox.is_empty() && self.read_parts.is_none()
     }
 
     /// Whether nothing is decoded any more, and the connection ends with what is owed.
@@ -365,6 +374,7 @@ impl Session {
     pub(crate) fn answered<F: Fs>(&mut self, response: &Response, gate: &mut Gate<'_, F>) {
         gate.count_answers(Asked::by_line(response), 1);
         self.answer(response);
+        self.is_starved |= self.input.is_empty();
         self.settle(gate);
     }
 
@@ -411,8 +421,8 @@ impl Session {
             }
         }
         if self.state == State::Closing {
-            // Other consumers get its partitions at once, not after it has read its backlog.
-            if self.codec.is_consuming() {
+            // Other consumers get its partitions at once, and other long reads their turn, not after it has read its backlog.
+            if self.codec.is_consuming() || self.reading.take().is_some() {
                 gate.caller(&self.identity).stop();
             }
             if self.is_of_lines() {

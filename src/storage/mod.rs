@@ -43,6 +43,7 @@ pub use log::snapshots::producers_fault;
 pub use log::{Log, Placed, sync_opened};
 pub use read::batches::{BatchLimits, Batches};
 pub use read::fetch::Fetched;
+pub(crate) use read::limits::ReadLimits;
 pub use read::records::ReadOutcome;
 pub(crate) use read::select::{Selection, Wanted};
 pub use recovery::{OpenReport, StartFrom};

@@ -15,7 +15,7 @@ use crate::broker::{Broker, errors};
 use crate::format::headers;
 use crate::fs::Fs;
 use crate::record::{Isolation, Record, Records, StoredRecord};
-use crate::storage::{Error, Log};
+use crate::storage::{Error, Log, ReadLimits};
 
 use super::waiters::Wait;
 
@@ -76,6 +76,7 @@ impl<F: Fs> Broker<F> {
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, ApiError> {
         let (key, _) = self.find_partition(target)?;
+        let in_parts = self.response_memory.takes_parts;
         let log = &mut self.written(key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.high_watermark());
         let end = stretch.to.min(log.read_end(isolation));
@@ -89,14 +90,14 @@ impl<F: Fs> Broker<F> {
             let mut seen = Records::new();
             // No more are below the end.
             let max_records = stretch.max_seen.min(end.abs_diff(from)).max(1);
-            match log.read_isolated(
+            match log.read_part(
                 isolation,
                 from,
-                (max_records, stretch.max_bytes),
+                ReadLimits::new(max_records, stretch.max_bytes, in_parts),
                 CrcMode::Check,
                 &mut seen,
             ) {
-                Ok(outcome) => {
+                Ok((outcome, _)) => {
                     browsed.next_offset = outcome.next_offset.min(end);
                     let most = stretch.max_records;
                     browsed.take(&seen, end, most, is_wanted);

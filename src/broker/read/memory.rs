@@ -10,6 +10,8 @@ use crate::record::{Isolation, Records};
 pub(crate) struct ResponseMemory {
     room: Option<u64>,
     is_wanted: bool,
+    /// Whether the event loop is the caller. Only it takes a response in parts.
+    pub(super) takes_parts: bool,
 }
 
 impl ResponseMemory {
@@ -18,6 +20,7 @@ impl ResponseMemory {
         Self {
             room,
             is_wanted: false,
+            takes_parts: true,
         }
     }
 

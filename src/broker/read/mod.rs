@@ -7,6 +7,7 @@ pub(super) mod batches;
 pub(super) mod browse;
 mod isolation;
 pub(super) mod memory;
+mod records;
 pub(super) mod requests;
 pub(super) mod tail;
 pub(super) mod tail_requests;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use crate::api::{
     ApiError, ConnectionId, CrcMode, ErrorCode, Now, OffsetSpec, PartitionKey, Portion, Response,
-    Target, TimeSpec,
+    TailEvent, Target, TimeSpec,
 };
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
-use crate::storage::{Error, Fetched};
+use crate::storage::{Error, Fetched, ReadLimits};
 
 use super::tail::Position;
 use super::waiters::{Parked, Wait};
@@ -116,7 +116,11 @@ impl<F: Fs> Broker<F> {
         };
         let parked = Parked::Read {
             at,
-            max_records,
+            limits: ReadLimits::new(
+                max_records,
+                self.settings.max_fetch_bytes,
+                self.response_memory.takes_parts,
+            ),
             crc,
         };
         self.answer_or_park(connection, parked, (wait, now))
@@ -160,6 +164,11 @@ impl<F: Fs> Broker<F> {
         let answer = self.try_answer(connection, &mut parked, wait.is_zero());
         let waits_for_descriptor = answer.is_err() && self.waiters.is_out_of_descriptors;
         let wait = match answer {
+            Ok(Some(part)) if parked.has_more_parts() => {
+                self.waiters.park(connection, Wait::Parked(parked), None);
+                self.waiters.wake_one(connection);
+                return Ok(Outcome::Streaming(part));
+            }
             Ok(Some(response)) => return Ok(Outcome::Reply(response)),
             Ok(None) => wait,
             Err(_) if waits_for_descriptor => wait.max(DESCRIPTOR_WAIT),
@@ -185,11 +194,9 @@ impl<F: Fs> Broker<F> {
         self.waiters.is_out_of_descriptors = false;
         let isolation = self.waiters.isolation(connection);
         match parked {
-            Parked::Read {
-                at,
-                max_records,
-                crc,
-            } => self.try_read(isolation, at, *max_records, *crc, is_over),
+            Parked::Read { at, limits, crc } => {
+                self.try_read(connection, at, limits, *crc, is_over)
+            }
             Parked::Fetch {
                 at,
                 portion,
@@ -198,46 +205,6 @@ impl<F: Fs> Broker<F> {
             Parked::Sync { round } => self.try_sync(*round),
             Parked::Made { number } => Ok(self.is_made(*number).then_some(Response::Done)),
         }
-    }
-
-    fn try_read(
-        &mut self,
-        isolation: Isolation,
-        at: &mut Position,
-        max_records: u64,
-        crc: CrcMode,
-        is_over: bool,
-    ) -> Result<Option<Response>, ApiError> {
-        if !self.has_memory_to_read(at.key, at.offset, max_records) {
-            return Ok(None);
-        }
-        let max_bytes = self.settings.max_fetch_bytes;
-        let mut records = Records::new();
-        let log = &mut self.written(at.key)?.log;
-        let outcome = log.read_isolated(
-            isolation,
-            at.offset,
-            (max_records, max_bytes),
-            crc,
-            &mut records,
-        );
-        let high_watermark = log.read_end(isolation);
-        let outcome = outcome.map_err(|error| self.explain_error(at.key, &error))?;
-        if records.is_empty()
-            && (!is_over
-                || (at.offset.saturating_add(1)..high_watermark).contains(&outcome.next_offset))
-        {
-            // Only removed offsets were there: the request waits for records behind them.
-            at.offset = outcome.next_offset;
-            return Ok(None);
-        }
-        self.count_records(at.key, &records);
-        Ok(Some(Response::Records {
-            partition: at.number,
-            records,
-            next_offset: outcome.next_offset,
-            high_watermark,
-        }))
     }
 
     fn try_fetch(
@@ -345,7 +312,18 @@ impl<F: Fs> Broker<F> {
         (is_over, now): (bool, Now),
     ) -> Resumed {
         let before = parked;
-        let response = match self.try_answer(connection, &mut parked, is_over) {
+        let answer = self.try_answer(connection, &mut parked, is_over);
+        if answer.is_ok()
+            && let Some(waiter) = self.waiters.get_mut(connection)
+        {
+            waiter.wait = Wait::Parked(parked);
+        }
+        let response = match answer {
+            Ok(Some(Response::Records {
+                partition, records, ..
+            })) if parked.has_more_parts() => {
+                return Resumed::Event(TailEvent::Records { partition, records });
+            }
             Ok(Some(response)) => response,
             Err(_) if self.waiters.is_out_of_descriptors && !is_over => {
                 self.waiters.retry(connection, now.mono);
@@ -353,9 +331,6 @@ impl<F: Fs> Broker<F> {
             }
             Err(error) => self.refusal(error),
             Ok(None) => {
-                if let Some(waiter) = self.waiters.get_mut(connection) {
-                    waiter.wait = Wait::Parked(parked);
-                }
                 self.continue_parked(connection, before, parked);
                 return Resumed::Waiting;
             }

@@ -13,6 +13,7 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId, CrcMode, ErrorCode, PartitionKey, Portion};
+use crate::storage::ReadLimits;
 
 use super::batch_fetch::Fetches;
 use super::tail::{Position, Tail};
@@ -44,7 +45,7 @@ pub(in crate::broker) enum Parked {
     /// READ, until there is a record.
     Read {
         at: Position,
-        max_records: u64,
+        limits: ReadLimits,
         crc: CrcMode,
     },
     /// FETCH, until there are so many bytes.
@@ -120,6 +121,8 @@ pub(in crate::broker) struct Waiters {
     /// Connections whose read found no file descriptor, and when they try again.
     without_descriptor: Vec<ConnectionId>,
     retry_at: Duration,
+    /// Connections whose READ takes several parts. Only the first proceeds, so that unfinished responses cannot fill the memory.
+    pub(super) long_reads: VecDeque<ConnectionId>,
     /// Connections whose current request reads uncommitted records.
     pub(super) uncommitted: BTreeSet<ConnectionId>,
 }
@@ -162,6 +165,7 @@ impl Waiters {
     /// Ends the waiting of a connection and gives what it waited for.
     pub(in crate::broker) fn remove(&mut self, connection: ConnectionId) -> Option<Waiter> {
         let waiter = self.connections.remove(&connection)?;
+        self.end_long_read(connection);
         if let Wait::Queued {
             group,
             ticket,
@@ -182,6 +186,20 @@ impl Waiters {
             self.ready.retain(|ready| *ready != connection);
         }
         Some(waiter)
+    }
+
+    /// Takes a connection out of the queue of long reads, and wakes the first of the others.
+    pub(super) fn end_long_read(&mut self, connection: ConnectionId) {
+        if let Some(place) = self
+            .long_reads
+            .iter()
+            .position(|queued| *queued == connection)
+        {
+            self.long_reads.remove(place);
+            if let Some(&next) = self.long_reads.front() {
+                self.wake_one(next);
+            }
+        }
     }
 
     /// A consumer has these partitions from here on.

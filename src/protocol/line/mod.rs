@@ -18,6 +18,7 @@ mod group_verbs;
 mod lexer;
 pub mod offsets;
 mod parse;
+pub(crate) mod parts;
 mod payload;
 mod replies;
 mod runs;

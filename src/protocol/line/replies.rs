@@ -198,22 +198,30 @@ fn note(word: &str, numbers: &[i64], out: &mut Vec<u8>) {
 }
 
 fn write_records(form: Form, partition: u32, records: &Records, ends: [i64; 2], out: &mut Vec<u8>) {
-    let [next, high_watermark] = ends.map(i128::from);
-    let count = as_i128(records.len());
-    match form {
-        Form::Tsv | Form::Json => ok(&[count, next, high_watermark], out),
-        Form::Value => {
-            let values = records
-                .iter()
-                .map(|r| r.record.value.map_or(0, <[u8]>::len) + 1);
-            ok(
-                &[count, next, high_watermark, as_i128(values.sum::<usize>())],
-                out,
-            );
-        }
-    }
+    let value_bytes = || {
+        records
+            .iter()
+            .map(|r| r.record.value.map_or(0, <[u8]>::len) + 1)
+            .sum()
+    };
+    write_read_header(form, records.len(), ends, value_bytes, out);
     for record in records.iter() {
         form.line(partition, false, &record, out);
+    }
+}
+
+/// The first line of a response to READ.
+pub(super) fn write_read_header(
+    form: Form,
+    count: usize,
+    ends: [i64; 2],
+    value_bytes: impl FnOnce() -> usize,
+    out: &mut Vec<u8>,
+) {
+    let (count, [next, high_watermark]) = (as_i128(count), ends.map(i128::from));
+    match form {
+        Form::Tsv | Form::Json => ok(&[count, next, high_watermark], out),
+        Form::Value => ok(&[count, next, high_watermark, as_i128(value_bytes())], out),
     }
 }
 

@@ -16,9 +16,11 @@ use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
 use crate::protocol::line::extension::SessionRequest;
 use crate::protocol::{Codec, Decoded};
+use crate::record::Records;
 use crate::work;
 
 use super::login::Reading;
+use super::memory::WORK_PER_BYTE;
 use super::{Session, State, Turn};
 
 impl Session {
@@ -215,6 +217,12 @@ impl Session {
                 }
             }
             Outcome::Parked => self.state = State::Parked,
+            Outcome::Streaming(Response::Records {
+                partition, records, ..
+            }) => {
+                self.add_read_part(partition, &records);
+                self.state = State::Parked;
+            }
             Outcome::Streaming(response) => {
                 turn.gate.count_answers(Asked::LineOther, 1);
                 self.answer(&response);
@@ -223,7 +231,28 @@ impl Session {
         }
     }
 
+    pub(super) fn add_read_part(&mut self, partition: u32, records: &Records) {
+        let parts = self.read_parts.get_or_insert_default();
+        work::charge(parts.push(&self.codec, partition, records) * WORK_PER_BYTE);
+    }
+
     pub(super) fn answer(&mut self, response: &Response) {
+        if let Some(mut parts) = self.read_parts.take()
+            && let Response::Records {
+                partition,
+                records,
+                next_offset,
+                high_watermark,
+            } = response
+        {
+            work::charge(parts.push(&self.codec, *partition, records) * WORK_PER_BYTE);
+            parts.finish(
+                &self.codec,
+                [*next_offset, *high_watermark],
+                &mut self.outbox,
+            );
+            return self.after_response();
+        }
         let before = self.outbox.buffered();
         self.codec.encode(response, &mut self.outbox);
         self.charge_output(before);
@@ -238,6 +267,7 @@ impl Session {
 
     fn after_response(&mut self) {
         self.news = None;
+        self.read_parts = None;
         self.note_owed();
         self.state = if self.codec.is_closing() {
             State::Closing

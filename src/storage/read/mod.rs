@@ -5,6 +5,7 @@
 pub(super) mod batches;
 mod committed;
 pub(super) mod fetch;
+pub(super) mod limits;
 pub(super) mod locate;
 mod overview;
 pub(super) mod records;

@@ -5,10 +5,11 @@
 use std::io;
 
 use crate::api::{CrcMode, Explanation, RecordState, SegmentInfo};
-use crate::format::{Content, DecodeError, Layout, Reason, StoredRecords, v2};
+use crate::format::{Content, DecodeError, Layout, Reason, StoredRecords};
 use crate::fs::Fs;
-use crate::record::{Isolation, Records, StoredRecord};
+use crate::record::{Isolation, Records};
 
+use super::limits::{Give, ReadLimits};
 use crate::storage::log::Log;
 use crate::storage::log::producers::transactions::Transactions;
 use crate::storage::segment::lookup::{Found, Located, Look, Trail, View};
@@ -16,63 +17,11 @@ use crate::storage::segment::records::Place;
 use crate::storage::segment::window::Window;
 use crate::storage::{Damage, Error};
 
-/// A read ends after skipping so many bytes of aborted batches, so that a large abort does not block the event loop.
-const SKIPPED_BYTES_MAX: u64 = if cfg!(test) { 200 } else { 1 << 20 };
-
 /// What [`Log::read`] gave beside the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadOutcome {
     /// Where to read on: the offset after the last record given, past removed ones.
     pub next_offset: i64,
-}
-
-/// What a read has given so far, and may give.
-struct Give<'o> {
-    out: &'o mut Records,
-    /// The length of `out` before.
-    records_before: usize,
-    /// The length of `out` when the read is full.
-    records_max: u64,
-    /// Stored bytes that may still be given: heads count, or a read of empty records would have no end.
-    bytes_left: u64,
-    crc: CrcMode,
-    next_offset: i64,
-    /// The offset at which the read stops.
-    end: i64,
-    skipped_bytes: u64,
-}
-
-impl Give<'_> {
-    fn is_full(&self) -> bool {
-        self.out.len() as u64 >= self.records_max
-            || self.bytes_left == 0
-            || self.skipped_bytes >= SKIPPED_BYTES_MAX
-    }
-
-    fn has_some(&self) -> bool {
-        self.out.len() > self.records_before
-    }
-
-    #[inline]
-    fn push(&mut self, record: &StoredRecord<'_>, bytes: u64, next_offset: i64) {
-        self.out.push(record);
-        self.bytes_left = self.bytes_left.saturating_sub(bytes);
-        self.next_offset = next_offset;
-    }
-
-    /// Gives records of a batch, from the next offset on. Each counts as many bytes as it would have in layout 2, whatever the codec made of it. Returns
-    /// whether there is room for more behind the batch.
-    fn push_all(&mut self, records: StoredRecords<'_>) -> bool {
-        let from = self.next_offset;
-        for stored in records.filter(|stored| stored.offset >= from) {
-            let bytes = (v2::HEADER_BYTES + stored.record.payload_bytes()) as u64;
-            if self.is_full() || self.has_some() && bytes > self.bytes_left {
-                return false;
-            }
-            self.push(&stored, bytes, stored.offset + 1);
-        }
-        true
-    }
 }
 
 /// Why a read of a segment ended.
@@ -136,20 +85,22 @@ impl<F: Fs> Log<F> {
         crc: CrcMode,
         out: &mut Records,
     ) -> Result<ReadOutcome, Error> {
+        let limits = ReadLimits::new(max_records, max_bytes, false);
+        Ok(self.read_part(isolation, offset, limits, crc, out)?.0)
+    }
+
+    /// As [`Log::read_isolated`]. If the read pauses, also returns the limits with which it continues.
+    pub(crate) fn read_part(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        limits: ReadLimits,
+        crc: CrcMode,
+        out: &mut Records,
+    ) -> Result<(ReadOutcome, Option<ReadLimits>), Error> {
         self.check_range(offset)?;
         let latest = self.read_end(isolation);
-        let records_before = out.len();
-        let records_max = (records_before as u64).saturating_add(max_records.max(1));
-        let mut give = Give {
-            out,
-            records_before,
-            records_max,
-            bytes_left: max_bytes.max(1),
-            crc,
-            next_offset: offset,
-            end: latest,
-            skipped_bytes: 0,
-        };
+        let mut give = Give::new(out, (offset, latest), limits, crc);
         while give.next_offset < latest {
             let from = give.next_offset;
             let (base, found) = match self.locate(from, Look::Inside(crc)) {
@@ -165,7 +116,11 @@ impl<F: Fs> Log<F> {
                 }
                 Err(error) => return Err(error),
             };
-            if give.has_some() && u64::from(found.head.length) > give.bytes_left {
+            // Without the pause, the read would have entered this batch and counted its records one by one.
+            let is_resumed = limits.is_continued
+                && from == offset
+                && found.head.last_offset > found.head.first_offset;
+            if give.has_some() && !is_resumed && u64::from(found.head.length) > give.bytes_left {
                 break;
             }
             let ended = self.with_log_view(base, |log, view, window| {
@@ -173,6 +128,7 @@ impl<F: Fs> Log<F> {
                     (isolation == Isolation::Committed).then_some(&log.producers.transactions);
                 read_from(view, window, &found, filter, &mut give)
             });
+            give.pause_if_spent();
             match ended {
                 Err(_) | Ok(Ended::Unreadable { .. } | Ended::TooLarge(_)) if give.has_some() => {
                     break;
@@ -186,9 +142,8 @@ impl<F: Fs> Log<F> {
                 }
             }
         }
-        Ok(ReadOutcome {
-            next_offset: give.next_offset,
-        })
+        let next_offset = give.next_offset;
+        Ok((ReadOutcome { next_offset }, give.rest()))
     }
 
     /// As [`Log::read`], of everything that is written: also of what a start could not sync and readers do not see.

@@ -13,7 +13,7 @@ fn read(key: PartitionKey) -> Wait {
     };
     Wait::Parked(Parked::Read {
         at,
-        max_records: 1,
+        limits: ReadLimits::new(1, 1, false),
         crc: CrcMode::Check,
     })
 }

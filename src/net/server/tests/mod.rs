@@ -8,6 +8,7 @@
 
 mod fetch;
 mod memory;
+mod reads;
 mod work;
 
 use std::cell::RefCell;
@@ -116,9 +117,12 @@ struct Rig {
 
 impl Rig {
     fn new() -> Self {
+        Self::with(Settings::new("/data"))
+    }
+
+    fn with(settings: Settings) -> Self {
         let clock = Rc::new(ManualClock::new(Now::default()));
-        let broker =
-            Broker::open(MemFs::new(), Settings::new("/data"), &*clock, || Ok(())).unwrap();
+        let broker = Broker::open(MemFs::new(), settings, &*clock, || Ok(())).unwrap();
         let limits = Limits {
             max_connections: 1000,
             max_backlog_bytes: 4 << 20,

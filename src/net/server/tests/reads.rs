@@ -1,0 +1,87 @@
+//! Reads that take several turns.
+
+use super::*;
+use crate::broker::Outcome;
+use crate::outbox::Outbox;
+use crate::protocol::{Codec, Decoded};
+
+/// The response of the library, which reads in one piece.
+fn whole_response(rig: &mut Rig, line: &str) -> String {
+    let (mut codec, mut out) = (LineCodec::new(line::Limits::new(1 << 20)), Outbox::new());
+    let Decoded::Request { request, .. } = codec.decode(line.as_bytes()) else {
+        panic!("{line}")
+    };
+    let Outcome::Reply(response) =
+        rig.server
+            .broker
+            .handle(ConnectionId(u64::MAX), &request, rig.clock.now())
+    else {
+        panic!("{line}")
+    };
+    codec.encode(&response, &mut out);
+    String::from_utf8(out.take_all().unwrap()).unwrap()
+}
+
+fn puts(count: usize, bytes: usize) -> String {
+    format!("PUT t {}\n", "x".repeat(bytes)).repeat(count)
+}
+
+#[test]
+fn a_read_in_parts_returns_what_a_whole_one_does() {
+    for version in [2, 3] {
+        let mut rig = Rig::with(Settings {
+            max_fetch_bytes: 6050,
+            ..Settings::new("/data")
+        });
+        rig.lines(format!(
+            "CREATE t record.version={version} segment.bytes=9000\n{}",
+            puts(200, 70)
+        ));
+        for options in [
+            "0 max=20",
+            "0 max=21 as=value",
+            "3 max=999 as=json",
+            "90 max=999 as=value",
+            "170 max=999 wait=9",
+        ] {
+            let line = format!("READ t {options}\n");
+            assert_eq!(
+                rig.lines(line.repeat(2)),
+                whole_response(&mut rig, &line).repeat(2),
+                "version {version}: {line}"
+            );
+        }
+    }
+}
+
+#[test]
+fn long_reads_take_short_turns_and_all_finish_with_little_memory() {
+    let mut rig = Rig::new();
+    rig.lines(puts(100, 50_000));
+    rig.server.set_budgets(1 << 20, crate::work::PHASE / 8);
+    let readers = [(); 4].map(|()| rig.connect("READ t 0 as=value\n"));
+    rig.turn();
+    assert_eq!(readers[0].text(), "");
+    rig.server.table.get_mut(readers[0].slot).unwrap().stage = Stage::Dead;
+    rig.server.table.attend(readers[0].slot);
+    rig.settle_in_short_turns(3);
+    for reader in &readers[1..] {
+        assert!(reader.text().starts_with("OK 100 100 100 5000100\n"));
+    }
+    assert!(rig.peak < 6 << 20, "{}", rig.peak);
+}
+
+#[test]
+fn a_long_read_that_loses_its_records_ends_early() {
+    for (change, expected) in [
+        ("TRIM t 9\n", "OK 1 1 9\n"),
+        ("DELETE t\n", "ERR UNKNOWN_TOPIC"),
+    ] {
+        let mut rig = Rig::new();
+        rig.lines(puts(9, 1000));
+        let reader = rig.connect("READ t 0\n");
+        rig.lines(change);
+        assert!(reader.text().starts_with(expected), "{change}");
+        assert_eq!(rig.server.memory_used(), 0);
+    }
+}
