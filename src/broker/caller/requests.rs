@@ -1,7 +1,7 @@
 //! The permissions of each [`Request`].
 
 use crate::api::word::group_name;
-use crate::api::{Consume, Request, RequestError, Response, TailFrom, Target};
+use crate::api::{Consume, OffsetSpec, Request, RequestError, Response, TailFrom, Target};
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
@@ -9,6 +9,7 @@ use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Outcome, Resumed};
 use crate::fs::Fs;
+use crate::work::Budget;
 
 use super::Caller;
 
@@ -54,6 +55,38 @@ impl<F: Fs> Caller<'_, F> {
             }
             outcome => Ok(outcome),
         }
+    }
+
+    /// Opens the sealed segments that a request would pass for the first time. Returns false if that must continue in a later turn.
+    pub(crate) fn preload(&mut self, request: &Request<'_>, budget: Budget) -> bool {
+        use OffsetSpec::Time;
+        let (target, time) = match *request {
+            Request::Segments(target) => (target, None),
+            Request::At(target, time)
+            | Request::Read {
+                target,
+                from: Time(time),
+                ..
+            }
+            | Request::Fetch {
+                target,
+                from: Time(time),
+                ..
+            }
+            | Request::Explain(target, Time(time))
+            | Request::Tail(TailFrom::One(target, Time(time))) => (target, Some(time)),
+            Request::Tail(TailFrom::All(topic, Time(time))) => (
+                Target {
+                    topic,
+                    partition: None,
+                },
+                Some(time),
+            ),
+            _ => return true,
+        };
+        let now = self.now();
+        !self.sees(Topic(target.topic))
+            || self.own_state().preload_segments(target, time, budget, now)
     }
 
     /// Executes a request whose response is immediate.

@@ -11,6 +11,7 @@ use crate::api::{
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::{Error, Fetched, ReadLimits};
+use crate::work::Budget;
 
 use super::tail::Position;
 use super::waiters::{Parked, Wait};
@@ -403,6 +404,23 @@ impl<F: Fs> Broker<F> {
                 explanation: Box::new(explanation),
             })
             .map_err(|error| self.explain_error(key, &error))
+    }
+
+    /// See [`crate::storage::Log::preload_segments`].
+    pub(in crate::broker) fn preload_segments(
+        &mut self,
+        target: Target<'_>,
+        time: Option<TimeSpec>,
+        budget: Budget,
+        now: Now,
+    ) -> bool {
+        let timestamp = time.map(|time| timestamp_of(time, now));
+        let keys = self.find_partitions(target).unwrap_or_default();
+        keys.into_iter().all(|key| {
+            self.partitions.get_mut(key).is_none_or(|partition| {
+                partition.log.is_offline() || partition.log.preload_segments(timestamp, budget)
+            })
+        })
     }
 
     /// SEGMENTS.

@@ -242,6 +242,7 @@ fn delete_and_alter_end_a_round() {
         assert_eq!(rig.stat("cleaner_is_running"), 1);
         if is_delete {
             assert!(matches!(rig.reply(&Request::Delete(b"a")), Response::Done));
+            rig.broker.tick(&rig.clock);
             assert!(!rig.mem.exists(Path::new("/data/a-0")).unwrap());
             rig.create("a", 1, &[]);
             rig.settle();

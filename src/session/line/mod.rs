@@ -163,7 +163,8 @@ impl Session {
         !is_pending
     }
 
-    /// Whether the request changes a topic whose files are still being created or removed. It stays in the input meanwhile.
+    /// Whether the request changes a topic whose files are still being created or removed, or needs segments that are not loaded yet.
+    /// It stays in the input meanwhile.
     #[inline]
     fn awaits_topic<F: Fs>(&self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
         let topic = match *request {
@@ -172,7 +173,7 @@ impl Session {
             | Request::Alter { topic, .. }
             | Request::Delete(topic)
             | Request::Partitions(topic, _) => topic,
-            _ => return false,
+            _ => return !turn.gate.caller(&self.identity).preload(request, turn.work),
         };
         turn.gate.caller(&self.identity).is_topic_busy(topic)
     }
@@ -251,6 +252,8 @@ impl Session {
                 [*next_offset, *high_watermark],
                 &mut self.outbox,
             );
+            // It was admitted with its first part, and must not count as waiting for memory.
+            self.set_response_room(None);
             return self.after_response();
         }
         let before = self.outbox.buffered();

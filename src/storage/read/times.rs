@@ -6,8 +6,10 @@ use crate::fs::Fs;
 
 use crate::storage::Error;
 use crate::storage::log::Log;
+use crate::storage::log::segments::Sealed;
 use crate::storage::segment::time_index::TimeRow;
 use crate::storage::segment::time_lookup::{Answer, find_time};
+use crate::work::Budget;
 
 impl<F: Fs> Log<F> {
     /// Offset and timestamp of the first record (by offset, from the log start to the high watermark) whose timestamp is at least
@@ -42,6 +44,37 @@ impl<F: Fs> Log<F> {
                 return Ok(None);
             };
             base = next;
+        }
+    }
+
+    /// Loads what a lookup of `timestamp` needs of the sealed segments, or without one what SEGMENTS needs. Returns false if the budget ended
+    /// that early. Errors are left to the request itself.
+    pub(crate) fn preload_segments(&mut self, timestamp: Option<i64>, budget: Budget) -> bool {
+        let is_loaded = |sealed: &Sealed| match timestamp {
+            Some(_) => sealed.known.largest_timestamp.is_some(),
+            None => sealed.known.info.is_some(),
+        };
+        let is_passed =
+            |sealed: &Sealed| timestamp.is_none() || sealed.known.largest_timestamp < timestamp;
+        let mut from = self.first_base();
+        loop {
+            let mut passed = self
+                .segments
+                .range(from..)
+                .take_while(|(_, sealed)| is_passed(sealed));
+            let Some((&base, _)) = passed.find(|(_, sealed)| !is_loaded(sealed)) else {
+                return true;
+            };
+            drop(passed);
+            match timestamp {
+                Some(_) => drop(self.largest_timestamp(base)),
+                None => drop(self.segment_info(base)),
+            }
+            let has_progressed = self.segments.get(&base).is_some_and(is_loaded);
+            if has_progressed && budget.is_spent() {
+                return false;
+            }
+            from = base + i64::from(!has_progressed);
         }
     }
 

@@ -85,3 +85,14 @@ fn a_long_read_that_loses_its_records_ends_early() {
         assert_eq!(rig.server.memory_used(), 0);
     }
 }
+
+#[test]
+fn many_sealed_segments_are_opened_over_several_turns() {
+    let mut rig = Rig::new();
+    rig.lines(format!("CREATE t segment.bytes=60\n{}", puts(300, 1)));
+    for (request, expected) in [("AT t 5\n", "OK -1 -1\n"), ("SEGMENTS t\n", "OK 300\n")] {
+        let client = rig.connect(request);
+        rig.settle_in_short_turns(1);
+        assert!(client.text().starts_with(expected), "{request}");
+    }
+}
