@@ -44,9 +44,9 @@ impl Budget {
         }
     }
 
-    /// A budget of the same size plus `extra`, from now on.
-    pub(crate) fn renewed(self, extra: usize) -> Self {
-        Self::new(self.units.saturating_add(extra))
+    /// A budget of the same size, from now on.
+    pub(crate) fn renewed(self) -> Self {
+        Self::new(self.units)
     }
 
     /// The work charged since its creation.

@@ -77,7 +77,10 @@ impl Session {
 
     /// The memory of a response that takes several turns to build.
     pub(crate) fn unfinished_bytes(&self) -> usize {
-        self.read_parts.as_ref().map_or(0, |parts| parts.bytes())
+        match &self.protocol {
+            Protocol::Kafka(Some(client)) => client.unfinished_bytes(),
+            _ => self.read_parts.as_ref().map_or(0, |parts| parts.bytes()),
+        }
     }
 
     /// Whether it cannot continue within its limit. An unfinished response always continues, because only that frees its memory.

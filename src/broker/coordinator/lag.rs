@@ -109,6 +109,7 @@ impl<F: Fs> Broker<F> {
     ) -> impl Iterator<Item = CommitFigures<'a>> {
         let keys = self.partition_keys(topic).iter().skip(first as usize);
         keys.zip(first..).map(move |(&key, partition)| {
+            crate::work::charge(2 * crate::work::ITEM);
             let progress = self.progress_at(
                 key,
                 Place {

@@ -157,6 +157,29 @@ pub fn encode<R: Response>(response: &R, call: Call, out: &mut Vec<u8>) -> Vec<u
     })
 }
 
+/// Encodes one element for [`encode_list`].
+pub(crate) fn encode_element<R: Response>(element: &impl Encode, version: i16) -> Vec<u8> {
+    let mut out = Vec::new();
+    element.encode(&mut Writer::new(
+        &mut out,
+        version,
+        version >= R::FLEXIBLE_FROM,
+    ));
+    out
+}
+
+/// As [`encode`], for a response that consists of `throttle_time_ms` and one list, whose elements were encoded over several turns.
+pub(crate) fn encode_list<R: Response>(elements: &[Vec<u8>], call: Call, out: &mut Vec<u8>) {
+    write_frame(call.version, out, |writer| {
+        call.correlation_id.encode(writer);
+        writer.flexible = call.version >= R::FLEXIBLE_FROM;
+        writer.tags(&writer::Tags::default());
+        0_i32.encode(writer);
+        writer.encoded_array(elements);
+        writer.tags(&writer::Tags::default());
+    });
+}
+
 /// Appends the size of what `write` writes, then those bytes. Returns the positions of spliced records.
 fn write_frame(version: i16, out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) -> Vec<usize> {
     let start = out.len();

@@ -29,6 +29,15 @@ impl<'o> Writer<'o> {
         }
     }
 
+    /// An array of elements that are encoded already.
+    pub(super) fn encoded_array(&mut self, elements: &[Vec<u8>]) {
+        self.length(Some(elements.len()), false);
+        self.out.reserve(elements.iter().map(Vec::len).sum());
+        for element in elements {
+            self.out.extend_from_slice(element);
+        }
+    }
+
     #[inline]
     fn varint(&mut self, mut value: u32) {
         while value > 0x7F {

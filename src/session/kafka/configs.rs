@@ -7,7 +7,6 @@ use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::broker::configs::{DEFAULT, Level, Setting, Source, Type};
 use crate::fs::Fs;
-use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::admin::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
@@ -17,12 +16,18 @@ use crate::protocol::wire::messages::configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
+use crate::protocol::wire::{ErrorCode, encode_element, encode_list};
+use crate::work;
 
 use super::errors::{code_of, message_of, refused};
+use super::progress::ITEM_BYTES;
 use super::{Context, NODE_ID, Refused, Served, once, unique};
 
 /// What makes a topic store batches as Kafka's clients send them.
 pub(super) const BATCHES: (&str, &str) = ("record.version", "3");
+
+/// The encoded settings of one resource, at most about.
+const DESCRIBED_BYTES: usize = 4096;
 
 /// Resource types.
 const TOPIC: i8 = 2;
@@ -182,40 +187,64 @@ pub(super) fn describe_configs<F: Fs>(
     let resources = once(&request.resources, |resource| {
         (resource.resource_type, resource.resource_name)
     });
-    let found = resources.iter().map(|resource| {
-        let entity = Entity::new(resource.resource_type, resource.resource_name)?;
-        let mut settings = entity.settings(&context.caller)?;
-        // An empty list asks for all, as null does.
-        let keys = resource.configuration_keys.as_deref().unwrap_or_default();
-        settings.retain(|setting| keys.is_empty() || keys.contains(&setting.name));
-        if matches!(entity, Entity::Node(Level::Cluster)) {
-            // The default entity has only what is set on it.
-            settings.retain_mut(|setting| {
-                setting.values.truncate(1);
-                in_force(setting).1 == Source::Cluster
-            });
-        }
-        Ok(settings)
+    let items = resources.iter().map(|resource| {
+        let keys = resource
+            .configuration_keys
+            .iter()
+            .flatten()
+            .map(|key| (*key).to_owned());
+        (
+            resource.resource_type,
+            resource.resource_name.to_owned(),
+            keys.collect::<HashSet<_>>(),
+        )
     });
-    let found: Vec<Result<_, RequestError>> = found.collect();
-    let results = resources.into_iter().zip(&found).map(|(resource, found)| {
-        let error = found.as_ref().err();
-        DescribeConfigsResult {
-            error_code: error.map_or(ErrorCode::NONE, code_of),
-            error_message: error.map(message_of),
-            resource_type: resource.resource_type,
-            resource_name: resource.resource_name,
-            configs: found
-                .iter()
-                .flatten()
-                .map(|setting| described(setting, request.include_synonyms))
-                .collect(),
-        }
-    });
-    context.answer(&DescribeConfigsResponse {
-        results: results.collect(),
-        ..DescribeConfigsResponse::default()
-    })
+    let with_synonyms = request.include_synonyms;
+    let results = context.each(
+        items,
+        DESCRIBED_BYTES,
+        move |(kind, name, keys), context| {
+            work::charge(8 * work::CALL);
+            let found = Entity::new(kind, &name)
+                .and_then(|entity| requested_settings(entity, &keys, &context.caller));
+            let error = found.as_ref().err();
+            let result = DescribeConfigsResult {
+                error_code: error.map_or(ErrorCode::NONE, code_of),
+                error_message: error.map(message_of),
+                resource_type: kind,
+                resource_name: &name,
+                configs: found
+                    .iter()
+                    .flatten()
+                    .map(|setting| described(setting, with_synonyms))
+                    .collect(),
+            };
+            encode_element::<DescribeConfigsResponse<'_>>(&result, context.call.version)
+        },
+    );
+    let Some(results) = results else {
+        return Served::Unfinished;
+    };
+    encode_list::<DescribeConfigsResponse<'_>>(&results, context.call, context.out.tail_mut());
+    Served::Answered
+}
+
+/// No keys ask for all settings.
+fn requested_settings<F: Fs>(
+    entity: Entity<'_>,
+    keys: &HashSet<String>,
+    caller: &Caller<'_, F>,
+) -> Result<Vec<Setting>, RequestError> {
+    let mut settings = entity.settings(caller)?;
+    settings.retain(|setting| keys.is_empty() || keys.contains(setting.name));
+    if matches!(entity, Entity::Node(Level::Cluster)) {
+        // The default entity has only what is set on it.
+        settings.retain_mut(|setting| {
+            setting.values.truncate(1);
+            in_force(setting).1 == Source::Cluster
+        });
+    }
+    Ok(settings)
 }
 
 pub(super) fn list_resources<F: Fs>(
@@ -270,32 +299,48 @@ pub(super) fn alter_configs<F: Fs>(
     let resources = unique(&request.resources, |one| {
         (one.resource_type, one.resource_name)
     });
-    let results = context.each(&resources, |(resource, once), context| {
-        let place = (resource.resource_type, resource.resource_name);
-        let wanted = |current: &[Setting], own| {
-            let named = resource.configs.iter();
-            let mut changes: Changes<'_> = named
-                .filter_map(|config| Some((config.name, Some(config.value?.to_owned()))))
-                .collect();
-            // Overrides that the request does not name are removed.
-            for setting in current {
-                if in_force(setting).1 == own
-                    && !setting.is_read_only
-                    && changes.iter().all(|(name, _)| *name != setting.name)
-                {
-                    changes.push((setting.name, None));
-                }
-            }
-            Ok(changes)
-        };
-        alter_resource(
-            place,
+    let items = resources.into_iter().map(|(resource, once)| {
+        let configs = resource
+            .configs
+            .iter()
+            .filter_map(|config| Some((config.name.to_owned(), config.value?.to_owned())));
+        (
+            resource.resource_type,
+            resource.resource_name.to_owned(),
+            configs.collect::<Vec<_>>(),
             once,
-            request.validate_only,
-            &mut context.caller,
-            wanted,
         )
     });
+    let validate_only = request.validate_only;
+    let results = context.each(
+        items,
+        ITEM_BYTES,
+        move |(kind, name, configs, once), context| {
+            let wanted = |current: &[Setting], own| {
+                let mut changes: Changes<'_> = configs
+                    .iter()
+                    .map(|(name, value)| (name.as_str(), Some(value.clone())))
+                    .collect();
+                // Overrides that the request does not name are removed.
+                for setting in current {
+                    if in_force(setting).1 == own
+                        && !setting.is_read_only
+                        && changes.iter().all(|(name, _)| *name != setting.name)
+                    {
+                        changes.push((setting.name, None));
+                    }
+                }
+                Ok(changes)
+            };
+            alter_resource(
+                (kind, &name),
+                &once,
+                validate_only,
+                &mut context.caller,
+                wanted,
+            )
+        },
+    );
     let Some(results) = results else {
         return Served::Unfinished;
     };
@@ -312,27 +357,54 @@ pub(super) fn change_configs<F: Fs>(
     let resources = unique(&request.resources, |one| {
         (one.resource_type, one.resource_name)
     });
-    let results = context.each(&resources, |(resource, once), context| {
-        let place = (resource.resource_type, resource.resource_name);
-        let wanted = |current: &[Setting], _| {
-            let changes = unique(&resource.configs, |change| change.name).into_iter();
-            let changes = changes.map(|(change, once)| match once {
-                Ok(()) => Ok((change.name, new_value(change, current)?)),
-                Err(_) => Err(invalid_request(format!(
-                    "{} is given twice; give it once",
-                    quoted(change.name.as_bytes())
-                ))),
-            });
-            changes.collect()
-        };
-        alter_resource(
-            place,
+    let items = resources.into_iter().map(|(resource, once)| {
+        let configs = resource.configs.iter().map(|change| {
+            (
+                change.name.to_owned(),
+                change.config_operation,
+                change.value.map(str::to_owned),
+            )
+        });
+        (
+            resource.resource_type,
+            resource.resource_name.to_owned(),
+            configs.collect::<Vec<_>>(),
             once,
-            request.validate_only,
-            &mut context.caller,
-            wanted,
         )
     });
+    let validate_only = request.validate_only;
+    let results = context.each(
+        items,
+        ITEM_BYTES,
+        move |(kind, name, configs, once), context| {
+            let configs: Vec<_> = configs
+                .iter()
+                .map(|(name, operation, value)| ConfigChange {
+                    name,
+                    config_operation: *operation,
+                    value: value.as_deref(),
+                })
+                .collect();
+            let wanted = |current: &[Setting], _| {
+                let changes = unique(&configs, |change| change.name).into_iter();
+                let changes = changes.map(|(change, once)| match once {
+                    Ok(()) => Ok((change.name, new_value(change, current)?)),
+                    Err(_) => Err(invalid_request(format!(
+                        "{} is given twice; give it once",
+                        quoted(change.name.as_bytes())
+                    ))),
+                });
+                changes.collect()
+            };
+            alter_resource(
+                (kind, &name),
+                &once,
+                validate_only,
+                &mut context.caller,
+                wanted,
+            )
+        },
+    );
     let Some(results) = results else {
         return Served::Unfinished;
     };

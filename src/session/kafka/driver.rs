@@ -13,10 +13,20 @@ use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::FetchResponse;
 use crate::protocol::wire::{APIS, Api, Header, Refusal, Request, decode, encode};
-use crate::session::kafka::{self, Client, Frame, Served};
+use crate::session::kafka::{self, Client, Context, Frame, Served};
 
 use crate::session::protocol::Protocol;
 use crate::session::{Append, Session, State, Turn, Undecided};
+
+/// A longer request to change things waits while memory is short: with an error message for each, its response can be far longer.
+const SMALL_REQUEST_BYTES: usize = 1024;
+
+impl Client {
+    /// The memory of a request that continues in the next turn.
+    pub(in crate::session) fn unfinished_bytes(&self) -> usize {
+        self.progress.as_ref().map_or(0, |progress| progress.bytes)
+    }
+}
 
 impl Session {
     /// Decodes and executes the frames at the front of `bytes`; returns how many bytes are done with.
@@ -28,6 +38,10 @@ impl Session {
     ) -> usize {
         let mut done = 0;
         self.is_starved = false;
+        if client.progress.is_some() {
+            // Only finishing frees its memory. The connection's next turn restores the limit.
+            self.set_response_room(None);
+        }
         while self.decodes() {
             let frame = match kafka::frame(bytes.get(done..).unwrap_or_default(), turn.kafka) {
                 Frame::Whole(frame) => frame,
@@ -45,6 +59,7 @@ impl Session {
                 break;
             }
             let before = self.outbox.buffered();
+            let is_continued = client.progress.is_some();
             let is_consumed = if client.partial_produce.is_none()
                 && client.progress.is_none()
                 && client
@@ -69,8 +84,26 @@ impl Session {
             );
             client.retained_bytes = if keeps_copy { frame.len() } else { 0 };
             done += size_of::<i32>() + frame.len();
+            if is_continued {
+                break;
+            }
         }
         done
+    }
+
+    /// Continues the request that an earlier turn began, if any, without decoding it again. Returns false while it has items left.
+    fn advance<F: Fs>(&mut self, client: &mut Client, turn: &mut Turn<'_, F>) -> bool {
+        client.progress.as_mut().is_none_or(|progress| {
+            let mut context = Context {
+                caller: turn.gate.caller(&self.identity),
+                shared: turn.kafka,
+                work: turn.work,
+                progress: None,
+                call: progress.call,
+                out: &mut self.outbox,
+            };
+            progress.advance(&mut context)
+        })
     }
 
     /// Executes one request; returns false if it is unfinished, or must wait for a flush or for memory.
@@ -80,6 +113,9 @@ impl Session {
         frame: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> bool {
+        if !self.advance(client, turn) {
+            return false;
+        }
         let mut names = Vec::new();
         let mut decoded = decode(frame);
         if let Ok((_, request)) = &mut decoded {
@@ -93,8 +129,7 @@ impl Session {
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
                 let caller = &mut turn.gate.caller(&self.identity);
-                let mut produce =
-                    client.produce(header.call, request, caller, turn.work.renewed(0));
+                let mut produce = client.produce(header.call, request, caller, turn.work.renewed());
                 if let Some(produce) = &mut produce {
                     produce.throttle_time_ms = self.throttle(
                         Direction::Produce,
@@ -123,6 +158,13 @@ impl Session {
             return is_complete;
         }
         if self.undecided > 0 {
+            return false;
+        }
+        let may_grow = frame.len() > SMALL_REQUEST_BYTES
+            && decoded
+                .as_ref()
+                .is_ok_and(|(header, _)| is_admin_change(header.key));
+        if may_grow && client.progress.is_none() && self.defer_if_limited() {
             return false;
         }
         self.respond(client, &decoded, turn)
@@ -158,10 +200,13 @@ impl Session {
                     turn.work,
                 );
                 let start = self.outbox.tail_mut().len();
+                // The memory for a continued request is counted already.
+                let may_repeat = client.progress.is_none() && is_listing(header.key);
                 let served = client.serve(header, request, with, &mut self.outbox);
-                if served == Served::Unfinished
-                    || is_listing(header.key) && self.defer_if_too_large(start)
-                {
+                if may_repeat && client.progress.is_some() && self.defer_if_limited() {
+                    client.progress = None;
+                }
+                if served == Served::Unfinished || may_repeat && self.defer_if_too_large(start) {
                     return false;
                 }
                 served
@@ -274,8 +319,17 @@ impl Session {
 /// Whether an API is safe to repeat, and its response grows with the broker's contents rather than with the request.
 fn is_listing(key: i16) -> bool {
     Api::find(APIS, key).is_some_and(|api| match api.name {
-        "Metadata" | "OffsetFetch" => true,
+        "Metadata" | "OffsetFetch" | "FindCoordinator" => true,
         "ListOffsets" => false,
         name => name.starts_with("List") || name.contains("Describe"),
+    })
+}
+
+/// Whether an API changes any number of named things, and has a result for each.
+fn is_admin_change(key: i16) -> bool {
+    Api::find(APIS, key).is_some_and(|api| {
+        ["Create", "Delete", "Alter", "Elect"]
+            .iter()
+            .any(|verb| api.name.contains(verb))
     })
 }

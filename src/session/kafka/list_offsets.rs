@@ -1,6 +1,7 @@
 //! Where partitions begin and end, and which offset belongs to a time.
 
 use std::collections::HashMap;
+use std::rc::Rc;
 
 use crate::api::{Request as Ask, RequestError, Response as Answer, Target, TimeSpec};
 use crate::fs::Fs;
@@ -14,6 +15,7 @@ use crate::record::Isolation;
 
 use super::errors::code_of;
 use super::offsets::{EPOCH, check_epoch, target};
+use super::progress::ITEM_BYTES;
 use super::{Context, Served};
 
 /// What `ListOffsets` asks for instead of a time.
@@ -25,9 +27,9 @@ const TIERED: i64 = -5;
 const PENDING_UPLOAD: i64 = -6;
 
 /// Each partition of the request, with how often it is named; `None` for repetitions.
-fn count_mentions<'a>(
-    request: &'a ListOffsetsRequest<'_>,
-) -> Vec<(&'a str, &'a ListOffsetsPartition, Option<u32>)> {
+fn count_mentions(
+    request: &ListOffsetsRequest<'_>,
+) -> Vec<(Rc<str>, ListOffsetsPartition, Option<u32>)> {
     let mut named: HashMap<(&str, i32), u32> = HashMap::new();
     for topic in &request.topics {
         for partition in &topic.partitions {
@@ -37,15 +39,33 @@ fn count_mentions<'a>(
     }
     let mut wanted = Vec::new();
     for topic in &request.topics {
+        let name: Rc<str> = topic.name.into();
         for partition in &topic.partitions {
             wanted.push((
-                topic.name,
-                partition,
+                Rc::clone(&name),
+                partition.clone(),
                 named.remove(&(topic.name, partition.partition_index)),
             ));
         }
     }
     wanted
+}
+
+/// Loads the segments that the request's lookups by time pass. Returns false if that continues in a later turn.
+fn preload<F: Fs>(request: &ListOffsetsRequest<'_>, context: &mut Context<'_, F>) -> bool {
+    request.topics.iter().all(|topic| {
+        topic.partitions.iter().all(|partition| {
+            let time = match partition.timestamp {
+                LARGEST_TIMESTAMP => i64::MAX,
+                time => time,
+            };
+            let lookup = Ask::At(
+                target(topic.name, partition.partition_index),
+                TimeSpec::At(time),
+            );
+            time < 0 || context.caller.preload(&lookup, context.work)
+        })
+    })
 }
 
 pub(super) fn list_offsets<F: Fs>(
@@ -56,12 +76,15 @@ pub(super) fn list_offsets<F: Fs>(
         1 => Isolation::Committed,
         _ => Isolation::Uncommitted,
     });
-    let wanted = count_mentions(request);
-    let results = context.each(&wanted, |&(topic, partition, count), context| {
+    if context.progress.is_none() && !preload(request, context) {
+        return Served::Unfinished;
+    }
+    let wanted = count_mentions(request).into_iter();
+    let results = context.each(wanted, ITEM_BYTES, |(topic, partition, count), context| {
         Some(match count? {
             1 => check_epoch(partition.current_leader_epoch).and_then(|()| {
                 look_up(
-                    target(topic, partition.partition_index),
+                    target(&topic, partition.partition_index),
                     partition.timestamp,
                     context,
                 )

@@ -200,7 +200,7 @@ pub(super) struct Client {
     waiting: Option<Waiting>,
     /// The size of the last request, if a copy of it is kept while it waits.
     pub(super) retained_bytes: usize,
-    progress: progress::Progress,
+    progress: Option<progress::Progress>,
     /// A Produce that continues in the next turn.
     pub(super) partial_produce: Option<Box<Producing>>,
     /// Between its requests.
@@ -212,7 +212,7 @@ struct Context<'a, F: Fs> {
     caller: Caller<'a, F>,
     shared: &'a mut Shared,
     work: Budget,
-    progress: progress::Progress,
+    progress: Option<progress::Progress>,
     call: Call,
     out: &'a mut Outbox,
 }

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{Request as Ask, RequestError, Response as Answer};
@@ -14,14 +15,14 @@ use crate::protocol::wire::messages::produce_fetch::{
 };
 use crate::protocol::wire::messages::topics::{
     DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
-    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopic,
-    MetadataTopicResult,
+    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 use crate::record::Isolation;
 
 use super::errors::{code_of, refused};
 use super::offsets::target;
+use super::progress::ITEM_BYTES;
 use super::topic_ids::NO_ID;
 use super::{Client, Context, NODE_ID, Refused, Served, configs, once, unique};
 
@@ -51,8 +52,12 @@ impl Client {
                 topic.topic_id,
             )
         });
-        let results = context.each(&asked, |topic, context| {
-            find_requested(topic, request.allow_auto_topic_creation, context)
+        let may_create = request.allow_auto_topic_creation;
+        let items = asked
+            .iter()
+            .map(|topic| (topic.name.map(str::to_owned), topic.topic_id));
+        let results = context.each(items, ITEM_BYTES, move |(name, topic_id), context| {
+            find_requested(name.as_deref(), topic_id, may_create, context)
         });
         let Some(results) = results else {
             return Served::Unfinished;
@@ -132,14 +137,19 @@ pub(super) fn delete_topics<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let topics = unique(&request.topics, |topic| (topic.name, topic.topic_id));
-    let results = context.each(&topics, |(topic, once), context| {
+    let items = topics
+        .iter()
+        .map(|(topic, once)| (topic.name.map(str::to_owned), topic.topic_id, once.clone()));
+    let results = context.each(items, ITEM_BYTES, |(name, topic_id, once), context| {
+        let topic = &DeleteTopicState {
+            name: name.as_deref(),
+            topic_id,
+        };
         let name = topic
             .name
             .or_else(|| context.caller.topic_name(topic.topic_id))
             .map(str::to_owned);
-        let result = once
-            .clone()
-            .and_then(|()| delete_topic(topic, name.as_deref(), context));
+        let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
         (name, result)
     });
     let Some(results) = results else {
@@ -195,22 +205,28 @@ pub(super) fn delete_records<F: Fs>(
 ) -> Served {
     context.caller.set_isolation(Isolation::Uncommitted);
     let wanted = request.topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| (topic.name, partition.partition_index, partition.offset))
+        let name: Rc<str> = topic.name.into();
+        topic.partitions.iter().map(move |partition| {
+            (
+                Rc::clone(&name),
+                partition.partition_index,
+                partition.offset,
+            )
+        })
     });
     let wanted: Vec<_> = wanted.collect();
-    let results = context.each(&wanted, |&(topic, index, offset), context| {
-        prepare_trim(topic, index, offset, context)
-    });
+    let results = context.each(
+        wanted.iter().cloned(),
+        ITEM_BYTES,
+        |(topic, index, offset), context| prepare_trim(&topic, index, offset, context),
+    );
     let Some(results) = results else {
         return Served::Unfinished;
     };
     let prepared = wanted.iter().zip(&results);
     context.caller.checkpoint_trims(
         prepared
-            .filter_map(|(&(topic, index, _), offset)| Some((target(topic, index), offset.ok()?))),
+            .filter_map(|((topic, index, _), offset)| Some((target(topic, *index), offset.ok()?))),
     );
     let mut results = results.into_iter();
     let mut topics = Vec::new();
@@ -277,17 +293,18 @@ pub(super) fn uuid_of<F: Fs>(caller: &Caller<'_, F>, topic: &str) -> Uuid {
 
 /// Fails for a topic id that is unknown, or hidden from the caller.
 fn find_requested<F: Fs>(
-    topic: &MetadataTopic<'_>,
+    name: Option<&str>,
+    topic_id: Uuid,
     may_create: bool,
     context: &mut Context<'_, F>,
 ) -> Result<Found, ErrorCode> {
     // Java's admin client sends an empty name with an id.
-    let name = match topic.topic_id {
-        NO_ID => topic.name,
+    let name = match topic_id {
+        NO_ID => name,
         id => context.caller.topic_name(id),
     };
     let name = name.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?.to_owned();
-    if topic.topic_id != NO_ID && name == HIDDEN_TOPIC {
+    if topic_id != NO_ID && name == HIDDEN_TOPIC {
         return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
     }
     let partitions = find_or_create(&name, may_create, context);

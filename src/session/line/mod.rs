@@ -15,6 +15,7 @@ use crate::broker::Outcome;
 use crate::fs::Fs;
 use crate::protocol::line::LineCodec;
 use crate::protocol::line::extension::SessionRequest;
+use crate::protocol::line::extension::transactions::TxnRequest;
 use crate::protocol::{Codec, Decoded};
 use crate::record::Records;
 use crate::work;
@@ -80,7 +81,7 @@ impl Session {
                             break;
                         }
                         Some(request) => {
-                            if !self.execute(&request, turn) {
+                            if !self.execute_within_budgets(&request, turn) {
                                 break;
                             }
                         }
@@ -112,6 +113,27 @@ impl Session {
         } else {
             self.reply_own();
         }
+    }
+
+    /// As [`Self::execute`]. Also returns false if a listing must wait for memory.
+    fn execute_within_budgets<F: Fs>(
+        &mut self,
+        request: &SessionRequest<'_>,
+        turn: &mut Turn<'_, F>,
+    ) -> bool {
+        let start = self.outbox.tail_mut().len();
+        let before = self.outbox.buffered();
+        let is_done = self.execute(request, turn);
+        let is_listing = matches!(
+            request,
+            SessionRequest::Lag
+                | SessionRequest::Security("")
+                | SessionRequest::Txn(TxnRequest::List)
+        ) || matches!(request, SessionRequest::Queue(_, changes) if changes.is_empty());
+        if is_listing {
+            self.charge_output(before);
+        }
+        is_done && !(is_listing && self.defer_if_too_large(start))
     }
 
     /// Executes a session verb. Its handler writes the `OK` response to the outbox, or parks the session. Returns false if the handler waits for the flush

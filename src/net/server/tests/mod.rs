@@ -6,6 +6,7 @@
     reason = "a test may panic"
 )]
 
+mod admin;
 mod fetch;
 mod memory;
 mod reads;
