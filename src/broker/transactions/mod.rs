@@ -6,6 +6,8 @@
 mod kafka;
 mod offsets;
 mod record;
+#[cfg(test)]
+mod tests;
 mod text;
 mod transaction;
 
@@ -24,7 +26,9 @@ use transaction::OffsetKey;
 pub(in crate::broker) use transaction::{Decision, Transaction};
 
 /// Transactional ids at most. Flink uses a new one for each checkpoint and subtask.
-const IDS_MAX: usize = 1_000_000;
+const IDS_MAX: usize = if cfg!(test) { 2000 } else { 1_000_000 };
+/// Distinct offsets in all open transactions. Each takes about 500 bytes in the index of staged offsets.
+const STAGED_MAX: usize = if cfg!(test) { 2000 } else { 250_000 };
 /// The longest transactional id.
 const ID_BYTES_MAX: usize = 512;
 /// Names and offset metadata of one transaction, plus [`ENTRY_BYTES`] for each partition, group and offset.

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use super::Transactions;
 use super::transaction::{OffsetKey, Staged};
-use crate::api::{Now, RequestError};
+use super::{STAGED_MAX, Transactions};
+use crate::api::{Now, RequestError, TxnError};
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 
 impl Transactions {
@@ -17,6 +17,11 @@ impl Transactions {
         now: Now,
     ) -> Result<(), RequestError> {
         let key = OffsetKey::new(place);
+        if self.staged.len() >= STAGED_MAX && !self.staged.contains_key(&key) {
+            return Err(TxnError::Limit.with(format!(
+                "open transactions have reached the limit of {STAGED_MAX} offsets; commit sooner"
+            )));
+        }
         let metadata = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
         let old = self.get(id).and_then(|txn| txn.offsets.get(&key));
         if old.is_none_or(|old| metadata(&old.commit) < metadata(&commit)) {
@@ -28,7 +33,7 @@ impl Transactions {
         self.staged
             .entry(key.clone())
             .or_default()
-            .insert(id.into());
+            .extend(self.by_id.get_key_value(id).map(|(id, _)| Rc::clone(id)));
         self.update(id, now, |txn| {
             txn.offsets.insert(
                 key,

@@ -1,0 +1,79 @@
+//! The limits on transaction state.
+
+#![allow(clippy::unwrap_used, reason = "a test may panic")]
+
+use super::*;
+use crate::broker::groups::committed::offset_record::{Commit, Place};
+use crate::record::ProducerEpoch;
+
+/// The ids "0", "1" and so on.
+fn with_ids(count: usize) -> Transactions {
+    let mut all = Transactions {
+        max_timeout_ms: 1,
+        ..Transactions::default()
+    };
+    for id in (0..count).map(|id| id.to_string()) {
+        let timeout_ms = all.check_new(&id, 1).unwrap();
+        all.init(
+            &id,
+            timeout_ms,
+            None,
+            ProducerEpoch { id: 1, epoch: 0 },
+            Now::default(),
+        )
+        .unwrap();
+        all.settle(&id.into());
+    }
+    all
+}
+
+fn abort(all: &mut Transactions, id: &str) {
+    all.abort(id, "", Now::default());
+    all.settle(&id.into());
+}
+
+#[test]
+fn ids_are_limited_in_number_and_length_until_they_expire() {
+    let mut all = with_ids(IDS_MAX);
+    assert!(all.check_new("0", 1).is_ok() && all.check_new("new", 1).is_err());
+    all.expire(Now::default());
+    let fits =
+        [ID_BYTES_MAX, ID_BYTES_MAX + 1].map(|len| all.check_new(&"x".repeat(len), 1).is_ok());
+    assert_eq!(fits, [true, false]);
+}
+
+#[test]
+fn bytes_are_limited_for_one_transaction_and_for_all_until_one_ends() {
+    let count = TOTAL_BYTES_MAX / TRANSACTION_BYTES_MAX;
+    let mut all = with_ids(count + 1);
+    let long: Rc<str> = "x".repeat(TRANSACTION_BYTES_MAX - ENTRY_BYTES).into();
+    let add = |all: &mut Transactions, id: usize, topic: Rc<str>| {
+        all.add_partition(&id.to_string(), (topic, 0), Now::default())
+            .is_ok()
+    };
+    for id in 0..count {
+        assert!(add(&mut all, id, Rc::clone(&long)) && !add(&mut all, id, "t".into()));
+    }
+    assert!(!add(&mut all, count, "t".into()));
+    abort(&mut all, "0");
+    assert!(add(&mut all, count, long));
+}
+
+#[test]
+fn staged_offsets_are_limited_until_their_transaction_ends() {
+    let mut all = with_ids(2);
+    let stage = |all: &mut Transactions, id, partition: usize| {
+        let place = Place {
+            group: b"g",
+            topic: "t",
+            partition: partition.try_into().unwrap(),
+        };
+        all.add_group(id, place.group, Now::default()).unwrap();
+        all.stage(id, place, Commit::default(), Now::default())
+            .is_ok()
+    };
+    assert!((0..STAGED_MAX).all(|partition| stage(&mut all, "0", partition)));
+    assert!(stage(&mut all, "0", 0) && !stage(&mut all, "1", STAGED_MAX));
+    abort(&mut all, "0");
+    assert!(stage(&mut all, "1", STAGED_MAX));
+}
