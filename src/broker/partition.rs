@@ -85,8 +85,9 @@ impl<F: Fs> Partition<F> {
 
     /// Remembers how the log stood before the first append of a turn.
     pub(super) fn begin_turn(&mut self) {
-        // For its part of the flush.
-        crate::work::charge(crate::work::FILE / 2);
+        // For its part of the flush. The first write also allocates blocks for the log and both indexes.
+        let files = if self.log.bytes() == 0 { 4 } else { 1 };
+        crate::work::charge(files * crate::work::FILE);
         self.is_dirty = true;
         self.turn_start = self.log.log_end_offset();
         self.turn_end = self.turn_start;

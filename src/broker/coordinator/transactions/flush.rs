@@ -118,6 +118,16 @@ impl<F: Fs> Broker<F> {
             log::debug!("{error}");
         }
         settling.keys = self.txn_partitions(&settling.id);
+        let mut dirty = settling.keys.clone();
+        dirty.retain(|&key| {
+            self.partitions
+                .get(key)
+                .is_some_and(|found| found.is_dirty && found.log.is_dirty())
+        });
+        if dirty.len() > 1 {
+            self.journal_appends(&dirty, clock);
+            self.sync_together(&dirty, clock);
+        }
         for &key in &settling.keys {
             if self.written(key).is_ok() && self.has_unsynced_transaction(key) {
                 self.sync(key, clock);

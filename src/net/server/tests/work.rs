@@ -176,3 +176,18 @@ fn creating_topics_takes_few_syncs_in_each_turn() {
     rig.settle_in_short_turns(3);
     assert!(rig.lines("TOPICS\n").starts_with("OK 21\n"));
 }
+
+#[test]
+fn a_transaction_that_is_aborted_in_the_turn_of_its_appends_syncs_them_together() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=25 record.version=3\n");
+    let puts: Vec<_> = (0..25)
+        .map(|number| format!("PUT t/{number} x\n"))
+        .collect();
+    rig.lines(format!("TXN BEGIN\n{}TXN COMMIT\n", puts.concat()));
+    let client = rig.connect("TXN BEGIN\n");
+    rig.settle();
+    rig.send(&client, puts.concat() + "PUT t/99 x\n");
+    rig.settle_in_short_turns(1);
+    assert!(client.text().contains("OK 24 2\nERR UNKNOWN_PARTITION"));
+}
