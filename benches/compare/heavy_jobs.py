@@ -293,6 +293,70 @@ def records(n: int) -> dict[str, Job]:
     }
 
 
+def work_off(queue: str, topic: str, count: int, verb: str) -> Job:
+    def run(broker: Broker) -> None:
+        left = count
+        while left > 0:
+            with broker.connect(f"TAKE {queue} {topic} max={min(left, 1000)} wait=5000\nQUIT\n".encode()) as client:
+                check_lines(header := client.readline())
+                receipts = [client.readline().split()[0].decode() for _ in range(int(header.split()[1]))]
+            if not receipts:
+                raise ValueError(f"{left} records were not delivered")
+            lines(f"{verb} {receipt}" for receipt in receipts)(broker)
+            left -= len(receipts)
+
+    return run
+
+
+def queues(n: int) -> dict[str, Job]:
+    group = b"\0" + compact("shared")
+
+    def partitions_with(fields: bytes) -> bytes:
+        return compact_array(pack(">i", i) + fields + b"\0" for i in range(n)) + b"\0"
+
+    def heartbeats(epoch: int) -> Job:
+        bodies = [group + compact(f"m{i}") + pack(">ib", epoch, 0) + b"\2" + compact("few") + b"\0" for i in range(n // 10)]
+        return kafka(76, 1, bodies, success(5))
+
+    def fetch(broker: Broker) -> None:
+        metadata = kafka(3, 12, b"\0\2" + bytes(16) + compact("jobs") + bytes(4), compact("jobs"))(broker)
+        member, topic = group + compact("m0"), b"\2" + metadata.split(compact("jobs"))[1][:16]
+        take = member + pack(">6i", 0, 5000, 1, 1 << 30, n, n) + topic + partitions_with(b"\1") + b"\1\0"
+        accept = member + pack(">i", 1) + topic + partitions_with(b"\2" + bytes(16) + b"\2\1\0") + b"\0"
+        with broker.connect(frame(78, 1, take) + frame(79, 1, accept)) as client:
+            response_of(client, b"payload")
+            response_of(client, success(5))
+
+    def wake(broker: Broker) -> None:
+        lines(["PUT idle x"] * n)(broker)
+        for client in broker.clients:
+            check_lines(client.readline())
+
+    jobs = b"\2" + compact("jobs")
+    return {
+        "CREATE and PUT, partitions": lines([f"CREATE jobs partitions={n} record.version=3", *(f"PUT jobs/{i} payload" for i in range(n))]),
+        "TAKE, ACCEPT, partitions": work_off("q", "jobs", n, "ACCEPT"),
+        "QUEUE, HTTP, partitions": steps(lines(["QUEUE q", "LAG"]), command("groups describe q"), get("/api/groups/q", "/metrics")),
+        "TAKE, ACCEPT, records": work_off("accepted", "long", 20 * n, "ACCEPT"),
+        "TAKE, RELEASE, records": work_off("released", "long", 5 * n, "RELEASE"),
+        "TAKE, REJECT, dead letters": steps(lines(["QUEUE rejected errors.deadletterqueue.topic.name=dead"]), work_off("rejected", "long", 5 * n, "REJECT")),
+        "TAKE, queues": lines(f"TAKE q{i} long" for i in range(n)),
+        "TAKE, waiting clients": steps(
+            lines(["CREATE idle", "QUEUE waiting share.partition.max.record.locks=10000"]),
+            follow("PING\nTAKE waiting idle wait=60000 on_close=release", 1, clients=n),
+            wake,
+            disconnect,
+        ),
+        "AlterShareGroupOffsets": kafka(91, 0, group + jobs + partitions_with(bytes(8)) + b"\0", last_partition(n)),
+        "ShareGroupHeartbeat, join": heartbeats(0),
+        "ShareFetch, ShareAcknowledge": fetch,
+        "ShareGroupDescribe": kafka(77, 1, b"\0\2" + compact("shared") + b"\0\0", compact("m0")),
+        "DescribeShareGroupOffsets": kafka(90, 1, b"\0\2" + compact("shared") + bytes(3), pack(">i", n - 1)),
+        "ShareGroupHeartbeat, leave": heartbeats(-1),
+        "DeleteShareGroupOffsets": kafka(92, 0, group + jobs + b"\0\0", success(5)),
+    }
+
+
 def topics(n: int) -> dict[str, Job]:
     last, retention = text(f"t{n - 1}"), text("retention.ms")
     altered = NO_ERROR + NULL_TEXT + b"\2" + last
@@ -336,4 +400,4 @@ def security(n: int) -> dict[str, Job]:
 
 
 # In this order, because some file systems create files more slowly just after many were deleted.
-SECTIONS = [partitions, offsets, members, transactions, records, topics, deletions, security]
+SECTIONS = [partitions, offsets, members, transactions, records, queues, topics, deletions, security]
