@@ -2,6 +2,7 @@
 //! has a dead letter.
 
 mod history;
+mod kafka;
 mod text;
 mod verbs;
 
@@ -49,8 +50,14 @@ fn spawn_clients(sim: &Sim) {
             let queue = Rc::clone(&queue);
             sim.spawn("worker", async move |sim| {
                 while !sim.is_ending() {
-                    sim.retry("worker", async |client| text::work(&queue, client).await)
-                        .await;
+                    sim.retry("worker", async |client| {
+                        if sim.one_in(2) {
+                            text::work(&queue, client).await
+                        } else {
+                            kafka::work(&queue, client).await
+                        }
+                    })
+                    .await;
                 }
             });
         }
@@ -219,12 +226,10 @@ impl Queue {
         }
     }
 
-    /// Records an action with its response: the step in which the broker wrote it, or an error.
-    fn settled(&self, index: usize, action: Action, sent: i64, response: Result<Step>) -> Result {
+    /// Records an action with its response.
+    fn settled(&self, index: usize, action: Action, sent: i64, response: Result) -> Result {
         let sim = &self.sim;
-        let is_refused = response
-            .as_ref()
-            .is_err_and(|error| error.is("NOT_ACQUIRED", ErrorCode::INVALID_RECORD_STATE));
+        let is_refused = response.as_ref().is_err_and(is_not_acquired);
         if sim.sometimes("expired lock", is_refused) {
             assert!(
                 !self.is_live(index) || sim.disk_has_failed(),
@@ -234,7 +239,8 @@ impl Queue {
             return Ok(());
         }
         self.attempted(index, action, sent);
-        let (step, delivery) = (response?, &mut self.history.borrow_mut().deliveries[index]);
+        response?;
+        let delivery = &mut self.history.borrow_mut().deliveries[index];
         assert_eq!(
             delivery.broker_start,
             sim.starts.get(),
@@ -242,7 +248,7 @@ impl Queue {
         );
         delivery.held_until = delivery.held_until.max(sent);
         match action {
-            Action::Accept | Action::Reject => delivery.finished = Some(step),
+            Action::Accept | Action::Reject => delivery.finished = Some(sim.step()),
             Action::Release { delay_ms } => delivery.held_until = sent + delay_ms,
             Action::Renew => delivery.lease_end = sent + LOCK_MS,
         }
@@ -264,6 +270,10 @@ impl Queue {
         history.check_outcomes(&self.sim, &dead_letters, self.delivery_limit);
         Ok(())
     }
+}
+
+fn is_not_acquired(error: &Error) -> bool {
+    error.is("NOT_ACQUIRED", ErrorCode::INVALID_RECORD_STATE)
 }
 
 /// The jobs in the dead-letter topic, with their highest delivery counts.

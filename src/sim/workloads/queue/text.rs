@@ -89,5 +89,5 @@ async fn settle(
     };
     let sent = queue.sim.time();
     let response = client.command(&line).await;
-    queue.settled(*index, action, sent, response.map(|_| client.written_at))
+    queue.settled(*index, action, sent, response.map(drop))
 }
