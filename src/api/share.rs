@@ -75,6 +75,10 @@ pub(crate) enum Ack<'a> {
     Release {
         delay: Duration,
     },
+    /// A release after which the delivery does not count.
+    Postpone {
+        delay: Duration,
+    },
     /// The reason may be empty.
     Reject {
         reason: &'a [u8],

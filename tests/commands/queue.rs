@@ -115,7 +115,7 @@ fn failed_jobs_are_retried_and_then_become_dead_letters() {
     ));
     for line in [
         "0: exit code 65; rejected",
-        "1: signal 9; given up after delivery 2",
+        "1: signal 9 in delivery 2, the last; rejected",
         "2: exit code 1; retrying in 1 s",
     ] {
         assert!(result.code == 1 && result.err.contains(line), "{result:?}");
@@ -130,6 +130,7 @@ fn failed_jobs_are_retried_and_then_become_dead_letters() {
 #[test]
 fn a_command_that_cannot_run_stops_the_worker_and_loses_nothing() {
     let broker = with_jobs("a\nb\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
     for script in ["/no/such/program", "/dev/null"] {
         let result = ended(worker(&broker, &["--exec", script, "--follow"]));
         assert!(
@@ -259,4 +260,36 @@ fn contradictory_flags_are_usage_errors() {
             "{args:?}"
         );
     }
+}
+
+#[test]
+fn no_job_starts_beside_one_on_its_last_delivery() {
+    let (broker, gate) = (with_jobs("a\nb\n"), tempfile::tempdir().unwrap());
+    ask(&broker, "QUEUE q share.delivery.count.limit=3");
+    for _ in 0..2 {
+        let taken = ask(&broker, "TAKE q t");
+        ask(
+            &broker,
+            &format!("RELEASE {}", &taken.lines().last().unwrap()[..16]),
+        );
+    }
+    let mut child = worker(
+        &broker,
+        &["--exec", &blocked_by(gate.path()), "--jobs", "2"],
+    );
+    printed(&mut child, 1);
+    assert_eq!(counts(&broker), "1 1 0 0");
+    drop(gate);
+    assert_eq!(ended(child).good(), ".");
+}
+
+#[test]
+fn a_closed_stdout_stops_the_worker_before_more_jobs_fail() {
+    let broker = with_jobs("a\nb\nc\n");
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let mut child = worker(&broker, &["--exec", "yes"]);
+    printed(&mut child, 1);
+    drop(child.stdout.take());
+    ended(child);
+    assert_eq!(counts(&broker), "2 0 0 0");
 }

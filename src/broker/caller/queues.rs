@@ -36,7 +36,10 @@ impl<F: Fs> Caller<'_, F> {
             );
             return Err(RequestError::new(ErrorCode::BadArgument, message));
         }
-        if let Some((config, _)) = changes.iter().find(|change| !is_queue_config(change.0)) {
+        let known = broker.groups.configs.settings(queue);
+        let is_valid =
+            |name| is_queue_config(name) && known.iter().any(|setting| setting.name == name);
+        if let Some((config, _)) = changes.iter().find(|change| !is_valid(change.0)) {
             let message = format!(
                 "'{}' is not a config of queues; QUEUE without changes lists them",
                 quoted(config.as_bytes())

@@ -49,7 +49,7 @@ pub struct Args {
     #[arg(short, long, value_name = "GROUP", value_parser = online::group, conflicts_with_all = ["to", "last"])]
     pub(super) group: Option<String>,
 
-    /// Take records from this work queue, which gives each to one worker, and accept every record written to the output
+    /// Take records from this work queue, which gives each to one worker, and accept every record written to the output; in a pipe, limit records with --count
     #[arg(long, value_name = "NAME", value_parser = online::group, conflicts_with_all = NOT_WITH_QUEUE)]
     pub(super) queue: Option<String>,
 

@@ -32,7 +32,7 @@ const RETRY_DELAY_MAX: Duration = Duration::from_mins(1);
 #[derive(Debug)]
 pub(super) enum Outcome {
     Done,
-    /// The record is invalid.
+    /// The record is invalid, or has no delivery left.
     Rejected(String),
     Failed(String),
     /// The command cannot run, whatever the record.

@@ -22,6 +22,7 @@ use crate::cli::signals;
 use crate::client::{Admin, Error, Fetched, Lease};
 
 const LIMIT_CONFIG: &str = "share.delivery.count.limit";
+const RENEW_CONFIG: &str = "share.renew.acknowledge.enable";
 const LOCK_CONFIG: &str = "share.record.lock.duration.ms";
 
 /// The lock duration if `QUEUE` shows none.
@@ -56,6 +57,8 @@ struct Worker<'a, 'r> {
     /// The options that every `TAKE` has.
     options: String,
     lock: Duration,
+    may_renew: bool,
+    delivery_limit: u32,
     renewed_at: Instant,
     hasher: RandomState,
     running: BTreeMap<JobId, Running>,
@@ -107,6 +110,8 @@ impl Run<'_> {
             queue,
             options: format!("on_close=release lock={}{from}", lock.as_millis()),
             lock,
+            may_renew: info.config(RENEW_CONFIG).unwrap_or(true),
+            delivery_limit: info.config(LIMIT_CONFIG).unwrap_or(u32::MAX),
             renewed_at: Instant::now(),
             hasher: RandomState::new(),
             running: BTreeMap::new(),
@@ -136,6 +141,9 @@ impl Worker<'_, '_> {
         loop {
             self.collect_exits();
             self.check_signals()?;
+            if let Err(stop) = check_reader() {
+                self.stop(Err(stop));
+            }
             let step = self.step();
             if self.running.is_empty()
                 && let Some(result) = self.result.take()
@@ -171,8 +179,12 @@ impl Worker<'_, '_> {
 
     /// How many records it can start now.
     fn capacity(&self) -> u64 {
+        // A record on its last delivery may have killed earlier workers, and must not take others along.
+        let mut leases = self.running.values().filter_map(|job| job.lease.as_ref());
+        let has_suspect =
+            self.delivery_limit > 2 && leases.any(|lease| lease.delivery >= self.delivery_limit);
         let slots = match self.run.args.exec {
-            _ if self.result.is_some() => 0,
+            _ if self.result.is_some() || has_suspect => 0,
             Some(_) => u64::from(self.run.args.jobs).saturating_sub(self.running.len() as u64),
             None => PRINT_BATCH,
         };
@@ -298,8 +310,8 @@ impl Worker<'_, '_> {
                 return Ok(());
             }
         }
-        if let Err(stop) = check_reader().and_then(|()| Ok(self.run.check_patience()?)) {
-            self.stop(Err(stop));
+        if let Err(failure) = self.run.check_patience() {
+            self.stop(Err(failure.into()));
         }
         Ok(())
     }
@@ -354,20 +366,12 @@ impl Worker<'_, '_> {
         if self.unacknowledged.is_empty() {
             return Ok(());
         }
+        self.reject_exhausted()?;
         let requests: Vec<_> = self
             .unacknowledged
             .iter()
             .map(|(_, lease, outcome)| request(lease, outcome))
             .collect();
-        let all_done = self
-            .unacknowledged
-            .iter()
-            .all(|job| matches!(job.2, Outcome::Done));
-        let limit = if all_done {
-            None
-        } else {
-            self.admin.queue(self.queue, "")?.config(LIMIT_CONFIG)
-        };
         let responses = self.admin.pipeline(&requests)?;
         let (mut result, mut lost) = (Ok(()), 0);
         for ((id, lease, outcome), response) in std::mem::take(&mut self.unacknowledged)
@@ -375,12 +379,7 @@ impl Worker<'_, '_> {
             .zip(responses)
         {
             match response {
-                Ok(()) => self.acknowledged(
-                    id,
-                    lease.delivery,
-                    &outcome,
-                    limit.is_some_and(|limit: u32| lease.delivery >= limit),
-                ),
+                Ok(()) => self.acknowledged(id, lease.delivery, &outcome),
                 Err(error) if is_lock_lost(&error) => {
                     lost += 1;
                     self.complete(id, None, outcome);
@@ -395,13 +394,29 @@ impl Worker<'_, '_> {
         result
     }
 
-    fn acknowledged(&mut self, id: JobId, delivery: u32, outcome: &Outcome, was_last: bool) {
+    /// A release would give them up too, but their dead letters would lack the reason.
+    fn reject_exhausted(&mut self) -> Result<(), Error> {
+        for (_, Lease { delivery, .. }, outcome) in &mut self.unacknowledged {
+            let Outcome::Failed(reason) = outcome else {
+                continue;
+            };
+            // An operator may raise the limit during an outage.
+            self.delivery_limit = self
+                .admin
+                .queue(self.queue, "")?
+                .config(LIMIT_CONFIG)
+                .unwrap_or(u32::MAX);
+            if *delivery >= self.delivery_limit {
+                *outcome = Outcome::Rejected(format!("{reason} in delivery {delivery}, the last"));
+            }
+        }
+        Ok(())
+    }
+
+    fn acknowledged(&mut self, id: JobId, delivery: u32, outcome: &Outcome) {
         let message = match outcome {
             Outcome::Done => return,
             Outcome::Rejected(reason) => format!("{reason}; rejected"),
-            Outcome::Failed(reason) | Outcome::Unrunnable(reason) if was_last => {
-                format!("{reason}; given up after delivery {delivery}")
-            }
             Outcome::Failed(reason) => format!(
                 "{reason}; retrying in {} s",
                 retry_delay(delivery).as_secs()
@@ -409,13 +424,13 @@ impl Worker<'_, '_> {
             Outcome::Unrunnable(reason) => format!("{reason}; released"),
         };
         self.report(id, &message);
-        if !self.run.args.follow && (was_last || matches!(outcome, Outcome::Rejected(_))) {
+        if !self.run.args.follow && matches!(outcome, Outcome::Rejected(_)) {
             self.run.skips += 1;
         }
     }
 
     fn renew(&mut self) -> Result<(), Error> {
-        if self.renewed_at.elapsed() < self.lock / 3 {
+        if !self.may_renew || self.renewed_at.elapsed() < self.lock / 3 {
             return Ok(());
         }
         let leases = self.running.values().filter_map(|job| job.lease.as_ref());
@@ -458,6 +473,6 @@ fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
             "RELEASE {receipt} delay={}",
             retry_delay(*delivery).as_millis()
         ),
-        Outcome::Unrunnable(_) => format!("RELEASE {receipt}"),
+        Outcome::Unrunnable(_) => format!("RELEASE {receipt} count=no"),
     }
 }

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::api::share::Receipt;
 use crate::api::{AckMode, ApiError, Consume, INFLIGHT_MAX, Request, StartAt, quoted};
 
 use super::command::{Command, alone, broker};
@@ -93,7 +94,14 @@ fn inflight(value: &[u8]) -> Result<u64, ApiError> {
 /// # Errors
 /// `BAD_ARGUMENT`, with the value and what would be right.
 pub(super) fn ack(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
-    let partition = number("the partition", args.required("the partition")?, 0)?;
+    let first = args.required("the partition")?;
+    let partition =
+        number("the partition", first, 0).map_err(|error| match Receipt::parse(first) {
+            Some(receipt) => bad(format!(
+                "ACK is for CONSUME; finish a record from TAKE with ACCEPT {receipt}"
+            )),
+            None => error,
+        })?;
     let offset = number("the offset", args.required("the offset")?, 0)?;
     alone(args, broker(Request::Ack { partition, offset }))
 }

@@ -148,7 +148,7 @@ impl Session {
         let start = self.outbox.tail_mut().len();
         let result = match *request {
             // Even its errors are sent after the flush, in order.
-            SessionRequest::Settle(ref receipts, ack) => {
+            SessionRequest::Acknowledge(ref receipts, ack) => {
                 self.acknowledge(receipts, ack, turn);
                 return true;
             }

@@ -68,7 +68,7 @@ impl Session {
         request: &SessionRequest<'_>,
         turn: &Turn<'_, F>,
     ) -> bool {
-        let joins = matches!(request, SessionRequest::Settle(..))
+        let joins = matches!(request, SessionRequest::Acknowledge(..))
             && turn.undecided.last().is_some_and(|last| {
                 last.connection == self.id && matches!(last.append, Append::Commit(_))
             });

@@ -175,6 +175,9 @@ impl Shares {
                         until: mono.saturating_add(delay),
                     }))
                 }
+                (Ack::Postpone { delay }, _) => Some(State::Delayed {
+                    until: mono.saturating_add(delay),
+                }),
                 (Ack::Reject { reason: b"" }, _) => Some(failed(b"rejected")),
                 (Ack::Reject { reason }, _) => {
                     Some(failed(reason.get(..REASON_BYTES_MAX).unwrap_or(reason)))
@@ -194,6 +197,8 @@ impl Shares {
                     id,
                     Span {
                         state,
+                        deliveries: span.deliveries
+                            - u16::from(matches!(ack, Ack::Postpone { .. })),
                         ..span.clone()
                     },
                 ),

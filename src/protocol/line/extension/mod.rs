@@ -23,7 +23,7 @@ pub(crate) enum SessionRequest<'a> {
     Lag,
     Take(queue::TakeRequest<'a>),
     /// ACCEPT, RELEASE, REJECT or RENEW.
-    Settle(Vec<Receipt>, Ack<'a>),
+    Acknowledge(Vec<Receipt>, Ack<'a>),
     /// A queue and the changes to its configs.
     Queue(String, Vec<(&'a str, &'a str)>),
     Txn(transactions::TxnRequest),

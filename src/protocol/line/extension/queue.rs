@@ -58,24 +58,39 @@ pub(super) const ACCEPT: SessionVerb = SessionVerb {
             receipts.push(receipt(word)?);
         }
         args.end()
-            .map(|()| SessionRequest::Settle(receipts, Ack::Accept))
+            .map(|()| SessionRequest::Acknowledge(receipts, Ack::Accept))
     },
 };
 
 pub(super) const RELEASE: SessionVerb = SessionVerb {
     verb: Verb {
         name: "RELEASE",
-        usage: "RELEASE <receipt> [delay=<ms>]",
-        options: &["delay"],
+        usage: "RELEASE <receipt> [delay=<ms>] [count=yes|no]",
+        options: &["delay", "count"],
         about: &[
             "Returns a taken record to its queue. After its last delivery (the 5th by default) it is given up, as by REJECT.",
+            "With count=no this delivery does not count: for a job that was not attempted.",
         ],
         ..DEFAULTS
     },
     parse: |mut args| {
         let receipts = first_receipt(&mut args)?;
-        let delay = only_duration(args, 0)?.unwrap_or_default();
-        Ok(SessionRequest::Settle(receipts, Ack::Release { delay }))
+        let (mut delay, mut counts) = (Duration::ZERO, true);
+        while let Some(option) = args.option()? {
+            match option {
+                ("delay", value) => delay = duration("delay", value, 0)?,
+                (_, value @ (b"yes" | b"no")) => counts = value == b"yes",
+                (_, value) => {
+                    return Err(bad(format!("count '{}' is not yes or no", quoted(value))));
+                }
+            }
+        }
+        let ack = if counts {
+            Ack::Release { delay }
+        } else {
+            Ack::Postpone { delay }
+        };
+        Ok(SessionRequest::Acknowledge(receipts, ack))
     },
 };
 
@@ -91,7 +106,10 @@ pub(super) const REJECT: SessionVerb = SessionVerb {
     parse: |mut args| {
         let receipts = first_receipt(&mut args)?;
         let reason = args.rest().trim_ascii();
-        Ok(SessionRequest::Settle(receipts, Ack::Reject { reason }))
+        Ok(SessionRequest::Acknowledge(
+            receipts,
+            Ack::Reject { reason },
+        ))
     },
 };
 
@@ -105,8 +123,12 @@ pub(super) const RENEW: SessionVerb = SessionVerb {
     },
     parse: |mut args| {
         let receipts = first_receipt(&mut args)?;
-        let lock = only_duration(args, *LOCK_MS.start())?;
-        Ok(SessionRequest::Settle(receipts, Ack::Renew { lock }))
+        let lock = args
+            .option()?
+            .map(|(name, value)| duration(name, value, *LOCK_MS.start()))
+            .transpose()?;
+        args.end()?;
+        Ok(SessionRequest::Acknowledge(receipts, Ack::Renew { lock }))
     },
 };
 
@@ -206,15 +228,6 @@ fn duration(name: &str, value: &[u8], min: u32) -> Result<Duration, ApiError> {
                 quoted(value)
             ))
         })
-}
-
-/// The value of a verb's only option.
-fn only_duration(mut args: Args<'_>, min: u32) -> Result<Option<Duration>, ApiError> {
-    let value = args
-        .option()?
-        .map(|(name, value)| duration(name, value, min))
-        .transpose()?;
-    args.end().map(|()| value)
 }
 
 /// Writes the response to `TAKE`.

@@ -83,7 +83,10 @@ async fn settle(
 ) -> Result {
     let line = match action {
         Action::Accept => format!("ACCEPT {receipt}"),
-        Action::Release { delay_ms } => format!("RELEASE {receipt} delay={delay_ms}"),
+        Action::Release { delay_ms } => format!(
+            "RELEASE {receipt} delay={delay_ms} count={}",
+            queue.sim.pick(&["yes", "yes", "no"])
+        ),
         Action::Reject => format!("REJECT {receipt} no good"),
         Action::Renew => format!("RENEW {receipt}"),
     };
