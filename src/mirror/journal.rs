@@ -68,7 +68,8 @@ impl Placement {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Key {
-    Owner,
+    /// The producer id, so that compaction never replaces a valid claim with an ignored one.
+    Owner(i64),
     /// Target topic, partition, and the offset from which the entry replaces the map.
     Placement(String, i32, i64),
     /// Group, target topic and partition.
@@ -186,7 +187,7 @@ impl Journal {
             target,
             producer,
             &[(
-                Key::Owner,
+                Key::Owner(producer.id),
                 Some(Value::Owner(self.process.clone(), producer)),
             )],
         )?;

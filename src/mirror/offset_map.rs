@@ -38,7 +38,7 @@ impl OffsetMap {
                 if (last.source + last.count, last.target + last.count)
                     == (source, self.target_end) =>
             {
-                last.count += count
+                last.count += count;
             }
             _ => self.runs.push(Run {
                 source,

@@ -97,17 +97,18 @@ impl History {
             };
             trap = self.pair.link.trap("");
             let target = self.pair.target.address;
-            for frame in &self.delayed {
-                if self.rng.u8(..6) == 0 {
+            let odds = if request.is_for_journal() { 12 } else { 2 };
+            for frame in self.delayed.iter().rev().take(12).rev() {
+                if self.rng.u8(..odds) == 0 {
                     deliver(frame, target);
                 }
             }
-            if faults == 2 || self.rng.u8(..4) > 0 {
+            if faults == 2 || self.rng.u8(..=odds) > 0 {
                 request.release();
                 continue;
             }
             faults += 1;
-            if self.rng.bool() {
+            if self.rng.u8(..3) == 0 {
                 request.deliver(target);
             }
             let kills = may_kill && self.rng.u8(..4) > 0;

@@ -13,6 +13,11 @@ pub(super) struct Held {
 }
 
 impl Held {
+    /// Only the journal's records are JSON objects.
+    pub(super) fn is_for_journal(&self) -> bool {
+        String::from_utf8_lossy(&self.frame).contains("\":{\"")
+    }
+
     pub(super) fn release(self) {
         self.release.send(()).unwrap();
     }

@@ -293,6 +293,43 @@ fn a_request_whose_records_were_compacted_away_duplicates_nothing_whenever_it_ar
 }
 
 #[test]
+fn a_delayed_single_record_is_not_mistaken_for_its_replacement() {
+    let pair = Pair::start();
+    run(&pair.source, "topics trim t --before 4");
+    let (_, delayed) = pair.hold("value-");
+    run(&pair.source, "topics trim t --before latest");
+    produce(&pair.source, "t", 5..7);
+    let (successor, request) = pair.hold("value-");
+    delayed.deliver(pair.target.address);
+    request.release();
+    successor.fails_with("deleted offsets 4 to 4");
+    assert_eq!(
+        run(&pair.target, "consume t"),
+        "value-4\nvalue-5\nvalue-6\n"
+    );
+}
+
+#[test]
+fn share_groups_on_either_side_are_skipped_and_named() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    run(&pair.source, "consume t --queue a --count 1");
+    run(&pair.target, "consume t --queue b --count 1");
+    for group in ["b", "c"] {
+        run(&pair.source, &format!("consume t -g {group} --count 4"));
+    }
+    for message in [
+        "\"a\" is a share group on the source",
+        "\"b\" is a share group on the target",
+    ] {
+        let mut mirror = pair.mirror("--groups");
+        mirror.wait_for_message(message);
+        mirror.output(0);
+    }
+    assert_eq!(run(&pair.target, "consume t -g c"), "value-4\n");
+}
+
+#[test]
 fn a_request_may_arrive_after_its_records_were_reported_as_deleted() {
     let pair = Pair::start();
     let all = run(&pair.source, "consume t") + "value-5\n";
