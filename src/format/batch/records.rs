@@ -395,8 +395,10 @@ impl<'a> Checker<'a> {
                 head.base_timestamp.wrapping_add(record.timestamp_delta),
                 record.key.is_some(),
             );
-            let header_bytes = record.block_bytes().ok_or(Reason::Headers)?;
-            self.header_bytes = self.header_bytes.saturating_add(header_bytes);
+            if record.header_count > 0 {
+                let header_bytes = record.block_bytes().ok_or(Reason::Headers)?;
+                self.header_bytes = self.header_bytes.saturating_add(header_bytes);
+            }
             (self.left, self.next) = (self.left - 1, delta + 1);
             len += record.bytes.len();
         }

@@ -19,12 +19,14 @@ pub(super) fn take_long(bytes: &mut &[u8]) -> Option<i64> {
         *bytes = rest;
         return Some(unfold(u64::from(first & 0x7f) | u64::from(second) << 7));
     }
-    take_many(bytes)
+    let (number, rest) = split_many(bytes)?;
+    *bytes = rest;
+    Some(number)
 }
 
-fn take_many(bytes: &mut &[u8]) -> Option<i64> {
+/// Takes the slice by value, so that callers can keep theirs in registers.
+fn split_many(mut rest: &[u8]) -> Option<(i64, &[u8])> {
     let mut folded = 0u64;
-    let mut rest = *bytes;
     for shift in (0..64).step_by(7) {
         let (&byte, tail) = rest.split_first()?;
         rest = tail;
@@ -35,8 +37,7 @@ fn take_many(bytes: &mut &[u8]) -> Option<i64> {
         }
         folded |= bits << shift;
         if byte < 0x80 {
-            *bytes = rest;
-            return Some(unfold(folded));
+            return Some((unfold(folded), rest));
         }
     }
     None
