@@ -280,7 +280,8 @@ struct Fields<'a> {
 
 impl<'a> Fields<'a> {
     /// Takes a record off the front; `None` where its lengths do not add up.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "validation calls it for every record")]
+    #[inline(always)]
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
         let from_here = *rest;
         let len = usize::try_from(varint::take_int(rest)?).ok()?;
