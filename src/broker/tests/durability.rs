@@ -487,3 +487,22 @@ fn alter_can_advance_a_scheduled_sync_but_never_postpones_it() {
         assert_eq!(rig.crashed().values("a"), ["x"], "flush.ms={flush_ms}");
     }
 }
+
+#[test]
+fn a_roll_syncs_transaction_markers_under_an_interval_policy() {
+    use crate::record::{ProducerEpoch, TxnOutcome};
+
+    let mut rig = Rig::new(FsyncPolicy::EveryMs(50));
+    rig.create("a", 1, &[("record.version", "3"), ("segment.ms", "1000")]);
+    let (key, _) = rig.broker.find_partition(target_of("a/0")).unwrap();
+    let log = &mut rig.broker.partitions.get_mut(key).unwrap().log;
+    for id in [1, 2] {
+        log.append_marker(
+            ProducerEpoch { id, epoch: 0 },
+            TxnOutcome::Commit,
+            id * 1_000_000,
+        )
+        .unwrap();
+    }
+    assert_eq!((log.segment_count(), log.durable_offset()), (2, 1));
+}

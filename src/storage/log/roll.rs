@@ -65,6 +65,10 @@ impl<F: Fs> Log<F> {
         if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
             self.sync_active()?;
         }
+        // A power cut must not leave a gap where a transaction's records or marker were.
+        if self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction() {
+            self.sync_written()?;
+        }
         self.create_txn_index()?;
         // Nothing is changed yet if a file at rest cannot be opened.
         let opened = self.active.hold_open().map_err(Error::io("open", &path))?;
