@@ -141,3 +141,40 @@ fn format_2_keeps_its_producer_state_and_group_offsets() {
         }
     }
 }
+
+#[test]
+fn format_3_opens_whole_after_a_power_cut_with_or_without_a_repair() {
+    let fixture = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/format-3/power-cut");
+    for repairs in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
+        copy(Path::new(fixture), &data);
+        let stderr_of = |args: &[&str]| {
+            let output = std::process::Command::new(env!("CARGO_BIN_EXE_mini-broker"))
+                .args(args)
+                .arg(&data)
+                .output()
+                .unwrap();
+            assert!(output.status.success(), "{output:?}");
+            String::from_utf8(output.stderr).unwrap()
+        };
+        assert!(stderr_of(&["verify"]).contains("2 partitions are only in the journal"));
+        if repairs {
+            stderr_of(&["repair", "--yes"]);
+            assert!(!data.join("journal.0").exists());
+        }
+        let output = ask(
+            &data,
+            "TAKE workers jobs max=9\nREAD jobs earliest\nREAD wide/0 earliest\nREAD wide/1 earliest",
+        );
+        let values: Vec<_> = output
+            .lines()
+            .filter_map(|line| Some(line.rsplit_once('\t')?.1))
+            .collect();
+        assert_eq!(
+            values,
+            ["waiting", "done", "waiting", "old", "left", "old", "right"]
+        );
+        assert_eq!(stderr_of(&["verify"]), "");
+    }
+}
