@@ -130,6 +130,8 @@ pub(crate) struct ShareCounters {
     pub(crate) dead_lettered: u64,
     /// Rejected or exhausted in a group without one.
     pub(crate) discarded: u64,
+    /// Unfinished offsets that retention, TRIM or corruption removed.
+    pub(crate) lost: u64,
 }
 
 /// A partition, by topic id and number.

@@ -178,6 +178,7 @@ impl<F: Fs> Broker<F> {
             ("queue_expired_total", queues.expired),
             ("queue_dead_lettered_total", queues.dead_lettered),
             ("queue_discarded_total", queues.discarded),
+            ("queue_lost_total", queues.lost),
             ("buffer_bytes", small(stats.memory_bytes)),
             ("buffer_waiters", small(stats.memory_waiters)),
         ])

@@ -9,6 +9,7 @@ use crate::api::{
     Membership, RequestError, ResourceType, quoted,
 };
 use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
+use crate::auth::Principal;
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::configs::Setting;
 use crate::broker::groups::check_name;
@@ -139,8 +140,12 @@ impl<F: Fs> Caller<'_, F> {
                 self.check_dead_letter_topic(group, topic)?;
             }
         }
+        let identity = self.identity();
+        let is_restricted = self.general().is_protected() && identity.principal != Principal::Owner;
+        let user =
+            is_restricted.then(|| format!("{}@{}", identity.principal.name(), identity.host()));
         Ok(self
             .authorize_change(AlterConfigs, Group(group.as_bytes()))?
-            .alter_group_configs(group, changes, validate_only, now)?)
+            .alter_group_configs(group, changes, user, validate_only, now)?)
     }
 }

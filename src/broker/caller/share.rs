@@ -19,7 +19,7 @@ use crate::fs::Fs;
 type Results = Vec<Result<(), RequestError>>;
 
 impl<F: Fs> Caller<'_, F> {
-    /// A worker needs Write on the dead-letter topic, because it can send any record that it reads there.
+    /// Acquiring records also needs Write on the dead-letter topic, because a worker can send any record that it reads there.
     fn authorize_worker(
         &mut self,
         group: &str,
@@ -82,23 +82,28 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// Acknowledges all receipts or none. The flush decides on the ticket.
-    pub(crate) fn settle(
+    pub(crate) fn acknowledge_receipts(
         &mut self,
         receipts: &[Receipt],
         ack: Ack<'_>,
     ) -> Result<Ticket, RequestError> {
         self.check_admitted()?;
-        let found = receipts
-            .iter()
-            .filter_map(|&receipt| self.general().find_receipt(receipt).ok());
-        let queues: BTreeSet<_> = found
-            .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
-            .collect();
+        let mut queues = BTreeSet::new();
+        for &receipt in receipts {
+            // A refusal would reveal the name of a hidden group.
+            let found = self
+                .general()
+                .find_receipt(receipt, |group| self.sees(Group(group.as_bytes())));
+            let queue = found
+                .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)));
+            queues.insert(self.own_state().counted(queue)?);
+        }
         for (group, topic) in queues {
-            self.authorize_worker(&group, topic.as_bytes())?;
+            self.authorize(Read, Group(group.as_bytes()))?;
+            self.authorize_change(Read, Topic(topic.as_bytes()))?;
         }
         let (mono, broker) = (self.now().mono, self.own_state());
-        let ticket = broker.settle_receipts(receipts, ack, mono);
+        let ticket = broker.acknowledge_receipts(receipts, ack, mono);
         broker.counted(ticket)
     }
 
@@ -146,21 +151,9 @@ impl<F: Fs> Caller<'_, F> {
         Ok(())
     }
 
-    /// The broker itself reports an unknown id.
-    fn authorize_worker_by_id(
-        &mut self,
-        group: &str,
-        topic_id: [u8; 16],
-    ) -> Result<&mut Broker<F>, RequestError> {
-        match self
-            .general()
-            .topics
-            .find_uuid(topic_id)
-            .map(|topic| topic.name.clone())
-        {
-            Some(topic) => self.authorize_worker(group, topic.as_bytes()),
-            None => self.authorize(Read, Group(group.as_bytes())),
-        }
+    /// The topic to authorize. The broker itself reports an unknown id.
+    fn name_for_check(&self, topic_id: [u8; 16]) -> Option<Box<str>> {
+        Some(self.general().topics.find_uuid(topic_id)?.name.clone())
     }
 
     /// Acknowledges ascending ranges of one partition, all or none. [`Self::await_share_flush`] must follow.
@@ -171,7 +164,10 @@ impl<F: Fs> Caller<'_, F> {
         acks: &[(Range<i64>, Ack<'_>)],
     ) -> Result<(), RequestError> {
         let mono = self.now().mono;
-        self.authorize_worker_by_id(&key.group, partition.0)?
+        if let Some(topic) = self.name_for_check(partition.0) {
+            self.authorize(Read, Topic(topic.as_bytes()))?;
+        }
+        self.authorize_change(Read, Group(key.group.as_bytes()))?
             .acknowledge_ranges(key, partition, acks, mono)
     }
 
@@ -202,7 +198,13 @@ impl<F: Fs> Caller<'_, F> {
         topics.dedup();
         let refused = topics
             .into_iter()
-            .filter_map(|id| Some((id, self.authorize_worker_by_id(&key.group, id).err()?)))
+            .filter_map(|id| {
+                let topic = self.name_for_check(id)?;
+                Some((
+                    id,
+                    self.authorize_worker(&key.group, topic.as_bytes()).err()?,
+                ))
+            })
             .collect();
         self.authorize(Read, group)?
             .share_fetch((connection, key), fetch, &refused, now)

@@ -158,21 +158,24 @@ impl<F: Fs> Broker<F> {
         self.groups.heartbeat.evict(group, reason, now.mono);
     }
 
-    /// Sets group configs durably; a value of `default` removes an override.
+    /// Sets group configs durably; a value of `default` removes an override. The `user` is stored with a new dead-letter topic.
     pub(in crate::broker) fn alter_group_configs(
         &mut self,
         group: &str,
         changes: &[(&str, &str)],
+        user: Option<String>,
         validate_only: bool,
         now: Now,
     ) -> Result<(), ApiError> {
         check_name(group.as_bytes())?;
         self.check_commits()?;
-        let overrides = self.groups.configs.altered(group, changes)?;
-        if let Some(topic) = overrides.get(DEAD_LETTER_TOPIC)
-            && changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC)
-        {
-            self.prepare_dead_letters(group, topic, validate_only, now)?;
+        let mut overrides = self.groups.configs.altered(group, changes)?;
+        if changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC) {
+            overrides.remove(configs::DEAD_LETTER_SETTER);
+            if let Some(topic) = overrides.get(DEAD_LETTER_TOPIC) {
+                self.prepare_dead_letters(group, topic, validate_only, now)?;
+                overrides.extend(user.map(|user| (configs::DEAD_LETTER_SETTER.to_owned(), user)));
+            }
         }
         if validate_only {
             return Ok(());

@@ -1,6 +1,7 @@
 //! Configs of single groups. They are durable, and independent of the group's existence.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::api::share::{DEAD_LETTER_TOPIC, LOCK_MS};
@@ -14,6 +15,9 @@ pub(in crate::broker) const TAG: &str = "config";
 
 /// Groups with configs of their own, at most. Names and values are short, so this bounds their memory.
 const GROUPS_MAX: usize = 10_000;
+
+/// Stored beside the configs, but none itself: `<user>@<host>` who set the dead-letter topic of a protected broker.
+pub(in crate::broker) const DEAD_LETTER_SETTER: &str = "dead-letter-setter";
 
 /// A group config.
 #[derive(Debug)]
@@ -287,6 +291,14 @@ impl GroupConfigs {
 
     pub(in crate::broker) fn dead_letter_topic(&self, group: &str) -> Option<&str> {
         self.of(group).get(DEAD_LETTER_TOPIC).map(String::as_str)
+    }
+
+    pub(in crate::broker) fn dead_letter_setter(
+        &self,
+        group: &str,
+    ) -> Option<(&str, Option<IpAddr>)> {
+        let (user, host) = self.of(group).get(DEAD_LETTER_SETTER)?.rsplit_once('@')?;
+        Some((user, host.parse().ok()))
     }
 
     /// The groups that have overrides.

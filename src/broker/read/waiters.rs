@@ -31,7 +31,7 @@ pub(in crate::broker) enum Wait {
     Tail(Tail),
     /// CONSUME, until it is stopped: these partitions, for now.
     Consume(Vec<PartitionKey>),
-    /// Records of a share group, in the order of tickets. The connection looks by itself.
+    /// Records of a share group, in the order of tickets. The session retries its request when woken.
     Queued {
         group: u64,
         ticket: u64,

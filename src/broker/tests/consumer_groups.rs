@@ -199,7 +199,7 @@ fn group_configs_are_checked_and_durable_under_any_fsync() {
     let mut rig = Rig::new(FsyncPolicy::Never);
     let mut alter = |name, value| {
         rig.broker
-            .alter_group_configs("g", &[(name, value)], false, rig.now())
+            .alter_group_configs("g", &[(name, value)], None, false, rig.now())
             .is_ok()
     };
     assert!(alter(SESSION, "2000"));

@@ -82,9 +82,9 @@ impl Rig {
             .unwrap()
     }
 
-    fn settle_jobs(&mut self, receipts: &[Receipt], ack: Ack<'_>) -> Result<(), Code> {
+    fn ack_jobs(&mut self, receipts: &[Receipt], ack: Ack<'_>) -> Result<(), Code> {
         let ticket = self
-            .call(BOB, |caller| caller.settle(receipts, ack))
+            .call(BOB, |caller| caller.acknowledge_receipts(receipts, ack))
             .map_err(|error| error.code)?;
         self.flush();
         let error = self
@@ -144,7 +144,7 @@ impl Rig {
             .collect()
     }
 
-    fn settle_ranges(&mut self, acks: &[(Range<i64>, Ack<'_>)]) -> Result<(), Code> {
+    fn ack_ranges(&mut self, acks: &[(Range<i64>, Ack<'_>)]) -> Result<(), Code> {
         let partition = self.first_partition();
         let result = self.call(CAROL, |caller| {
             caller.share_acknowledge(&session(), partition, acks)
@@ -158,12 +158,12 @@ impl Rig {
 fn acknowledgements_survive_a_crash_and_locks_do_not() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
     let held = receipts(&rig.jobs(3));
-    rig.settle_jobs(&held[1..2], Ack::Accept).unwrap();
-    assert_eq!(rig.settle_jobs(&held, Ack::Accept), Err(NOT_ACQUIRED));
-    rig.settle_jobs(&held[2..], RELEASE).unwrap();
+    rig.ack_jobs(&held[1..2], Ack::Accept).unwrap();
+    assert_eq!(rig.ack_jobs(&held, Ack::Accept), Err(NOT_ACQUIRED));
+    rig.ack_jobs(&held[2..], RELEASE).unwrap();
     let mut rig = rig.crashed();
     assert_eq!(delivered(&rig.jobs(9)), [(0, 1), (2, 2), (3, 1)]);
-    assert_eq!(rig.settle_jobs(&held[..1], Ack::Accept), Err(NOT_ACQUIRED));
+    assert_eq!(rig.ack_jobs(&held[..1], Ack::Accept), Err(NOT_ACQUIRED));
 }
 
 #[test]
@@ -173,11 +173,11 @@ fn a_failed_write_restores_the_lock() {
     rig.turn();
     rig.fail_at(0, FaultKind::NoSpace);
     assert_eq!(
-        rig.settle_jobs(&held, RELEASE),
+        rig.ack_jobs(&held, RELEASE),
         Err(ErrorCode::DiskFull.into())
     );
     assert_eq!((rig.queue().locked, rig.queue().lag()), (1, 1));
-    rig.settle_jobs(&held, Ack::Accept).unwrap();
+    rig.ack_jobs(&held, Ack::Accept).unwrap();
     assert_eq!(rig.crashed().queue().lag(), 0);
 }
 
@@ -185,14 +185,14 @@ fn a_failed_write_restores_the_lock() {
 fn locks_and_delays_end_on_time() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 3);
     let held = receipts(&rig.jobs(3));
-    rig.settle_jobs(
+    rig.ack_jobs(
         &held[..1],
         Ack::Renew {
             lock: Some(SECOND * 60),
         },
     )
     .unwrap();
-    rig.settle_jobs(&held[1..2], Ack::Release { delay: SECOND * 45 })
+    rig.ack_jobs(&held[1..2], Ack::Release { delay: SECOND * 45 })
         .unwrap();
     for (seconds, ready) in [(29, 0), (1, 1), (14, 1), (1, 2), (15, 3)] {
         rig.later(SECOND * seconds);
@@ -209,7 +209,7 @@ fn one_slow_job_does_not_stop_its_partition() {
     for offset in 1..9 {
         let jobs = rig.jobs(9);
         assert_eq!(delivered(&jobs), [(offset, 1)]);
-        rig.settle_jobs(&receipts(&jobs), Ack::Accept).unwrap();
+        rig.ack_jobs(&receipts(&jobs), Ack::Accept).unwrap();
     }
 }
 
@@ -247,22 +247,34 @@ fn a_rejected_job_is_finished_only_with_a_durable_dead_letter() {
     rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
     let held = receipts(&rig.jobs(1));
     assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "t").is_err());
-    rig.settle_jobs(&held, Ack::Reject { reason: b"bad" })
-        .unwrap();
+    rig.alter("dead", &[("cleanup.policy", "compact")]);
+    assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "dead").is_err());
+    rig.ack_jobs(&held, Ack::Reject { reason: b"bad" }).unwrap();
     let mut rig = rig.restarted();
     rig.turn();
     assert_eq!((rig.queue().failed, rig.jobs(1).records.len()), (1, 0));
-    rig.alter("dead", &[("max.message.bytes", "1000")]);
+    rig.alter("dead", &[("cleanup.policy", "delete")]);
     rig.later(SECOND);
     assert_eq!(rig.queue().lag(), 0);
     assert_eq!(rig.crashed().values("dead"), ["job 0"]);
 }
 
 #[test]
+fn a_deleted_dead_letter_topic_is_created_again() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
+    rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
+    rig.reply(&Request::Delete(b"dead"));
+    let held = receipts(&rig.jobs(2));
+    rig.ack_jobs(&held, Ack::Reject { reason: b"" }).unwrap();
+    rig.later(SECOND);
+    assert_eq!(rig.values("dead"), ["job 0", "job 1"]);
+}
+
+#[test]
 fn state_beyond_a_lost_log_end_does_not_hide_new_records() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 2);
     let held = receipts(&rig.jobs(2));
-    rig.settle_jobs(&held, Ack::Accept).unwrap();
+    rig.ack_jobs(&held, Ack::Accept).unwrap();
     // This syncs the acknowledgements, but not the jobs.
     rig.configure_queue("share.delivery.count.limit", "9")
         .unwrap();
@@ -276,10 +288,11 @@ fn state_beyond_a_lost_log_end_does_not_hide_new_records() {
 fn deleted_records_topics_and_groups_leave_no_state() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
     let held = receipts(&rig.jobs(2));
-    rig.settle_jobs(&held, RELEASE).unwrap();
+    rig.ack_jobs(&held, RELEASE).unwrap();
     rig.trim("t", 3);
     assert_eq!((rig.queue().start, rig.queue().lag()), (3, 1));
     assert_eq!(delivered(&rig.jobs(9)), [(3, 1)]);
+    assert_eq!(rig.stat("queue_lost_total"), 3);
     for request in [Request::Forget(b"q"), Request::Delete(b"t")] {
         rig.jobs(1);
         assert_eq!(rig.broker.group_summary(b"q").kind, GroupKind::Share);
@@ -299,10 +312,10 @@ fn sessions_and_receipts_share_records_of_every_version() {
         assert_eq!(rig.acquired(4, true), [(0..4, 1)]);
         assert_eq!(delivered(&rig.jobs(1)), [(4, 1)]);
         assert_eq!(
-            rig.settle_ranges(&[(0..1, Ack::Accept), (3..5, Ack::Accept)]),
+            rig.ack_ranges(&[(0..1, Ack::Accept), (3..5, Ack::Accept)]),
             Err(NOT_ACQUIRED)
         );
-        rig.settle_ranges(&[(0..1, RELEASE), (1..2, Ack::Accept), (2..3, RELEASE)])
+        rig.ack_ranges(&[(0..1, RELEASE), (1..2, Ack::Accept), (2..3, RELEASE)])
             .unwrap();
         assert_eq!(rig.acquired(3, true), [(0..1, 2), (2..3, 2), (5..6, 1)]);
         rig.broker.forget(CAROL);
@@ -315,14 +328,14 @@ fn a_poison_record_does_not_exhaust_its_neighbors() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 8);
     rig.open_share_session();
     assert_eq!(rig.acquired(1, false), [(0..8, 1)]);
-    rig.settle_ranges(&[(0..8, RELEASE)]).unwrap();
+    rig.ack_ranges(&[(0..8, RELEASE)]).unwrap();
     while let Some((offsets, _)) = rig.acquired(100, false).pop() {
         let ack = if offsets.contains(&5) {
             RELEASE
         } else {
             Ack::Accept
         };
-        rig.settle_ranges(&[(offsets, ack)]).unwrap();
+        rig.ack_ranges(&[(offsets, ack)]).unwrap();
     }
     let counters = rig.broker.groups.shares.counters;
     assert_eq!((counters.accepted, counters.discarded), (7, 1));

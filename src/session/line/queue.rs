@@ -89,7 +89,7 @@ impl Session {
                 "ACCEPT cannot be part of a transaction, which is now aborted; send it after TXN COMMIT",
             ))
         } else {
-            caller.settle(receipts, ack)
+            caller.acknowledge_receipts(receipts, ack)
         };
         self.committing(result, turn.undecided);
     }

@@ -95,6 +95,11 @@ impl<F: Fs> Log<F> {
         self.health.forgive_damage();
     }
 
+    /// Sets `max.message.bytes` and returns the previous value.
+    pub(crate) fn replace_message_limit(&mut self, bytes: u32) -> u32 {
+        std::mem::replace(&mut self.config.max_message_bytes, bytes)
+    }
+
     /// The configs in force.
     pub fn config(&self) -> &LogConfig {
         &self.config

@@ -1,5 +1,6 @@
 //! Acknowledgements, by receipt or by a session's offsets. They apply at once, and the flush of the turn stores or undoes them.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -17,28 +18,29 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn find_receipt(
         &self,
         receipt: Receipt,
+        is_visible: impl Fn(&str) -> bool,
     ) -> Result<(Place, &SharePartition), RequestError> {
         let shares = &self.groups.shares;
         let found = shares
             .spans
             .find(receipt)
             .and_then(|place| Some((place, shares.get(place.0)?)));
-        found.ok_or_else(|| {
+        found.filter(|(_, partition)| is_visible(&partition.group)).ok_or_else(|| {
             let message = format!("receipt {receipt} holds no job: it was used, its lock expired, or the broker restarted");
             RequestError::new(Code::Share(ShareFault::NotAcquired), message)
         })
     }
 
     /// Acknowledges all receipts or none.
-    pub(in crate::broker) fn settle_receipts(
+    pub(in crate::broker) fn acknowledge_receipts(
         &mut self,
         receipts: &[Receipt],
         ack: Ack<'_>,
         mono: Duration,
     ) -> Result<Ticket, RequestError> {
-        let mut jobs = std::collections::BTreeMap::new();
+        let mut jobs = BTreeMap::new();
         for &receipt in receipts {
-            let (place, partition) = self.find_receipt(receipt)?;
+            let (place, partition) = self.find_receipt(receipt, |_| true)?;
             let config = self.groups.configs.share(&partition.group);
             check_allowed(ack, &config)?;
             jobs.insert(place, config);

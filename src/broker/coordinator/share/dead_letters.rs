@@ -3,15 +3,19 @@
 use std::ops::Range;
 
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{ApiError, CrcMode, ErrorCode, Now, Payload, Run, Target, quoted};
+use crate::api::{ApiError, ErrorCode, Now, Payload, Run, Target, quoted};
 use crate::broker::groups::share::SharePartition;
+use crate::broker::groups::share::cache::Kind;
 use crate::broker::groups::share::spans::{ShareId, Span};
 use crate::broker::{Broker, errors};
-use crate::format;
+use crate::format::{self, Layout};
 use crate::fs::Fs;
-use crate::record::{Isolation, Records, StoredRecord};
+use crate::record::{Isolation, StoredRecord};
 use crate::storage::Error;
 use crate::work::{self, Budget};
+
+/// A new dead-letter topic must keep every record with its headers, whatever the broker's defaults.
+const TOPIC_CONFIGS: [(&str, &str); 2] = [("cleanup.policy", "delete"), ("record.version", "3")];
 
 const HEADER_PREFIX: &str = "__dlq.errors.";
 
@@ -40,12 +44,21 @@ impl<F: Fs> Broker<F> {
         if !self.groups.shares.in_topic(group, topic).is_empty() {
             return invalid("names a topic that the group reads; choose another");
         }
-        match self.topics.find(topic.as_bytes()) {
+        let first = self
+            .partition_keys(topic)
+            .first()
+            .and_then(|&key| self.partitions.get(key));
+        match first.map(|partition| partition.log.config()) {
+            Some(config) if config.cleanup.compacts() || config.record_version == Layout::V1 => {
+                invalid(
+                    "names a topic that cannot keep every dead letter; set its cleanup.policy=delete and record.version=3",
+                )
+            }
             None if !self.creates_topics() => {
                 invalid("names no topic, and auto.create.topics.enable is false; create it first")
             }
             None if !validate_only && !self.is_being_made(topic.as_bytes()) => {
-                self.create_aside(topic.as_bytes(), &[], now)
+                self.create_aside(topic.as_bytes(), &TOPIC_CONFIGS, now)
             }
             _ => Ok(()),
         }
@@ -109,6 +122,7 @@ impl<F: Fs> Broker<F> {
             .dead_letter_topic(&source.group)
             .ok_or_else(errors::topic_is_gone)?
             .to_owned();
+        self.prepare_dead_letters(&source.group, &topic, false, now)?;
         let partitions = self.find_topic(topic.as_bytes())?.1.partition_count();
         let target = Target {
             topic: topic.as_bytes(),
@@ -116,26 +130,29 @@ impl<F: Fs> Broker<F> {
         };
         let Range { mut start, end } = span.offsets;
         while start < end {
-            let (log, mut records) = (&mut self.written(id.key)?.log, Records::new());
+            self.written(id.key)?;
             let limits = (end.abs_diff(start), READ_BYTES);
-            let (next, cause) = match log.read_isolated(
-                Isolation::Uncommitted,
-                start,
+            let read = self.decode_shared(
+                (id, Kind::Failed),
+                (start, Isolation::Uncommitted),
                 limits,
-                CrcMode::Check,
-                &mut records,
-            ) {
-                Ok(read) if read.next_offset > start => (read.next_offset.min(end), "compacted"),
-                Ok(_) => return Ok(()),
-                Err(Error::OutOfRange { earliest, .. }) if earliest > start => {
+                now.mono,
+            );
+            let (next, cause) = match &read {
+                Ok(decoded) if decoded.offsets.is_empty() => return Ok(()),
+                Ok(decoded) => (decoded.offsets.end.min(end), "compacted"),
+                &Err(Error::OutOfRange { earliest, .. }) if earliest > start => {
                     (earliest.min(end), "deleted")
                 }
                 Err(Error::Corrupt(damage)) if damage.next > start => {
                     (damage.next.min(end), "corrupt")
                 }
-                Err(error) => return Err(self.explain_error(id.key, &error)),
+                Err(error) => return Err(self.explain_error(id.key, error)),
             };
-            for stored in records.iter().take_while(|stored| stored.offset < end) {
+            let records = read
+                .iter()
+                .flat_map(move |decoded| decoded.records.iter_from(start));
+            for stored in records.take_while(|stored| stored.offset < end) {
                 self.skip_lost(id, start..stored.offset, cause);
                 start = stored.offset + 1;
                 let headers = &headers(source, &stored, span.deliveries, reason);
@@ -146,15 +163,41 @@ impl<F: Fs> Broker<F> {
                     value: stored.record.value,
                     headers,
                 };
-                match self.append(target, &payload, now) {
+                match self.append_any_size(target, &payload, now) {
                     Ok(run) => copies.push((id, stored.offset, run)),
                     Err(error) => self.warn_uncopied(id, &(stored.offset..start), &error, now),
                 }
             }
             self.skip_lost(id, start..next, cause);
             start = next;
+            if let Ok(decoded) = read {
+                self.groups
+                    .shares
+                    .cache
+                    .put((id, Kind::Failed), decoded, now.mono);
+            }
         }
         Ok(())
+    }
+
+    /// Ignores `max.message.bytes`, which the added headers can exceed. A refused job would stay unfinished forever.
+    fn append_any_size(
+        &mut self,
+        target: Target<'_>,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<Run, ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        let replace_limit = |broker: &mut Self, bytes| {
+            broker
+                .partitions
+                .get_mut(key)
+                .map_or(0, |partition| partition.log.replace_message_limit(bytes))
+        };
+        let limit = replace_limit(self, u32::MAX);
+        let appended = self.append(target, payload, now);
+        replace_limit(self, limit);
+        appended
     }
 
     fn warn_uncopied(&mut self, id: ShareId, offsets: &Range<i64>, error: &ApiError, now: Now) {
@@ -175,6 +218,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn skip_lost(&mut self, id: ShareId, offsets: Range<i64>, cause: &str) {
         if let Some(source) = self.groups.shares.get(id).filter(|_| !offsets.is_empty()) {
             log::warn!("{} skipped: {cause}", describe(source, &offsets));
+            self.groups.shares.counters.lost += offsets.end.abs_diff(offsets.start);
             self.groups.shares.finish(id, offsets);
         }
     }

@@ -8,6 +8,7 @@ use crate::api::{
     ApiError, Code, ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError,
     ShareFault, Target, TimeSpec, counted, quoted,
 };
+use crate::auth::{Operation, Principal, Resource};
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::groups::check_name;
 use crate::broker::groups::configs::OffsetReset;
@@ -58,12 +59,16 @@ impl<F: Fs> Broker<F> {
             .map_err(|message| RequestError::new(ErrorCode::UnknownGroup, message))
     }
 
-    /// Refuses a topic to which the group's own work adds records.
+    /// Refuses a topic to which the group's own work adds records, or whose dead letters would bypass ACLs.
     fn check_shareable(&self, group: &str, topic: &str) -> Result<(), ApiError> {
         let reason = if topic == OFFSETS.topic {
             "every acknowledgement adds a record to it".to_owned()
         } else if self.groups.configs.dead_letter_topic(group) == Some(topic) {
             format!("it is the group's {DEAD_LETTER_TOPIC}; use another group")
+        } else if !self.may_copy_dead_letters(group, topic) {
+            format!(
+                "the user who set its {DEAD_LETTER_TOPIC} may not read that topic; set it again as one who may"
+            )
         } else {
             return Ok(());
         };
@@ -74,6 +79,27 @@ impl<F: Fs> Broker<F> {
                 quoted(group.as_bytes())
             ),
         ))
+    }
+
+    /// Whether the user who chose the group's dead-letter topic, if any did, may read this source.
+    fn may_copy_dead_letters(&self, group: &str, topic: &str) -> bool {
+        let policy = &self.security.policy;
+        let setter = self
+            .groups
+            .configs
+            .dead_letter_setter(group)
+            .filter(|_| policy.is_protected());
+        setter.is_none_or(|(user, address)| {
+            let principal = policy
+                .principal(user.as_bytes())
+                .unwrap_or(Principal::Anonymous);
+            policy.allows(
+                &principal,
+                address,
+                Operation::Read,
+                Resource::Topic(topic.as_bytes()),
+            )
+        })
     }
 
     /// Whether the offsets of a share group may be changed from outside.

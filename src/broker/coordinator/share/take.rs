@@ -8,8 +8,9 @@ use crate::api::share::{Delivery, Jobs, Take};
 use crate::api::{ApiError, ConnectionId, CrcMode, Now, StartAt};
 use crate::broker::Broker;
 use crate::broker::groups::configs::OffsetReset;
+use crate::broker::groups::share::PendingTake;
+use crate::broker::groups::share::cache::{Decoded, Kind};
 use crate::broker::groups::share::spans::{Holder, Lock, ShareId};
-use crate::broker::groups::share::{Decoded, PendingTake};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::{Error, Wanted};
@@ -104,36 +105,28 @@ impl<F: Fs> Broker<F> {
             _ => Ok(Some(response.jobs)),
         }
     }
-}
-
-impl TakeResponse {
-    /// Records from the first wanted offset on, from the cache if possible.
-    fn decode<F: Fs>(
-        &self,
-        broker: &mut Broker<F>,
-        id: ShareId,
-        wanted: &Wanted,
+    /// Records from `start` on, from the cache if possible. The limits in records and bytes apply if it has no room to read ahead.
+    pub(super) fn decode_shared(
+        &mut self,
+        (id, kind): (ShareId, Kind),
+        (start, isolation): (i64, Isolation),
+        limits: (u64, u64),
+        mono: Duration,
     ) -> Result<Decoded, Error> {
-        let (cache, start, isolation) = (
-            &mut broker.groups.shares.cache,
-            wanted.offsets.start,
-            wanted.isolation,
-        );
+        let cache = &mut self.groups.shares.cache;
         if let Some(cached) = cache
-            .take(id)
+            .take((id, kind))
             .filter(|cached| cached.isolation == isolation && cached.offsets.contains(&start))
         {
             return Ok(cached);
         }
-        let limits = cache
-            .room(self.mono)
-            .map_or((wanted.enough, self.bytes_left), |bytes| (u64::MAX, bytes));
+        let limits = cache.room(mono).map_or(limits, |bytes| (u64::MAX, bytes));
         let mut decoded = Decoded {
             offsets: start..start,
             isolation,
             records: Records::new(),
         };
-        if let Some(partition) = broker.partitions.get_mut(id.key) {
+        if let Some(partition) = self.partitions.get_mut(id.key) {
             let read = partition.log.read_isolated(
                 isolation,
                 start,
@@ -159,7 +152,13 @@ impl<F: Fs> Response<F> for TakeResponse {
         if self.bytes_left == 0 && !self.jobs.deliveries.is_empty() {
             return Ok((0, start));
         }
-        let decoded = self.decode(broker, id, wanted)?;
+        let entry = (id, if count == 1 { Kind::New } else { Kind::Retried });
+        let decoded = broker.decode_shared(
+            entry,
+            (start, wanted.isolation),
+            (wanted.enough, self.bytes_left),
+            self.mono,
+        )?;
         let end = decoded.offsets.end.min(wanted.offsets.end);
         let (mut offsets, mut next) = (Vec::new(), end);
         for stored in decoded
@@ -203,7 +202,7 @@ impl<F: Fs> Response<F> for TakeResponse {
             });
         }
         if next < decoded.offsets.end {
-            shares.cache.put(id, decoded, self.mono);
+            shares.cache.put(entry, decoded, self.mono);
         }
         Ok((offsets.len() as u64, next))
     }

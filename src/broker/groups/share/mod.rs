@@ -3,7 +3,7 @@
 //! A group has, for each partition, the next offset that was never delivered and the unfinished `spans` below it. Everything else below that
 //! offset is finished, so memory does not depend on the backlog. Kafka members are in `heartbeat`.
 
-mod cache;
+pub(in crate::broker) mod cache;
 mod delivery;
 mod sessions;
 pub(in crate::broker) mod snapshot;
@@ -18,7 +18,6 @@ use std::time::Duration;
 use crate::api::share::{ShareCounters, ShareProgress};
 use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
 use crate::storage::data_dir::TopicUuid;
-pub(in crate::broker) use cache::Decoded;
 use spans::{ShareId, Span, Spans};
 
 /// The limit of each of these in all groups together: partitions, spans, sessions.
@@ -204,7 +203,7 @@ impl Shares {
             self.undo.retain(|(changed, _)| *changed != id);
             self.dirty.remove(&id);
             self.served.remove(&id);
-            self.cache.take(id);
+            self.cache.remove(id);
         }
     }
 

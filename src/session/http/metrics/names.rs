@@ -232,6 +232,11 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_queue_discarded_total",
         "Rejected or exhausted records of queues without a dead-letter topic.",
     ),
+    counter(
+        "queue_lost_total",
+        "mini_broker_queue_lost_total",
+        "Unfinished records that queues skipped because they were deleted or corrupt.",
+    ),
 ];
 
 /// What a partition's metric shows of it.

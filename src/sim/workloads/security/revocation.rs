@@ -189,3 +189,37 @@ fn a_worker_loses_its_waiting_take_and_the_use_of_its_receipts() {
         });
     }
 }
+
+#[test]
+fn a_dead_letter_topic_reveals_nothing_that_its_setter_may_not_read() {
+    scenario(async |sim, mut root| {
+        root.must("PUT t secret").await;
+        root.must("SECURITY acl allow User:ann all group literal g * acl allow User:ann all topic literal loot *").await;
+        let mut ann = sim.text_user("ann").await;
+        let redirect = |topic| format!("QUEUE g errors.deadletterqueue.topic.name={topic}");
+        ann.listing(&redirect("loot")).await.unwrap();
+        assert!(
+            root.listing("TAKE g t")
+                .await
+                .unwrap_err()
+                .has_code("BAD_ARGUMENT")
+        );
+        root.must(&format!("SECURITY {TOPIC}")).await;
+        let job = ann.listing("TAKE g t").await.unwrap().concat();
+        root.listing(&redirect("dead")).await.unwrap();
+        assert!(
+            ann.listing("TAKE g t")
+                .await
+                .unwrap_err()
+                .has_code("NOT_AUTHORIZED")
+        );
+        ann.must(&format!("ACCEPT {}", &job[..16])).await;
+        root.must(&format!("SECURITY remove-{TOPIC}")).await;
+        assert!(
+            ann.listing(&redirect("loot"))
+                .await
+                .unwrap_err()
+                .has_code("NOT_AUTHORIZED")
+        );
+    });
+}
