@@ -49,6 +49,9 @@ impl<F: Fs> Broker<F> {
         groups.committed.note_use(group, now.wall_ms);
         if is_join {
             self.drop_empty_metadata(group);
+            if request.is_share {
+                self.cancel_share_fetch(request.group, request.member);
+            }
         }
         Ok(reply)
     }

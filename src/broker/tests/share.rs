@@ -324,6 +324,24 @@ fn sessions_and_receipts_share_records_of_every_version() {
 }
 
 #[test]
+fn a_fetch_that_began_before_a_rejoin_acquires_nothing() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 0);
+    let fetch = ShareFetch {
+        max_records: 1,
+        is_exact: true,
+        max_bytes: 1,
+        deadline: Duration::MAX,
+    };
+    let poll = |rig: &mut Rig| rig.call(CAROL, |caller| caller.share_fetch(&session(), fetch));
+    rig.open_share_session();
+    assert!(poll(&mut rig).unwrap().is_none());
+    rig.open_share_session();
+    rig.put("t", "job");
+    assert!(poll(&mut rig).is_err());
+    assert_eq!(rig.queue().ready, 1);
+}
+
+#[test]
 fn a_poison_record_does_not_exhaust_its_neighbors() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Never, "3", 8);
     rig.open_share_session();

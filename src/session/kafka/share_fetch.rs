@@ -232,7 +232,7 @@ impl PendingShare {
                     self.partitions.entry(id).or_default().fetched = Some(result);
                 }
             }
-            // The session or the permission ended during the wait. The acknowledgements stand, and the next request gets the error.
+            // The wait was canceled, or its session or permission ended. The acknowledgements stand; the next request gets any lasting error.
             Err(_) => caller.stop(),
         }
         true

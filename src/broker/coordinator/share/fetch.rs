@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{AcquiredBatches, PartitionId, SessionKey, ShareFetch, ShareFetched};
-use crate::api::{ApiError, ConnectionId, Now, Piece, RequestError};
+use crate::api::{ApiError, ConnectionId, ErrorCode, Now, Piece, RequestError};
 use crate::broker::Broker;
 use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::spans::{Lock, ShareId};
 use crate::broker::read::batches::Room;
+use crate::broker::read::waiters::Wait;
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::storage::{Batches, Error, Selection, Wanted};
@@ -30,6 +31,13 @@ impl<F: Fs> Broker<F> {
         refused: &BTreeMap<[u8; 16], RequestError>,
         now: Now,
     ) -> Result<Option<ShareFetched>, RequestError> {
+        if let Some(error) = self
+            .waiters
+            .get(connection)
+            .and_then(|waiter| waiter.ended.clone())
+        {
+            return Err(error.into());
+        }
         let session = self.groups.shares.sessions.get(key)?;
         let (holder, partitions) = (
             Some(session.holder),
@@ -104,6 +112,25 @@ impl<F: Fs> Broker<F> {
             );
         }
         Ok(Some(fetched))
+    }
+
+    /// Ends the waiting fetch of a member that rejoins. franz-go discards that response, so its records would stay locked until they expire.
+    pub(in crate::broker) fn cancel_share_fetch(&mut self, group: &str, member: &str) {
+        let key = SessionKey {
+            group: group.into(),
+            member: member.into(),
+        };
+        if let Ok(session) = self.groups.shares.sessions.get(&key)
+            && self
+                .waiters
+                .get(session.connection)
+                .is_some_and(|waiter| matches!(waiter.wait, Wait::Queued { .. }))
+        {
+            self.waiters.end_one(
+                session.connection,
+                ApiError::new(ErrorCode::NotAssigned, "the member rejoined"),
+            );
+        }
     }
 
     /// Only a group with members starts reading a topic. Otherwise a leftover session would bring a deleted group back.

@@ -15,7 +15,7 @@ const PARTITION_BYTES: usize = 48;
 pub(in crate::broker) struct Session {
     pub(in crate::broker) holder: Holder,
     pub(in crate::broker) partitions: PartitionSet,
-    connection: ConnectionId,
+    pub(in crate::broker) connection: ConnectionId,
     /// The epoch of the next request.
     epoch: i32,
 }
