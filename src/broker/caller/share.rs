@@ -88,18 +88,22 @@ impl<F: Fs> Caller<'_, F> {
         ack: Ack<'_>,
     ) -> Result<Ticket, RequestError> {
         self.check_admitted()?;
-        let mut queues = BTreeSet::new();
-        for &receipt in receipts {
-            // A refusal would reveal the name of a hidden group.
-            let found = self
-                .general()
-                .find_receipt(receipt, |group| self.sees(Group(group.as_bytes())));
-            let queue = found
-                .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)));
-            queues.insert(self.own_state().counted(queue)?);
-        }
+        let found = receipts
+            .iter()
+            .filter_map(|&receipt| self.general().find_receipt(receipt).ok());
+        let queues: BTreeSet<_> = found
+            .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
+            .collect();
         for (group, topic) in queues {
-            self.authorize(Read, Group(group.as_bytes()))?;
+            for resource in [Group(group.as_bytes()), Topic(topic.as_bytes())] {
+                // The usual message would reveal a name that the request does not contain.
+                self.authorize(Read, resource).map_err(|error| {
+                    RequestError::new(
+                        error.code,
+                        "a receipt needs the read permission on its queue and its topic",
+                    )
+                })?;
+            }
             self.authorize_change(Read, Topic(topic.as_bytes()))?;
         }
         let (mono, broker) = (self.now().mono, self.own_state());

@@ -18,14 +18,13 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn find_receipt(
         &self,
         receipt: Receipt,
-        is_visible: impl Fn(&str) -> bool,
     ) -> Result<(Place, &SharePartition), RequestError> {
         let shares = &self.groups.shares;
         let found = shares
             .spans
             .find(receipt)
             .and_then(|place| Some((place, shares.get(place.0)?)));
-        found.filter(|(_, partition)| is_visible(&partition.group)).ok_or_else(|| {
+        found.ok_or_else(|| {
             let message = format!("receipt {receipt} holds no job: it was used, its lock expired, or the broker restarted");
             RequestError::new(Code::Share(ShareFault::NotAcquired), message)
         })
@@ -40,7 +39,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Ticket, RequestError> {
         let mut jobs = BTreeMap::new();
         for &receipt in receipts {
-            let (place, partition) = self.find_receipt(receipt, |_| true)?;
+            let (place, partition) = self.find_receipt(receipt)?;
             let config = self.groups.configs.share(&partition.group);
             check_allowed(ack, &config)?;
             jobs.insert(place, config);
