@@ -139,7 +139,7 @@ impl<F: Fs> Caller<'_, F> {
                 groups
                     .shares
                     .sessions
-                    .update(key, (connection, epoch), added, forgotten)?
+                    .update(key, (connection, epoch), added, forgotten)?;
             }
             None => groups.shares.sessions.get(key).map(drop)?,
         }

@@ -49,7 +49,7 @@ impl SharePartition {
                 .abs_diff(std::mem::replace(&mut end, span.offsets.end));
             match unfinished.last_mut() {
                 Some(last) if (gap, deliveries, has_failed) == (0, last.2, last.3) => {
-                    last.1 += span.len()
+                    last.1 += span.len();
                 }
                 _ => unfinished.push((gap, span.len(), deliveries, has_failed)),
             }
