@@ -88,7 +88,7 @@ function commands(name, topics) {
   if (!name.isWellFormed()) return linesFor(name, topics);
   const reset = (topic, to, place) => miniBroker(['groups', 'reset', `--topic=${topic}`, /earliest|latest/.test(to) ? to : `${to}=${place}`], [name]);
   return [
-    change('Reset offsets', [{ label: 'Topic', choices: topics }, { label: 'Place', choices: ['--to-earliest', '--to-latest', '--to-offset', '--to-time'] },
+    change('Reset offsets', [{ label: 'Topic', choices: topics }, { label: 'Reset to', choices: ['--to-earliest', '--to-latest', '--to-offset', '--to-time'] },
       { label: 'Offset or time', value: '-1h' }], reset),
     change('Delete the group', [], () => miniBroker(['groups', 'delete'], [name])),
   ];

@@ -111,7 +111,7 @@ export function partition({ main, parts: [, topic, number], query, signal }) {
     const now = await get(path, {}, signal);
     state.partition = now;
     figures.show([['Offsets', `${count(now.earliest)} to ${count(now.latest)}`], ['Size', size(now.bytes)],
-      ['Segments', count(now.segments.length)], ['Safe on disk', `below ${count(now.recovery_point)}`], ['Health', now.health.replace('_', '-')]]);
+      ['Segments', count(now.segments.length)], ['Recovery point', count(now.recovery_point)], ['Health', now.health.replace('_', '-')]]);
     picture.element.hidden = !now.bytes;
     files.show(now.segments.toReversed());
     await draw();
