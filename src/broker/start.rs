@@ -363,7 +363,7 @@ impl<F: Fs> Broker<F> {
         self.checkpoint(clock.now().mono);
         if let Some(failure) = failure {
             return Err(format!(
-                "the shutdown is not clean, so the next start-up checks the ends of all logs: {failure}"
+                "the shutdown is not clean, so the next startup checks the ends of all logs: {failure}"
             ));
         }
         let checkpoints = &self.context.checkpoints;
@@ -372,7 +372,7 @@ impl<F: Fs> Broker<F> {
             .and_then(|()| checkpoints.write_log_start())
             .and_then(|()| self.data_dir.write_clean_marker())
             .map_err(|error| {
-                format!("the shutdown is not clean, so the next start-up checks the ends of all logs: {error}")
+                format!("the shutdown is not clean, so the next startup checks the ends of all logs: {error}")
             })
     }
 }

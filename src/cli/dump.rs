@@ -52,7 +52,7 @@ Examples:
 
 A .log prints offset, position, timestamp, sizes (-1 is null) and crc (ok or bad; none in record version 1) of each record.
 Record version 3 prints a line for each batch, as Kafka's dump tool does, and with --payload one for each record.
-A .index prints offset and position of each row, a .timeindex timestamp and offset, a .txnindex each aborted transaction.";
+A .index prints offset and position of each entry, a .timeindex timestamp and offset, a .txnindex each aborted transaction.";
 
 /// Prints the files, one after another.
 ///

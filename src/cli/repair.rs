@@ -408,7 +408,7 @@ fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {
     if plan.has_bad_producers {
         let _ = writeln!(
             out,
-            "{place} producers: is damaged: {was} removed; the next start-up rebuilds it from the log"
+            "{place} producers: is damaged: {was} removed; the next startup rebuilds it from the log"
         );
     }
     if plan.is_interrupted {

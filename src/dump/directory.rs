@@ -215,7 +215,7 @@ impl<'c, F: Fs> Check<'c, F> {
                 }
                 Err(fault) => fault.to_string(),
             },
-            Ok(None) => "it is missing or empty; the next start-up writes a new one".to_owned(),
+            Ok(None) => "it is missing or empty; the next startup writes a new one".to_owned(),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 format!("{error}; restore it, or no broker can start")
             }
@@ -232,7 +232,7 @@ impl<'c, F: Fs> Check<'c, F> {
                 Err(words) => {
                     let what = match name {
                         "recovery-point" => {
-                            "the next start-up checks every log from its beginning and writes a new one"
+                            "the next startup checks every log from its beginning and writes a new one"
                         }
                         _ => {
                             "records deleted by TRIM can reappear: repeat the TRIM; the next clean shutdown writes a new file"

@@ -249,7 +249,7 @@ impl Segment {
                 rows: Vec::new(),
                 faults: vec![RowFault {
                     row: 0,
-                    what: "it is a directory; the next start-up renames it and rebuilds the index"
+                    what: "it is a directory; the next startup renames it and rebuilds the index"
                         .to_owned(),
                 }],
             })),

@@ -192,7 +192,7 @@ impl<F: Fs> Broker<F> {
         self.durability.checkpoint_due = None;
         if let Err(error) = self.context.checkpoints.write_recovery_point() {
             log::warn!(
-                "recovery-point could not be written, so a start-up after a crash takes longer: {error}"
+                "recovery-point could not be written, so a startup after a crash takes longer: {error}"
             );
             self.durability.checkpoint_due = Some(mono.saturating_add(CHECKPOINT_INTERVAL));
         }

@@ -124,7 +124,7 @@ impl<F: Fs> Check<'_, F> {
         let fault = producers_fault(self.fs, dir).map_err(Error::read(&path))?;
         fault.map_or(Ok(()), |fault| {
             let what = What::File(format!(
-                "{fault}; the next start-up rebuilds it from the log"
+                "{fault}; the next startup rebuilds it from the log"
             ));
             self.found(Some((topic, Some(partition))), PRODUCERS, what)
         })

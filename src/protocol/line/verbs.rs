@@ -368,7 +368,7 @@ pub const VERBS: &[Verb] = &[
         reply: "OK <n>, then n lines: name, value",
         shape: Shape::Lines,
         options: &[],
-        about: &["Lists counters since start-up, and gauges."],
+        about: &["Lists counters since startup, and gauges."],
     },
     Verb {
         kind: Kind::Help,

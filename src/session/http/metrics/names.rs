@@ -100,7 +100,7 @@ pub(super) const STATS: &[Metric<&str>] = &[
     counter(
         "corrupt_records_total",
         "mini_broker_corrupt_records_total",
-        "Corrupt ranges found at start-up and by readers.",
+        "Corrupt ranges found at startup and by readers.",
     ),
     gauge(
         "read_only_partitions",
