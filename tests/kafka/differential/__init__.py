@@ -112,6 +112,6 @@ def unknown(differences):
     found = {}
     for difference in sorted(differences, key=lambda one: len(one.history)):
         if not difference.is_intended():
-            kind = difference.request.split()[0], re.sub(r"\[.*?\]|-?\d+", "", difference.line)[:150]
+            kind = re.sub(r"\[.*?\]|-?\d+", "", difference.line)[:150]
             found.setdefault(kind, difference)
     return [found[kind] for kind in sorted(found)]

@@ -4,6 +4,7 @@ import gzip
 import os
 import re
 import struct
+import zlib
 
 from broker import ROOT
 
@@ -25,6 +26,9 @@ KEYS = "ApiKey ResourceType ResourceName GroupId TransactionalId Key Name Topic 
 
 def normalize(value, prefix, names, field=""):
     """Turns arrays of structures into dicts. Omits internal topics, topics without partitions, and what other episodes left. `names` has topic names by id."""
+    if isinstance(value, dict) and "AcquiredRecords" in value:
+        others = {name: inner for name, inner in value.items() if not name.endswith("Records")}
+        return {**normalize(others, prefix, names), "AcquiredRecords": delivered(value)}
     if isinstance(value, dict):
         return {
             name: normalize(inner, prefix, names, name)
@@ -37,7 +41,7 @@ def normalize(value, prefix, names, field=""):
             parts = [
                 str(one[name])
                 for name in KEYS
-                if name in one and not (name == "TopicId" and one.get("Name"))
+                if name in one and not (name == "TopicId" and one.get("Name", one.get("TopicName")))
             ]
             key = "[" + " ".join(parts) + "]"
             is_empty = (
@@ -47,7 +51,7 @@ def normalize(value, prefix, names, field=""):
                 )
                 and "ErrorCode" not in one
             )
-            if not is_empty and not re.search(
+            if not is_empty and not is_placeholder(one) and not re.search(
                 r"episode\d+-|__consumer_offsets|__\w+_state", key
             ):
                 while key in elements:
@@ -70,6 +74,23 @@ def normalize(value, prefix, names, field=""):
     if isinstance(value, list):
         return sorted(value)
     return value.removeprefix(prefix) if isinstance(value, str) else value
+
+
+def delivered(partition):
+    """Offset, delivery count and batch checksum of each record that a share consumer gets. It skips markers, and records that it did not acquire."""
+    found = []
+    for acquired in partition["AcquiredRecords"]:
+        for offset in range(acquired["FirstOffset"], acquired["LastOffset"] + 1):
+            base, _, attributes, content = max(batch for batch in batches(partition["Records"]) if batch[0] <= offset)
+            if not attributes & 32:
+                found.append((offset, acquired["DeliveryCount"], zlib.crc32(repr((base, content)).encode())))
+    return found
+
+
+def is_placeholder(partition):
+    """Whether an entry of a share API tells a client no more than its absence would."""
+    has_nothing = partition.get("AcquiredRecords") == [] or partition.get("StartOffset") == -1
+    return has_nothing and partition["ErrorCode"] == partition.get("AcknowledgeErrorCode", "NONE") == "NONE"
 
 
 def batches(data):
@@ -99,8 +120,10 @@ def differences(kafka, ours, path):
     failures = [
         name
         for name in names
-        if name.endswith("ErrorCode") and {kafka.get(name), ours.get(name)} != {"NONE"}
+        if name.endswith("ErrorCode") and name != "AcknowledgeErrorCode" and {kafka.get(name), ours.get(name)} != {"NONE"}
     ]
+    if kafka.get("AcknowledgeErrorCode") != ours.get("AcknowledgeErrorCode"):
+        failures.append("AcknowledgeErrorCode")
     for name in ["Connection"] if "Connection" in names else failures or names:
         inner = path + name if name.startswith("[") else f"{path}.{name}"
         yield from differences(

@@ -9,7 +9,7 @@ import time
 from dataclasses import dataclass
 
 from . import compare, generate
-from .known import KNOWN
+from .known import HARMLESS, KNOWN
 
 READ_ONLY = re.compile(r".*Describe|List|Fetch|OffsetF|Find|ApiVersions|Elect|Sasl")
 # Differences between responses that imply different states.
@@ -50,9 +50,24 @@ class Episode:
         self.history.clear()
         if self.random.random() < 0.5:
             self.begin_transaction()
-        for api, version in {"JoinGroup": 3, "SyncGroup": 3, "ConsumerGroupHeartbeat": 1, "ShareGroupHeartbeat": 1, "OffsetCommit": 9}.items():
-            if api in self.versions and self.random.random() < (0.9 if api in focus else 0.5):
+        for api, version in {"JoinGroup": 3, "SyncGroup": 3, "ConsumerGroupHeartbeat": 1, "OffsetCommit": 9}.items():
+            if self.random.random() < (0.9 if api in focus else 0.5):
                 self.send_random(api, version, odd=0)
+        if "ShareFetch" in focus and not self.has_diverged:
+            self.join_share_group(stays="ShareGroupHeartbeat" not in focus or self.random.random() < 0.5)
+
+    def join_share_group(self, stays):
+        """Joins, and acquires the first records. Offsets can be altered only after the member has left."""
+        member = {"GroupId": self.prefix + "share", "MemberId": generate.SHARE_MEMBER}
+        names = [self.prefix + "plain", self.prefix + "compact"]
+        self.exchange("ShareGroupHeartbeat", 1, {**member, "SubscribedTopicNames": names})
+        for epoch, name in enumerate(names):
+            topic = {"TopicId": generate.Assigned(("TopicId", name), None), "Partitions": [{}]}
+            limits = {"MaxWaitMs": 5000, "MinBytes": 1, "MaxRecords": 100, "BatchSize": 100}
+            self.exchange("ShareFetch", 1, {**member, **limits, "ShareSessionEpoch": epoch, "Topics": [topic]})
+        if not stays:
+            self.exchange("ShareAcknowledge", 1, {**member, "ShareSessionEpoch": -1})
+            self.exchange("ShareGroupHeartbeat", 1, {**member, "MemberEpoch": -1})
 
     def produce_request(self, topic, batch):
         data = {"Name": self.prefix + topic, "PartitionData": [{"Records": batch}]}
@@ -91,7 +106,7 @@ class Episode:
         if not READ_ONLY.match(api):
             self.history.append(step)
             self.sides[0].settle()
-            self.has_diverged |= any(map(DIVERGED.search, lines))
+            self.has_diverged |= any(DIVERGED.search(line) and not HARMLESS.fullmatch(line) for line in lines)
 
     def responses(self, api, version, request):
         for side in self.sides:
@@ -103,8 +118,6 @@ class Episode:
     def compare_states(self):
         """The lines of these differences start with `then`."""
         for api, request in self.state_requests().items():
-            if api not in self.versions:
-                continue
             # Kafka's coordinators learn of a change after its broker, and no request shows when.
             for pause in (0, 0.02, 0.1, 0.5):
                 time.sleep(pause)
@@ -114,8 +127,8 @@ class Episode:
                 found = [Difference(line, self.history[-1], self.history[:-1]) for line in lines]
                 if all(difference.is_intended() for difference in found):
                     break
-            if found:
-                self.differences += found
+            self.differences += found
+            if not all(HARMLESS.fullmatch(difference.line) for difference in found):
                 self.has_diverged = True
                 return
 

@@ -37,6 +37,7 @@ VALUES = {
         [None, ["cleanup.policy", "log.retention.bytes"]],
         [[], ["colour"]],
     ),
+    "ConsumerGroupHeartbeat.RebalanceTimeoutMs": ([300_000], [-1]),
     "Count": ([2, 3, 4], [0, -1]),
     "CreateAcls.ResourceType": ([2, 3], []),
     "CreatePartitions.Assignments": (
@@ -45,6 +46,8 @@ VALUES = {
     ),
     "CurrentLeaderEpoch": ([-1, 0], [1, -2]),
     "DescribeQuorum.TopicName": (["__cluster_metadata"], ["other"]),
+    # Kafka does not respond in time if the partition does not exist.
+    "DescribeShareGroupOffsets.Partitions": ([[0]], []),
     "ElectionType": ([0, 1], []),
     "EndpointType": ([1], [2, 3]),
     "EntityName": (["anna", None], [""]),
@@ -62,7 +65,7 @@ VALUES = {
     "Match": (["anna", None], []),
     "MatchType": ([0, 1, 2], [3]),
     "MaxBytes": ([1 << 20], [0, 1]),
-    "MaxRecords": ([100, 100, 1], []),
+    "MaxRecords": ([100] * 5 + [1], []),
     "Metadata": ([SUBSCRIPTION], []),
     "NumPartitions": ([1, 2, -1], [0, -2]),
     "Offset": ([0, 1, -1], [-2, 1000]),

@@ -23,6 +23,7 @@ class Known:
 NO_GROUP = r"then DescribeGroups\S+ErrorCode: NONE / GROUP_ID_NOT_FOUND"
 TRANSACTION = r"then DescribeTransactions\.TransactionStates\[\w+\]\."
 END_OFFSET = r"then ListOffsets\S+\.Offset: \d+ / \d+"
+ENDED = r"(EndTxn|InitProducerId) . TransactionalId='.*NONE$"
 BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
 GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
 # Errors that a request gets for the broker's state, whatever else is wrong with it.
@@ -43,11 +44,17 @@ FAULTS = {
     "UNSUPPORTED_VERSION": "Timestamp=-[3-7]",
 }
 
+# Differences in state that change no other response, so that an episode can continue.
+SHARE_EPOCH = r"(then )?ShareGroup\S+Epoch: [1-9]\d* / [1-9]\d*"
+SHARE_LAG = r"(then )?DescribeShareGroupOffsets.*\.Lag: \d+ / \d+"
+SHARE_START = r"(then )?DescribeShareGroupOffsets.*(\]: absent / (present|NONE)|\.StartOffset: \d+ / [1-9]\d*)"
+HARMLESS = re.compile(f"{SHARE_EPOCH}|{SHARE_LAG}|{SHARE_START}")
+
 KNOWN = {
     "APIs and features": [
         Known(r"ApiVersions\.ApiKeys\[\d+\]: present / absent"),
         Known(r"ApiVersions\.ApiKeys(\[24\]\.MaxVersion: 5 / 3|\[66\]\.MaxVersion: 2 / 1)"),
-        Known(r"ApiVersions\.\w+Features\[(eligible\.leader\.replicas|kraft|share|streams)\.version\]: present / absent"),
+        Known(r"ApiVersions\.\w+Features\[(eligible\.leader\.replicas|kraft|streams)\.version\]: present / absent"),
         Known(r"ApiVersions\.SupportedFeatures\S+MinVersion: \d+ / \d+"),
         Known(r"ApiVersions\.SupportedFeatures\S+: absent / present", r"^ApiVersions 3"),
     ],
@@ -74,7 +81,7 @@ KNOWN = {
         Known(r"IncrementalAlterConfigs\.Responses\[.*\]\+: INVALID_REQUEST / absent"),
     ],
     "Size of a partition": [
-        Known(r"DescribeLogDirs\S+PartitionSize: \d+ / 0", earlier=r"DeleteRecords .*NONE$"),
+        Known(r"DescribeLogDirs\S+PartitionSize: \d+ / \d+", earlier=r"DeleteRecords .*NONE$"),
     ],
     "Logins on a broker without users": [
         Known(r"SaslHandshake\.ErrorCode: ILLEGAL_SASL_STATE / (NONE|UNSUPPORTED_SASL_MECHANISM)"),
@@ -86,6 +93,8 @@ KNOWN = {
             r"(then DescribeGroups|DeleteGroups|OffsetDelete)\S+: NONE / GROUP_ID_NOT_FOUND",
             earlier=r".*-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)",
         ),
+        Known(r"then ShareGroupDescribe\S+ErrorCode: NONE / GROUP_ID_NOT_FOUND", r"^(DeleteTopics|DeleteShareGroupOffsets|AlterShareGroupOffsets)"),
+        Known(NO_GROUP, r"^(LeaveGroup|restart)", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED"),
     ],
     "New partitions": [
         Known(r"then OffsetFetch\S+Partitions\[[1-3]\]: absent / NONE", r"^CreatePartitions"),
@@ -95,23 +104,31 @@ KNOWN = {
     ],
     "[Consumer protocol](groups.md#the-consumer-protocol)": [
         Known(r"ConsumerGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
+        Known(
+            r"JoinGroup\.ErrorCode: \w+ / INCONSISTENT_GROUP_PROTOCOL",
+            r"GroupId='(simple|missing)'",
+            earlier=r"ConsumerGroupHeartbeat . GroupId='(simple|missing)'",
+        ),
+        Known(r"ConsumerGroupHeartbeat\.ErrorCode: \w+ / GROUP_ID_NOT_FOUND", r"GroupId='(simple|missing)'", earlier=r"JoinGroup . GroupId='(simple|missing)'"),
     ],
-    "ConsumerGroupHeartbeat to an unknown group": [
-        Known(r"ConsumerGroupHeartbeat\.ErrorCode: GROUP_ID_NOT_FOUND / UNKNOWN_MEMBER_ID"),
+    "Consumer or share heartbeat to an unknown group": [
+        Known(r"(Consumer|Share)GroupHeartbeat\.ErrorCode: GROUP_ID_NOT_FOUND / UNKNOWN_MEMBER_ID"),
     ],
     "First `ConsumerGroupHeartbeat` after a restart": [
         Known(r"ConsumerGroupHeartbeat\.Assignment: None / present", earlier=r"restart"),
     ],
-    "Change of a member's assignor": [
+    "Change of a member's assignor, join without topics": [
         Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"ServerAssignor='", earlier=r"ConsumerGroupHeartbeat"),
+        Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"SubscribedTopicNames=\[\]"),
     ],
     "Assignment epoch of an empty group": [
         Known(r"then ConsumerGroupDescribe\S+AssignmentEpoch: \d+ / \d+", r"MemberEpoch=-1"),
     ],
     "Group settings": [
-        Known(rf"{GROUP_SETTING}\[(share|streams)\.[\w.]+\]: present / absent"),
-        Known(rf"{GROUP_SETTING}\[consumer\.heartbeat\.interval\.ms\]\.Value: 5000 / 500"),
+        Known(rf"{GROUP_SETTING}\[streams\.[\w.]+\]: present / absent"),
+        Known(rf"{GROUP_SETTING}\[(consumer|share)\.heartbeat\.interval\.ms\]\.Value: 5000 / 500"),
         Known(rf"{GROUP_SETTING}\[\w+\.assignment\.interval\.ms\]\.(Value|ConfigSource|Synonyms).*"),
+        Known(rf"{GROUP_SETTING}\[errors\.deadletterqueue\.[\w.]+\]: absent / present"),
     ],
     "Transactional batch without a producer id": [
         Known(r"Produce\S+: NONE / INVALID_PRODUCER_ID_MAPPING", r"producer='missing'"),
@@ -143,8 +160,8 @@ KNOWN = {
     "Commit with a generation to a group that never had members": [
         Known(r"\w*OffsetCommit\S+: (UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND) / ILLEGAL_GENERATION", r"GenerationId\w*=\d"),
     ],
-    "`ConsumerGroupDescribe` after a topic is deleted": [
-        Known(r"then ConsumerGroupDescribe\S+TopicPartitions\[[\w ]+\]: absent / present", r"^DeleteTopics"),
+    "Describing a consumer or share group after a topic is deleted": [
+        Known(r"then (Consumer|Share)GroupDescribe\S+TopicPartitions\[[\w ]+\]: absent / present", r"^DeleteTopics"),
     ],
     "Leader epoch": [
         Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),
@@ -153,7 +170,7 @@ KNOWN = {
         Known(r"IncrementalAlterConfigs.*: NONE / INVALID_CONFIG", r"'colour' ConfigOperation=1"),
     ],
     "`ListOffsets` by time": [
-        Known(r"ListOffsets\S+\.(Offset|Timestamp|LeaderEpoch): \d+ / -1", r"Timestamp=(\d|-3)", earlier=r"EndTxn .*NONE$"),
+        Known(r"ListOffsets\S+\.(Offset|Timestamp|LeaderEpoch): \d+ / -1", r"Timestamp=(\d|-3)", earlier=ENDED),
     ],
     "Response to a duplicate batch": [
         Known(r"Produce\S+LogAppendTimeMs: \d+ / -1", r"sequence=\d", earlier=r"Produce .*sequence=\d.*NONE$"),
@@ -166,6 +183,7 @@ KNOWN = {
         Known(rf"{BROKER_SETTING}\[(broker\.id|node\.id|log\.dirs)\]\.(ConfigSource: 4 / 5|Synonyms.*)"),
         Known(rf"{BROKER_SETTING}\[log\.cleaner\.(backoff\.ms|dedupe\.buffer\.size)\]\.ReadOnly: False / True"),
         Known(rf"{BROKER_SETTING}\[log\.initial\.task\.delay\.ms\]: absent / present"),
+        Known(rf"{BROKER_SETTING}\[sasl\.enabled\.mechanisms\].*(Value: GSSAPI / .*|ReadOnly: False / True)"),
     ],
     "Quotas": [
         Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"request_percentage"),
@@ -208,9 +226,60 @@ KNOWN = {
         Known(r"(CreateTopics|AlterConfigs).*: (NONE|INVALID_REQUEST) / INVALID_CONFIG", r"Configs=\[(Name='[\w.]+') [^]]*\1"),
     ],
     "Coordinator epoch in `DescribeProducers`": [
-        Known(r"DescribeProducers\S+CoordinatorEpoch: \d / -1", earlier=r"EndTxn .*NONE$"),
+        Known(r"DescribeProducers\S+CoordinatorEpoch: \d / -1", earlier=ENDED),
     ],
     "`Metadata` with both ids and names": [
         Known(r"Metadata\.Topics\[[\w ]+\]\+?: absent / \w+", r"^Metadata 1[23] (?=.*TopicId=<)(?=.*TopicId='0)"),
+    ],
+    "Share groups": [
+        Known(r"ShareGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
+        Known(r"then ShareGroupDescribe\S+(: NONE / GROUP_ID_NOT_FOUND|GroupState: Stable / Empty|Members\[\]: present / absent|Epoch: \d+ / \d+)", r"^restart"),
+    ],
+    "First assignment of a topic in a share group": [
+        Known(SHARE_EPOCH),
+    ],
+    "Lag of a share group": [
+        Known(SHARE_LAG, earlier=r"Produce .*producer='txn'"),
+        Known(SHARE_LAG, r"^Produce .*producer='txn'"),
+        Known(SHARE_LAG, r"^DeleteRecords"),
+        Known(SHARE_LAG, earlier=r"DeleteRecords .*NONE$"),
+    ],
+    "Request that Kafka fails on": [
+        Known(r"ShareFetch\.Responses\S+ErrorCode: UNKNOWN_SERVER_ERROR / UNKNOWN_TOPIC_OR_PARTITION"),
+        Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", earlier=r"DeleteTopics"),
+        Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"TopicId=<(new|missing|bad name)>"),
+        Known(r"JoinGroup\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"GroupInstanceId='instance'", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED"),
+    ],
+    "ConsumerGroupHeartbeat with epoch 0 and no rebalance timeout, as librdkafka can send after leaving": [
+        Known(r"ConsumerGroupHeartbeat\.ErrorCode: INVALID_REQUEST / UNKNOWN_MEMBER_ID", r"RebalanceTimeoutMs=-1"),
+    ],
+    "Start offset in `DescribeShareGroupOffsets`": [
+        Known(SHARE_START, earlier=r"ShareFetch"),
+        Known(SHARE_START, r"^ShareFetch"),
+        Known(SHARE_START, r"^DeleteRecords"),
+        Known(SHARE_START, earlier=r"DeleteRecords .*NONE$"),
+    ],
+    "Acknowledgement of records that were never fetched": [
+        Known(r"Share(Fetch|Acknowledge)\S+: UNKNOWN_TOPIC_OR_PARTITION / INVALID_RECORD_STATE", r"PartitionIndex=1|GroupId='(simple|missing)'|TopicId=<new>"),
+        Known(r"Share(Fetch|Acknowledge)\S+: (INVALID_REQUEST|NONE) / INVALID_RECORD_STATE", r"LastOffset=(3|1000) "),
+    ],
+    "Acknowledgements that overlap in one offset": [
+        Known(r"Share(Fetch|Acknowledge)\S+: (NONE|INVALID_RECORD_STATE) / INVALID_REQUEST", r"LastOffset=1 \S+ FirstOffset=1"),
+    ],
+    "Share request with nothing to do": [
+        Known(r"ShareAcknowledge\.Responses\[\w+\]: absent / present", r"AcknowledgementBatches=\[\]"),
+        Known(r"ShareFetch\.Responses\S+: (absent / present|\[\] / .*)", r"MaxBytes=0"),
+    ],
+    "Share fetch after offsets were altered or deleted": [
+        Known(r"Share(Fetch|Acknowledge)\.(Responses|NodeEndpoints)\[.*", earlier=r"(Alter|Delete)ShareGroupOffsets .*NONE$"),
+    ],
+    "Records of a share fetch": [
+        Known(r"ShareFetch\.Responses\S+(: absent / present|: present / absent|AcquiredRecords: .*)", r"Max(Records|Bytes)=1 "),
+    ],
+    "Restart during a classic rebalance": [
+        Known(r"then DescribeGroups\..*", r"^restart", earlier=r"JoinGroup . (GroupId=\S+) .*(NONE|REQUIRED)$(?![\s\S]*^SyncGroup . \1 .*NONE$)"),
+    ],
+    "Record that a share fetch releases": [
+        Known(r"ShareFetch\.Responses\S+(: absent / present|AcquiredRecords: .*)", r"AcknowledgeTypes=\[(1, )?2\]"),
     ],
 }
