@@ -63,14 +63,18 @@ fn a_failed_sync_at_startup_does_not_tear_the_open_transaction() {
         for skip in 0.. {
             s.send(FIRST, "").await;
             s.end(Commit).await.unwrap();
-            s.send(FIRST, "x").await;
-            s.send(SECOND, "x").await;
-            s.sim.crash(Crash::Kill);
+            // In protocol 2 the batch is stored, while the last durable state is still the previous decision.
+            s.fail_sync_after(0);
+            let is_sent = s.producer.send(&mut s.kafka, SECOND, "x").await.is_ok();
+            s.sim.crash(Crash::PowerCut(1));
             s.fail_sync_after(skip);
             s.sim.connect("text").await.command("PING").await.unwrap();
             let has_failed = s.end_failure();
             s.restart(None).await;
-            s.send(FIRST, "").await;
+            if !is_sent {
+                s.send(SECOND, "x").await;
+            }
+            s.send(FIRST, "x").await;
             s.end(Commit).await.unwrap();
             for partition in [FIRST, SECOND] {
                 assert_eq!(
