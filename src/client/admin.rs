@@ -282,7 +282,7 @@ impl Admin {
             let reply = match connection.ask(&line) {
                 // The broker sends a batch that it cannot convert only as it is stored.
                 Err(error) if error.is_refusal(ErrorCode::MessageTooLarge) => {
-                    connection.ask(&format!("{line} version=3"))?
+                    connection.ask(format!("{line} version=3"))?
                 }
                 Err(error) if error.is_refusal(ErrorCode::Corrupt) => {
                     return corrupt_range(&error).map(|(offset, _)| offset).ok_or(error);

@@ -197,7 +197,7 @@ impl Session {
     pub(crate) fn encode_tail(&mut self, event: &TailEvent) {
         match event {
             TailEvent::Records { partition, records } if self.state == State::Parked => {
-                self.add_read_part(*partition, records)
+                self.add_read_part(*partition, records);
             }
             _ => self.codec.encode_tail(event, self.outbox.tail_mut()),
         }

@@ -23,7 +23,7 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The pause after a failure, before the journal is created again.
-const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_mins(1);
 
 /// Background syncs of the segments that the inactive file covers.
 #[derive(Debug)]

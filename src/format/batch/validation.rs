@@ -50,23 +50,23 @@ pub(crate) fn validate(
     };
     let mut checker = Checker::new(&head);
     if codec != Codec::None {
-        let mut checked = Ok(());
+        let mut outcome = Ok(());
         let result = decompress_strict(codec, records, limit, scratch, &mut |window| {
             let before = window.len();
             if before < WINDOW_BYTES {
                 return;
             }
-            checked = checked.and_then(|()| {
+            outcome = outcome.and_then(|()| {
                 let len = checker.take(window, &mut visit)?;
                 window.drain(..len);
                 shorten(window)
             });
-            if checked.is_err() {
+            if outcome.is_err() {
                 window.clear();
             }
             *discarded += before - window.len();
         });
-        result.and(checked).map_err(DecodeError::Corrupt)?;
+        result.and(outcome).map_err(DecodeError::Corrupt)?;
         records = scratch;
     }
     let header_bytes = checker
@@ -224,7 +224,7 @@ mod tests {
                 assert_eq!(
                     validate(&bytes, &mut scratch, 1 << 20, &mut 0),
                     Ok(expected)
-                )
+                );
             };
             run();
             assert_eq!(allocation_counter::measure(run).count_total, 0, "{codec}");

@@ -153,7 +153,7 @@ impl<F: Fs> Log<F> {
             && self.producers.tracks(sequence)
         {
             self.count_new_producers(|producers| {
-                producers.note(sequence, first, timestamp, now_ms)
+                producers.note(sequence, first, timestamp, now_ms);
             });
         }
         if self.buffer.len() >= WRITE_BUFFER_BYTES {
