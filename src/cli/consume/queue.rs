@@ -255,7 +255,7 @@ impl Worker<'_, '_> {
         match (lease, outcome) {
             (Some(lease), outcome) => self.unacknowledged.push((id, lease, outcome)),
             (None, Outcome::Failed(reason) | Outcome::Unrunnable(reason)) => {
-                self.report(id, &reason)
+                self.report(id, &reason);
             }
             (None, outcome) => drop(self.orphans.insert(id, (outcome, Instant::now()))),
         }
@@ -341,7 +341,7 @@ impl Worker<'_, '_> {
             self.run.left = self.run.left.map(|left| left.saturating_sub(1));
             let sender = self.exit_sender.clone();
             match exec::spawn(script, record, lease.delivery, move |outcome| {
-                drop(sender.send((id, outcome)))
+                drop(sender.send((id, outcome)));
             }) {
                 Ok(group) => drop(self.running.insert(
                     id,
@@ -351,7 +351,7 @@ impl Worker<'_, '_> {
                     },
                 )),
                 Err(error) => {
-                    self.complete(id, Some(lease), Outcome::Unrunnable(error.to_string()))
+                    self.complete(id, Some(lease), Outcome::Unrunnable(error.to_string()));
                 }
             }
         } else {

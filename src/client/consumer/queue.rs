@@ -47,7 +47,7 @@ impl QueueInfo {
     fn add(&mut self, fields: &[Vec<u8>]) -> Option<()> {
         match fields {
             [kind, name, value, ..] if kind == b"config" => {
-                self.configs.push((text_of(name)?, text_of(value)?))
+                self.configs.push((text_of(name)?, text_of(value)?));
             }
             [kind, topic, partition, ready, locked, delayed, failed, ..]
                 if kind == b"partition" =>
@@ -59,7 +59,7 @@ impl QueueInfo {
                     locked: number_of(locked)?,
                     delayed: number_of(delayed)?,
                     failed: number_of(failed)?,
-                })
+                });
             }
             _ => return None,
         }

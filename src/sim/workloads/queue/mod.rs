@@ -83,7 +83,7 @@ impl Queue {
             shared
                 .check(&mut sim.connect("queue check").await)
                 .await
-                .unwrap()
+                .unwrap();
         });
         queue
     }
