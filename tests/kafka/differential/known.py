@@ -249,6 +249,8 @@ KNOWN = {
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", earlier=r"DeleteTopics"),
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"TopicId=<(new|missing|bad name)>"),
         Known(r"JoinGroup\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"GroupInstanceId='instance'", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED"),
+        Known(r"AlterShareGroupOffsets\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"PartitionIndex=-1"),
+        Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"LastOffset=(3|1000) "),
     ],
     "ConsumerGroupHeartbeat with epoch 0 and no rebalance timeout, as librdkafka can send after leaving": [
         Known(r"ConsumerGroupHeartbeat\.ErrorCode: INVALID_REQUEST / UNKNOWN_MEMBER_ID", r"RebalanceTimeoutMs=-1"),
@@ -271,7 +273,7 @@ KNOWN = {
         Known(r"ShareFetch\.Responses\S+: (absent / present|\[\] / .*)", r"MaxBytes=0"),
     ],
     "Share fetch after offsets were altered or deleted": [
-        Known(r"Share(Fetch|Acknowledge)\.(Responses|NodeEndpoints)\[.*", earlier=r"(Alter|Delete)ShareGroupOffsets .*NONE$"),
+        Known(r"Share(Fetch|Acknowledge)\.(Responses|NodeEndpoints)\[.*", earlier=r"((Alter|Delete)ShareGroupOffsets|DeleteGroups .*'share').*NONE$"),
     ],
     "Records of a share fetch": [
         Known(r"ShareFetch\.Responses\S+(: absent / present|: present / absent|AcquiredRecords: .*)", r"Max(Records|Bytes)=1 "),
