@@ -508,3 +508,30 @@ fn a_pass_over_twenty_thousand_partitions_is_many_short_slices() {
         assert!(slices >= 20_000 / looks_max, "{slices} slices");
     }
 }
+
+#[test]
+fn a_wrong_append_time_deletes_nothing_while_a_full_disk_prevents_an_index_rebuild() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.pass(100 * HOUR);
+    rig.create(
+        "a",
+        1,
+        &[("retention.ms", "36000000"), ("segment.bytes", "100")],
+    );
+    for _ in 0..3 {
+        rig.put("a", &"x".repeat(50));
+    }
+    rig.broker.close(&rig.clock).unwrap();
+    let (mem, dir) = (rig.mem.kill(), rig.settings.data_dir.join("a-0"));
+    mem.remove_file(&dir.join(format!("{:020}.timeindex", 0)))
+        .unwrap();
+    let times = mem
+        .open(&dir.join("append-times"), OpenMode::Write)
+        .unwrap();
+    times.set_len(0).unwrap();
+    times.write_all_at(b"0 1\n", 0).unwrap();
+    let mut rig = Rig::start_at(mem, rig.settings.clone(), rig.now().wall_ms).unwrap();
+    rig.mem.set_capacity(Some(0));
+    rig.later(HOUR);
+    assert_eq!(rig.values("a").len(), 3);
+}

@@ -14,7 +14,7 @@ use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::sealed::SealedFiles;
-use crate::storage::segment::walk::Bounds;
+use crate::storage::segment::walk::{Bounds, Step, Walk};
 use crate::storage::segment::window::{MemoryRange, Window};
 use crate::storage::{Damage, Error};
 
@@ -171,7 +171,7 @@ impl<F: Fs> Log<F> {
         (result, window.into_buffer())
     }
 
-    /// The largest timestamp of a sealed segment, from its time index, then remembered. `None` where it has no record, or no usable index.
+    /// The largest timestamp of a sealed segment, from its time index, then remembered. `None` where it has no record.
     pub(in crate::storage) fn largest_timestamp(
         &mut self,
         base: i64,
@@ -180,8 +180,19 @@ impl<F: Fs> Log<F> {
         if let Some(largest) = known.and_then(|known| known.largest_timestamp) {
             return Ok(Some(largest));
         }
-        let largest = self.with_view(base, |view, _| {
-            Ok(view.time.last().map(|row| row.timestamp))
+        let largest = self.with_view(base, |view, window| {
+            if let Some(row) = view.time.last() {
+                return Ok(Some(row.timestamp));
+            }
+            // A full or read-only disk has prevented the rebuild of the index.
+            let (mut walk, mut largest) = (Walk::new(view.bounds, 0, base), None);
+            loop {
+                match walk.step(window, view.index)? {
+                    Step::Entry { head, .. } => largest = largest.max(Some(head.max_timestamp)),
+                    Step::Damage(_) => {}
+                    Step::End => return Ok(largest),
+                }
+            }
         })?;
         if let Some(known) = self.segments.known_mut(base) {
             known.largest_timestamp = largest;
