@@ -53,8 +53,8 @@ pub(super) struct Connection<T> {
     pub(super) stage: Stage,
     pub(super) account: Account,
     stall: Stall,
-    /// Whether its last input took much work.
-    pub(super) is_heavy: bool,
+    /// Whether its last input took much work; `None` before the first.
+    pub(super) is_heavy: Option<bool>,
     /// Whether it stands in the queue of those to take input from.
     pub(super) is_queued: bool,
     /// Whether it stands in the list of those to send to.
@@ -101,7 +101,7 @@ impl<T: Transport> Connection<T> {
             stage: Stage::Serving,
             account: Account::default(),
             stall: Stall::default(),
-            is_heavy: false,
+            is_heavy: None,
             is_queued: false,
             is_listed: false,
             is_held: false,

@@ -188,14 +188,14 @@ impl<T: Transport> Table<T> {
         Some(slot)
     }
 
-    /// The last place before `end` in the input queue whose connection needed little work last time.
-    pub(super) fn last_light(&self, end: usize) -> Option<usize> {
-        let is_light = |slot: &usize| {
+    /// The last place before `end` in the input queue whose connection has this [`Connection::is_heavy`].
+    pub(super) fn last_ready(&self, end: usize, is_heavy: Option<bool>) -> Option<usize> {
+        let matches = |slot: &usize| {
             self.slots
                 .get(*slot)
-                .is_some_and(|connection| !connection.is_heavy)
+                .is_some_and(|connection| connection.is_heavy == is_heavy)
         };
-        self.ready.range(..end).rposition(is_light)
+        self.ready.range(..end).rposition(matches)
     }
 
     /// Those to send to; attending one puts it into the next list.

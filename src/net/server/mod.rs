@@ -261,12 +261,16 @@ impl<F: Fs, T: Transport> Server<F, T> {
             waiting -= 1;
         }
         // Light connections get a second budget, newest first, so that they wait neither for heavy ones nor for an earlier burst.
+        // New connections get what is left of it.
         let budget = Budget::new(self.phase_work);
-        while !budget.is_spent()
-            && let Some(place) = self.table.last_light(waiting)
-        {
-            self.serve(place);
-            waiting = place;
+        for is_heavy in [Some(false), None] {
+            let mut end = waiting;
+            while !budget.is_spent()
+                && let Some(place) = self.table.last_ready(end, is_heavy)
+            {
+                self.serve(place);
+                (end, waiting) = (place, waiting - 1);
+            }
         }
     }
 
@@ -293,7 +297,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         connection.session.outbox().adopt(&mut self.spares);
         self.tls
             .input(connection, &mut self.buffer, memory, &mut turn);
-        connection.is_heavy = light.is_spent();
+        connection.is_heavy = Some(light.is_spent());
         connection.queue_if_limited(memory, &std::mem::take(&mut self.broker.response_memory));
         if !connection.session.is_waiting() {
             connection.account.end_grant();

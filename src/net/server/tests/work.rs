@@ -191,3 +191,21 @@ fn a_transaction_that_is_aborted_in_the_turn_of_its_appends_syncs_them_together(
     rig.settle_in_short_turns(1);
     assert!(client.text().contains("OK 24 2\nERR UNKNOWN_PARTITION"));
 }
+
+#[test]
+fn a_light_client_is_served_in_the_middle_of_a_burst_of_new_ones() {
+    let mut rig = Rig::new();
+    let light = rig.connect(format!("PUT t {}\n", "x".repeat(60_000)));
+    rig.settle();
+    rig.send(&light, "PING\n");
+    rig.settle();
+    assert!(light.text().ends_with("OK PONG\n"));
+    for number in 0..200 {
+        rig.connect("READ t 0\n");
+        if number == 100 {
+            rig.send(&light, "PING\n");
+        }
+    }
+    rig.turn();
+    assert_ne!(light.text(), "");
+}
