@@ -338,7 +338,7 @@ def queues(n: int) -> dict[str, Job]:
         "TAKE, ACCEPT, partitions": work_off("q", "jobs", n, "ACCEPT"),
         "QUEUE, HTTP, partitions": steps(lines(["QUEUE q", "LAG"]), command("groups describe q"), get("/api/groups/q", "/metrics")),
         "TAKE, ACCEPT, records": work_off("accepted", "long", 20 * n, "ACCEPT"),
-        "TAKE, RELEASE, records": work_off("released", "long", 5 * n, "RELEASE"),
+        "TAKE, RELEASE, records": work_off("released", "long", n, "RELEASE"),
         "TAKE, REJECT, dead letters": steps(lines(["QUEUE rejected errors.deadletterqueue.topic.name=dead"]), work_off("rejected", "long", 5 * n, "REJECT")),
         "TAKE, queues": lines(f"TAKE q{i} long" for i in range(n)),
         "TAKE, waiting clients": steps(
