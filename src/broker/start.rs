@@ -349,6 +349,8 @@ impl<F: Fs> Broker<F> {
         failure = failure
             .or(unclosed)
             .or(journal.err().map(|error| error.to_string()));
+        // The last files need descriptors, which the logs may all hold.
+        self.let_go_descriptors();
         for id in self.topics.doubtful() {
             if let Err(error) = self.restore_topic(id) {
                 failure.get_or_insert(error.message);
