@@ -200,6 +200,8 @@ def partitions(n: int) -> dict[str, Job]:
         "CREATE, partitions": lines([f"CREATE wide partitions={n} record.version=3"]),
         "PUT, partitions": lines(f"PUT wide/{i} x" for i in range(n)),
         "Produce, partitions": produce(100, n),
+        # From here on the broker has its journal at both sizes, so that the bytes written compare.
+        "Produce, 100 small requests": steps(*[produce(100, 2)] * 100, lambda _: time.sleep(0.5)),
         "Fetch": kafka(1, 4, pack(">iiiib", -1, 0, 1, 1 << 30, 0) + wide(n, pack(">qi", 0, 1 << 20)), last_partition(n)),
         "ListOffsets by time": kafka(2, 1, NULL_ARRAY + wide(n, pack(">q", 1)), last_partition(n)),
         "OffsetForLeaderEpoch": kafka(23, 2, wide(n, pack(">ii", -1, 0)), NO_ERROR + pack(">i", n - 1)),
