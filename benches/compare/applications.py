@@ -39,7 +39,7 @@ WORKLOADS = {
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 NAMES = (*WORKLOADS, "busy-disk", "bulk", *(f"codec-{codec}" for codec in CODECS))
 
-# Kafka is warm when a run saves less than this share of the CPU time of the run before.
+# Kafka is warm when the CPU times of two consecutive runs differ by less than this share.
 STEADY = 0.1
 WARM_UPS_MAX = 8
 
@@ -140,7 +140,7 @@ class Subject:
         for _ in range(WARM_UPS_MAX):
             cpu = self.measure(name)["CPU, s"]
             print(f"{name}: warm-up, {cpu:.2f} s of CPU", file=sys.stderr)
-            if cpu > before * (1 - STEADY):
+            if abs(cpu - before) < cpu * STEADY:
                 return
             before = cpu
 
