@@ -55,9 +55,11 @@ impl<F: Fs> Caller<'_, F> {
             self.now(),
             self.identity().peer().to_owned(),
         );
+        // A larger response would pause the connection, and with it the acknowledgements, until the locks expire.
+        let max_bytes = self.fetch_allowance("").unwrap_or(u64::MAX);
         let broker = self.authorize_worker(take.queue, take.topic)?;
         broker.introduce(connection, &peer);
-        let jobs = broker.take_jobs(connection, take, now);
+        let jobs = broker.take_jobs(connection, take, max_bytes, now);
         Ok(broker.counted(jobs)?)
     }
 

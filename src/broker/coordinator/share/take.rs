@@ -34,12 +34,14 @@ impl<F: Fs> Broker<F> {
         &mut self,
         connection: ConnectionId,
         take: &Take<'_>,
+        max_bytes: u64,
         now: Now,
     ) -> Result<Option<Jobs>, ApiError> {
         let pending = Rc::new(PendingTake {
             group: take.queue.into(),
             topic: self.find_topic(take.topic)?.1.name.clone(),
             max: take.max,
+            max_bytes,
             lock: take.lock,
             release_on_close: take.release_on_close,
             deadline: now.mono.saturating_add(take.wait),
@@ -69,6 +71,7 @@ impl<F: Fs> Broker<F> {
         let mut response = TakeResponse {
             jobs: Jobs::default(),
             bytes_left: RESPONSE_BYTES_MAX
+                .min(take.max_bytes)
                 .min(self.settings.max_fetch_bytes)
                 .min(self.response_memory.room().unwrap_or(u64::MAX)),
             lock: Lock {

@@ -67,6 +67,23 @@ fn producers_and_consumers_are_slowed_to_their_quota() {
     });
 }
 
+#[test]
+fn take_locks_no_more_than_the_quota_lets_a_worker_receive() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann all topic literal t * acl allow User:ann read group literal q * quota name:ann - consumer_byte_rate 1000").await;
+        for _ in 0..RECORDS {
+            root.must(&format!("PUT t {}", "x".repeat(1000))).await;
+        }
+        let jobs = sim
+            .text_user("ann")
+            .await
+            .listing("TAKE q t max=40")
+            .await
+            .unwrap();
+        assert!((1..15).contains(&jobs.len()), "{}", jobs.len());
+    });
+}
+
 /// Returns the next offset.
 async fn fetch(client: &mut Connection, fetch_offset: i64) -> i64 {
     let partitions = vec![FetchPartition {
