@@ -85,6 +85,8 @@ VALUES = {
     "SessionEpoch": ([-1], [0, 1]),
     "SessionTimeoutMs": ([300_000], [1, 2_000_000]),
     "ShareAcquireMode": ([0, 1], []),
+    # Less than a batch, but a byte for each partition: with fewer, Kafka picks partitions at random.
+    "ShareFetch.MaxBytes": ([1 << 20], [0, 16]),
     # Kafka loads a partition's share state during the first fetch.
     "ShareFetch.MaxWaitMs": ([400], []),
     "ShareFetch.MinBytes": ([1], []),

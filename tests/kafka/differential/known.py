@@ -26,6 +26,8 @@ END_OFFSET = r"then ListOffsets\S+\.Offset: \d+ / \d+"
 ENDED = r"(EndTxn|InitProducerId) . TransactionalId='.*NONE$"
 BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
 GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
+# A share fetch gets records of a topic or partition only from us, or other records than from Kafka.
+OTHER_RECORDS = r"ShareFetch\.Responses\S+(\]: absent / (present|NONE)|AcquiredRecords: .*)"
 # Errors that a request gets for the broker's state, whatever else is wrong with it.
 STATE_ERRORS = "UNKNOWN_TOPIC_OR_PARTITION|UNKNOWN_TOPIC_ID|TOPIC_ALREADY_EXISTS|INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
 # Other errors, and the value in a request that deserves them.
@@ -73,6 +75,7 @@ KNOWN = {
     ],
     "Request with several faults": [
         *(Known(rf".*ErrorCode: (({STATE_ERRORS}) / ({codes})|({codes}) / ({STATE_ERRORS}))", fault) for codes, fault in FAULTS.items()),
+        Known(r"ListOffsets\S+: UNSUPPORTED_VERSION / (UNKNOWN|FENCED)_LEADER_EPOCH", r"^ListOffsets [4-6] .*CurrentLeaderEpoch=(1|-2) Timestamp=-3"),
     ],
     "Batch with offset deltas other than 0, 1, 2 …": [
         Known(r"Produce\S+: (NONE|UNKNOWN_SERVER_ERROR) / INVALID_RECORD", r"flaw='deltas'"),
@@ -250,6 +253,7 @@ KNOWN = {
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"TopicId=<(new|missing|bad name)>"),
         Known(r"JoinGroup\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"GroupInstanceId='instance'", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED"),
         Known(r"AlterShareGroupOffsets\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"PartitionIndex=-1"),
+        # A NullPointerException if the range starts below the partition's start offset and ends above it.
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"LastOffset=(3|1000) "),
     ],
     "ConsumerGroupHeartbeat with epoch 0 and no rebalance timeout, as librdkafka can send after leaving": [
@@ -270,18 +274,28 @@ KNOWN = {
     ],
     "Share request with nothing to do": [
         Known(r"ShareAcknowledge\.Responses\[\w+\]: absent / present", r"AcknowledgementBatches=\[\]"),
-        Known(r"ShareFetch\.Responses\S+: (absent / present|\[\] / .*)", r"MaxBytes=0"),
+        Known(r"ShareFetch\.Responses\S+: (absent / (present|NONE)|\[\] / .*)", r"MaxBytes=0"),
     ],
     "Share fetch after offsets were altered or deleted": [
-        Known(r"Share(Fetch|Acknowledge)\.(Responses|NodeEndpoints)\[.*", earlier=r"((Alter|Delete)ShareGroupOffsets|DeleteGroups .*'share').*NONE$"),
+        Known(
+            rf"Share(Fetch|Acknowledge)\.(Responses\[{topic}\].*|NodeEndpoints\[\]: present / absent)",
+            earlier=rf"((Alter|Delete)ShareGroupOffsets .*'{topic}'|DeleteGroups .*'share').*NONE$",
+        )
+        for topic in ("plain", "compact")
+    ],
+    "Closing a share session that replaced another": [
+        Known(
+            rf"Share(Fetch|Acknowledge)\.Responses\S+ErrorCode: NONE / INVALID_RECORD_STATE|{OTHER_RECORDS}",
+            earlier=r"ShareFetch .*ShareSessionEpoch=0 MaxWaitMs.*NONE$[\s\S]*ShareSessionEpoch=-1 ",
+        ),
     ],
     "Records of a share fetch": [
-        Known(r"ShareFetch\.Responses\S+(: absent / present|: present / absent|AcquiredRecords: .*)", r"Max(Records|Bytes)=1 "),
+        Known(rf"{OTHER_RECORDS}|ShareFetch\.Responses\S+\]: (present|NONE) / absent", r"MaxRecords=1 |MaxBytes=16 "),
     ],
     "Restart during a classic rebalance": [
         Known(r"then DescribeGroups\..*", r"^restart", earlier=r"JoinGroup . (GroupId=\S+) .*(NONE|REQUIRED)$(?![\s\S]*^SyncGroup . \1 .*NONE$)"),
     ],
     "Record that a share fetch releases": [
-        Known(r"ShareFetch\.Responses\S+(: absent / present|AcquiredRecords: .*)", r"AcknowledgeTypes=\[(1, )?2\]"),
+        Known(OTHER_RECORDS, r"AcknowledgeTypes=\[(1, )?2\]"),
     ],
 }
