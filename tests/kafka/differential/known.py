@@ -158,7 +158,7 @@ KNOWN = {
     ],
     "`InitProducerId` during a transaction": [
         Known(r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*", earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5"),
-        Known(END_OFFSET, r"^InitProducerId .*-> PRODUCER_FENCED"),
+        Known(END_OFFSET, r"^InitProducerId (.*-> PRODUCER_FENCED|3 .*-> INVALID_PRODUCER_EPOCH)"),
     ],
     "Commit with a generation to a group that never had members": [
         Known(r"\w*OffsetCommit\S+: (UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND) / ILLEGAL_GENERATION", r"GenerationId\w*=\d"),
