@@ -231,9 +231,8 @@ impl<F: Fs> Active<F> {
         self.written = extent;
         let cut = self.log.get().and_then(|_log| self.revert());
         let rows = (extent.offset_rows, extent.time_rows);
-        cut.and(self.activate_indexes(rows, config))?;
         self.writeback_from = self.writeback_from.min(extent.bytes);
-        Ok(())
+        cut.and(self.activate_indexes(rows, config))
     }
 
     /// Has lookups scan until [`Active::map_indexes`].
