@@ -173,3 +173,13 @@ fn offsets_after_a_damaged_entry_are_not_reused() {
     assert_eq!(recovered.put("a/0", "z"), (0, 2));
     assert_eq!(recovered.values("a/1"), ["x", "y"]);
 }
+
+#[test]
+fn an_impossible_recovery_point_does_not_prevent_the_replay() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    let checkpoints = &rig.broker.context.checkpoints;
+    checkpoints.set_recovery_point("a", 0, 1 << 40);
+    checkpoints.write_recovery_point().unwrap();
+    assert_eq!(rig.crashed().values("a/0"), ["x"]);
+}

@@ -115,9 +115,10 @@ impl<'a, F: Fs> Contents<'a, F> {
     ) -> impl Iterator<Item = Redo<'_, F>> {
         let mut partitions: BTreeMap<(&str, u32), Vec<Entry<'_>>> = BTreeMap::new();
         for entry in self.files.iter().flat_map(|file| entries(file)).flatten() {
-            if is_topic_name(entry.topic)
-                && checkpoints.recovery_point(entry.topic, entry.partition) < Some(entry.end_offset)
-            {
+            // A recovery point outside the entry's segment proves nothing: the file may be damaged.
+            let synced = entry.end_offset..=entry.base.saturating_add(i32::MAX.into());
+            let point = checkpoints.recovery_point(entry.topic, entry.partition);
+            if is_topic_name(entry.topic) && !point.is_some_and(|point| synced.contains(&point)) {
                 partitions
                     .entry((entry.topic, entry.partition))
                     .or_default()
