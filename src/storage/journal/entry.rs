@@ -65,16 +65,34 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The entries of the latest pass over a file; `None` for one with a wrong CRC.
+/// The entries of the latest pass over a file, with `None` for each stretch of other bytes.
 pub(super) fn entries(mut file: &[u8]) -> impl Iterator<Item = Option<Entry<'_>>> {
-    let salt: Option<Salt> = file.first_chunk().copied();
-    let frames = std::iter::from_fn(move || {
-        take(&mut file).filter(|found| Some(*found) == salt)?;
-        let len = u32::from_be_bytes(take(&mut file)?) as usize;
-        let body = file.split_off(..len).filter(|_| len > 0)?;
-        Some((body, u32::from_be_bytes(take(&mut file)?)))
-    });
-    frames.map(|(body, crc)| Entry::decode(body).filter(|_| crc32fast::hash(body) == crc))
+    let salt = file
+        .first_chunk()
+        .copied()
+        .filter(|salt| *salt != Salt::default());
+    std::iter::from_fn(move || {
+        let salt = salt?;
+        if let Some((entry, rest)) = file.strip_prefix(&salt).and_then(checked_entry) {
+            file = rest;
+            return Some(Some(entry));
+        }
+        // The length may be damaged too. Clients do not know the salt, so their records cannot imitate an entry.
+        let rest = file.get(1..)?;
+        file = rest.get(memchr::memmem::find(rest, &salt)?..)?;
+        Some(None)
+    })
+}
+
+/// Splits off the entry whose length field starts `bytes`, if its CRC is right.
+fn checked_entry(mut bytes: &[u8]) -> Option<(Entry<'_>, &[u8])> {
+    let len = u32::from_be_bytes(take(&mut bytes)?) as usize;
+    let body = bytes.split_off(..len)?;
+    let crc = u32::from_be_bytes(take(&mut bytes)?);
+    Some((
+        Entry::decode(body).filter(|_| crc32fast::hash(body) == crc)?,
+        bytes,
+    ))
 }
 
 fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
@@ -114,10 +132,7 @@ mod tests {
             let mut damaged = file.clone();
             damaged[at] ^= 0x40;
             let found: Vec<_> = entries(&damaged).flatten().collect();
-            assert!(
-                found == [ENTRY] || found.is_empty() && (8..12).contains(&at),
-                "byte {at}"
-            );
+            assert_eq!(found, [ENTRY], "byte {at}");
         }
     }
 }
