@@ -183,3 +183,58 @@ fn an_impossible_recovery_point_does_not_prevent_the_replay() {
     checkpoints.write_recovery_point().unwrap();
     assert_eq!(rig.crashed().values("a/0"), ["x"]);
 }
+
+/// The topic's file says that it is deleted, but only in the page cache. Its segments have lost their records to a failed sync.
+fn rig_after_a_failed_deletion() -> Rig {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    rig.fail_always(FaultKind::NoSpaceAtSync);
+    rig.error(&Request::Delete(b"a"));
+    rig.later(INTERVAL);
+    rig
+}
+
+#[test]
+fn a_failed_deletion_does_not_exempt_a_topic_from_the_replay() {
+    let mut rig = rig_after_a_failed_deletion();
+    rig.fs.disarm();
+    rig.later(INTERVAL);
+    assert_eq!(put_all(&mut rig, "y").len(), 3);
+    assert_eq!(rig.crashed().values("a/0"), ["x", "y"]);
+}
+
+#[test]
+fn a_startup_drops_the_entries_of_a_deleted_topic_only_if_the_deletion_is_durable() {
+    for at in 0..40 {
+        let rig = rig_after_a_failed_deletion();
+        let mem = rig.mem.kill();
+        let fs = FaultFs::new(mem.clone());
+        fs.arm(Fault {
+            at,
+            from_then_on: false,
+            kind: FaultKind::Io,
+            reads: false,
+        });
+        drop(Rig::start_on(fs, rig.settings.clone(), rig.now().wall_ms));
+        let mut recovered = Rig::start(mem.crash(&mut |_| 0), rig.settings.clone()).unwrap();
+        if recovered.topic_names().contains(&"a".to_owned()) {
+            assert_eq!(recovered.values("a/0"), ["x"], "at {at}");
+        }
+    }
+}
+
+#[test]
+fn the_journal_waits_for_a_file_that_is_missing_at_one_startup() {
+    for name in ["topics/a", "a-0/00000000000000000000.log"] {
+        let mut rig = rig_with_journal(&[]);
+        put_all(&mut rig, "x");
+        let mem = rig.mem.crash(&mut |_| 0);
+        let path = rig.settings.data_dir.join(name);
+        let away = path.with_file_name("away~");
+        mem.rename(&path, &away).unwrap();
+        let mem = Rig::start(mem, rig.settings.clone()).unwrap().mem.kill();
+        mem.rename(&away, &path).unwrap();
+        let mut recovered = Rig::start(mem, rig.settings.clone()).unwrap();
+        assert_eq!(recovered.values("a/0"), ["x"], "{name}");
+    }
+}

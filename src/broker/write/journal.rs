@@ -286,8 +286,11 @@ impl<F: Fs> Broker<F> {
         if !failed.is_empty() {
             for redo in Contents::read(&self.fs, root)?.partitions(&self.context.checkpoints) {
                 let key = failed.get(&(redo.topic.to_owned(), redo.partition));
-                if let Some(partition) = key.and_then(|&key| self.partitions.get_mut(key)) {
-                    redo.apply()?;
+                if let Some(partition) = key.and_then(|&key| self.partitions.get_mut(key))
+                    && let Some(topic) = self.topics.get(partition.topic)
+                {
+                    // The id comes from memory: after a failed deletion, the topic's file may say "deleted".
+                    redo.apply(topic.uuid)?;
                     partition.log.note_replayed();
                 }
             }

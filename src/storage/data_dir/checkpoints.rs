@@ -291,7 +291,7 @@ impl<F: Fs> Checkpoints<F> {
     ///
     /// # Errors
     /// What the system says.
-    pub(super) fn overwrite_text(&self, path: &Path, text: &str) -> Result<(), Error> {
+    pub(in crate::storage) fn overwrite_text(&self, path: &Path, text: &str) -> Result<(), Error> {
         let file = self
             .fs
             .open(path, OpenMode::Write)

@@ -53,7 +53,7 @@ pub(crate) fn recover<F: Fs>(
     }
     let mut kept: Option<Failures> = None;
     for redo in contents.partitions(checkpoints) {
-        let applied = redo.apply().map(|end| {
+        let applied = redo.apply_at_startup(checkpoints).map(|end| {
             // Recovery reports what is missing below the recovery point, and does not reuse those offsets.
             if let Some(end) = end.filter(|_| contents.has_damage) {
                 checkpoints.set_recovery_point(redo.topic, redo.partition, end);
@@ -69,6 +69,8 @@ pub(crate) fn recover<F: Fs>(
                     redo.partition
                 );
                 failures.insert((redo.topic.to_owned(), redo.partition), error.to_string());
+            } else {
+                log::warn!("the journal stays until the next startup: {error}");
             }
         }
     }
@@ -156,11 +158,32 @@ impl<'a, F: Fs> Contents<'a, F> {
 }
 
 impl<F: Fs> Redo<'_, F> {
-    /// Writes the entries and syncs the segment. Returns their end offset.
+    /// [`Self::apply`] for the topic that `topics/` names.
+    fn apply_at_startup(&self, checkpoints: &Checkpoints<F>) -> Result<Option<i64>, Error> {
+        let (fs, topics) = (self.contents.fs, self.contents.root.join(TOPICS));
+        let found = self.contents.topic_id(self.topic);
+        if let Some(topic_id) = found.map_err(Error::io("journal replay", &self.dir()))? {
+            return self.apply(topic_id);
+        }
+        // After a failed deletion only the page cache may say "deleted", and a power cut would bring the topic back.
+        let path = topics.join(self.topic);
+        if let Some(text) = read_text(fs, &path).map_err(Error::io("read", &path))? {
+            checkpoints.overwrite_text(&path, &text)?;
+            fs.sync_dir(&topics).map_err(Error::io("fsync", &topics))?;
+        } else if fs.exists(&self.dir()).unwrap_or(true) {
+            // A deletion removes the topic's file last.
+            return Err(Error::io("journal replay", &self.dir())(missing(
+                "its file in topics/",
+            )));
+        }
+        Ok(None)
+    }
+
+    /// Writes the entries of this topic id and syncs the segment. Returns their end offset.
     ///
     /// Equal bytes are written too: after a failed sync, only the page cache may have them.
-    pub(crate) fn apply(&self) -> Result<Option<i64>, Error> {
-        let applied = self.open(OpenMode::Write).and_then(|found| {
+    pub(crate) fn apply(&self, topic_id: TopicUuid) -> Result<Option<i64>, Error> {
+        let applied = self.open(topic_id, OpenMode::Write).and_then(|found| {
             let Some((file, entries)) = found else {
                 return Ok(None);
             };
@@ -175,7 +198,10 @@ impl<F: Fs> Redo<'_, F> {
 
     /// Whether [`Self::apply`] would change the segment.
     pub(crate) fn is_needed(&self, drops_cache: bool) -> io::Result<bool> {
-        let Some((file, entries)) = self.open(OpenMode::Read)? else {
+        let Some(topic_id) = self.contents.topic_id(self.topic)? else {
+            return Ok(false);
+        };
+        let Some((file, entries)) = self.open(topic_id, OpenMode::Read)? else {
             return Ok(false);
         };
         if drops_cache {
@@ -197,24 +223,23 @@ impl<F: Fs> Redo<'_, F> {
     }
 
     /// The last segment and its entries. Earlier segments were synced when they were sealed, and compaction may have rewritten them.
-    fn open(&self, mode: OpenMode) -> io::Result<Option<(F::File, Vec<Entry<'_>>)>> {
+    fn open(
+        &self,
+        topic_id: TopicUuid,
+        mode: OpenMode,
+    ) -> io::Result<Option<(F::File, Vec<Entry<'_>>)>> {
         let (fs, dir) = (self.contents.fs, self.dir());
-        let Some(topic_id) = self.contents.topic_id(self.topic)? else {
+        if self.entries.iter().all(|entry| entry.topic_id != topic_id) {
             return Ok(None);
-        };
-        let names = match fs.read_dir(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            names => names?,
-        };
+        }
+        let names = fs.read_dir(&dir)?;
         let bases = names
             .iter()
             .filter_map(|found| match file_kind(found.name.to_str()?) {
                 FileKind::Log(base) => Some(base),
                 _ => None,
             });
-        let Some(base) = bases.max() else {
-            return Ok(None);
-        };
+        let base = bases.max().ok_or_else(|| missing("its segment"))?;
         let file = fs.open(&segment_file(&dir, base, "log"), mode)?;
         let mut len = file.len()?;
         let mut entries = self.entries.clone();
@@ -230,4 +255,8 @@ impl<F: Fs> Redo<'_, F> {
         });
         Ok(Some((file, entries)))
     }
+}
+
+fn missing(what: &str) -> io::Error {
+    io::Error::other(format!("{what} is missing; {REMEDY}"))
 }
