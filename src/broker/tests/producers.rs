@@ -258,3 +258,25 @@ fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() 
         "recovered producers count"
     );
 }
+
+#[test]
+fn retention_waits_for_a_snapshot_whenever_its_write_fails() {
+    for polls in 1..12 {
+        let mut rig = rig();
+        rig.alter("a", &[("retention.ms", "1000")]);
+        send(&mut rig, 0, 0).unwrap();
+        rig.turn();
+        let obstacle = Path::new("/data/a-0/00000000000000000000.producers.cleaned");
+        rig.mem.create_dir(obstacle).unwrap();
+        rig.fs.put_off(polls);
+        for _ in 0..30 {
+            rig.later(Duration::from_mins(10));
+        }
+        assert_eq!(rig.offsets("a"), [(0, 0, 2)], "after {polls} polls");
+        rig.mem.remove_dir(obstacle).unwrap();
+        for _ in 0..30 {
+            rig.later(Duration::from_mins(10));
+        }
+        assert_eq!(rig.offsets("a"), [(0, 2, 2)], "after {polls} polls");
+    }
+}

@@ -153,18 +153,13 @@ impl<F: Fs> Log<F> {
             // The sync of the last sealed segment leads to it.
             self.background();
         }
-        if !self.snapshots.is_writing()
-            && self.snapshots.has_failed
-            && self.snapshots.taken.is_empty()
-        {
+        // Poll once: the write can fail between two polls.
+        let is_idle = !self.snapshots.is_writing() && self.snapshots.taken.is_empty();
+        if is_idle && self.snapshots.has_failed && self.buffer.is_empty() {
             // The next retention pass writes it again.
-            if self.buffer.is_empty() {
-                self.take_producers_below(self.marks.next());
-            }
-            return self.snapshots.settled >= below;
+            self.take_producers_below(self.marks.next());
         }
-        let snapshots = &mut self.snapshots;
-        snapshots.settled >= below || !snapshots.is_writing() && snapshots.taken.is_empty()
+        self.snapshots.settled >= below || is_idle && !self.snapshots.has_failed
     }
 
     /// Whether the disk is busy with the file.
