@@ -210,6 +210,12 @@ impl<F: Fs> Log<F> {
     }
 
     fn reopen_savepoint(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
+        let end = self.marks.written().offset;
+        if self.health.is_read_only && !self.health.is_full && end > self.active.base {
+            // A failed roll may have left its segment.
+            self.remove_segment(end)?;
+            self.context.fs.sync_dir(&self.dir)?;
+        }
         if self.active.base == savepoint.base {
             return self.active.cut_back(savepoint.extent, &self.config);
         }
@@ -225,10 +231,18 @@ impl<F: Fs> Log<F> {
         self.context.handles.forget(self.id, savepoint.base);
         let bytes = savepoint.extent.bytes;
         self.segments.insert(savepoint.base, bytes, last_append_ms);
+        // Later segments go first, so that an error or a crash leaves no gap.
+        let opened = self.segments.range(savepoint.base + 1..);
+        let opened: Vec<i64> = opened.map(|(base, _)| *base).collect();
+        for base in opened.into_iter().chain([self.active.base]).rev() {
+            self.forget_segment(base);
+            self.remove_segment(base)?;
+        }
+        self.context.fs.sync_dir(&self.dir)?;
         log.set_len(bytes)?;
         log.sync_data()?;
-        let active = Active::open(
-            files,
+        self.active = Active::open(
+            &self.context.files,
             &self.dir,
             savepoint.base,
             log,
@@ -237,15 +251,8 @@ impl<F: Fs> Log<F> {
             savepoint.layout,
             last_append_ms,
         )?;
-        let youngest = std::mem::replace(&mut self.active, active).base;
         self.active.must_roll = savepoint.must_roll;
         self.segments.reopen(savepoint.base);
-        let opened = self.segments.range(savepoint.base..);
-        let opened: Vec<i64> = opened.map(|(base, _)| *base).collect();
-        for base in opened.into_iter().chain([youngest]).rev() {
-            self.forget_segment(base);
-            self.remove_segment(base)?;
-        }
-        self.context.fs.sync_dir(&self.dir)
+        Ok(())
     }
 }

@@ -8,6 +8,7 @@ use super::readers::{Protocol, offsets, read, tail_from};
 use super::{Topic, admin, final_check};
 use crate::fs::fault::FaultKind;
 use crate::sim::connection::Result;
+use crate::sim::disk::Burst;
 use crate::sim::fail_at_every_operation;
 use crate::sim::machine::Machine;
 use crate::sim::world::Sim;
@@ -72,6 +73,35 @@ fn a_refused_batch_that_spans_segments_leaves_no_record() {
             Ok(())
         });
     });
+}
+
+#[test]
+fn a_rollback_that_is_interrupted_leaves_no_gap() {
+    for skip in 0..8 {
+        fail_at_every_operation(FaultKind::Io, 1, |sim| {
+            on_topic(sim, async move |sim, topic| {
+                let messages: Vec<_> = (0..12)
+                    .map(|_| topic.history.borrow_mut().new_message(0, true))
+                    .collect();
+                let mut client = sim.connect("producer").await;
+                let second = sim
+                    .disk
+                    .borrow()
+                    .bursts
+                    .front()
+                    .map(|first| Burst { skip, ..*first });
+                sim.disk.borrow_mut().bursts.extend(second);
+                send_unencoded(&client, "a", &messages);
+                client.read_ok().await.map(drop)
+            });
+            sim.finally("gap check", async |sim| {
+                let mut client = sim.connect("reader").await;
+                let records = client.listing("READ a 0 max=20").await.unwrap();
+                let next = client.command("PUT a x").await.unwrap()[1];
+                assert_eq!(usize::try_from(next), Ok(records.len()));
+            });
+        });
+    }
 }
 
 #[test]
