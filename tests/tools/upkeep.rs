@@ -536,3 +536,19 @@ fn a_repair_that_fails_halfway_tells_what_it_did() {
         assert!(!text.contains("u/0 kept in "), "{text}");
     }
 }
+
+#[test]
+fn an_impossible_recovery_point_does_not_move_the_end_of_a_log() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("data");
+    build(&data);
+    fs::write(data.join("recovery-point"), "t 0 1099511627776\n").unwrap();
+    let path = data.to_str().unwrap();
+    let (code, text) = code_and_text(&tool(&["verify", path]));
+    assert!(code == 1 && text.contains("outside this log"), "{text}");
+    let (_, text) = code_and_text(&tool(&["repair", path, "--yes"]));
+    assert!(
+        !data.join("t-0/00000001099511627776.log").exists(),
+        "{text}"
+    );
+}

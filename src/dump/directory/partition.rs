@@ -12,6 +12,7 @@ use crate::storage::names::{
     APPEND_TIMES, NOT_A_SEGMENT, PRODUCERS, replaces_segment, segment_file,
 };
 use crate::storage::producers_fault;
+use crate::storage::recovery::is_possible_recovery_point;
 
 use super::{Check, Marks, What};
 use crate::dump::Error;
@@ -21,11 +22,8 @@ impl<F: Fs> Check<'_, F> {
     pub(super) fn partition(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
         let name = partition_dir_name(topic, partition);
         let dir = self.root.join(&name);
-        let recovery_point = self
-            .recovery_points
-            .get(topic)
-            .and_then(|partitions| partitions.get(&partition))
-            .copied();
+        let points = self.recovery_points.get(topic);
+        let recovery_point = points.and_then(|points| points.get(&partition)).copied();
         let bases = match bases(self.fs, &dir) {
             Ok(bases) => bases,
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -43,6 +41,7 @@ impl<F: Fs> Check<'_, F> {
         if bases.is_empty() {
             return self.emptied(topic, partition, recovery_point.unwrap_or(0));
         }
+        let recovery_point = self.if_possible((topic, partition), recovery_point, &bases)?;
         self.producers(topic, partition, &dir)?;
         let mut marks = Marks::of(self.fs, &dir)?;
         let mut may_have_gaps = marks.was_cleaned || self.may_have_gaps(topic);
@@ -87,6 +86,29 @@ impl<F: Fs> Check<'_, F> {
             )?;
         }
         Ok(())
+    }
+
+    /// Reports and drops a recovery point that startup would ignore.
+    fn if_possible(
+        &mut self,
+        (topic, partition): (&str, u32),
+        mut recovery_point: Option<i64>,
+        bases: &[i64],
+    ) -> Result<Option<i64>, Error> {
+        let last_base = bases.last().copied();
+        if let Some(point) =
+            recovery_point.take_if(|point| !is_possible_recovery_point(*point, last_base))
+        {
+            let what = format!(
+                "it says {point} for {topic}/{partition}, which is outside this log; the next startup checks the whole log and corrects the line"
+            );
+            self.found(
+                Some((topic, Some(partition))),
+                "recovery-point",
+                What::File(what),
+            )?;
+        }
+        Ok(recovery_point)
     }
 
     /// Counts a partition, and reports directories in place of its segments.

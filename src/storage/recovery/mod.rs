@@ -46,6 +46,7 @@ use super::segment::sealed::SealedFiles;
 use super::segment::walk::{Bounds, Step, Walk};
 use super::segment::window::Window;
 use scan::{Scan, Scanned};
+pub(crate) use text_files::is_possible_recovery_point;
 
 /// What a start knows of a partition before it reads the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -16,14 +16,18 @@ use super::Opening;
 /// Offsets that a segment spans at most; where segments are missing at the end, those count from the last that is there.
 const SEGMENT_OFFSETS_MAX: i64 = 1 << 31;
 
+/// Whether a log whose last segment has this base offset can have reached `point`.
+pub(crate) fn is_possible_recovery_point(point: i64, last_base: Option<i64>) -> bool {
+    last_base.is_none_or(|base| point <= base.saturating_add(SEGMENT_OFFSETS_MAX))
+}
+
 impl<F: Fs> Opening<'_, F> {
     /// The recovery point, unless no record of the last segment can lie below it: 0 then, and everything is scanned.
     pub(super) fn believed_recovery_point(&self, last_base: Option<i64>) -> i64 {
         let checkpoints = &self.context.checkpoints;
         let point = checkpoints.recovery_point(self.topic, self.partition);
         let point = point.unwrap_or(0);
-        let most = last_base.map_or(i64::MAX, |base| base.saturating_add(SEGMENT_OFFSETS_MAX));
-        if point <= most {
+        if is_possible_recovery_point(point, last_base) {
             return point;
         }
         log::error!(

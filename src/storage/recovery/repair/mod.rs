@@ -264,6 +264,8 @@ pub fn plan<F: Fs>(
         });
     }
     plan.torn.sort_unstable();
+    let is_possible = super::is_possible_recovery_point(floor, logs.keys().next_back().copied());
+    let floor = if is_possible { floor } else { 0 };
     let uppers = logs.keys().copied().skip(1).chain([i64::MAX]);
     // Where no segment is left.
     let mut log_end = 0;
