@@ -226,3 +226,35 @@ fn pages_of_any_size_list_each_partition_once() {
         }
     });
 }
+
+#[test]
+fn metadata_does_not_call_an_unreadable_topic_unknown() {
+    use crate::fs::{Fs, OpenMode};
+    run(async |sim, _, text| {
+        text.must("CREATE t").await;
+        sim.crash(super::world::Crash::Kill);
+        let (files, dir) = (
+            sim.disk.borrow().files.clone(),
+            std::path::Path::new("/data/t-0"),
+        );
+        for entry in files.read_dir(dir).unwrap() {
+            files.remove_file(&dir.join(entry.name)).unwrap();
+        }
+        files.remove_dir(dir).unwrap();
+        files.open(dir, OpenMode::CreateNew).unwrap();
+        let request = topics::MetadataRequest {
+            topics: Some(vec![topics::MetadataTopic {
+                topic_id: [0; 16],
+                name: Some("t"),
+            }]),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        };
+        let mut client = sim.connect("kafka").await;
+        let response = client.call(12, &request).await.unwrap();
+        assert_eq!(
+            response.topics[0].error_code,
+            ErrorCode::LEADER_NOT_AVAILABLE
+        );
+    });
+}

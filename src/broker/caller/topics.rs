@@ -62,6 +62,12 @@ impl<F: Fs> Caller<'_, F> {
         self.if_visible(Topic(topic))?.partition_count(topic)
     }
 
+    /// Whether the topic exists, but could not be opened.
+    pub(crate) fn is_offline(&self, topic: &[u8]) -> bool {
+        self.if_visible(Topic(topic))
+            .is_some_and(|broker| broker.check_served(topic).is_err())
+    }
+
     pub(crate) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
         self.if_visible(Topic(topic))
             .map_or_else(Vec::new, |broker| broker.offline_partitions(topic))

@@ -87,6 +87,7 @@ pub(super) fn commit_refusal<F: Fs>(
         ErrorCode::GROUP_AUTHORIZATION_FAILED
         | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => code,
         _ if Some(index.cast_unsigned()) < caller.partition_count(topic.as_bytes()) => code,
+        _ if caller.is_offline(topic.as_bytes()) => code,
         _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     }
 }

@@ -324,6 +324,9 @@ fn find_or_create<F: Fs>(
     if let Some(count) = caller.partition_count(topic) {
         return Ok(count);
     }
+    if caller.is_offline(topic) {
+        return Err(ErrorCode::LEADER_NOT_AVAILABLE);
+    }
     if !caller.is_being_made(topic) {
         if is_internal(name) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
