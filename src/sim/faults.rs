@@ -253,6 +253,11 @@ fn corrupt_checkpoint(sim: &Sim) {
         return;
     }
     let topic = sim.pick(&topics).file_name().unwrap().display().to_string();
+    // Without a segment, no number is impossible.
+    let mut names = list(&files, Path::new(&format!("/data/{topic}-0")));
+    if !names.any(|path| path.extension().is_some_and(|suffix| suffix == "log")) {
+        return;
+    }
     let offset = sim.pick(&[1 << 40, i64::MAX]);
     let (name, text) = match sim.random(0..3) {
         0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),

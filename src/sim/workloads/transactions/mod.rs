@@ -96,7 +96,7 @@ fn start_clients(sim: &Sim) {
                 .find_map(|attempt| attempt.offsets.get(&partition).copied());
             let from = (known.unwrap_or(0) - sim.random(0..20)).max(0);
             match read(&mut sim.connect("txn reader").await, partition, from).await {
-                _ if history.may_be_torn() => return,
+                _ if may_be_torn(&sim) => return,
                 Ok(records) => drop(history.observe(partition, &records)),
                 // A start that cannot sync hides the end of a log.
                 Err(error) if sim.disk_has_failed() => drop(error),
@@ -107,12 +107,19 @@ fn start_clients(sim: &Sim) {
     });
 }
 
+/// Only `--fsync never` weakens the guarantees of transactions.
+fn may_be_torn(sim: &Sim) -> bool {
+    sim.settings.borrow().fsync == FsyncPolicy::Never && sim.may_be_lost_since(0)
+}
+
 /// Repeats a Kafka request until it succeeds or gets an error that clients do not retry.
 async fn persist<T>(
     sim: &Sim,
     mut request: impl AsyncFnMut(&mut Connection) -> Result<T>,
 ) -> Result<T> {
     sim.retry("txn", async |client| match request(client).await {
+        // After a loss two producers can have the same epoch, and one waits for the other's commit.
+        Err(error) if error.is_storage() && may_be_torn(sim) => Ok(Err(error)),
         Err(error) if error.is_storage() || error.is_disconnect() => Err(error),
         result => Ok(result),
     })
@@ -128,11 +135,6 @@ impl History {
         let checked = history.clone();
         sim.finally("txn check", async move |_| checked.check().await);
         history
-    }
-
-    /// Only `--fsync never` weakens the guarantees of transactions.
-    fn may_be_torn(&self) -> bool {
-        self.sim.settings.borrow().fsync == FsyncPolicy::Never && self.sim.may_be_lost_since(0)
     }
 
     async fn transact(
@@ -214,7 +216,7 @@ impl History {
             ErrorCode::INVALID_PRODUCER_ID_MAPPING,
             ErrorCode::INVALID_TXN_STATE,
         ];
-        if !ended.iter().any(|code| error.is("TXN_ABORTED", *code)) && !self.may_be_torn() {
+        if !ended.iter().any(|code| error.is("TXN_ABORTED", *code)) && !may_be_torn(&self.sim) {
             self.sim.expect_fault(error);
         }
         self.sim.sleep(self.sim.random(1..1500)).await;
@@ -266,7 +268,7 @@ impl History {
                 ends.push(numbers(&client.read_line().await.unwrap()));
             }
             assert_eq!(ends[0], ends[1], "{partition:?} is blocked");
-            if !self.may_be_torn() {
+            if !may_be_torn(&self.sim) {
                 let records = read(&mut sim.connect("txn check").await, partition, 0).await;
                 found.push(self.observe(partition, &records.unwrap()));
             }
