@@ -227,6 +227,10 @@ fn plans<F: Fs>(
                 .recovery_point(&topic.name, partition)
                 .unwrap_or(0);
             if !fs.exists(&dir).map_err(Error::io("look-up", &dir))? {
+                if dir.is_symlink() {
+                    let cause = "it is a dangling symbolic link; mount its disk, or remove the link to accept the loss";
+                    return Err(Error::io("look-up", &dir)(std::io::Error::other(cause)));
+                }
                 if durable > 0 {
                     let plan = PartitionPlan::without_directory(durable);
                     plans.push((format!("{}/{partition}", topic.name), dir, plan));

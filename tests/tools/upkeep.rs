@@ -552,3 +552,25 @@ fn an_impossible_recovery_point_does_not_move_the_end_of_a_log() {
         "{text}"
     );
 }
+
+#[test]
+fn a_dangling_link_takes_only_its_partition_offline() {
+    let dir = tempfile::tempdir().unwrap();
+    let (data, disk) = (dir.path().join("data"), dir.path().join("disk"));
+    let server = Server::start(&data, &[]);
+    assert_eq!(server.client().ask("CREATE t partitions=2"), "OK");
+    assert_eq!(server.client().ask("PUT t/0 x"), "OK 0 0");
+    server.stop();
+    let unmounted = dir.path().join("unmounted");
+    fs::rename(data.join("t-0"), &unmounted).unwrap();
+    std::os::unix::fs::symlink(&disk, data.join("t-0")).unwrap();
+    let server = Server::start(&data, &[]);
+    assert_eq!(server.client().ask("PUT t/1 y"), "OK 1 0");
+    assert!(server.client().ask("PUT t/0 y").starts_with("ERR "));
+    server.stop();
+    let (code, text) = code_and_text(&tool(&["repair", data.to_str().unwrap(), "--yes"]));
+    assert!(code == 1 && text.contains("mount its disk"), "{text}");
+    fs::rename(&unmounted, &disk).unwrap();
+    let server = Server::start(&data, &[]);
+    assert_eq!(server.client().ask("PUT t/0 y"), "OK 0 1");
+}

@@ -294,3 +294,24 @@ fn a_start_needs_no_more_syncs_for_more_torn_ends() {
         assert_eq!(after.put(&target, "y"), (number, 1));
     }
 }
+
+#[test]
+fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.put("t", "x");
+    let commit = Request::Commit {
+        group: b"g",
+        target: target_of("t"),
+        offset: OffsetSpec::Offset(1),
+    };
+    assert!(matches!(rig.handle(ALICE, &commit), Outcome::Commit(Ok(_))));
+    rig.turn();
+    rig.mem.remove_file(Path::new("/data/topics/t")).unwrap();
+    rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
+    for _ in 0..2 {
+        rig = rig.restarted();
+        rig.settle();
+        assert_eq!(rig.broker.group_count(), 1);
+        assert_eq!(rig.stat("offline_topics"), 1);
+    }
+}

@@ -239,6 +239,9 @@ impl<F: Fs> DataDir<F> {
                 _ => name.is_some_and(|name| OURS.contains(&name) || is_report(name)),
             };
             if !is_known {
+                if let Some((topic, partition)) = name.and_then(parse_partition_dir) {
+                    self.note_missing_file(topic, partition, loaded);
+                }
                 let path = self.root.join(&entry.name);
                 log::warn!("{} belongs to no topic and is ignored", path.display());
                 loaded.strangers.push(path);
@@ -247,11 +250,31 @@ impl<F: Fs> DataDir<F> {
         Ok(())
     }
 
+    /// A topic that had records here and lost only its file is offline, not deleted: its groups keep their offsets.
+    fn note_missing_file(&self, topic: &str, partition: u32, loaded: &mut Loaded) {
+        let path = self.topic_path(topic);
+        if self.checkpoints.recovery_point(topic, partition) > Some(0)
+            && matches!(self.fs.exists(&path), Ok(false))
+            && loaded.unread.iter().all(|(name, _)| name != topic)
+        {
+            let reason = format!("{} is missing", path.display());
+            log::error!(
+                "{reason}; restore it or move the topic's directories away, and restart the broker"
+            );
+            loaded.unread.push((topic.to_owned(), reason));
+        }
+    }
+
     fn make_missing_dirs(&self, topic: &TopicFile, loaded: &mut Loaded) -> Result<(), Error> {
         let mut made = Vec::new();
         for partition in 0..topic.partitions {
             let dir = self.partition_dir(&topic.name, partition);
             if self.fs.exists(&dir).map_err(Error::io("look-up", &dir))? {
+                continue;
+            }
+            if topic.partitions > 1 && loaded.strangers.contains(&dir) {
+                // Opening it fails, which takes only this partition offline.
+                log::error!("{} is a dangling symbolic link", dir.display());
                 continue;
             }
             if let Some(point) = self.checkpoints.recovery_point(&topic.name, partition) {
