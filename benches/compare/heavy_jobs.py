@@ -196,6 +196,14 @@ def partitions(n: int) -> dict[str, Job]:
     def produce(size: int, count: int) -> Job:
         return kafka(0, 7, pack(">hh", -1, 1) + TIMEOUT + wide(count, sized(batch(size))), last_partition(count))
 
+    def acknowledge(broker: Broker) -> None:
+        client = broker.clients[0]
+        client.write("".join(f"ACK {i} 0\n" for i in range(n)).encode())
+        client.flush()
+        for _ in range(n):
+            check_lines(client.readline())
+
+    listed = b"\2" + compact("wide") + compact_array(pack(">i", i) for i in range(n)) + b"\0"
     return {
         "CREATE, partitions": lines([f"CREATE wide partitions={n} record.version=3"]),
         "PUT, partitions": lines(f"PUT wide/{i} x" for i in range(n)),
@@ -205,9 +213,13 @@ def partitions(n: int) -> dict[str, Job]:
         "Fetch": kafka(1, 4, pack(">iiiib", -1, 0, 1, 1 << 30, 0) + wide(n, pack(">qi", 0, 1 << 20)), last_partition(n)),
         "ListOffsets by time": kafka(2, 1, NULL_ARRAY + wide(n, pack(">q", 1)), last_partition(n)),
         "OffsetForLeaderEpoch": kafka(23, 2, wide(n, pack(">ii", -1, 0)), NO_ERROR + pack(">i", n - 1)),
+        "DescribeTopicPartitions": kafka(75, 0, b"\0\1" + pack(">ib", n, -1) + b"\0", compact("wide")),
+        "ElectLeaders": kafka(43, 0, wide(n) + TIMEOUT, pack(">i", n - 1)),
+        "ListPartitionReassignments": kafka(46, 0, b"\0" + TIMEOUT + listed + b"\0", success(5)),
         "AT, EXPLAIN, SEGMENTS": lines(f"AT wide/{i} 1\nEXPLAIN wide/{i} 0\nSEGMENTS wide/{i}" for i in range(n)),
         "TAIL by time, partitions": steps(follow("TAIL wide/* @1", 2 * n), disconnect),
         "CONSUME, partitions": steps(follow("CONSUME all wide from=earliest ack=auto", 2 * n), disconnect),
+        "CONSUME, ACK, partitions": steps(follow(f"CONSUME manual wide from=earliest max_inflight={9 * n}", 2 * n + 202), acknowledge, disconnect),
         "HTTP, partitions": get("/api/topics/wide", "/api/groups/all", "/metrics"),
         "Produce, 4 MB decompressed each": produce(4_000_000, n // 10),
     }
@@ -227,6 +239,8 @@ def offsets(n: int) -> dict[str, Job]:
         "HTTP, groups": get("/api/groups", "/api/topics/few", "/metrics"),
         "ListGroups": kafka(16, 0, b"", last),
         "DescribeGroups": kafka(15, 0, each(n), NO_ERROR + last),
+        "FindCoordinator": kafka(10, 4, b"\0\0" + compact_array(compact(f"t{i}") for i in range(n)) + b"\0", compact(f"t{n - 1}")),
+        "FORGET, partitions": lines(["FORGET all"]),
         "DeleteGroups": kafka(42, 0, each(n), last + NO_ERROR),
     }
 
@@ -237,6 +251,12 @@ def members(n: int) -> dict[str, Job]:
         bodies = (text("classic") + TIMEOUT * 2 + text("") + text(f"m{i}") + protocols for i in range(n))
         broker.clients = [broker.connect(frame(11, 5, body)) for body in bodies]
         response_of(broker.clients[0], success(4))
+
+    def sync(broker: Broker) -> None:
+        joined = kafka(11, 1, text("alone") + TIMEOUT * 2 + text("") + text("bench") + array([text("p") + sized(b"")]), success(0))(broker)
+        member = text("alone") + joined[6:10] + joined[13 : 15 + joined[14]]
+        kafka(14, 0, member + each(n, after=sized(b"x")), success(0))(broker)
+        kafka(12, 0, [member] * n, success(0))(broker)
 
     def heartbeats(epoch: int) -> Job:
         topics = compact_array([compact("few")])
@@ -249,6 +269,7 @@ def members(n: int) -> dict[str, Job]:
         "CONSUME, members leave": disconnect,
         "JoinGroup, members": join,
         "LeaveGroup, members": steps(kafka(13, 3, text("classic") + leaving, text(f"m{n - 1}") + NO_ERROR), disconnect),
+        "SyncGroup, Heartbeat": sync,
         "ConsumerGroupHeartbeat, join": heartbeats(0),
         "ConsumerGroupDescribe": kafka(69, 0, b"\0" + compact_array([compact("new")]) + b"\0\0", compact(f"m{n - 1}")),
         "groups describe, HTTP, members": steps(command("groups describe new"), get("/api/groups/new")),
@@ -275,6 +296,7 @@ def transactions(n: int) -> dict[str, Job]:
         "EndTxn, offsets": request(26, b"\1", success(4)),
         "TXN COMMIT, partitions": lines(["TXN BEGIN", *(f"PUT wide/{i} x" for i in range(n)), "TXN COMMIT"]),
         "DescribeProducers": kafka(61, 0, b"\0\2" + compact("wide") + numbers + b"\0\0", last_partition(n)),
+        "TXN ABORT, records": lines(["TXN BEGIN", *["PUT aborted x"] * (10 * n), "TXN ABORT", "READ aborted 0"]),
         "TXN BEGIN, clients": follow("TXN BEGIN\nPUT wide/0 x", 2, clients=n),
         "TXN LIST, HTTP": steps(lines(["TXN LIST"]), get("/api/transactions")),
         "TXN, clients disconnect": disconnect,
@@ -283,10 +305,14 @@ def transactions(n: int) -> dict[str, Job]:
 
 def records(n: int) -> dict[str, Job]:
     return {
-        "PUT, segment rolls": lines(["CREATE rolls segment.bytes=1024", *["PUT rolls " + "x" * 900] * n]),
-        "READ, AT, SEGMENTS, segments": lines([f"READ rolls 0 max={n}", "AT rolls -0s", "SEGMENTS rolls"]),
+        # At both sizes, more segments than the 128 that the broker keeps open.
+        "PUT, segment rolls": lines(["CREATE rolls segment.bytes=1024", *["PUT rolls " + "x" * 900] * (2 * n)]),
+        "READ, AT, SEGMENTS, segments": lines([f"READ rolls 0 max={2 * n}", "AT rolls -0s", "SEGMENTS rolls"]),
         "HTTP, segments": get("/api/topics/rolls/partitions/0", "/api/topics/rolls/records?search=y"),
         "PUT, one partition": lines(["PUT long " + "x" * 100] * (100 * n)),
+        "PRODUCE, BATCH, bytes": lines([f"PRODUCE big 0 {100 * n}", "x" * (100 * n), f"BATCH big {100 * n} {800 * n}", "\0" * (800 * n)]),
+        "FETCH, records": lines([f"FETCH long 0 max_bytes={10_000 * n}"]),
+        "HTTP, index, lookup, value": get(*(f"/api/topics/big/partitions/0/{path}" for path in ["index?segment=0", "lookup?offset=@1", "records/0/value"])),
         "READ, records": lines([f"READ long 0 max={100 * n}"]),
         "READ, clients": lines(["READ long 0 max=5000"], clients=n),
         "TAIL, records": steps(follow("TAIL long 0", 100 * n), disconnect),
@@ -341,6 +367,7 @@ def queues(n: int) -> dict[str, Job]:
         "QUEUE, HTTP, partitions": steps(lines(["QUEUE q", "LAG"]), command("groups describe q"), get("/api/groups/q", "/metrics")),
         "TAKE, ACCEPT, records": work_off("accepted", "long", 20 * n, "ACCEPT"),
         "TAKE, RELEASE, records": work_off("released", "long", n, "RELEASE"),
+        "TAKE, RENEW, records": work_off("renewed", "long", n // 10, "RENEW"),
         "TAKE, REJECT, dead letters": steps(lines(["QUEUE rejected errors.deadletterqueue.topic.name=dead"]), work_off("rejected", "long", 5 * n, "REJECT")),
         "TAKE, queues": lines(f"TAKE q{i} long" for i in range(n)),
         "TAKE, waiting clients": steps(
@@ -372,6 +399,8 @@ def topics(n: int) -> dict[str, Job]:
         "Metadata": kafka(3, 1, NULL_ARRAY, NO_ERROR + last),
         "DescribeLogDirs": kafka(35, 1, NULL_ARRAY, last),
         "DescribeConfigs": kafka(32, 1, each(n, b"\2", NULL_ARRAY) + b"\1", b"retention.ms"),
+        "ListConfigResources": kafka(74, 1, b"\0\1\0", compact(f"t{n - 1}")),
+        "PARTITIONS, ALTER, partitions": lines([f"PARTITIONS t0 {n // 10}", "ALTER t0 retention.ms=9000000"]),
         "AlterConfigs": kafka(33, 0, each(n, b"\2", array([retention + text("9000000")])) + b"\0", altered),
         "IncrementalAlterConfigs": kafka(44, 0, each(n, b"\2", array([retention + b"\0" + text("8000000")])) + b"\0", altered),
     }
@@ -391,11 +420,14 @@ def security(n: int) -> dict[str, Job]:
     acls = each(n, b"\2", b"\3" + text("User:ann") + text("*") + b"\3\3")
     quotas = each(n, pack(">i", 1) + text("client-id"), array([text("producer_byte_rate") + pack(">d?", 1e6, False)]))
     last = text(f"t{n - 1}")
+    users = compact_array(compact(f"t{i}") + pack(">bi", 1, 4096) + compact("salt") + compact("x" * 32) + b"\0" for i in range(n))
     return {
         "users add, acls allow": steps(command("users add root --admin", True), command("acls allow ANONYMOUS all --cluster", True)),
         "CreateAcls": kafka(30, 1, acls, (NO_ERROR + NULL_TEXT) * n),
         "DescribeAcls, SECURITY": steps(kafka(29, 1, b"\1" + NULL_TEXT + b"\1" + NULL_TEXT * 2 + b"\1\1", last), lines(["SECURITY"])),
         "DeleteAcls": kafka(31, 1, acls, last),
+        "AlterUserScramCredentials": kafka(51, 0, b"\0\1" + users + b"\0", compact(f"t{n - 1}") + NO_ERROR),
+        "DescribeUserScramCredentials": kafka(50, 0, bytes(3), compact(f"t{n - 1}") + NO_ERROR),
         "AlterClientQuotas": kafka(49, 0, quotas + b"\0", last),
         "DescribeClientQuotas": kafka(48, 0, array([]) + b"\0", last),
     }

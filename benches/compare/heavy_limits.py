@@ -69,7 +69,6 @@ def groups(size: int) -> dict[str, Job]:
         "GROUPS": lines(["GROUPS"]),
         "LAG": lines(["LAG"]),
         "ListGroups": kafka(16, 0, b"", last),
-        "ListConfigResources": kafka(74, 1, b"\0\1\0", success(5)),
         "DescribeGroups": kafka(15, 0, each(n), NO_ERROR + last),
         "HTTP": get("/api/groups", "/api/topics/wide", "/api/broker", "/metrics"),
         "CREATE and DELETE, other topic": lines(["CREATE other", "DELETE other"] * 10),
@@ -79,9 +78,25 @@ def groups(size: int) -> dict[str, Job]:
     }
 
 
+def queues(size: int) -> dict[str, Job]:
+    """110,000 partitions of share groups, and 200 members in one."""
+    n, names = 2 * size, [f"t{i}" for i in range(55)]
+    members = [b"\0" + compact("t0") + compact(f"m{i}") + bytes(5) + b"\2" + compact("wide") + b"\0" for i in range(200)]
+    return {
+        "TAKE": lines([f"CREATE wide partitions={n}", *(f"TAKE {name} wide" for name in names)]),
+        "LAG, QUEUE, HTTP": steps(lines(["LAG", "QUEUE t0"]), get("/api/groups", "/metrics")),
+        "DescribeShareGroupOffsets": kafka(90, 1, b"\0" + compact_array(compact(name) + b"\0\0" for name in names) + b"\0", pack(">i", n - 1)),
+        "ShareGroupHeartbeat": kafka(76, 1, members, success(5)),
+        "ShareGroupDescribe": kafka(77, 1, b"\0\2" + compact("t0") + b"\0\0", compact("m0")),
+        "HTTP, members": get("/api/groups/t0"),
+        "DeleteGroups": kafka(42, 0, each(30), text("t29") + NO_ERROR),
+        "DELETE": lines(["DELETE wide"]),
+    }
+
+
 def transactions(size: int) -> dict[str, Job]:
-    """250,000 transactional ids."""
-    n = 250 * size
+    """500,000 transactional ids."""
+    n = 500 * size
     return {
         "InitProducerId": kafka(22, 1, [text(f"t{i}") + TIMEOUT for i in range(n)], success(4)),
         "ListTransactions": kafka(66, 0, b"\0\1\1\0", compact(f"t{n - 1}")),
@@ -116,4 +131,4 @@ def acls(size: int) -> dict[str, Job]:
 
 
 # Each has a broker of its own.
-LIMITS = {section.__name__: section for section in [partitions, topics, groups, transactions, segments, acls]}
+LIMITS = {section.__name__: section for section in [partitions, topics, groups, queues, transactions, segments, acls]}
