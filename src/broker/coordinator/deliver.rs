@@ -29,7 +29,9 @@ impl<F: Fs> Broker<F> {
         if let Some(numbers) = self.groups.tell(connection, self.turn) {
             return Resumed::Event(TailEvent::Assigned(numbers));
         }
-        while let Some(next) = self.next_of(connection) {
+        let mut from = None;
+        while let Some(next) = self.next_of(connection, from) {
+            from = Some(next.place);
             let step = match next.position {
                 Some(offset) => self.give(connection, next, offset, now),
                 None => self.begin(connection, next),
@@ -59,8 +61,8 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The partition whose records a consumer gets next.
-    fn next_of(&self, connection: ConnectionId) -> Option<Next> {
-        self.groups.next(connection, self.turn, |held| {
+    fn next_of(&self, connection: ConnectionId, from: Option<usize>) -> Option<Next> {
+        self.groups.next(connection, self.turn, from, |held| {
             let log = self
                 .partitions
                 .get(held.key)
@@ -158,14 +160,9 @@ impl<F: Fs> Broker<F> {
         }
         let mut records = Records::new();
         let isolation = self.waiters.isolation(connection);
+        let limits = (room, TAIL_BYTES);
         let log = &mut self.written(next.key)?.log;
-        let read = log.read_isolated(
-            isolation,
-            offset,
-            (room, TAIL_BYTES),
-            CrcMode::Check,
-            &mut records,
-        );
+        let read = log.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records);
         let (position, event) = match read {
             Ok(outcome) if records.is_empty() => (outcome.next_offset, None),
             Ok(outcome) => {

@@ -314,11 +314,12 @@ impl Groups {
         self.members.get_mut(&connection)
     }
 
-    /// The next partition, from the one whose turn it is on, that is open and of which `has_more` is true.
+    /// The next partition, starting at `from` or else at the one whose turn it is, that is open and of which `has_more` is true.
     pub(super) fn next(
         &self,
         connection: ConnectionId,
         turn: u64,
+        from: Option<usize>,
         has_more: impl Fn(&Held) -> bool,
     ) -> Option<Next> {
         let member = self.members.get(&connection)?;
@@ -333,7 +334,7 @@ impl Groups {
                     .ownership
                     .is_free_for((member.id, connection), ((), number))
         };
-        member.next(|held| has_more(held) && is_open(held.number))
+        member.next(from, |held| has_more(held) && is_open(held.number))
     }
 
     /// Where the members of a subscription began in a partition without a commit; the first of them decides.

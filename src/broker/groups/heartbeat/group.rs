@@ -9,7 +9,7 @@ use crate::api::{
     GroupFault, Heartbeat, HeartbeatFault, HeartbeatResult, MemberProfile, PartitionSet, quoted,
 };
 use crate::broker::groups::events;
-use crate::broker::groups::ownership::Ownership;
+use crate::broker::groups::ownership::{Assignor, Ownership, Topics};
 use crate::storage::data_dir::TopicUuid;
 
 /// Orders the members by joining. The successor of a static member inherits it.
@@ -25,7 +25,7 @@ pub(super) struct Member {
     pub(super) revoking: PartitionSet,
     pub(super) revoke_by: Option<Duration>,
     /// In a share group, its assigned topics with their partition counts.
-    pub(super) shared_topics: BTreeMap<TopicUuid, u32>,
+    pub(super) shared_topics: Topics<TopicUuid>,
     /// Its entry in [`Shared::deadlines`].
     pub(super) deadline: Duration,
     /// Its part of [`Shared::bytes`].
@@ -33,6 +33,27 @@ pub(super) struct Member {
     /// Whether its current assignment was sent.
     pub(super) is_notified: bool,
     pub(super) is_stored: bool,
+}
+
+/// Sums over the members' profiles, so that a heartbeat need not visit all members.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    /// The votes for the range assignor, minus those for uniform.
+    pub(super) range_lead: isize,
+    pub(super) regexes: isize,
+}
+
+impl Tally {
+    fn add(&mut self, profile: &MemberProfile, count: isize) {
+        match profile.assignor.as_deref().and_then(Assignor::named) {
+            Some(Assignor::Range) => self.range_lead += count,
+            Some(Assignor::Uniform) => self.range_lead -= count,
+            None => {}
+        }
+        if !profile.regex.is_empty() {
+            self.regexes += count;
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -45,6 +66,7 @@ pub(super) struct Group {
     /// The epoch for which the targets were computed.
     pub(super) assignment_epoch: i32,
     pub(super) members: BTreeMap<MemberKey, Member>,
+    pub(super) tally: Tally,
     by_id: BTreeMap<Rc<str>, MemberKey>,
     by_instance: BTreeMap<String, MemberKey>,
     pub(super) ownership: Ownership<MemberKey, TopicUuid>,
@@ -165,12 +187,14 @@ impl Group {
                 .clone()
                 .map(|instance| (instance, key)),
         );
+        self.tally.add(&member.profile, 1);
         self.members.insert(key, member);
     }
 
     /// Deletes a member, but not its ownership.
     fn take(&mut self, key: MemberKey, shared: &mut Shared) -> Option<Member> {
         let member = self.members.remove(&key)?;
+        self.tally.add(&member.profile, -1);
         self.by_id.remove(&member.id);
         if let Some(instance) = &member.profile.instance {
             self.by_instance.remove(instance);
@@ -236,6 +260,8 @@ impl Group {
         let old = &member.profile;
         let is_changed =
             (&new.topics, &new.regex, &new.assignor) != (&old.topics, &old.regex, &old.assignor);
+        self.tally.add(old, -1);
+        self.tally.add(&new, 1);
         member.profile = new;
         member.is_stored = false;
         if is_changed {

@@ -11,13 +11,7 @@ use crate::storage::data_dir::TopicUuid;
 impl Group {
     /// The assignor that most members ask for.
     pub(super) fn assignor(&self) -> Assignor {
-        let votes = |assignor: Assignor| {
-            let members = self.members.values();
-            members
-                .filter(|member| member.profile.assignor.as_deref() == Some(assignor.name()))
-                .count()
-        };
-        if votes(Assignor::Range) > votes(Assignor::Uniform) {
+        if self.tally.range_lead > 0 {
             Assignor::Range
         } else {
             Assignor::Uniform

@@ -49,11 +49,7 @@ impl HeartbeatGroups {
                 let may_resolve = request.topics.is_some()
                     || request.assignor.is_some()
                     || !group.is_resolved(topics.version(), mono);
-                may_resolve
-                    && group
-                        .members
-                        .values()
-                        .any(|member| !member.profile.regex.is_empty())
+                may_resolve && group.tally.regexes > 0
             })
     }
 }
@@ -84,13 +80,18 @@ impl Group {
         };
         let mut by_regex = BTreeMap::new();
         let mut is_changed = false;
+        let mut by_subscription: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (&key, member) in members {
-            let profile = &member.profile;
+            by_subscription
+                .entry((&member.profile.regex, &member.profile.topics))
+                .or_default()
+                .push(key);
+        }
+        for ((regex, names), keys) in by_subscription {
             let matched = by_regex
-                .entry(&profile.regex)
-                .or_insert_with(|| catalog.matching(&profile.regex));
-            let named = profile
-                .topics
+                .entry(regex)
+                .or_insert_with(|| catalog.matching(regex));
+            let named = names
                 .iter()
                 .filter_map(|name| catalog.topics.get(catalog.topics.find(name.as_bytes())?));
             let mut counts = BTreeMap::new();
@@ -100,7 +101,7 @@ impl Group {
                     .or_insert_with(|| (*topic.name).into());
                 counts.insert(topic.uuid, topic.partition_count());
             }
-            is_changed |= self.ownership.subscribe(key, counts);
+            is_changed |= self.ownership.subscribe(keys, counts);
         }
         if is_first {
             // A restored group has no earlier subscriptions to compare with. It rebalances only if a partition has to move.

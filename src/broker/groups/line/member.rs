@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::api::{AckMode, ApiError, Consume, PartitionKey, StartAt};
@@ -75,7 +76,7 @@ pub(in crate::broker) struct Member {
     /// By number.
     pub(in crate::broker) held: Vec<Held>,
     /// Partitions that it lost and was not told about. If one returns before that, its position and unacknowledged records are kept.
-    parted: Vec<Held>,
+    parted: BTreeMap<u32, Held>,
     /// The place in `held` that is looked at first.
     turn: usize,
     inflight: u64,
@@ -107,7 +108,7 @@ impl Member {
             max_inflight: consume.max_inflight,
             ack_wait: consume.ack_wait,
             held: Vec::new(),
-            parted: Vec::new(),
+            parted: BTreeMap::new(),
             turn: 0,
             inflight: 0,
             is_untold: true,
@@ -118,11 +119,9 @@ impl Member {
         }
     }
 
-    /// It has a partition from here on.
+    /// It has a partition from here on. [`Self::end_assignment`] must follow.
     pub(in crate::broker::groups) fn hold(&mut self, number: u32, key: PartitionKey) {
-        let place = self.held.partition_point(|held| held.number < number);
-        let parted = self.parted.iter().position(|held| held.number == number);
-        let held = match parted.map(|at| self.parted.swap_remove(at)) {
+        let held = match self.parted.remove(&number) {
             Some(held) => Held {
                 // What is committed may be somebody else's word by now.
                 is_contested: true,
@@ -143,14 +142,26 @@ impl Member {
         if self.inflight > 0 && self.idle_since.is_none() {
             self.idle_since = self.parted_idle_since;
         }
-        self.held.insert(place, held);
+        self.held.push(held);
         self.is_untold = true;
     }
 
-    /// It has a partition no more; returns what it was sent of it, where it does not acknowledge.
-    pub(in crate::broker::groups) fn release(&mut self, number: u32) -> Option<Sent> {
-        let place = self.place(number)?;
-        let held = self.held.remove(place);
+    /// Releases the partitions that it does not keep, and sorts the others. With `ack=auto`, returns what it was sent of the former.
+    pub(in crate::broker::groups) fn end_assignment(
+        &mut self,
+        keeps: impl Fn(u32) -> bool,
+    ) -> Vec<(u32, Sent)> {
+        let lost: Vec<_> = self
+            .held
+            .extract_if(.., |held| !keeps(held.number))
+            .collect();
+        self.held.sort_by_key(|held| held.number);
+        lost.into_iter()
+            .filter_map(|held| Some((held.number, self.release(held)?)))
+            .collect()
+    }
+
+    fn release(&mut self, held: Held) -> Option<Sent> {
         let sent = held.sent().filter(|_| self.ack == AckMode::Auto);
         self.inflight = self.inflight.saturating_sub(held.unacked.len());
         self.is_untold = true;
@@ -161,14 +172,13 @@ impl Member {
         if self.inflight == 0 {
             self.parted_idle_since = self.idle_since.take().or(self.parted_idle_since);
         }
-        self.parted.push(held);
+        self.parted.insert(held.number, held);
         sent
     }
 
     /// All that it was sent of a partition that it lost is taken.
     pub(in crate::broker::groups) fn note_taken(&mut self, number: u32) {
-        let parted = self.parted.iter_mut().find(|held| held.number == number);
-        if let Some(held) = parted {
+        if let Some(held) = self.parted.get_mut(&number) {
             held.unacked = Unacked::default();
         }
     }
@@ -230,9 +240,13 @@ impl Member {
 
     pub(in crate::broker::groups) fn next(
         &self,
+        from: Option<usize>,
         is_wanted: impl Fn(&Held) -> bool,
     ) -> Option<Next> {
-        let places = (self.turn..self.held.len()).chain(0..self.turn);
+        let first = from.unwrap_or(self.turn);
+        let places = (first..self.held.len())
+            .chain(0..first)
+            .inspect(|_| crate::work::charge(crate::work::ITEM / 4));
         let mut found = places.filter_map(|place| Some((place, self.held.get(place)?)));
         let (place, held) = found.find(|(_, held)| is_wanted(held))?;
         Some(Next {

@@ -143,11 +143,11 @@ impl Groups {
         if (0..count).all(|number| owner(number).is_some_and(|stake| stake.target.len() == 1)) {
             return Vec::new();
         }
-        for connection in &subscription.members {
-            if let Some(member) = self.members.get(connection) {
-                ownership.subscribe((member.id, *connection), [((), count)].into());
-            }
-        }
+        let members = subscription
+            .members
+            .iter()
+            .filter_map(|connection| Some((self.members.get(connection)?.id, *connection)));
+        ownership.subscribe(members, [((), count)].into());
         let mut changed = BTreeSet::new();
         let mut sent: Vec<(u32, (ConnectionId, ConsumeId), Sent)> = Vec::new();
         for moved in ownership.assign(Assignor::Uniform) {
@@ -156,13 +156,7 @@ impl Groups {
             let Some((part, key)) = subscription.parts.get_mut(index).zip(keys.get(index)) else {
                 continue;
             };
-            if let Some((_, before)) = moved.from
-                && let Some(member) = self.members.get_mut(&before)
-            {
-                let whose = (before, member.id);
-                sent.extend(member.release(number).map(|sent| (number, whose, sent)));
-                changed.insert(before);
-            }
+            changed.extend(moved.from.map(|(_, before)| before));
             if let Some((_, owner)) = moved.to
                 && let Some(member) = self.members.get_mut(&owner)
             {
@@ -180,6 +174,19 @@ impl Groups {
                 if part.after_turn.is_some_and(|after| after >= turn) {
                     self.opening.push(owner);
                 }
+            }
+        }
+        for &connection in &changed {
+            if let Some(member) = self.members.get_mut(&connection) {
+                let id = member.id;
+                let released = member.end_assignment(|number| {
+                    ownership.target(((), number)) == Some((id, connection))
+                });
+                sent.extend(
+                    released
+                        .into_iter()
+                        .map(|(number, sent)| (number, (connection, id), sent)),
+                );
             }
         }
         for (number, whose, sent) in sent {

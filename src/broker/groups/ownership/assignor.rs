@@ -2,7 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Stake, assignment};
+use super::assignment;
+use super::subscriptions::Subscriptions;
+use crate::work;
+
+/// The work of assigning, for each partition, candidate and topic of a subscription.
+const ASSIGN_COST: usize = 500;
 
 /// Balancing passes over unequal subscriptions, at most. A few suffice unless the subscriptions form a long chain.
 const PASSES_MAX: usize = 64;
@@ -20,8 +25,50 @@ pub(in crate::broker::groups) enum Assignor {
 /// A topic during an assignment. Members are indexes.
 #[derive(Debug, Default)]
 struct Topic {
-    subscribers: Vec<usize>,
+    /// The ids of the subscriptions that include it, sorted.
+    subscriptions: Vec<u64>,
+    subscribers: usize,
     owners: Vec<Option<usize>>,
+}
+
+/// How many partitions each member has.
+#[derive(Debug, Default)]
+struct Loads {
+    /// The subscription and the load of each member.
+    members: Vec<(u64, usize)>,
+    /// Subscription, load and member.
+    sorted: BTreeSet<(u64, usize, usize)>,
+}
+
+impl Loads {
+    fn of(&self, member: usize) -> usize {
+        self.members.get(member).map_or(0, |(_, load)| *load)
+    }
+
+    fn set(&mut self, member: usize, new: usize) {
+        if let Some((id, load)) = self.members.get_mut(member) {
+            self.sorted.remove(&(*id, *load, member));
+            self.sorted.insert((*id, new, member));
+            *load = new;
+        }
+    }
+
+    /// Load and index of the subscribers that may get a partition of the topic: the least loaded of each subscription.
+    fn candidates(&self, topic: &Topic) -> BTreeSet<(usize, usize)> {
+        let least = |&id: &u64| {
+            self.sorted
+                .range((id, 0, 0)..(id + 1, 0, 0))
+                .take(topic.owners.len())
+        };
+        let found: BTreeSet<_> = topic
+            .subscriptions
+            .iter()
+            .flat_map(least)
+            .map(|&(_, load, member)| (load, member))
+            .collect();
+        work::charge(found.len() * work::ITEM);
+        found
+    }
 }
 
 impl Assignor {
@@ -38,40 +85,69 @@ impl Assignor {
         }
     }
 
-    /// A target for each partition of each subscribed topic.
+    /// A target for each partition of each subscribed topic, in order.
     pub(super) fn assign<M: Copy + Ord, T: Copy + Ord>(
         self,
-        members: &BTreeMap<M, Stake<T>>,
+        subscriptions: &Subscriptions<M, T>,
         previous: &BTreeMap<(T, u32), M>,
-    ) -> BTreeMap<(T, u32), M> {
-        let ids: Vec<M> = members.keys().copied().collect();
+    ) -> Vec<((T, u32), M)> {
+        let mut ids: Vec<M> = previous.values().copied().collect();
         let mut topics: BTreeMap<T, Topic> = BTreeMap::new();
-        for (index, stake) in members.values().enumerate() {
-            for (&id, &count) in &stake.topics {
+        for (subscription, counts, members) in subscriptions.iter() {
+            // With more members than partitions, the later ones get none.
+            let partitions: usize = counts.values().map(|&count| count as usize).sum();
+            ids.extend(members.iter().take(partitions));
+            for (&id, &count) in counts.iter() {
                 let topic = topics.entry(id).or_default();
-                topic.subscribers.push(index);
+                topic.subscriptions.push(subscription);
+                topic.subscribers += members.len();
                 topic
                     .owners
                     .resize(topic.owners.len().max(count as usize), None);
             }
         }
-        for ((id, number), member) in previous {
+        ids.sort_unstable();
+        ids.dedup();
+        let (ids, members): (Vec<M>, Vec<_>) = ids
+            .into_iter()
+            .filter_map(|id| Some((id, (subscriptions.id_of(id)?, 0))))
+            .unzip();
+        let size: usize = topics
+            .values()
+            .map(|topic| topic.owners.len() + topic.subscriptions.len())
+            .sum();
+        work::charge((size + ids.len()) * ASSIGN_COST);
+        let mut loads = Loads {
+            members,
+            ..Loads::default()
+        };
+        for ((id, number), member) in previous.iter().filter(|_| self == Self::Uniform) {
             if let Some(topic) = topics.get_mut(id)
                 && let Some(owner) = topic.owners.get_mut(*number as usize)
+                && let Ok(index) = ids.binary_search(member)
+                && let Some((subscription, load)) = loads.members.get_mut(index)
+                && topic.subscriptions.binary_search(subscription).is_ok()
             {
-                let index = ids.binary_search(member).ok();
-                *owner = index.filter(|index| topic.subscribers.binary_search(index).is_ok());
+                *owner = Some(index);
+                *load += 1;
             }
         }
-        let is_equal = topics
-            .values()
-            .all(|topic| topic.subscribers.len() == ids.len());
+        loads.sorted = loads
+            .members
+            .iter()
+            .enumerate()
+            .map(|(index, &(id, load))| (id, load, index))
+            .collect();
         match self {
-            Self::Range => topics.values_mut().for_each(assign_ranges),
-            Self::Uniform if is_equal => balance_equal(topics.values_mut(), ids.len()),
-            Self::Uniform => balance_unequal(topics.values_mut().collect()),
+            Self::Range => topics
+                .values_mut()
+                .for_each(|topic| assign_ranges(topic, &loads)),
+            Self::Uniform if subscriptions.iter().len() == 1 => {
+                balance_equal(topics.values_mut(), ids.len())
+            }
+            Self::Uniform => balance_unequal(topics.values_mut().collect(), loads),
         }
-        let mut targets = BTreeMap::new();
+        let mut targets = Vec::new();
         for (id, topic) in topics {
             let owners = (0..).zip(topic.owners);
             targets.extend(
@@ -82,13 +158,14 @@ impl Assignor {
     }
 }
 
-fn assign_ranges(topic: &mut Topic) {
-    let (partitions, members) = (topic.owners.len(), topic.subscribers.len());
-    let ranges = topic
-        .subscribers
-        .iter()
+/// All `loads` are 0, so the candidates come in the order of joining.
+fn assign_ranges(topic: &mut Topic, loads: &Loads) {
+    let (partitions, members) = (topic.owners.len(), topic.subscribers);
+    let ranges = loads
+        .candidates(topic)
+        .into_iter()
         .enumerate()
-        .flat_map(|(rank, &member)| {
+        .flat_map(|(rank, (_, member))| {
             let count = partitions / members + usize::from(rank < partitions % members);
             std::iter::repeat_n(Some(member), count)
         });
@@ -108,12 +185,8 @@ fn balance_equal<'a>(topics: impl Iterator<Item = &'a mut Topic>, members: usize
 }
 
 /// Gives free partitions to the least loaded subscriber, then moves partitions while that narrows a difference.
-fn balance_unequal(mut topics: Vec<&mut Topic>) {
-    topics.sort_by_key(|topic| topic.subscribers.len());
-    let mut loads: BTreeMap<usize, usize> = BTreeMap::new();
-    for &owner in topics.iter().flat_map(|topic| &topic.owners).flatten() {
-        *loads.entry(owner).or_default() += 1;
-    }
+fn balance_unequal(mut topics: Vec<&mut Topic>, mut loads: Loads) {
+    topics.sort_by_key(|topic| topic.subscribers);
     for pass in 0..PASSES_MAX {
         let mut is_changed = pass == 0;
         for topic in &mut topics {
@@ -125,26 +198,25 @@ fn balance_unequal(mut topics: Vec<&mut Topic>) {
     }
 }
 
-fn balance_topic(topic: &mut Topic, loads: &mut BTreeMap<usize, usize>, may_move: bool) -> bool {
-    let with_load = |&member: &usize| (loads.get(&member).copied().unwrap_or(0), member);
-    let mut by_load: BTreeSet<_> = topic.subscribers.iter().map(with_load).collect();
+fn balance_topic(topic: &mut Topic, loads: &mut Loads, may_move: bool) -> bool {
+    let mut by_load = loads.candidates(topic);
     let mut is_changed = false;
     for owner in topic.owners.iter_mut().rev() {
         let Some(&(least, to)) = by_load.first() else {
             break;
         };
         if let Some(from) = *owner {
-            let load = loads.entry(from).or_default();
-            if !may_move || *load <= least + 1 {
+            let load = loads.of(from);
+            if !may_move || load <= least + 1 {
                 continue;
             }
-            by_load.remove(&(*load, from));
-            *load -= 1;
-            by_load.insert((*load, from));
+            by_load.remove(&(load, from));
+            loads.set(from, load - 1);
+            by_load.insert((load - 1, from));
         }
         by_load.remove(&(least, to));
         by_load.insert((least + 1, to));
-        loads.insert(to, least + 1);
+        loads.set(to, least + 1);
         *owner = Some(to);
         is_changed = true;
     }
@@ -167,14 +239,14 @@ mod tests {
             let mut ownership = Ownership::default();
             for (member, mask) in steps {
                 let topics = (0..4_u8).zip(sizes.clone()).filter(|(topic, _)| mask >> topic & 1 == 1);
-                ownership.subscribe(member, topics.collect());
+                ownership.subscribe([member], topics.collect());
                 ownership.assign(Assignor::Uniform);
-                for stake in ownership.members.values() {
-                    for partition in stake.topics.iter().flat_map(|(&topic, &count)| (0..count).map(move |n| (topic, n))) {
-                        let owner = ownership.target(partition).and_then(|owner| ownership.stake(owner));
-                        let owner = owner.expect("every partition has a target");
-                        prop_assert!(owner.topics.contains_key(&partition.0));
-                        prop_assert!(owner.target.len() <= stake.target.len() + 1);
+                let load = |member| ownership.stake(member).map_or(0, |stake| stake.target.len());
+                for (member, topics) in (0..5).filter_map(|member| Some((member, ownership.topics_of(member)?))) {
+                    for partition in topics.iter().flat_map(|(&topic, &count)| (0..count).map(move |n| (topic, n))) {
+                        let owner = ownership.target(partition).expect("every partition has a target");
+                        prop_assert!(ownership.topics_of(owner).is_some_and(|topics| topics.contains_key(&partition.0)));
+                        prop_assert!(load(owner) <= load(member) + 1);
                     }
                 }
                 prop_assert!(ownership.assign(Assignor::Uniform).is_empty());
@@ -183,10 +255,28 @@ mod tests {
     }
 
     #[test]
+    fn the_work_of_an_assignment_does_not_grow_with_idle_members() {
+        for (assignor, other_topic) in [
+            (Assignor::Range, 'b'),
+            (Assignor::Uniform, 'b'),
+            (Assignor::Uniform, 'c'),
+        ] {
+            let [few, many] = [20, 2000].map(|members| {
+                let mut ownership = Ownership::default();
+                ownership.subscribe(1..members, [('a', 3), ('b', 3)].into());
+                ownership.subscribe([0], [('a', 3), (other_topic, 3)].into());
+                let work = work::Budget::new(0);
+                (ownership.assign(assignor).len(), work.used())
+            });
+            assert_eq!(few, many);
+        }
+    }
+
+    #[test]
     fn range_gives_a_member_the_same_numbers_of_equal_topics() {
         let mut ownership = Ownership::default();
         for member in 0..3 {
-            ownership.subscribe(member, [('a', 5), ('b', 5)].into());
+            ownership.subscribe([member], [('a', 5), ('b', 5)].into());
             ownership.assign(Assignor::Range);
         }
         for topic in ['a', 'b'] {

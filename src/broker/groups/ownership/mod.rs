@@ -6,13 +6,13 @@
 
 mod assignment;
 mod assignor;
+mod subscriptions;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) use assignor::Assignor;
-
-/// The work of assigning, for each partition and member.
-const ASSIGN_COST: usize = 500;
+use subscriptions::Subscriptions;
+pub(super) use subscriptions::Topics;
 
 /// A partition whose target changed.
 #[derive(Debug)]
@@ -25,8 +25,6 @@ pub(super) struct Move<M, T> {
 /// One member's side of the ownership.
 #[derive(Debug, Default)]
 pub(super) struct Stake<T> {
-    /// The subscribed topics with their partition counts.
-    pub(super) topics: BTreeMap<T, u32>,
     pub(super) target: BTreeSet<(T, u32)>,
     /// The held partitions, each with the epoch in which the member got it.
     pub(super) held: BTreeMap<(T, u32), i32>,
@@ -36,6 +34,7 @@ pub(super) struct Stake<T> {
 #[derive(Debug)]
 pub(super) struct Ownership<M, T> {
     members: BTreeMap<M, Stake<T>>,
+    subscriptions: Subscriptions<M, T>,
     targets: BTreeMap<(T, u32), M>,
     /// No list is empty.
     holders: BTreeMap<(T, u32), Vec<M>>,
@@ -45,6 +44,7 @@ impl<M, T> Default for Ownership<M, T> {
     fn default() -> Self {
         Self {
             members: BTreeMap::new(),
+            subscriptions: Subscriptions::default(),
             targets: BTreeMap::new(),
             holders: BTreeMap::new(),
         }
@@ -52,16 +52,30 @@ impl<M, T> Default for Ownership<M, T> {
 }
 
 impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
-    /// Adds a member or replaces its topics. Returns whether they changed.
-    pub(super) fn subscribe(&mut self, member: M, topics: BTreeMap<T, u32>) -> bool {
-        let stake = self.members.entry(member).or_default();
-        let is_changed = stake.topics != topics;
-        stake.topics = topics;
-        is_changed
+    /// Adds members or replaces their topics. Returns whether those of any changed.
+    pub(super) fn subscribe(
+        &mut self,
+        members: impl IntoIterator<Item = M>,
+        topics: BTreeMap<T, u32>,
+    ) -> bool {
+        self.subscriptions.set(members, &topics.into())
+    }
+
+    pub(super) fn topics_of(&self, member: M) -> Option<&Topics<T>> {
+        self.subscriptions.topics_of(member)
+    }
+
+    /// The topics of all members.
+    pub(super) fn topics(&self) -> BTreeSet<T> {
+        self.subscriptions
+            .iter()
+            .flat_map(|(_, topics, _)| topics.keys().copied())
+            .collect()
     }
 
     /// Removes a member. Returns the partitions that it held.
     pub(super) fn leave(&mut self, member: M) -> Vec<(T, u32)> {
+        self.subscriptions.remove(member);
         let stake = self.members.remove(&member).unwrap_or_default();
         for partition in &stake.target {
             self.targets.remove(partition);
@@ -74,20 +88,31 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
 
     /// Computes new targets for the current subscriptions.
     pub(super) fn assign(&mut self, assignor: Assignor) -> Vec<Move<M, T>> {
-        let targets = assignor.assign(&self.members, &self.targets);
-        let partitions: BTreeSet<_> = targets.keys().chain(self.targets.keys()).copied().collect();
-        crate::work::charge((partitions.len() + self.members.len()) * ASSIGN_COST);
         let mut moves = Vec::new();
-        for partition in partitions {
-            let (from, to) = (self.target(partition), targets.get(&partition).copied());
-            if from != to {
-                self.set_target(partition, to);
+        let mut previous = self.targets.iter().peekable();
+        let dropped = |(&partition, &from)| Move {
+            partition,
+            from: Some(from),
+            to: None,
+        };
+        for (partition, to) in assignor.assign(&self.subscriptions, &self.targets) {
+            moves.extend(
+                std::iter::from_fn(|| previous.next_if(|(old, _)| **old < partition)).map(dropped),
+            );
+            let from = previous
+                .next_if(|(old, _)| **old == partition)
+                .map(|(_, from)| *from);
+            if from != Some(to) {
                 moves.push(Move {
                     partition,
                     from,
-                    to,
+                    to: Some(to),
                 });
             }
+        }
+        moves.extend(previous.map(dropped));
+        for moved in &moves {
+            self.set_target(moved.partition, moved.to);
         }
         moves
     }
@@ -155,13 +180,18 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
         self.holders.get(&partition)?.first().copied()
     }
 
+    /// `None` if the member never had a partition.
     pub(super) fn stake(&self, member: M) -> Option<&Stake<T>> {
         self.members.get(&member)
     }
 
     /// An estimate of the memory in use once every target holds its partitions.
     pub(super) fn bytes(&self) -> usize {
-        let topics: usize = self.members.values().map(|stake| stake.topics.len()).sum();
+        let topics: usize = self
+            .subscriptions
+            .iter()
+            .map(|(_, topics, members)| topics.len() * members.len())
+            .sum();
         topics * 40 + self.targets.len().max(self.holders.len()) * 256
     }
 }
