@@ -1,6 +1,7 @@
 //! ACLs, and which of them decides a request.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use crate::api::ResourceType;
@@ -98,31 +99,35 @@ impl Acl {
 
 /// All ACLs, sorted, so that a decision looks only at those of one user and resource.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Acls(Vec<Acl>);
+pub(super) struct Acls {
+    sorted: Vec<Acl>,
+    /// Holds them instead of `sorted` during a batch of changes, each of which would shift the whole list.
+    batch: Option<BTreeSet<Acl>>,
+}
 
 impl Acls {
     pub(super) fn all(&self) -> &[Acl] {
-        &self.0
+        debug_assert!(self.batch.is_none());
+        &self.sorted
     }
 
-    pub(super) fn insert(&mut self, acl: Acl) {
-        if let Err(index) = self.0.binary_search(&acl) {
-            self.0.insert(index, acl);
-        }
+    /// The ACLs, for changing them. No decision is possible until [`Self::end_changes`].
+    pub(super) fn edit(&mut self) -> &mut BTreeSet<Acl> {
+        self.batch
+            .get_or_insert_with(|| self.sorted.drain(..).collect())
     }
 
-    pub(super) fn remove(&mut self, acl: &Acl) -> Option<Acl> {
-        let index = self.0.binary_search(acl).ok()?;
-        Some(self.0.remove(index))
+    pub(super) fn end_changes(&mut self) {
+        self.sorted.extend(self.batch.take().into_iter().flatten());
     }
 
     pub(super) fn remove_user(&mut self, user: &str) {
-        self.0
+        self.edit()
             .retain(|acl| (&*acl.principal_type, &*acl.user) != (USER, user));
     }
 
     pub(super) fn of_user(&self, user: &str) -> &[Acl] {
-        equal_range(&self.0, |acl| {
+        equal_range(self.all(), |acl| {
             (&*acl.principal_type, &*acl.user).cmp(&(USER, user))
         })
     }

@@ -198,6 +198,21 @@ impl Policy {
 
     /// Makes a change on behalf of a principal that may alter the cluster. A refused change changes nothing.
     pub(crate) fn apply(&mut self, change: &Change, by: &Principal) -> Result<(), RequestError> {
+        let result = self.apply_in_batch(change, by);
+        self.end_batch();
+        result
+    }
+
+    pub(crate) fn end_batch(&mut self) {
+        self.acls.end_changes();
+    }
+
+    /// As [`Self::apply`]. The policy can only be changed further until [`Self::end_batch`].
+    pub(crate) fn apply_in_batch(
+        &mut self,
+        change: &Change,
+        by: &Principal,
+    ) -> Result<(), RequestError> {
         self.check_author(change, by)?;
         self.check_room(change)?;
         self.apply_unchecked(change)
@@ -237,14 +252,14 @@ impl Policy {
         Ok(())
     }
 
-    fn check_room(&self, change: &Change) -> Result<(), RequestError> {
+    fn check_room(&mut self, change: &Change) -> Result<(), RequestError> {
         let adds = match change {
             Change::AddUser { .. } => true,
-            Change::AddAcl(acl) => self.acls().binary_search(acl).is_err(),
+            Change::AddAcl(acl) => !self.acls.edit().contains(acl),
             Change::SetQuota(key, rate) => *rate > 0 && !self.quotas.contains_key(key),
             _ => false,
         };
-        if adds && self.users.len() + self.acls().len() + self.quotas.len() >= ENTRIES_MAX {
+        if adds && self.users.len() + self.acls.edit().len() + self.quotas.len() >= ENTRIES_MAX {
             return Err(invalid(format!(
                 "the limit for users, ACLs and quotas together is {ENTRIES_MAX}; remove some, or use prefixes"
             )));
@@ -252,7 +267,7 @@ impl Policy {
         Ok(())
     }
 
-    /// Makes a valid change, whoever asks for it.
+    /// Makes a valid change, whoever asks for it, as part of a batch.
     pub(super) fn apply_unchecked(&mut self, change: &Change) -> Result<(), RequestError> {
         change.validate()?;
         match change {
@@ -299,8 +314,8 @@ impl Policy {
                 }
                 credentials.remove(mechanism);
             }
-            Change::AddAcl(acl) => self.acls.insert(acl.clone()),
-            Change::RemoveAcl(acl) => drop(self.acls.remove(acl)),
+            Change::AddAcl(acl) => drop(self.acls.edit().insert(acl.clone())),
+            Change::RemoveAcl(acl) => drop(self.acls.edit().remove(acl)),
             Change::SetQuota(key, 0) => drop(self.quotas.remove(key)),
             Change::SetQuota(key, rate) => drop(self.quotas.insert(key.clone(), *rate)),
             Change::SwitchOff => {

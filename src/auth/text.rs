@@ -1,5 +1,6 @@
 //! Changes as text. The security file and the `SECURITY` verb share this form; docs/format.md describes it.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::str::{FromStr, SplitAsciiWhitespace};
 
@@ -55,6 +56,7 @@ impl Policy {
                 .apply_unchecked(&change)
                 .map_err(|error| error.message)?;
         }
+        policy.end_batch();
         Ok(policy)
     }
 
@@ -97,8 +99,11 @@ fn checksum_line(body: &str) -> String {
     format!("crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()))
 }
 
-fn escaped(name: &str) -> String {
-    String::from_utf8_lossy(&word::escape(name.as_bytes())).into_owned()
+fn escaped(name: &str) -> Cow<'_, str> {
+    match word::escape(name.as_bytes()) {
+        Cow::Borrowed(_) => name.into(),
+        Cow::Owned(word) => String::from_utf8_lossy(&word).into_owned().into(),
+    }
 }
 
 impl fmt::Display for Change {
@@ -149,9 +154,10 @@ impl fmt::Display for Change {
 impl fmt::Display for Acl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let pattern = if self.is_prefix { "prefix" } else { "literal" };
+        let principal = self.principal();
         let words = [
             self.permission.name(),
-            &self.principal(),
+            &principal,
             self.operation.name(),
             self.kind.name(),
             pattern,

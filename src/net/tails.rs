@@ -231,22 +231,22 @@ impl Tails {
                 Then::Waits
             };
         }
+        session.limit_reads_to_quota(&mut broker.gate(now));
         let place = session.codec().tail_form().and_then(|form| {
             let (key, partition, offset) = broker.tail_position(id)?;
             Some(((key, offset, form), partition))
         });
-        if let Some(lines) = place.and_then(|(key, _)| self.shared.get(&key)) {
-            if !broker.response_memory.admits(lines.bytes.len() as u64) {
+        if let Some(lines) = place.and_then(|(key, _)| self.shared.get(&key))
+            && let bytes = lines.bytes.len() as u64
+            && broker.response_memory.within_quota(bytes) == bytes
+        {
+            if !broker.response_memory.admits(bytes) {
                 return Then::Waits;
             }
             session.outbox().push_shared(Rc::clone(&lines.bytes));
-            let End {
-                partition,
-                next_offset,
-                payload_bytes,
-            } = lines.end;
-            broker.skip_tail(id, partition, next_offset, payload_bytes);
-            budget.spend(lines.bytes.len() as u64);
+            let end = lines.end;
+            broker.skip_tail(id, end.partition, end.next_offset, end.payload_bytes);
+            budget.spend(bytes);
             return Then::HasMore;
         }
         match broker.resume(id, now) {

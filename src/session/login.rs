@@ -155,6 +155,10 @@ impl Session {
         millis
     }
 
+    pub(crate) fn limit_reads_to_quota<F: Fs>(&self, gate: &mut Gate<'_, F>) {
+        gate.caller(&self.identity).limit_reads_to_quota();
+    }
+
     /// Counts the output since the backlog was `before` against the quota of a text or HTTP client.
     pub(crate) fn throttle_output<F: Fs>(&mut self, before: u64, gate: &mut Gate<'_, F>) {
         let bytes = self.outbox.len().saturating_sub(before);

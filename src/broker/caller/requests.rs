@@ -42,6 +42,9 @@ impl<F: Fs> Caller<'_, F> {
 
     fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
         let (connection, now) = (self.connection(), self.now());
+        if matches!(request, Request::Read { .. } | Request::Fetch { .. }) {
+            self.limit_reads_to_quota();
+        }
         match self
             .authorize_request(request)?
             .handle(connection, request, now)
@@ -71,6 +74,11 @@ impl<F: Fs> Caller<'_, F> {
             | Request::Fetch {
                 target,
                 from: Time(time),
+                ..
+            }
+            | Request::Commit {
+                target,
+                offset: Time(time),
                 ..
             }
             | Request::Explain(target, Time(time))

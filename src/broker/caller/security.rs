@@ -37,7 +37,7 @@ impl<F: Fs> Caller<'_, F> {
         let mut policy = self.general().security.policy.clone();
         changes
             .iter()
-            .try_for_each(|change| policy.apply(change, &self.identity().principal))?;
+            .try_for_each(|change| policy.apply_in_batch(change, &self.identity().principal))?;
         self.store_policy(policy, &changes.iter().collect::<Vec<_>>())
     }
 
@@ -53,7 +53,7 @@ impl<F: Fs> Caller<'_, F> {
                 let current = &self.view(operation_of(change), Cluster)?.security.policy;
                 draft
                     .get_or_insert_with(|| current.clone())
-                    .apply(change, &self.identity().principal)
+                    .apply_in_batch(change, &self.identity().principal)
             });
             if let Err(error) = applied {
                 *entry = Err(error);
@@ -67,10 +67,15 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    fn store_policy(&mut self, policy: Policy, changes: &[&Change]) -> Result<(), RequestError> {
+    fn store_policy(
+        &mut self,
+        mut policy: Policy,
+        changes: &[&Change],
+    ) -> Result<(), RequestError> {
         let Some(first) = changes.first() else {
             return Ok(());
         };
+        policy.end_batch();
         let now = self.now();
         self.authorize_change(operation_of(first), Cluster)?
             .set_policy(policy, now)?;
@@ -116,6 +121,11 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn fetch_allowance(&self, client_id: &str) -> Option<u64> {
         self.quota(Direction::Consume, client_id)
             .map(|quota| self.general().security.meters.allowance(&quota))
+    }
+
+    /// Limits the next read of a text client to [`Self::fetch_allowance`].
+    pub(crate) fn limit_reads_to_quota(&mut self) {
+        self.own_state().response_memory.quota = self.fetch_allowance("");
     }
 
     /// Counts bytes against the caller's quota, and returns how long it must pause.

@@ -160,7 +160,7 @@ impl<F: Fs> Broker<F> {
         }
         let mut records = Records::new();
         let isolation = self.waiters.isolation(connection);
-        let limits = (room, TAIL_BYTES);
+        let limits = (room, self.response_memory.within_quota(TAIL_BYTES));
         let log = &mut self.written(next.key)?.log;
         let read = log.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records);
         let (position, event) = match read {

@@ -10,6 +10,8 @@ use crate::record::{Isolation, Records};
 pub(crate) struct ResponseMemory {
     room: Option<u64>,
     is_wanted: bool,
+    /// The most bytes that the client's quota allows in one read.
+    pub(in crate::broker) quota: Option<u64>,
     /// Whether the event loop is the caller. Only it takes a response in parts.
     pub(super) takes_parts: bool,
 }
@@ -20,12 +22,18 @@ impl ResponseMemory {
         Self {
             room,
             is_wanted: false,
+            quota: None,
             takes_parts: true,
         }
     }
 
     pub(in crate::broker) fn room(&self) -> Option<u64> {
         self.room
+    }
+
+    /// Lowers the size limit of a read to the quota.
+    pub(crate) fn within_quota(&self, bytes: u64) -> u64 {
+        bytes.min(self.quota.unwrap_or(u64::MAX))
     }
 
     /// Whether a read was held back. The event loop resumes its connection when there is memory.

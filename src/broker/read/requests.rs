@@ -119,7 +119,8 @@ impl<F: Fs> Broker<F> {
             at,
             limits: ReadLimits::new(
                 max_records,
-                self.settings.max_fetch_bytes,
+                self.response_memory
+                    .within_quota(self.settings.max_fetch_bytes),
                 self.response_memory.takes_parts,
             ),
             crc,
@@ -143,7 +144,10 @@ impl<F: Fs> Broker<F> {
             offset: self.offset_of(key, from, self.waiters.isolation(connection), now)?,
         };
         let portion = Portion {
-            max_bytes: portion.max_bytes.min(self.settings.max_fetch_bytes),
+            max_bytes: portion.max_bytes.min(
+                self.response_memory
+                    .within_quota(self.settings.max_fetch_bytes),
+            ),
             min_bytes: portion.min_bytes.max(1),
             ..portion
         };

@@ -112,11 +112,12 @@ impl<F: Fs> Broker<F> {
                 break;
             }
             let mut records = Records::new();
+            let max_bytes = self.response_memory.within_quota(TAIL_BYTES);
             let read = match self.written(key) {
                 Ok(partition) => partition.log.read_isolated(
                     isolation,
                     offset,
-                    (u64::MAX, TAIL_BYTES),
+                    (u64::MAX, max_bytes),
                     CrcMode::Check,
                     &mut records,
                 ),

@@ -285,7 +285,7 @@ impl Asked {
             } else {
                 self.max
             },
-            bytes: BYTES_MAX,
+            bytes: BYTES_MAX.min(context.caller.fetch_allowance("").unwrap_or(u64::MAX)),
         };
         let count = self.places.len() as u64;
         for (at, place) in (0..).zip(&mut self.places) {
