@@ -49,6 +49,7 @@ use crate::storage::data_dir::DataDir;
 use crate::storage::{FsyncPolicy, LogContext};
 
 use configs::{Defaults, Overrides};
+pub(crate) use coordinator::lag::TopicLags;
 use groups::classic::Classic;
 use groups::{Groups, Leave};
 use partition::Partitions;

@@ -79,7 +79,10 @@ impl Session {
     pub(crate) fn unfinished_bytes(&self) -> usize {
         match &self.protocol {
             Protocol::Kafka(Some(client)) => client.unfinished_bytes(),
-            _ => self.read_parts.as_ref().map_or(0, |parts| parts.bytes()),
+            _ => {
+                self.read_parts.as_ref().map_or(0, |parts| parts.bytes())
+                    + self.listing.as_ref().map_or(0, |listing| listing.bytes())
+            }
         }
     }
 

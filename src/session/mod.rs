@@ -12,6 +12,7 @@ pub(crate) mod http;
 pub(crate) mod input;
 pub(crate) mod kafka;
 pub(crate) mod line;
+mod listing;
 mod login;
 mod memory;
 mod protocol;
@@ -119,6 +120,10 @@ pub(crate) struct Session {
     reading: Option<Box<login::Reading>>,
     /// The unfinished response to a long READ.
     read_parts: Option<Box<ReadParts>>,
+    /// The unfinished response to the GROUPS or LAG at the front of the input.
+    listing: Option<Box<listing::Listing>>,
+    /// Whether the append at the front of the input has started the creation of its topic.
+    creates_topic: bool,
     /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
     in_transaction: bool,
     /// Appends and commits of this turn without an answer.
@@ -157,6 +162,8 @@ impl Session {
             is_paused: false,
             reading: None,
             read_parts: None,
+            listing: None,
+            creates_topic: false,
             in_transaction: false,
             undecided: 0,
             undecided_records: 0,
@@ -301,6 +308,7 @@ impl Session {
     /// Nothing more is decoded; what is owed is still sent.
     pub(crate) fn finish(&mut self) {
         self.state = State::Closing;
+        self.listing = None;
         self.input = Input::default();
     }
 

@@ -1,7 +1,6 @@
 //! Consumer groups and their offsets.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::iter::successors;
 use std::rc::Rc;
 
 use crate::api::{
@@ -11,7 +10,7 @@ use crate::api::{
 };
 use crate::auth::Operation::{Delete, Describe, Read};
 use crate::auth::Resource::{Group, Topic};
-use crate::broker::{Broker, Ticket};
+use crate::broker::{Broker, Ticket, TopicLags};
 use crate::fs::Fs;
 
 use super::Caller;
@@ -180,15 +179,9 @@ impl<F: Fs> Caller<'_, F> {
         topics
     }
 
-    pub(crate) fn list_groups(&self) -> impl Iterator<Item = (&[u8], GroupSummary<'_>)> {
-        self.visible(
-            |broker| {
-                broker
-                    .group_ids(b"")
-                    .map(move |id| (id, broker.group_summary(id)))
-            },
-            |(id, _)| Group(id),
-        )
+    /// Includes hidden groups.
+    pub(crate) fn group_count(&self) -> usize {
+        self.general().group_count()
     }
 
     pub(crate) fn group_summary(&self, group: &[u8]) -> Result<GroupSummary<'_>, RequestError> {
@@ -196,28 +189,20 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// The lag of a group over all partitions of a topic; 0 if either is hidden.
-    pub(crate) fn lag_in(&self, group: &[u8], topic: &str) -> u64 {
+    pub(crate) fn lag_in(&self, group: &[u8], topic: &str, lags: &mut TopicLags) -> u64 {
         let broker = self
             .if_visible(Group(group))
             .filter(|_| self.sees(Topic(topic.as_bytes())));
-        broker.map_or(0, |broker| {
-            broker
-                .lags_in(group, topic, 0)
-                .map(|partition| partition.lag)
-                .sum()
-        })
+        broker.map_or(0, |broker| broker.total_lag(group, topic, lags))
     }
 
     pub(crate) fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
         self.visible(
-            |broker| {
-                successors(broker.group_after(name), move |last| {
-                    broker.group_after(Some(last))
-                })
-            },
+            |broker| broker.group_ids(name.unwrap_or_default()),
             |group| Group(group),
         )
-        .next()
+        .find(|&group| Some(group) != name)
+        .map(Rc::from)
     }
 
     pub(crate) fn has_group_in(&self, group: &[u8], topic: &str) -> bool {
@@ -298,13 +283,7 @@ impl<F: Fs> Caller<'_, F> {
         &'s self,
         group: &'s [u8],
     ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
-        self.visible(
-            move |broker| {
-                broker
-                    .group_ids(group)
-                    .map(|id| (id, broker.group_summary(id)))
-            },
-            |(group, _)| Group(group),
-        )
+        self.visible(|broker| broker.group_ids(group), |id| Group(id))
+            .map(|id| (id, self.general().group_summary(id)))
     }
 }

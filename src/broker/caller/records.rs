@@ -30,6 +30,29 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
+    /// Starts to create the topic of a valid append, if it is missing and too large for one turn. Returns whether it did.
+    #[inline]
+    pub(crate) fn create_for_append(
+        &mut self,
+        target: Target<'_>,
+        payload: &Payload<'_>,
+        in_transaction: bool,
+    ) -> bool {
+        let now = self.now();
+        self.general().needs_long_creation(target.topic)
+            && [Write, Create]
+                .into_iter()
+                .all(|operation| self.may(operation, Topic(target.topic)))
+            && (!in_transaction || self.own_transaction().is_ok())
+            && self.authorize_append(target.topic).is_ok_and(|broker| {
+                broker
+                    .check_appends(now)
+                    .and_then(|()| broker.check_automatic_creation(target, payload, now))
+                    .and_then(|()| broker.create_aside(target.topic, &[], now))
+                    .is_ok()
+            })
+    }
+
     #[inline]
     pub(super) fn authorize_append(
         &mut self,

@@ -232,12 +232,23 @@ impl<F: Fs> Caller<'_, F> {
         Ok(described)
     }
 
-    pub(crate) fn all_transactions(&self) -> impl Iterator<Item = TxnDescription> {
-        let ids = self.visible(
-            |broker| broker.transactions.ids(),
-            |id| TransactionalId(id.as_bytes()),
-        );
-        ids.filter_map(|id| self.describe_transaction(id).ok()?)
+    /// The ids from `first` on. A hidden one has no description, and only marks where a listing may pause.
+    pub(crate) fn transactions_from(
+        &self,
+        first: &str,
+    ) -> impl Iterator<Item = (&[u8], Option<TxnDescription>)> {
+        self.general().transactions.ids_from(first).map(|id| {
+            let visible = self.if_visible(TransactionalId(id.as_bytes()));
+            (
+                id.as_bytes(),
+                visible.and_then(|_| self.describe_transaction(id).ok()?),
+            )
+        })
+    }
+
+    /// Includes hidden ids.
+    pub(crate) fn transaction_count(&self) -> usize {
+        self.general().transactions.ids().len()
     }
 
     pub(crate) fn open_transactions(&self) -> impl Iterator<Item = TxnDescription> {

@@ -7,6 +7,7 @@ use crate::broker::groups::committed::offset_record;
 use crate::broker::groups::deletions::Deletions;
 use crate::broker::groups::{heartbeat, metadata};
 use crate::fs::Fs;
+use crate::work;
 
 impl<F: Fs> Broker<F> {
     /// Selects a group without members for [`Broker::sync_deletions`].
@@ -17,6 +18,7 @@ impl<F: Fs> Broker<F> {
         let deletions = &mut self.groups.deletions;
         deletions.groups.insert(group.into());
         for (topic, partition, _) in self.groups.committed.of_group(group) {
+            work::charge(work::CALL);
             deletions.add_offset(group, topic, partition);
         }
     }

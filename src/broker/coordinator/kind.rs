@@ -1,6 +1,5 @@
 //! The lookup from a group id to its kind. Kinds do not mix, and an empty group takes the kind of its next member. Only share groups never convert.
 
-use std::iter::successors;
 use std::time::Duration;
 
 use crate::api::{GroupKind, GroupState, quoted};
@@ -92,35 +91,23 @@ impl<F: Fs> Broker<F> {
         &'a self,
         first: &[u8],
     ) -> impl Iterator<Item = &'a [u8]> + use<'a, F> {
-        successors(self.first_group_from(first), |last| {
-            self.first_group_from(&[last, &b"\0"[..]].concat())
-        })
-    }
-
-    fn first_group_from(&self, first: &[u8]) -> Option<&[u8]> {
         // Kafka's ids are text, so their search starts at the part of `first` that is.
         let text = first.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        let classic = self
-            .classic
-            .ids_from(text)
+        let kafka = union(
+            self.classic.ids_from(text),
+            self.groups.heartbeat.ids_from(text),
+        );
+        let mut kafka = union(kafka, self.groups.shares.ids_from(text))
             .map(str::as_bytes)
-            .find(|&id| id >= first);
-        let consumer = self
-            .groups
-            .heartbeat
-            .ids_from(text)
-            .map(str::as_bytes)
-            .find(|&id| id >= first);
-        let share = self
-            .groups
-            .shares
-            .ids_from(text)
-            .map(str::as_bytes)
-            .find(|&id| id >= first);
-        [self.groups.first_from(first), classic, consumer, share]
-            .into_iter()
-            .flatten()
-            .min()
+            .peekable();
+        while kafka.next_if(|&id| id < first).is_some() {}
+        union(
+            kafka,
+            union(
+                self.groups.consumed_from(first),
+                self.groups.committed.groups_from(first),
+            ),
+        )
     }
 
     /// The groups that have or had Kafka clients as members.
@@ -158,4 +145,18 @@ impl<F: Fs> Broker<F> {
         .flatten()
         .min()
     }
+}
+
+/// Merges two sorted sets.
+fn union<T: Ord + Copy>(
+    one: impl Iterator<Item = T>,
+    other: impl Iterator<Item = T>,
+) -> impl Iterator<Item = T> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    std::iter::from_fn(move || {
+        let least = *one.peek().into_iter().chain(other.peek()).min()?;
+        one.next_if_eq(&least);
+        other.next_if_eq(&least);
+        Some(least)
+    })
 }

@@ -3,10 +3,17 @@
 //! The position is the committed offset, or the log start if that is later or nothing is committed. A group has a lag in every partition
 //! of each topic in which it has members or offsets. Each list can be read in pieces. The lag of a share group is its unfinished records.
 
+use std::collections::HashMap;
+
 use crate::api::{ApiError, CommitFigures, GroupProgress, PartitionKey, Target};
 use crate::broker::Broker;
 use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
+use crate::work;
+
+/// For topics, by their first partition: the lag of a group without offsets. Valid only until the broker next changes.
+#[derive(Debug, Default)]
+pub(crate) struct TopicLags(HashMap<Option<PartitionKey>, u64>);
 
 impl<F: Fs> Broker<F> {
     /// The committed offsets from that place on, in the order of groups, topics and partitions.
@@ -100,8 +107,44 @@ impl<F: Fs> Broker<F> {
         key.map_or(0, |&key| self.progress_in(key, Some(committed)).lag())
     }
 
+    /// The sum of [`Self::lags_in`]. After the first group of a topic, it visits only the partitions with offsets.
+    pub(in crate::broker) fn total_lag(
+        &self,
+        group: &[u8],
+        topic: &str,
+        lags: &mut TopicLags,
+    ) -> u64 {
+        if self.groups.as_share(group).is_some() {
+            return self
+                .lags_in(group, topic, 0)
+                .map(|partition| partition.lag)
+                .sum();
+        }
+        let keys = self.partition_keys(topic);
+        let lag = |key: &PartitionKey, committed| {
+            work::charge(work::ITEM);
+            self.progress_in(*key, committed).lag()
+        };
+        let total = *lags
+            .0
+            .entry(keys.first().copied())
+            .or_insert_with(|| keys.iter().map(|key| lag(key, None)).sum());
+        let offsets = self.groups.committed.from(Place {
+            group,
+            topic,
+            partition: 0,
+        });
+        let consumed = offsets
+            .take_while(|(place, _)| (place.group, place.topic) == (group, topic))
+            .filter_map(|(place, offset)| {
+                let key = keys.get(place.partition as usize)?;
+                Some(lag(key, None) - lag(key, Some(offset)))
+            });
+        total - consumed.sum::<u64>()
+    }
+
     /// The lag of a group in each partition of a topic from `first` on. The offset is -1 where nothing is committed.
-    pub(in crate::broker) fn lags_in<'a>(
+    fn lags_in<'a>(
         &'a self,
         group: &'a [u8],
         topic: &'a str,
@@ -109,7 +152,7 @@ impl<F: Fs> Broker<F> {
     ) -> impl Iterator<Item = CommitFigures<'a>> {
         let keys = self.partition_keys(topic).iter().skip(first as usize);
         keys.zip(first..).map(move |(&key, partition)| {
-            crate::work::charge(2 * crate::work::ITEM);
+            work::charge(2 * work::ITEM);
             let progress = self.progress_at(
                 key,
                 Place {

@@ -9,7 +9,7 @@ mod expiry;
 mod group_metadata;
 mod heartbeat;
 mod kind;
-mod lag;
+pub(super) mod lag;
 mod offsets;
 pub(super) mod offsets_topic;
 mod overview;

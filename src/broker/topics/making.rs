@@ -61,6 +61,15 @@ impl<F: Fs> Broker<F> {
         fits
     }
 
+    /// Whether an append would create this topic, with more partitions than fit in a turn.
+    #[inline]
+    pub(in crate::broker) fn needs_long_creation(&self, topic: &[u8]) -> bool {
+        self.topics.last_named(topic).is_none()
+            && self.partitions_of_new_topic() > TURN_PARTITIONS
+            && self.creates_topics()
+            && self.topics.find(topic).is_none()
+    }
+
     /// Has the partitions made that a topic's file speaks of. The connection waits for the answer, if there is one.
     pub(in crate::broker) fn make_slowly(
         &mut self,
@@ -111,9 +120,9 @@ impl<F: Fs> Broker<F> {
         makings.any(|making| making.before.is_none() && making.file.name.as_bytes() == topic)
     }
 
-    /// Whether background work is creating or removing files of the topic.
+    /// Whether background work is creating or removing files or offsets of the topic.
     #[inline]
-    pub(in crate::broker) fn is_topic_busy(&self, topic: &[u8]) -> bool {
+    pub(in crate::broker) fn is_topic_busy(&self, topic: &[u8], now: Now) -> bool {
         let created = self.making.iter().map(|making| making.file.name.as_str());
         let deleted = self
             .removals
@@ -121,7 +130,9 @@ impl<F: Fs> Broker<F> {
             .iter()
             .filter(|_| self.removals.is_due())
             .map(|removal| removal.deletion.topic());
-        created.chain(deleted).any(|name| name.as_bytes() == topic) && !self.ownership.is_refused()
+        (created.chain(deleted).any(|name| name.as_bytes() == topic)
+            || self.groups.committed.forgotten.is_deleting(topic, now.mono))
+            && !self.ownership.is_refused()
     }
 
     /// Makes all that is to be made.

@@ -34,13 +34,7 @@ impl<F: Fs> Broker<F> {
         let id = match self.topics.find(target.topic) {
             Some(id) => id,
             None if self.in_force(None).creates_topics() => {
-                self.check_served(target.topic)?;
-                self.check_first_append(name, target.partition, payload, now)?;
-                if let Some(max_ms) = self.in_force(None).max_age_ms() {
-                    self.check_max_age(max_ms, payload, now)?;
-                }
-                self.look_at_owner(now)?;
-                ensure_spare(&self.data_dir)?;
+                self.check_automatic_creation(target, payload, now)?;
                 let partitions = self.in_force(None).partitions();
                 let id = self.create(name, partitions, Overrides::default(), now)?;
                 // A topic that took the last room is none that a refused record leaves behind.
@@ -58,6 +52,27 @@ impl<F: Fs> Broker<F> {
         };
         self.topics.set_last(id);
         Ok(id)
+    }
+
+    /// A refused append must create no topic.
+    pub(super) fn check_automatic_creation(
+        &mut self,
+        target: Target<'_>,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<(), ApiError> {
+        self.check_served(target.topic)?;
+        self.check_first_append(
+            check_own_name(target.topic)?,
+            target.partition,
+            payload,
+            now,
+        )?;
+        if let Some(max_ms) = self.in_force(None).max_age_ms() {
+            self.check_max_age(max_ms, payload, now)?;
+        }
+        self.look_at_owner(now)?;
+        ensure_spare(&self.data_dir)
     }
 
     /// Raises the directory's format if a topic file with these overrides needs it.

@@ -342,7 +342,11 @@ impl Transactions {
         })
     }
 
-    pub(in crate::broker) fn ids(&self) -> impl Iterator<Item = &Rc<str>> {
+    pub(in crate::broker) fn ids_from(&self, first: &str) -> impl Iterator<Item = &Rc<str>> {
+        self.by_id.range(Rc::<str>::from(first)..).map(|(id, _)| id)
+    }
+
+    pub(in crate::broker) fn ids(&self) -> impl ExactSizeIterator<Item = &Rc<str>> {
         self.by_id.keys()
     }
 

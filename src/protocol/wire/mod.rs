@@ -158,25 +158,24 @@ pub fn encode<R: Response>(response: &R, call: Call, out: &mut Vec<u8>) -> Vec<u
 }
 
 /// Encodes one element for [`encode_list`].
-pub(crate) fn encode_element<R: Response>(element: &impl Encode, version: i16) -> Vec<u8> {
-    let mut out = Vec::new();
-    element.encode(&mut Writer::new(
-        &mut out,
-        version,
-        version >= R::FLEXIBLE_FROM,
-    ));
-    out
+pub(crate) fn encode_element<R: Response>(element: &impl Encode, version: i16, out: &mut Vec<u8>) {
+    element.encode(&mut Writer::new(out, version, version >= R::FLEXIBLE_FROM));
 }
 
-/// As [`encode`], for a response that consists of `throttle_time_ms` and one list, whose elements were encoded over several turns.
-pub(crate) fn encode_list<R: Response>(elements: &[Vec<u8>], call: Call, out: &mut Vec<u8>) {
+/// As [`encode`], for a response whose last field is an empty list. That list gets `count` elements, which are encoded already.
+pub(crate) fn encode_list<R: Response>(
+    response: &R,
+    count: usize,
+    elements: &[u8],
+    call: Call,
+    out: &mut Vec<u8>,
+) {
     write_frame(call.version, out, |writer| {
         call.correlation_id.encode(writer);
         writer.flexible = call.version >= R::FLEXIBLE_FROM;
         writer.tags(&writer::Tags::default());
-        0_i32.encode(writer);
-        writer.encoded_array(elements);
-        writer.tags(&writer::Tags::default());
+        response.encode(writer);
+        writer.fill_last_array(count, elements);
     });
 }
 

@@ -29,13 +29,15 @@ impl<'o> Writer<'o> {
         }
     }
 
-    /// An array of elements that are encoded already.
-    pub(super) fn encoded_array(&mut self, elements: &[Vec<u8>]) {
-        self.length(Some(elements.len()), false);
-        self.out.reserve(elements.iter().map(Vec::len).sum());
-        for element in elements {
-            self.out.extend_from_slice(element);
-        }
+    /// Replaces the empty array at the end of the message with `count` encoded elements.
+    pub(super) fn fill_last_array(&mut self, count: usize, elements: &[u8]) {
+        let empty: &[u8] = if self.flexible { &[1, 0] } else { &[0; 4] };
+        debug_assert!(self.out.ends_with(empty));
+        self.out.truncate(self.out.len() - empty.len());
+        self.length(Some(count), false);
+        self.out.reserve(elements.len() + 1);
+        self.out.extend_from_slice(elements);
+        self.tags(&Tags::default());
     }
 
     #[inline]

@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+use crate::work;
+
 /// A piece ends when it has so many bytes.
 const BYTES: usize = 64 * 1024;
 
@@ -17,6 +19,7 @@ pub(super) struct Budget {
     /// Where the piece begins in the output.
     start: usize,
     looks: u32,
+    work: work::Budget,
 }
 
 impl Budget {
@@ -25,6 +28,7 @@ impl Budget {
         Self {
             start: out.len(),
             looks: LOOKS,
+            work: work::Budget::new(work::PHASE),
         }
     }
 
@@ -35,6 +39,6 @@ impl Budget {
 
     /// Whether the rest is for another turn.
     pub(super) fn is_spent(&self, out: &[u8]) -> bool {
-        self.looks == 0 || out.len().saturating_sub(self.start) >= BYTES
+        self.looks == 0 || self.work.is_spent() || out.len().saturating_sub(self.start) >= BYTES
     }
 }

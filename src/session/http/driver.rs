@@ -7,15 +7,16 @@
 
 use std::task::Poll;
 
-use crate::api::Asked;
-use crate::broker::Gate;
+use crate::api::{self, Asked, OffsetSpec};
+use crate::broker::{Caller, Gate};
 use crate::fs::Fs;
 use crate::protocol::http::{Parsed, Request, Target, parse};
 use crate::session::http::basic::authenticate;
-use crate::session::http::{Around, Client, Context, Served};
+use crate::session::http::{Around, Client, Context, Served, parameters};
 
 use crate::session::protocol::Protocol;
 use crate::session::{Session, State, Turn};
+use crate::work::Budget;
 
 impl Session {
     /// Serves the request at the front of `bytes`, or goes on with the answer to the one before; returns how many bytes are done with.
@@ -57,6 +58,13 @@ impl Session {
                     caller: turn.gate.caller(&self.identity),
                     now: turn.now,
                 };
+                if login.is_ok()
+                    && turn.http.has_page
+                    && !preload(&request, &mut context.caller, turn.work)
+                {
+                    client.scanned = 0;
+                    return 0;
+                }
                 let around = Around {
                     access: turn.http,
                     kafka: turn.kafka,
@@ -106,6 +114,34 @@ impl Session {
         self.settle(gate);
         served != Served::Parked
     }
+}
+
+/// Loads the segments that the request's lookups by time pass. Returns false if that continues in a later turn.
+fn preload<F: Fs>(request: &Request<'_>, caller: &mut Caller<'_, F>, budget: Budget) -> bool {
+    let Target { segments, query } = Target::parse(request.target);
+    let path: Vec<&[u8]> = segments.iter().map(|segment| &**segment).collect();
+    let parameter = |wanted: &str| {
+        query
+            .parameters()
+            .find(|(name, _)| **name == *wanted.as_bytes())
+            .map(|(_, value)| value)
+    };
+    let (topic, number) = match *path {
+        [b"api", b"topics", topic, b"records"] => (topic, parameter("partition")),
+        [b"api", b"topics", topic, b"partitions", number, b"lookup"] => {
+            (topic, Some(number.into()))
+        }
+        _ => return true,
+    };
+    let partition = number.and_then(|number| std::str::from_utf8(&number).ok()?.parse().ok());
+    let target = api::Target { topic, partition };
+    ["from", "to", "offset"]
+        .into_iter()
+        .filter_map(parameter)
+        .all(|value| match parameters::offset(&value) {
+            Ok(OffsetSpec::Time(time)) => caller.preload(&api::Request::At(target, time), budget),
+            _ => true,
+        })
 }
 
 /// Whether the response may be large. All others are short, or are sent in chunks.

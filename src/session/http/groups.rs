@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use crate::api::{GroupMember, Now, Target};
-use crate::broker::Caller;
+use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 
@@ -37,7 +37,7 @@ pub(super) struct GroupPage {
 
 impl GroupList {
     pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
-        let mut budget = Budget::begin(out);
+        let (budget, mut lags) = (Budget::begin(out), TopicLags::default());
         if self.after.is_none() {
             out.extend_from_slice(b"{\"groups\":[");
         }
@@ -48,7 +48,7 @@ impl GroupList {
             if self.after.is_some() {
                 out.push(b',');
             }
-            write_group(&group, caller, &mut budget, out);
+            write_group(&group, caller, &mut lags, out);
             self.after = Some(group);
         }
         out.extend_from_slice(b"]}\n");
@@ -59,7 +59,7 @@ impl GroupList {
 fn write_group<F: Fs>(
     group: &[u8],
     caller: &Caller<'_, F>,
-    budget: &mut Budget,
+    lags: &mut TopicLags,
     out: &mut Vec<u8>,
 ) {
     let overview = caller.group_overview(group).ok();
@@ -71,7 +71,7 @@ fn write_group<F: Fs>(
         let lags = overview
             .topics
             .iter()
-            .map(|topic| lag_in(group, topic, caller, budget));
+            .map(|topic| caller.lag_in(group, topic, lags));
         let lag: u64 = lags.sum();
         object
             .some_text("protocol", overview.protocol.as_deref())
@@ -83,18 +83,6 @@ fn write_group<F: Fs>(
             .number("lag", lag)
             .text("type", summary.kind.name());
     });
-}
-
-/// How far a group is behind in all partitions of a topic.
-pub(super) fn lag_in<F: Fs>(
-    group: &[u8],
-    topic: &str,
-    caller: &Caller<'_, F>,
-    budget: &mut Budget,
-) -> u64 {
-    let count = caller.partition_count(topic.as_bytes()).unwrap_or(0);
-    budget.spend(count);
-    caller.lag_in(group, topic)
 }
 
 impl GroupPage {

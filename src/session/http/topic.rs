@@ -7,14 +7,13 @@ use std::rc::Rc;
 use crate::api::{
     ConfigSource, PartitionOverview, Request as Ask, Response, RetentionOutlook, Target,
 };
-use crate::broker::Caller;
+use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
 
 use super::budget::{Budget, FILE_LOOKS};
 use super::fault::Fault;
-use super::groups::lag_in;
 use super::{Context, parameters};
 
 /// `/api/topics/T`.
@@ -140,13 +139,14 @@ impl TopicPage {
         let Groups::After(after, is_begun) = &mut self.groups else {
             return true;
         };
+        let mut lags = TopicLags::default();
         while let Some(group) = caller.group_after(after.as_deref()) {
             if budget.is_spent(out) {
                 return false;
             }
             budget.spend(1);
             if caller.has_group_in(&group, &self.topic) {
-                let lag = lag_in(&group, &self.topic, caller, budget);
+                let lag = caller.lag_in(&group, &self.topic, &mut lags);
                 let members = caller
                     .group_overview(&group)
                     .map_or(0, |group| group.members);

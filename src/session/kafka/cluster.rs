@@ -167,12 +167,16 @@ pub(super) fn describe_log_dirs<F: Fs>(
     };
     let mut topics = Vec::new();
     for name in &names {
-        let Ok(Answer::Described { partitions, .. }) = context.ask(&Ask::Describe(name.as_bytes()))
-        else {
+        let Some(count) = context.caller.partition_count(name.as_bytes()) else {
             continue;
         };
+        let partitions = context
+            .caller
+            .partitions_from(name, 0)
+            .take(count as usize)
+            .map(|(_, partition)| partition.info);
         let asked = asked.get(name.as_str());
-        let partitions = partitions.iter().map(|info| LogDirPartition {
+        let partitions = partitions.map(|info| LogDirPartition {
             partition_index: info.partition.cast_signed(),
             partition_size: info.bytes.cast_signed(),
             offset_lag: 0,

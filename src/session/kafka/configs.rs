@@ -16,7 +16,7 @@ use crate::protocol::wire::messages::configs::{
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
-use crate::protocol::wire::{ErrorCode, encode_element, encode_list};
+use crate::protocol::wire::{ErrorCode, encode_element};
 use crate::work;
 
 use super::errors::{code_of, message_of, refused};
@@ -25,9 +25,6 @@ use super::{Context, NODE_ID, Refused, Served, once, unique};
 
 /// What makes a topic store batches as Kafka's clients send them.
 pub(super) const BATCHES: (&str, &str) = ("record.version", "3");
-
-/// The encoded settings of one resource, at most about.
-const DESCRIBED_BYTES: usize = 4096;
 
 /// Resource types.
 const TOPIC: i8 = 2;
@@ -200,10 +197,10 @@ pub(super) fn describe_configs<F: Fs>(
         )
     });
     let with_synonyms = request.include_synonyms;
-    let results = context.each(
+    context.list_each(
+        &DescribeConfigsResponse::default(),
         items,
-        DESCRIBED_BYTES,
-        move |(kind, name, keys), context| {
+        move |(kind, name, keys), context, out| {
             work::charge(8 * work::CALL);
             let found = Entity::new(kind, &name)
                 .and_then(|entity| requested_settings(entity, &keys, &context.caller));
@@ -219,14 +216,9 @@ pub(super) fn describe_configs<F: Fs>(
                     .map(|setting| described(setting, with_synonyms))
                     .collect(),
             };
-            encode_element::<DescribeConfigsResponse<'_>>(&result, context.call.version)
+            encode_element::<DescribeConfigsResponse<'_>>(&result, context.call.version, out);
         },
-    );
-    let Some(results) = results else {
-        return Served::Unfinished;
-    };
-    encode_list::<DescribeConfigsResponse<'_>>(&results, context.call, context.out.tail_mut());
-    Served::Answered
+    )
 }
 
 /// No keys ask for all settings.

@@ -14,7 +14,7 @@ use crate::protocol::wire::messages::consumer_groups::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerGroupMember,
     NamedAssignment, NamedTopicPartitions, TopicPartitions,
 };
-use crate::protocol::wire::{Header, encode};
+use crate::protocol::wire::{Header, Response, encode_element};
 
 /// The `member_type` of a member that uses the consumer protocol.
 const CONSUMER_MEMBER: i8 = 1;
@@ -102,63 +102,50 @@ pub(super) fn describe<F: Fs>(
     request: &ConsumerGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let call = context.call;
     describe_groups(
+        &ConsumerGroupDescribeResponse::default(),
         (&request.group_ids, GroupKind::Consumer),
         request.include_authorized_operations,
         context,
-        |groups, out| {
-            encode(
-                &ConsumerGroupDescribeResponse {
-                    throttle_time_ms: 0,
-                    groups,
-                },
-                call,
-                out,
-            );
+        |group, version, out| {
+            encode_element::<ConsumerGroupDescribeResponse<'_>>(&group, version, out);
         },
     )
 }
 
-/// Describes groups of one kind, and lets `write` encode the response.
+/// Describes groups of one kind. `write` encodes one of them for a version of `response`.
 pub(super) fn describe_groups<F: Fs>(
+    response: &impl Response,
     (ids, kind): (&[&str], GroupKind),
     with_operations: bool,
     context: &mut Context<'_, F>,
-    write: impl FnOnce(Vec<ConsumerGroup<'_>>, &mut Vec<u8>),
+    write: fn(ConsumerGroup<'_>, i16, &mut Vec<u8>),
 ) -> Served {
-    let ids = once(ids, |id| *id);
-    let found: Vec<_> = ids
-        .iter()
-        .map(|id| context.caller.group_details(id, kind))
-        .collect();
-    let hosts = Hosts::of(
-        found
-            .iter()
-            .flatten()
-            .flat_map(|group| &group.members)
-            .map(|member| &*member.profile.host),
-    );
-    let groups = ids
-        .into_iter()
-        .zip(&found)
-        .map(|(group_id, result)| match result {
+    let ids = once(ids, |id| *id).into_iter().map(|&id| id.to_owned());
+    context.list_each(response, ids, move |id, context, out| {
+        let found = context.caller.group_details(&id, kind);
+        let hosts = Hosts::of(
+            found
+                .iter()
+                .flat_map(|group| &group.members)
+                .map(|member| &*member.profile.host),
+        );
+        let group = match &found {
             Ok(details) => ConsumerGroup {
-                group_id,
+                group_id: &id,
                 authorized_operations: context
-                    .operations(with_operations, Resource::Group(group_id.as_bytes())),
+                    .operations(with_operations, Resource::Group(id.as_bytes())),
                 ..described(details, &hosts)
             },
             Err(error) => ConsumerGroup {
-                group_id,
+                group_id: &id,
                 error_code: code_of(error),
                 error_message: Some(&error.message),
                 ..Default::default()
             },
-        });
-    let groups = groups.collect();
-    write(groups, context.out.tail_mut());
-    Served::Answered
+        };
+        write(group, context.call.version, out);
+    })
 }
 
 fn described<'a>(group: &'a GroupDetails<'_>, hosts: &'a Hosts<'_>) -> ConsumerGroup<'a> {

@@ -2,10 +2,11 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 
 use crate::api::{
-    GroupDescription, GroupKind, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
+    GroupDescription, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined, MemberAnswer,
+    Membership,
 };
 use crate::auth::Resource;
 use crate::fs::Fs;
@@ -17,10 +18,12 @@ use crate::protocol::wire::messages::groups::{
     LeftMember, ListGroupsRequest, ListGroupsResponse, ListedGroup, SyncGroupRequest,
     SyncGroupResponse,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header};
+use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, encode_element};
+use crate::session::listing::Listing;
 
 use super::errors::{code_of, code_of_fault, code_of_result};
 use super::offsets::sync_deletions;
+use super::progress::ITEM_BYTES;
 use super::topics::millis;
 use super::{Client, Context, Served, Waiting, once};
 
@@ -179,98 +182,118 @@ pub(super) fn describe_groups<F: Fs>(
     request: &DescribeGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let groups = once(&request.groups, |group| *group);
-    let found: Vec<_> = groups
-        .iter()
-        .map(|group| context.caller.describe_group(group))
-        .collect();
-    let version = context.call.version;
-    let hosts = Hosts::of(
-        found
-            .iter()
-            .flatten()
-            .flat_map(|group| &group.members)
-            .map(|member| &*member.host),
-    );
-    let groups = groups.into_iter().zip(&found);
-    let groups = groups.map(|(group_id, group)| match group {
-        Ok(group) => DescribedGroup {
-            authorized_operations: context.operations(
-                request.include_authorized_operations
-                    && (version < 6 || group.state != GroupState::Dead),
-                Resource::Group(group_id.as_bytes()),
-            ),
-            ..described(group_id, group, &hosts, version)
+    let ids = once(&request.groups, |id| *id)
+        .into_iter()
+        .map(|&id| id.to_owned());
+    let (version, with_operations) = (context.call.version, request.include_authorized_operations);
+    context.list_each(
+        &DescribeGroupsResponse::default(),
+        ids,
+        move |id, context, out| {
+            let found = context.caller.describe_group(&id);
+            let hosts = Hosts::of(
+                found
+                    .iter()
+                    .flat_map(|group| &group.members)
+                    .map(|member| &*member.host),
+            );
+            let group = match &found {
+                Ok(group) => DescribedGroup {
+                    authorized_operations: context.operations(
+                        with_operations && (version < 6 || group.state != GroupState::Dead),
+                        Resource::Group(id.as_bytes()),
+                    ),
+                    ..described(&id, group, &hosts, version)
+                },
+                Err(error) => DescribedGroup {
+                    group_id: &id,
+                    error_code: code_of(error),
+                    ..DescribedGroup::default()
+                },
+            };
+            encode_element::<DescribeGroupsResponse<'_>>(&group, version, out);
         },
-        Err(error) => DescribedGroup {
-            group_id,
-            error_code: code_of(error),
-            ..DescribedGroup::default()
-        },
-    });
-    context.answer(&DescribeGroupsResponse {
-        groups: groups.collect(),
-        ..DescribeGroupsResponse::default()
-    })
+    )
 }
 
 pub(super) fn list_groups<F: Fs>(
     request: &ListGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let is_asked = |wanted: &[&str], word: &str| {
-        wanted.is_empty()
-            || wanted
-                .iter()
-                .any(|wanted| wanted.eq_ignore_ascii_case(word))
-    };
-    let listed = context.caller.list_groups().filter_map(|(id, group)| {
-        let kind = match group.kind {
-            GroupKind::Simple | GroupKind::Line => GroupKind::Classic,
-            kind => kind,
-        };
-        Some(ListedGroup {
-            group_id: std::str::from_utf8(id).ok()?,
-            protocol_type: group.protocol_type,
-            group_state: state_name(kind, group.state),
-            group_type: kind.name(),
-        })
+    let [has_state, has_type] = [&request.states_filter, &request.types_filter].map(|filter| {
+        let wanted: HashSet<_> = filter
+            .iter()
+            .map(|word| word.to_ascii_lowercase())
+            .collect();
+        move |word: &str| wanted.is_empty() || wanted.contains(&word.to_ascii_lowercase())
     });
-    let listed = listed.filter(|group| {
-        is_asked(&request.states_filter, group.group_state)
-            && is_asked(&request.types_filter, group.group_type)
-    });
-    let response = ListGroupsResponse {
-        groups: listed.collect(),
-        ..ListGroupsResponse::default()
+    context.list(
+        &ListGroupsResponse::default(),
+        Listing::default(),
+        move |listing, context| {
+            let (caller, first) = (&context.caller, listing.next.clone());
+            listing.scan(
+                caller.groups_from(&first),
+                || caller.group_count(),
+                context.work,
+                |id, group, out| {
+                    if let Some(group) = listed(id, &group)
+                        && has_state(group.group_state)
+                        && has_type(group.group_type)
+                    {
+                        encode_element::<ListGroupsResponse<'_>>(&group, context.call.version, out);
+                    }
+                },
+            )
+        },
+    )
+}
+
+fn listed<'a>(id: &'a [u8], group: &GroupSummary<'a>) -> Option<ListedGroup<'a>> {
+    let kind = match group.kind {
+        GroupKind::Simple | GroupKind::Line => GroupKind::Classic,
+        kind => kind,
     };
-    kafka::encode(&response, context.call, context.out.tail_mut());
-    Served::Answered
+    Some(ListedGroup {
+        group_id: std::str::from_utf8(id).ok()?,
+        protocol_type: group.protocol_type,
+        group_state: state_name(kind, group.state),
+        group_type: kind.name(),
+    })
 }
 
 pub(super) fn delete_groups<F: Fs>(
     request: &DeleteGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let groups = once(&request.groups_names, |group| *group).into_iter();
-    let results = groups.map(|group_id| {
-        let deleted = context.caller.delete_group(group_id);
-        let error_code = deleted.as_ref().err().map_or(ErrorCode::NONE, code_of);
-        DeletableGroupResult {
+    let ids = once(&request.groups_names, |id| *id);
+    let codes = context.each_then(
+        ids.iter().map(|&&id| id.to_owned()),
+        ITEM_BYTES,
+        |id, context| {
+            context
+                .caller
+                .delete_group(&id)
+                .as_ref()
+                .err()
+                .map_or(ErrorCode::NONE, code_of)
+        },
+        |codes, context| sync_deletions(codes.iter_mut(), context),
+    );
+    let Some(codes) = codes else {
+        return Served::Unfinished;
+    };
+    let results = ids
+        .into_iter()
+        .zip(codes)
+        .map(|(group_id, error_code)| DeletableGroupResult {
             group_id,
             error_code,
-        }
-    });
-    let mut results: Vec<_> = results.collect();
-    sync_deletions(
-        results.iter_mut().map(|result| &mut result.error_code),
-        context,
-    );
-    let response = DeleteGroupsResponse {
-        results,
+        });
+    context.answer(&DeleteGroupsResponse {
+        results: results.collect(),
         ..DeleteGroupsResponse::default()
-    };
-    context.answer(&response)
+    })
 }
 
 /// Member hosts in Kafka's form, which is Java's: with a leading `/`.

@@ -4,14 +4,14 @@
 
 use std::collections::HashSet;
 
-use crate::api::{Code, CommittedOffset, Membership, RequestError, Target};
+use crate::api::{Code, CommittedOffset, Membership, Target};
 use crate::broker::{Caller, Gate, Ticket};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::offsets::{
     OffsetCommitPartitionResult, OffsetCommitRequest, OffsetCommitResponse,
     OffsetCommitTopicResult, OffsetDeletePartitionResult, OffsetDeleteRequest,
-    OffsetDeleteResponse, OffsetDeleteTopicResult, OffsetFetchGroupResult,
+    OffsetDeleteResponse, OffsetDeleteTopicResult, OffsetFetchGroup, OffsetFetchGroupResult,
     OffsetFetchPartitionResult, OffsetFetchRequest, OffsetFetchResponse, OffsetFetchTopic,
     OffsetFetchTopicResult,
 };
@@ -126,49 +126,114 @@ pub(super) fn offset_fetch<F: Fs>(
     request: &OffsetFetchRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let groups = once(&request.groups, |group| group.group_id);
-    let version = context.call.version;
-    let found: Vec<_> = groups
-        .iter()
+    let [group] = request.groups.as_slice() else {
+        return fetch_groups(request, context);
+    };
+    let (call, out) = (context.call, context.out.tail_mut());
+    fetch_group(
+        group,
+        request.require_stable,
+        call.version,
+        &context.caller,
+        |result| {
+            let response = OffsetFetchResponse::of(vec![result], call.version);
+            kafka::encode(&response, call, out);
+        },
+    );
+    Served::Answered
+}
+
+/// From version 8 on, a request can name any number of groups.
+fn fetch_groups<F: Fs>(request: &OffsetFetchRequest<'_>, context: &mut Context<'_, F>) -> Served {
+    let (call, require_stable) = (context.call, request.require_stable);
+    let groups = once(&request.groups, |group| group.group_id)
+        .into_iter()
         .map(|group| {
-            context.caller.check_offset_fetch(
-                group.group_id,
-                group.member_id,
+            let owned = |topic: &OffsetFetchTopic<'_>| {
+                (
+                    topic.name.to_owned(),
+                    topic.topic_id,
+                    topic.partition_indexes.clone(),
+                )
+            };
+            let topics: Option<Vec<_>> = group
+                .topics
+                .as_ref()
+                .map(|topics| topics.iter().map(owned).collect());
+            (
+                group.group_id.to_owned(),
+                group.member_id.map(str::to_owned),
                 group.member_epoch,
-            )?;
-            let mut topics = committed(&context.caller, group.group_id, group.topics.as_deref());
-            if request.require_stable {
-                refuse_unstable(&context.caller, group.group_id, &mut topics);
-            }
-            Ok::<_, RequestError>(topics)
-        })
-        .collect();
-    let results = groups.into_iter().zip(&found).map(|(group, topics)| {
-        let topics = match topics {
-            Ok(topics) => topics,
-            Err(error) => {
-                let code = match error.code {
-                    // The client asks again. Without an offset it would begin anew.
-                    Code::Api(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-                    _ => code_of(error),
-                };
-                return OffsetFetchGroupResult::refused(group, code, version);
-            }
-        };
-        let topics = topics
-            .iter()
-            .map(|(name, topic_id, partitions)| OffsetFetchTopicResult {
-                name,
-                topic_id: *topic_id,
-                partitions: partitions.iter().map(fetched).collect(),
+                topics,
+            )
+        });
+    context.list_each(
+        &OffsetFetchResponse::default(),
+        groups,
+        move |(id, member, member_epoch, topics), context, out| {
+            let topics = topics.as_ref().map(|topics| {
+                topics
+                    .iter()
+                    .map(|(name, id, indexes)| OffsetFetchTopic {
+                        name,
+                        topic_id: *id,
+                        partition_indexes: indexes.clone(),
+                    })
+                    .collect()
             });
-        OffsetFetchGroupResult {
-            group_id: group.group_id,
-            topics: topics.collect(),
-            error_code: ErrorCode::NONE,
-        }
+            let group = OffsetFetchGroup {
+                group_id: &id,
+                member_id: member.as_deref(),
+                member_epoch,
+                topics,
+            };
+            fetch_group(
+                &group,
+                require_stable,
+                call.version,
+                &context.caller,
+                |result| {
+                    kafka::encode_element::<OffsetFetchResponse<'_>>(&result, call.version, out);
+                },
+            );
+        },
+    )
+}
+
+/// Passes the offsets of one group to `write`.
+fn fetch_group<F: Fs>(
+    group: &OffsetFetchGroup<'_>,
+    require_stable: bool,
+    version: i16,
+    caller: &Caller<'_, F>,
+    write: impl FnOnce(OffsetFetchGroupResult<'_>),
+) {
+    if let Err(error) =
+        caller.check_offset_fetch(group.group_id, group.member_id, group.member_epoch)
+    {
+        let code = match error.code {
+            // The client asks again. Without an offset it would begin anew.
+            Code::Api(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
+            _ => code_of(&error),
+        };
+        return write(OffsetFetchGroupResult::refused(group, code, version));
+    }
+    let mut topics = committed(caller, group.group_id, group.topics.as_deref());
+    if require_stable {
+        refuse_unstable(caller, group.group_id, &mut topics);
+    }
+    let topics = topics
+        .iter()
+        .map(|(name, topic_id, partitions)| OffsetFetchTopicResult {
+            name,
+            topic_id: *topic_id,
+            partitions: partitions.iter().map(fetched).collect(),
+        });
+    write(OffsetFetchGroupResult {
+        group_id: group.group_id,
+        topics: topics.collect(),
+        error_code: ErrorCode::NONE,
     });
-    context.answer(&OffsetFetchResponse::of(results.collect(), version))
 }
 
 pub(super) fn offset_delete<F: Fs>(

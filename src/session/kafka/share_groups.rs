@@ -17,7 +17,7 @@ use crate::protocol::wire::messages::share_groups::{
     ShareGroupDescribeResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     ShareGroupMember, TopicOffsets,
 };
-use crate::protocol::wire::{ErrorCode, Header, encode};
+use crate::protocol::wire::{ErrorCode, Header, encode, encode_element};
 
 impl Client {
     pub(super) fn share_heartbeat<F: Fs>(
@@ -69,21 +69,13 @@ pub(super) fn describe<F: Fs>(
     request: &ShareGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let call = context.call;
     describe_groups(
+        &ShareGroupDescribeResponse::default(),
         (&request.group_ids, GroupKind::Share),
         request.include_authorized_operations,
         context,
-        |groups, out| {
-            let groups = groups.into_iter().map(as_share_group).collect();
-            encode(
-                &ShareGroupDescribeResponse {
-                    throttle_time_ms: 0,
-                    groups,
-                },
-                call,
-                out,
-            );
+        |group, version, out| {
+            encode_element::<ShareGroupDescribeResponse<'_>>(&as_share_group(group), version, out);
         },
     )
 }

@@ -19,6 +19,7 @@ use crate::protocol::wire::messages::topics::{
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 use crate::record::Isolation;
+use crate::work;
 
 use super::errors::{code_of, refused};
 use super::offsets::target;
@@ -214,33 +215,25 @@ pub(super) fn delete_records<F: Fs>(
             )
         })
     });
-    let wanted: Vec<_> = wanted.collect();
-    let results = context.each(
-        wanted.iter().cloned(),
+    let results = context.each_then(
+        wanted,
         ITEM_BYTES,
-        |(topic, index, offset), context| prepare_trim(&topic, index, offset, context),
+        |(topic, index, offset), context| {
+            // For the trim itself, which follows in this turn.
+            work::charge(4 * work::CALL);
+            let offset = prepare_trim(&topic, index, offset, context);
+            (topic, index, offset)
+        },
+        trim_all,
     );
     let Some(results) = results else {
         return Served::Unfinished;
     };
-    let prepared = wanted.iter().zip(&results);
-    context.caller.checkpoint_trims(
-        prepared
-            .filter_map(|((topic, index, _), offset)| Some((target(topic, *index), offset.ok()?))),
-    );
     let mut results = results.into_iter();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
-        for (partition, offset) in topic.partitions.iter().zip(&mut results) {
-            let index = partition.partition_index;
-            let low = offset.and_then(|offset| {
-                match context.ask(&Ask::Trim(target(topic.name, index), offset)) {
-                    Ok(Answer::Trimmed { earliest, .. }) => Ok(earliest),
-                    Ok(_) => Ok(offset),
-                    Err(error) => Err(code_of(&error)),
-                }
-            });
+        for (_, index, low) in results.by_ref().take(topic.partitions.len()) {
             partitions.push(DeleteRecordsPartitionResult {
                 partition_index: index,
                 low_watermark: low.unwrap_or(-1),
@@ -256,6 +249,27 @@ pub(super) fn delete_records<F: Fs>(
         topics,
         ..DeleteRecordsResponse::default()
     })
+}
+
+/// A partition of `DeleteRecords` with its new log start offset.
+type Trim = (Rc<str>, i32, Result<i64, ErrorCode>);
+
+/// Executes prepared trims with one write of the checkpoint.
+fn trim_all<F: Fs>(trims: &mut [Trim], context: &mut Context<'_, F>) {
+    context.caller.checkpoint_trims(
+        trims
+            .iter()
+            .filter_map(|(topic, index, offset)| Some((target(topic, *index), offset.ok()?))),
+    );
+    for (topic, index, result) in trims {
+        *result = result.and_then(|offset| {
+            match context.ask(&Ask::Trim(target(topic, *index), offset)) {
+                Ok(Answer::Trimmed { earliest, .. }) => Ok(earliest),
+                Ok(_) => Ok(offset),
+                Err(error) => Err(code_of(&error)),
+            }
+        });
+    }
 }
 
 /// Returns the offset below which to delete records, -1 meaning all, and syncs the log up to it. Unlike TRIM, it spares topics that are only compacted: clients
@@ -337,6 +351,10 @@ fn find_or_create<F: Fs>(
             let code = checked.err().map(|error| code_of(&error));
             let code = code.filter(|code| *code == ErrorCode::INVALID_TOPIC_EXCEPTION);
             return Err(code.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+        }
+        if caller.is_topic_busy(topic) && caller.may(Operation::Create, Resource::Topic(topic)) {
+            // A topic of this name is still being removed.
+            return Err(ErrorCode::LEADER_NOT_AVAILABLE);
         }
         let created = caller.create_aside(topic, &[configs::BATCHES]);
         created.map_err(|error| code_of(&error))?;

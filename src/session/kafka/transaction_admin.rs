@@ -7,13 +7,14 @@ use super::offsets::target;
 use super::{Context, Served, once};
 use crate::api::{ProducerDescription, TxnDescription};
 use crate::fs::Fs;
-use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::transactions::{
     DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest,
     DescribeTransactionsResponse, DescribedTransaction, ListTransactionsRequest,
     ListTransactionsResponse, ListedTransaction, ProducerState, ProducersPartitionResult,
     ProducersTopicResult, TransactionTopic,
 };
+use crate::protocol::wire::{ErrorCode, encode_element};
+use crate::session::listing::Listing;
 
 /// The states that a filter may name.
 const STATES: [&str; 8] = [
@@ -76,25 +77,24 @@ pub(super) fn describe<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let ids = once(&request.transactional_ids, |id| *id).into_iter();
-    let found: Vec<_> = ids
-        .map(|id| (*id, context.caller.describe_transaction(id)))
-        .collect();
-    let states = found.iter().map(|(transactional_id, found)| {
-        let error_code = match found {
-            Ok(Some(txn)) => return described(txn),
-            Ok(None) => ErrorCode::TRANSACTIONAL_ID_NOT_FOUND,
-            Err(error) => code_of(error),
-        };
-        DescribedTransaction {
-            error_code,
-            transactional_id,
-            ..DescribedTransaction::default()
-        }
-    });
-    context.answer(&DescribeTransactionsResponse {
-        throttle_time_ms: 0,
-        transaction_states: states.collect(),
-    })
+    context.list_each(
+        &DescribeTransactionsResponse::default(),
+        ids.map(|&id| id.to_owned()),
+        |id, context, out| {
+            let refused = |error_code| DescribedTransaction {
+                error_code,
+                transactional_id: &id,
+                ..DescribedTransaction::default()
+            };
+            let found = context.caller.describe_transaction(&id);
+            let state = match &found {
+                Ok(Some(txn)) => described(txn),
+                Ok(None) => refused(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND),
+                Err(error) => refused(code_of(error)),
+            };
+            encode_element::<DescribeTransactionsResponse<'_>>(&state, context.call.version, out);
+        },
+    )
 }
 
 fn described(txn: &TxnDescription) -> DescribedTransaction<'_> {
@@ -126,29 +126,44 @@ pub(super) fn list<F: Fs>(
     request: &ListTransactionsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let states: HashSet<&str> = request.state_filters.iter().copied().collect();
+    let states: HashSet<String> = request
+        .state_filters
+        .iter()
+        .map(|&state| state.to_owned())
+        .collect();
     let producers: HashSet<i64> = request.producer_id_filters.iter().copied().collect();
-    let now_ms = context.caller.now().wall_ms;
-    let found = context.caller.all_transactions().filter(|txn| {
+    let (now_ms, duration) = (context.caller.now().wall_ms, request.duration_filter);
+    let is_wanted = move |txn: &TxnDescription| {
         (states.is_empty() || states.contains(txn.state))
             && (producers.is_empty() || producers.contains(&txn.producer.id))
-            && (request.duration_filter < 0
-                || now_ms.saturating_sub(txn.started_ms) > request.duration_filter)
-    });
-    let found: Vec<_> = found.collect();
-    let listed = found.iter().map(|txn| ListedTransaction {
-        transactional_id: &txn.id,
-        producer_id: txn.producer.id,
-        transaction_state: txn.state,
-    });
+            && (duration < 0 || now_ms.saturating_sub(txn.started_ms) > duration)
+    };
     let unknown = request
         .state_filters
         .iter()
         .copied()
         .filter(|state| !STATES.contains(state));
-    context.answer(&ListTransactionsResponse {
+    let response = ListTransactionsResponse {
         unknown_state_filters: unknown.collect(),
-        transaction_states: listed.collect(),
         ..ListTransactionsResponse::default()
+    };
+    context.list(&response, Listing::default(), move |listing, context| {
+        let (caller, version) = (&context.caller, context.call.version);
+        let first = String::from_utf8_lossy(&listing.next).into_owned();
+        listing.scan(
+            caller.transactions_from(&first),
+            || caller.transaction_count(),
+            context.work,
+            |_, txn, out| {
+                if let Some(txn) = txn.filter(&is_wanted) {
+                    let listed = ListedTransaction {
+                        transactional_id: &txn.id,
+                        producer_id: txn.producer.id,
+                        transaction_state: txn.state,
+                    };
+                    encode_element::<ListTransactionsResponse<'_>>(&listed, version, out);
+                }
+            },
+        )
     })
 }

@@ -1,16 +1,41 @@
-//! LAG.
+//! GROUPS and LAG.
 
-use crate::broker::Caller;
+use crate::broker::TopicLags;
 use crate::fs::Fs;
-use crate::protocol::line::extension::lag::write_list;
+use crate::protocol::line::extension::lag::write_group;
+use crate::session::listing::Listing;
+use crate::session::{Session, Turn};
 
-pub(super) fn list<F: Fs>(caller: &Caller<'_, F>, out: &mut Vec<u8>) {
-    let groups: Vec<_> = caller.list_groups().collect();
-    let lags = |group: &[u8]| {
-        caller
-            .topics_of_group(group)
-            .map(|topic| caller.lag_in(group, topic))
-            .collect()
-    };
-    write_list(&groups, lags, out);
+impl Session {
+    /// Responds with all groups, or leaves the unfinished list in `self.listing`.
+    pub(super) fn list_groups<F: Fs>(
+        &mut self,
+        mut listing: Box<Listing>,
+        with_lag: bool,
+        turn: &mut Turn<'_, F>,
+    ) {
+        let caller = turn.gate.caller(&self.identity);
+        let (first, mut lags) = (listing.next.clone(), TopicLags::default());
+        let is_done = listing.scan(
+            caller.groups_from(&first),
+            || caller.group_count(),
+            turn.work.renewed(),
+            |id, group, out| {
+                let topics: Vec<_> = caller.topics_of_group(id).collect();
+                let lag = with_lag.then(|| {
+                    topics
+                        .iter()
+                        .map(|topic| caller.lag_in(id, topic, &mut lags))
+                        .sum()
+                });
+                write_group(id, &group, topics.len(), lag, out);
+            },
+        );
+        if is_done {
+            self.write_line(&format!("OK {}", listing.count));
+            self.outbox.tail_mut().extend_from_slice(&listing.encoded);
+        } else {
+            self.listing = Some(listing);
+        }
+    }
 }

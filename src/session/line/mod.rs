@@ -29,13 +29,15 @@ impl Session {
     pub(super) fn decode_lines<F: Fs>(&mut self, bytes: &[u8], turn: &mut Turn<'_, F>) -> usize {
         let mut done = 0;
         self.is_starved = false;
+        // A continued listing lifts the memory limit, which only the next turn restores.
+        let is_continued = self.listing.is_some();
         while self.decodes() {
             let pending = bytes.get(done..).unwrap_or_default();
             if pending.is_empty() {
                 self.is_starved = true;
                 break;
             }
-            if done > 0 && turn.work.is_spent() {
+            if done > 0 && (is_continued || turn.work.is_spent()) {
                 break;
             }
             work::charge(work::ITEM * 4);
@@ -63,10 +65,7 @@ impl Session {
                         self.state = State::BeforeRequest;
                         break;
                     }
-                    self.acquaintance.understood();
-                    let start = self.outbox.tail_mut().len();
-                    self.ask(&request, turn);
-                    if is_listing(&request) && self.defer_if_too_large(start) {
+                    if !self.ask_within_budgets(&request, turn) {
                         break;
                     }
                     done += used;
@@ -115,6 +114,17 @@ impl Session {
         }
     }
 
+    /// As [`Self::ask`]. Returns false if a listing is unfinished or must wait for memory.
+    fn ask_within_budgets<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
+        if matches!(request, Request::Groups) {
+            return self.execute_within_budgets(&SessionRequest::Groups { with_lag: false }, turn);
+        }
+        self.acquaintance.understood();
+        let start = self.outbox.tail_mut().len();
+        self.ask(request, turn);
+        !(is_listing(request) && self.defer_if_too_large(start))
+    }
+
     /// As [`Self::execute`]. Also returns false if a listing must wait for memory.
     fn execute_within_budgets<F: Fs>(
         &mut self,
@@ -123,10 +133,17 @@ impl Session {
     ) -> bool {
         let start = self.outbox.tail_mut().len();
         let before = self.outbox.buffered();
+        if self.listing.is_some() {
+            // Its memory is counted already, and only finishing frees it.
+            self.set_response_room(None);
+        }
         let is_done = self.execute(request, turn);
+        if self.listing.is_some() && self.defer_if_limited() {
+            self.listing = None;
+        }
         let is_listing = matches!(
             request,
-            SessionRequest::Lag
+            SessionRequest::Groups { .. }
                 | SessionRequest::Security("")
                 | SessionRequest::Txn(TxnRequest::List)
         ) || matches!(request, SessionRequest::Queue(_, changes) if changes.is_empty());
@@ -137,10 +154,11 @@ impl Session {
     }
 
     /// Executes a session verb. Its handler writes the `OK` response to the outbox, or parks the session. Returns false if the handler waits for the flush
-    /// or a password check, and needs the line again after it.
+    /// or a password check, or is unfinished, and needs the line again.
     fn execute<F: Fs>(&mut self, request: &SessionRequest<'_>, turn: &mut Turn<'_, F>) -> bool {
         self.acquaintance.understood();
         self.reading = None;
+        let listing = self.listing.take();
         let admitted = match request {
             SessionRequest::Auth { .. } => turn.gate.caller(&self.identity).check_tls(),
             _ => turn.gate.caller(&self.identity).check_admitted(),
@@ -165,16 +183,19 @@ impl Session {
                 self.write_line("OK");
                 Ok(())
             }
-            SessionRequest::Lag => {
-                lag::list(&turn.gate.caller(&self.identity), self.outbox.tail_mut());
+            SessionRequest::Groups { with_lag } => {
+                self.list_groups(listing.unwrap_or_default(), with_lag, turn);
                 Ok(())
             }
             SessionRequest::Txn(ref request) => self.transaction(request, turn),
             SessionRequest::Auth { user, password } => self.auth(user, password, turn),
         };
         let is_pending = self.state == State::BeforeRequest
-            || matches!(request, SessionRequest::Queue(..) | SessionRequest::Lag)
-                && self.defer_if_too_large(start)
+            || self.listing.is_some()
+            || matches!(
+                request,
+                SessionRequest::Queue(..) | SessionRequest::Groups { .. }
+            ) && self.defer_if_too_large(start)
             || self.is_paused && matches!(request, SessionRequest::Auth { .. });
         turn.gate
             .count_answers(Asked::LineOther, u32::from(!is_pending));
@@ -188,9 +209,18 @@ impl Session {
     /// Whether the request changes a topic whose files are still being created or removed, or needs segments that are not loaded yet.
     /// It stays in the input meanwhile.
     #[inline]
-    fn awaits_topic<F: Fs>(&self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
+    fn awaits_topic<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
         let topic = match *request {
-            Request::Append(target, _) => target.topic,
+            Request::Append(target, ref payload) => {
+                let mut caller = turn.gate.caller(&self.identity);
+                if caller.is_topic_busy(target.topic) {
+                    return true;
+                }
+                // Only once: if the creation fails, the append repeats it and gets the error.
+                self.creates_topic = !self.creates_topic
+                    && caller.create_for_append(target, payload, self.in_transaction);
+                return self.creates_topic;
+            }
             Request::Create { topic, .. }
             | Request::Alter { topic, .. }
             | Request::Delete(topic)
@@ -318,7 +348,6 @@ fn is_listing(request: &Request<'_>) -> bool {
             | Request::Describe(_)
             | Request::Segments(_)
             | Request::Offsets(_)
-            | Request::Groups
             | Request::Committed { .. }
     )
 }

@@ -18,6 +18,9 @@ pub(super) const TMP: &str = "tmp";
 pub(super) const SPARE: &str = "spare";
 const SPARE_BYTES: u64 = 64 * 1024;
 
+/// The work of rewriting one byte of a text file.
+const TEXT_BYTE_COST: usize = 8;
+
 /// A log-start-offset with more lines gets its changes appended. A shorter one takes about one disk block either way.
 const REWRITTEN_LINES_MAX: usize = if cfg!(test) { 2 } else { 256 };
 
@@ -423,6 +426,8 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
     path: &Path,
     text: impl AsRef<[u8]>,
 ) -> Result<(), Error> {
+    // Formatting the text was most of the work.
+    crate::work::charge(text.as_ref().len() * TEXT_BYTE_COST);
     // Never write into a file that may also have its final name, as after a crash between the two directories' syncs.
     remove_if_there(fs, tmp)?;
     let is_secret = path.ends_with(super::SECURITY) && path.parent() == tmp.parent();

@@ -6,6 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::entry::Entry;
+use super::offset_record::{self, Place};
+use crate::work;
+
+/// The offsets of a deleted topic, by group.
+type Deleted = Vec<(Rc<[u8]>, BTreeMap<u32, Entry>)>;
+
 /// The topic of a forgotten offset, and the key of its record.
 pub(in crate::broker) type ForgottenKey = (Rc<str>, Box<[u8]>);
 
@@ -16,6 +23,8 @@ const RETRY: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Forgotten {
     by_topic: BTreeMap<Rc<str>, BTreeSet<Box<[u8]>>>,
+    /// Offsets whose keys are built only when they are written: one topic can have a million.
+    deleted: BTreeMap<Rc<str>, Deleted>,
     /// When they are written, by the monotonic clock.
     due: Duration,
     /// The offset behind the last null value in `__consumer_offsets`.
@@ -25,7 +34,7 @@ pub(in crate::broker) struct Forgotten {
 impl Forgotten {
     /// Whether all are written.
     pub(in crate::broker) fn is_empty(&self) -> bool {
-        self.by_topic.is_empty()
+        self.by_topic.is_empty() && self.deleted.is_empty()
     }
 
     /// When the next flush that writes them is due.
@@ -38,6 +47,51 @@ impl Forgotten {
         keys.insert(key);
     }
 
+    /// Nothing may be committed in the topic before [`Self::take_topic`].
+    pub(super) fn insert_topic(&mut self, topic: &str, offsets: Deleted) {
+        if !offsets.is_empty() {
+            self.deleted
+                .entry(topic.into())
+                .or_default()
+                .extend(offsets);
+        }
+    }
+
+    /// Whether the next flush continues with tombstones of this deleted topic.
+    #[inline]
+    pub(in crate::broker) fn is_deleting(&self, topic: &[u8], mono: Duration) -> bool {
+        !self.deleted.is_empty()
+            && self.due <= mono
+            && std::str::from_utf8(topic).is_ok_and(|topic| self.deleted.contains_key(topic))
+    }
+
+    /// Adds keys of a deleted topic to `taken`, until that has `most`.
+    fn take_deleted(&mut self, topic: &Rc<str>, most: usize, taken: &mut Vec<ForgottenKey>) {
+        while taken.len() < most
+            && let Some(groups) = self.deleted.get_mut(topic)
+        {
+            let Some((group, entries)) = groups.last_mut() else {
+                self.deleted.remove(topic);
+                break;
+            };
+            match entries.pop_first() {
+                Some((partition, entry)) if entry.commit.is_some() => {
+                    work::charge(work::CALL / 2);
+                    taken.push((
+                        Rc::clone(topic),
+                        offset_record::key(Place {
+                            group,
+                            topic,
+                            partition,
+                        }),
+                    ));
+                }
+                Some(_) => {}
+                None => drop(groups.pop()),
+            }
+        }
+    }
+
     /// The offset is committed anew.
     pub(super) fn remove(&mut self, topic: &str, key: impl FnOnce() -> Box<[u8]>) {
         if let Some(keys) = self.by_topic.get_mut(topic) {
@@ -47,10 +101,20 @@ impl Forgotten {
 
     /// Takes out up to `most` keys that are due.
     pub(super) fn take(&mut self, most: usize, mono: Duration) -> Vec<ForgottenKey> {
-        let mut taken = Vec::new();
         if self.due > mono {
-            return taken;
+            return Vec::new();
         }
+        let mut taken = self.take_keys(most);
+        while taken.len() < most
+            && let Some(topic) = self.deleted.keys().next().cloned()
+        {
+            self.take_deleted(&topic, most, &mut taken);
+        }
+        taken
+    }
+
+    fn take_keys(&mut self, most: usize) -> Vec<ForgottenKey> {
+        let mut taken = Vec::new();
         while taken.len() < most
             && let Some(mut of_topic) = self.by_topic.first_entry()
         {
@@ -65,16 +129,16 @@ impl Forgotten {
 
     /// Takes out all keys of one topic, due or not.
     pub(in crate::broker) fn take_topic(&mut self, topic: &str) -> Vec<ForgottenKey> {
-        let Some((topic, keys)) = self.by_topic.remove_entry(topic) else {
-            return Vec::new();
-        };
-        let keys = keys.into_iter().map(|key| (Rc::clone(&topic), key));
-        keys.collect()
+        let topic: Rc<str> = topic.into();
+        let keys = self.by_topic.remove(&topic).into_iter().flatten();
+        let mut taken = keys.map(|key| (Rc::clone(&topic), key)).collect();
+        self.take_deleted(&topic, usize::MAX, &mut taken);
+        taken
     }
 
-    /// Takes out all keys, due or not.
+    /// Takes out all keys, due or not. Those of deleted topics can wait, because startup drops such offsets.
     pub(in crate::broker) fn take_all(&mut self) -> Vec<ForgottenKey> {
-        self.take(usize::MAX, Duration::MAX)
+        self.take_keys(usize::MAX)
     }
 
     /// Puts a key back whose null value could not be written.

@@ -39,7 +39,10 @@ impl Committed {
     }
 
     /// The names of the groups with offsets from that one on.
-    pub(in crate::broker) fn groups_from(&self, group: &[u8]) -> impl Iterator<Item = &[u8]> {
+    pub(in crate::broker) fn groups_from<'a>(
+        &'a self,
+        group: &[u8],
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         let groups = self.groups.range::<[u8], _>((Included(group), Unbounded));
         groups.map(|(group, _)| &**group)
     }

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod entry;
 pub(in crate::broker) mod forgotten;
 mod list;
 pub(in crate::broker) mod offset_record;
@@ -16,6 +17,7 @@ use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, counted, quoted};
 
+use self::entry::Entry;
 use self::forgotten::{Forgotten, ForgottenKey};
 use self::offset_record::{Commit, Place};
 
@@ -49,16 +51,6 @@ impl Pending {
             partition: *partition,
         })
     }
-}
-
-/// A partition's offset; one of the two is there.
-#[derive(Debug, Default)]
-struct Entry {
-    commit: Option<Commit>,
-    /// Its place among the commits that the next flush writes.
-    pending: Option<usize>,
-    /// When `commit` was stored, by the wall clock.
-    committed_ms: i64,
 }
 
 /// The offsets of one group. No topic is without any.
@@ -162,6 +154,8 @@ impl Committed {
         if let Some(before) = self.pending.get_mut(at) {
             before.commit = commit;
         } else {
+            // For the flush that writes it.
+            crate::work::charge(crate::work::CALL);
             self.pending.push(Pending {
                 place: Some((group, topic, place.partition)),
                 commit,
@@ -372,13 +366,6 @@ impl Committed {
         let topics = offsets.map(|offsets| offsets.topics.keys().cloned().collect::<Vec<_>>());
         for topic in topics.into_iter().flatten() {
             self.forget_pair(group, &topic);
-        }
-    }
-
-    /// Forgets the offsets of all groups in a topic, on the disk as well.
-    pub(in crate::broker) fn forget_topic(&mut self, topic: &str) {
-        for group in self.groups_in(topic) {
-            self.forget_pair(&group, topic);
         }
     }
 

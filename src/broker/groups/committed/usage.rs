@@ -53,8 +53,32 @@ impl Committed {
         }
     }
 
+    /// Deletes the offsets of all groups in a deleted topic. Later flushes write their tombstones.
+    pub(in crate::broker) fn forget_topic(&mut self, topic: &str) {
+        let mut deleted = Vec::new();
+        self.groups.retain(|group, offsets| {
+            let Some(entries) = offsets.topics.remove(topic) else {
+                return true;
+            };
+            self.pairs -= 1;
+            self.entries -= entries.len();
+            if self.metadata_bytes > 0 {
+                let metadata = entries
+                    .values()
+                    .filter_map(|entry| entry.commit.as_ref()?.metadata.as_deref());
+                self.metadata_bytes -= metadata.map(str::len).sum::<usize>();
+            }
+            deleted.push((Rc::clone(group), entries));
+            !offsets.topics.is_empty()
+        });
+        for pending in &mut self.pending {
+            pending.place.take_if(|(_, name, _)| **name == *topic);
+        }
+        self.forgotten.insert_topic(topic, deleted);
+    }
+
     /// The groups that have offsets in a topic.
-    pub(super) fn groups_in(&self, topic: &str) -> Vec<Rc<[u8]>> {
+    fn groups_in(&self, topic: &str) -> Vec<Rc<[u8]>> {
         let groups = self.groups.iter();
         let groups = groups.filter(|(_, offsets)| offsets.topics.contains_key(topic));
         groups.map(|(group, _)| Rc::clone(group)).collect()

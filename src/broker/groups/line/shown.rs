@@ -15,16 +15,14 @@ use crate::broker::groups::{Groups, Member, Subscription};
 use crate::storage::data_dir::TopicUuid;
 
 impl Groups {
-    /// The first id from `first` on of a group that has offsets or was consumed in.
-    pub(in crate::broker) fn first_from(&self, first: &[u8]) -> Option<&[u8]> {
-        let mut consumed = self
-            .by_name
-            .range::<[u8], _>((Bound::Included(first), Bound::Unbounded));
-        let consumed = consumed.next().map(|(name, _)| &**name);
-        consumed
-            .into_iter()
-            .chain(self.committed.groups_from(first).next())
-            .min()
+    /// The ids from `first` on of the groups that CONSUME has used.
+    pub(in crate::broker) fn consumed_from<'a>(
+        &'a self,
+        first: &[u8],
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        self.by_name
+            .range::<[u8], _>((Bound::Included(first), Bound::Unbounded))
+            .map(|(name, _)| &**name)
     }
 
     /// The group, if connections CONSUME in it.

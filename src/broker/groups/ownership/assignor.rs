@@ -143,7 +143,7 @@ impl Assignor {
                 .values_mut()
                 .for_each(|topic| assign_ranges(topic, &loads)),
             Self::Uniform if subscriptions.iter().len() == 1 => {
-                balance_equal(topics.values_mut(), ids.len())
+                balance_equal(topics.values_mut(), ids.len());
             }
             Self::Uniform => balance_unequal(topics.values_mut().collect(), loads),
         }

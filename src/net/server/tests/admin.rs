@@ -15,7 +15,7 @@ fn names() -> Vec<String> {
 fn long_listings_take_several_turns_and_finish_one_by_one_with_little_memory() {
     let (mut rig, names) = (Rig::new(), names());
     rig.lines("CREATE t599\n");
-    rig.server.set_budgets(1 << 20, crate::work::PHASE);
+    rig.server.set_budgets(128 << 10, crate::work::PHASE);
     let resources = names.iter().map(|name| DescribeConfigsResource {
         resource_type: 2,
         resource_name: name,
@@ -27,7 +27,7 @@ fn long_listings_take_several_turns_and_finish_one_by_one_with_little_memory() {
     };
     let clients = [1, 3, 4].map(|version| (rig.connect(encoded(&request, version)), version));
     rig.settle();
-    assert!((1 << 20..3 << 20).contains(&rig.peak), "{}", rig.peak);
+    assert!((100 << 10..256 << 10).contains(&rig.peak), "{}", rig.peak);
     for (client, version) in clients {
         let frame = client.frame();
         let response: DescribeConfigsResponse<'_> = decode_response(&frame, call(version)).unwrap();

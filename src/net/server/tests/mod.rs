@@ -8,6 +8,7 @@
 
 mod admin;
 mod fetch;
+mod listings;
 mod memory;
 mod reads;
 mod work;

@@ -96,3 +96,48 @@ fn many_sealed_segments_are_opened_over_several_turns() {
         assert!(client.text().starts_with(expected), "{request}");
     }
 }
+
+#[test]
+fn http_and_commit_look_up_a_time_over_several_turns() {
+    for (request, expected) in [
+        (
+            "GET /api/topics/t/records?from=@5 HTTP/1.0\r\n\r\n",
+            "\"next\":\"0:301\"",
+        ),
+        (
+            "GET /api/topics/t/partitions/0/lookup?offset=@5 HTTP/1.0\r\n\r\n",
+            "\"asked\":300",
+        ),
+        ("COMMIT g t/0 @5\n", "OK"),
+    ] {
+        let mut rig = Rig::new();
+        rig.lines(format!(
+            "CREATE t segment.bytes=60\n{}COMMIT g t/0 0\n",
+            puts(300, 1)
+        ));
+        rig.pass_seconds(1);
+        rig.lines(puts(1, 1));
+        let client = rig.connect(request);
+        rig.settle_in_short_turns(1);
+        assert!(client.text().contains(expected), "{request}");
+    }
+}
+
+#[test]
+fn one_response_stays_near_the_consume_quota() {
+    for request in [
+        "READ t 0\n",
+        "FETCH t 0\n",
+        "TAIL t 0\n",
+        "CONSUME g t from=earliest\n",
+    ] {
+        let mut rig = Rig::new();
+        rig.lines(puts(60, 1000) + "SECURITY quota default - consumer_byte_rate 1000\n");
+        let bytes = rig.lines(request).len();
+        assert!((5000..15_000).contains(&bytes), "{request}: {bytes}");
+    }
+    let mut rig = Rig::new();
+    rig.lines(puts(9, 100) + "SECURITY quota default - consumer_byte_rate 1\n");
+    let page = rig.lines("GET /api/topics/t/records HTTP/1.0\r\n\r\n");
+    assert!(page.contains("\"next\":\"0:1\""), "{page}");
+}

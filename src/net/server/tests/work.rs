@@ -90,12 +90,8 @@ fn deleting_many_topics_takes_many_turns_and_deletes_each_once() {
     assert_eq!(rig.lines("TOPICS\n"), "OK 0\n");
 }
 
-#[test]
-fn deleting_records_of_many_partitions_shares_one_checkpoint() {
-    let mut rig = Rig::new();
-    rig.lines("CREATE t partitions=20 record.version=3\n");
-    rig.lines(produce(20, 1).repeat(2));
-    let partitions = (0..20).map(|partition_index| DeleteRecordsPartition {
+fn delete_first_records(partitions: i32) -> Vec<u8> {
+    let partitions = (0..partitions).map(|partition_index| DeleteRecordsPartition {
         partition_index,
         offset: 1,
     });
@@ -103,15 +99,23 @@ fn deleting_records_of_many_partitions_shares_one_checkpoint() {
         name: "t",
         partitions: partitions.collect(),
     }];
-    let budget = Budget::new(5 * crate::work::SYNC);
-    rig.lines(encoded(
+    encoded(
         &DeleteRecordsRequest {
             topics,
             timeout_ms: 0,
         },
         1,
-    ));
-    assert!(!budget.is_spent());
+    )
+}
+
+#[test]
+fn deleting_records_of_many_partitions_shares_one_checkpoint() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=20 record.version=3\n");
+    rig.lines(produce(20, 1).repeat(2));
+    let budget = Budget::new(6 * crate::work::SYNC);
+    rig.lines(delete_first_records(20));
+    assert!(!budget.is_spent(), "{}", budget.used());
     assert_eq!(rig.lines("OFFSETS t\n").matches("\t1\t2\n").count(), 20);
 }
 
@@ -208,4 +212,40 @@ fn a_light_client_is_served_in_the_middle_of_a_burst_of_new_ones() {
     }
     rig.turn();
     assert_ne!(light.text(), "");
+}
+
+#[test]
+fn deleting_records_trims_some_partitions_in_each_turn() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=9 record.version=3\n");
+    rig.lines(produce(9, 1));
+    rig.server.set_budgets(1 << 20, 1);
+    rig.connect(delete_first_records(9));
+    rig.turn();
+    let trimmed = |rig: &mut Rig| rig.lines("OFFSETS t\n").matches("\t1\t1\n").count();
+    assert!((1..9).contains(&trimmed(&mut rig)));
+    assert_eq!(trimmed(&mut rig), 9);
+}
+
+#[test]
+fn a_valid_append_creates_a_wide_topic_over_several_turns() {
+    let mut rig = Rig::with(Settings {
+        configs: vec![("num.partitions".into(), "60".into())],
+        ..Settings::new("/data")
+    });
+    let producer = rig.connect("PUT refused/60 x\nPUT t/59 x\nPUT u/0 x\nTOPICS\n");
+    rig.settle_in_short_turns(3);
+    assert!(producer.text().contains("\nOK 59 0\nOK 0 0\nOK 2\n"));
+}
+
+#[test]
+fn a_consumer_starts_in_its_partitions_with_linear_work() {
+    let [few, many] = [30, 300].map(|partitions| {
+        let mut rig = Rig::new();
+        rig.lines(format!("CREATE t partitions={partitions}\n"));
+        let work = Budget::new(0);
+        rig.lines("CONSUME g t from=earliest\n");
+        work.used()
+    });
+    assert!(many <= 10 * few, "{few} {many}");
 }

@@ -13,31 +13,26 @@ pub(super) const LAG: SessionVerb = SessionVerb {
         about: &["Lists all groups with their total lag."],
         ..DEFAULTS
     },
-    parse: |args| args.end().map(|()| SessionRequest::Lag),
+    parse: |args| {
+        args.end()
+            .map(|()| SessionRequest::Groups { with_lag: true })
+    },
 };
 
-/// Writes the response. `lags` gives a group's lag in each of its topics.
-pub(crate) fn write_list(
-    groups: &[(&[u8], GroupSummary<'_>)],
-    lags: impl Fn(&[u8]) -> Vec<u64>,
+/// Writes a line of LAG, or without `lag` of GROUPS.
+pub(crate) fn write_group(
+    id: &[u8],
+    group: &GroupSummary<'_>,
+    topics: usize,
+    lag: Option<u64>,
     out: &mut Vec<u8>,
 ) {
-    out.extend_from_slice(format!("OK {}\n", groups.len()).as_bytes());
-    for (id, group) in groups {
-        let lags = lags(id);
-        let (kind, state, lag) = (
-            group.kind.name(),
-            group.state_name(),
-            lags.iter().sum::<u64>(),
-        );
-        escape(id, out);
+    escape(id, out);
+    out.extend_from_slice(format!("\t{}\t{topics}", group.members).as_bytes());
+    if let Some(lag) = lag {
         out.extend_from_slice(
-            format!(
-                "\t{}\t{}\t{kind}\t{state}\t{lag}\n",
-                group.members,
-                lags.len()
-            )
-            .as_bytes(),
+            format!("\t{}\t{}\t{lag}", group.kind.name(), group.state_name()).as_bytes(),
         );
     }
+    out.push(b'\n');
 }

@@ -20,7 +20,10 @@ pub(crate) enum SessionRequest<'a> {
     Security(&'a str),
     /// A STOP while nothing runs.
     Stop,
-    Lag,
+    /// LAG or GROUPS.
+    Groups {
+        with_lag: bool,
+    },
     Take(queue::TakeRequest<'a>),
     /// ACCEPT, RELEASE, REJECT or RENEW.
     Acknowledge(Vec<Receipt>, Ack<'a>),

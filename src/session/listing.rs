@@ -1,0 +1,69 @@
+//! A long list that is encoded over several turns. Its response begins with the count, so nothing is sent before the last entry.
+//!
+//! It is not a snapshot. An entry that exists all the time appears exactly once.
+
+use super::memory::WORK_PER_BYTE;
+use crate::work::{self, Budget};
+
+#[derive(Debug, Default)]
+pub(super) struct Listing {
+    pub(super) encoded: Vec<u8>,
+    /// The entries in `encoded`.
+    pub(super) count: usize,
+    /// The same, plus those that were omitted.
+    visited: usize,
+    /// About how many entries it will visit.
+    total: Option<usize>,
+    /// The memory of an entry until it is visited.
+    item_bytes: usize,
+    /// The name at which [`Self::scan`] continues.
+    pub(super) next: Vec<u8>,
+}
+
+impl Listing {
+    /// Adds an entry, or omits it if `write` writes nothing.
+    pub(super) fn push(&mut self, write: impl FnOnce(&mut Vec<u8>)) {
+        let start = self.encoded.len();
+        write(&mut self.encoded);
+        let bytes = self.encoded.len() - start;
+        self.count += usize::from(bytes > 0);
+        self.visited += 1;
+        work::charge(work::CALL / 2 + bytes * WORK_PER_BYTE);
+    }
+
+    /// Adds named entries until the budget is spent. They must be sorted and begin at [`Self::next`]. Returns whether all are added.
+    pub(super) fn scan<'a, T>(
+        &mut self,
+        entries: impl Iterator<Item = (&'a [u8], T)>,
+        total: impl FnOnce() -> usize,
+        budget: Budget,
+        mut write: impl FnMut(&[u8], T, &mut Vec<u8>),
+    ) -> bool {
+        for (index, (name, entry)) in entries.enumerate() {
+            if index > 0 && budget.is_spent() {
+                name.clone_into(&mut self.next);
+                self.total.get_or_insert_with(total);
+                return false;
+            }
+            self.push(|out| write(name, entry, out));
+        }
+        true
+    }
+
+    /// A list with an entry for each item of a request.
+    pub(super) fn of_items(total: usize, item_bytes: usize) -> Self {
+        Self {
+            total: Some(total),
+            item_bytes,
+            ..Self::default()
+        }
+    }
+
+    /// The estimated memory of the finished list. Counting it early limits how many lists begin.
+    pub(super) fn bytes(&self) -> usize {
+        let left = self.total.unwrap_or(0).saturating_sub(self.visited);
+        size_of::<Self>()
+            + self.encoded.len()
+            + (self.encoded.len() / self.visited.max(1) + self.item_bytes) * left
+    }
+}
