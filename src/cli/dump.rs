@@ -84,13 +84,11 @@ pub(super) fn finish(
     damaged: impl FnOnce() -> u64,
 ) -> Result<ExitCode, Failure> {
     match result {
-        Ok(()) if damaged() == 0 => Ok(ExitCode::SUCCESS),
-        Ok(()) => Ok(ExitCode::FAILURE),
-        Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {
-            Ok(ExitCode::SUCCESS)
-        }
-        Err(error) => Err(Failure::Failed(error.to_string())),
+        Ok(()) => {}
+        Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
+        Err(error) => return Err(Failure::Failed(error.to_string())),
     }
+    Ok(ExitCode::from(u8::from(damaged() > 0)))
 }
 
 /// What is wrong with a path that does not look like a file of a partition.

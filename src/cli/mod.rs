@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod acls;
+mod backup;
 mod client;
 pub mod completions;
 pub mod consume;
@@ -78,6 +79,7 @@ enum Command {
     Import(import::Args),
     Dump(dump::Args),
     Verify(verify::Args),
+    Backup(backup::Args),
     Repair(repair::Args),
     Retention(retention::Args),
     Produce(produce::Args),
@@ -121,6 +123,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Import(args)) => import::run(&args),
         Some(Command::Dump(args)) => dump::run(&args),
         Some(Command::Verify(args)) => verify::run(&args),
+        Some(Command::Backup(args)) => backup::run(&args),
         Some(Command::Repair(args)) => repair::run(&args),
         Some(Command::Retention(args)) => retention::run(&args),
         Some(Command::Produce(args)) => produce::run(&args),

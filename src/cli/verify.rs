@@ -27,11 +27,11 @@ use super::target::check_directory;
 pub struct Args {
     /// The data directory
     #[arg(value_name = "DIR")]
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
 
     /// Print only JSON, one object for each damaged record
     #[arg(long)]
-    json: bool,
+    pub(super) json: bool,
 }
 
 const EXAMPLES: &str = "\
@@ -81,6 +81,8 @@ fn check(args: &Args, out: &mut impl Write, damaged: &mut u64) -> Result<(), Err
     };
     let mut line = Vec::new();
     let totals = directory::check(&DiskFs, &args.dir, &config_faults, &pause, &mut |finding| {
+        // Also counted here, because a closed stdout ends the check early.
+        *damaged += 1;
         line.clear();
         print::finding(style, finding, &mut line);
         out.write_all(&line).map_err(Error::Write)

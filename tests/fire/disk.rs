@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use crate::Stage;
-use crate::harness::{Client, Server};
+use crate::harness::{BINARY, Client, Server};
 use crate::history::{Load, Loss, Model, TOPIC};
 use crate::kills::{CONFIGS, create_topic, verify};
 
@@ -204,13 +204,12 @@ pub(crate) fn copy(stage: &mut Stage) -> String {
         let ends = [model.end(0), model.end(1)];
         let load = Load::start(server.address, &mut model, 3, 2);
         std::thread::sleep(Duration::from_millis(stage.random.u64(..100)));
-        std::fs::create_dir(&copy_dir).unwrap();
-        for name in ["recovery-point", "log-start-offset"] {
-            if data_dir.join(name).exists() {
-                std::fs::copy(data_dir.join(name), copy_dir.join(name)).unwrap();
-            }
-        }
-        copy_rest(&data_dir, &copy_dir, stage);
+        let backup = Command::new(BINARY)
+            .arg("backup")
+            .args([&data_dir, &copy_dir])
+            .output()
+            .unwrap();
+        assert!(backup.status.success(), "{backup:?}");
         let done = load.finish();
         model.check(&mut server.client(), &done, Loss::Nothing);
         let copied = Server::start(&copy_dir, &args);
@@ -229,25 +228,6 @@ pub(crate) fn copy(stage: &mut Stage) -> String {
         std::fs::remove_dir_all(&copy_dir).unwrap();
     }
     format!("{rounds} copies started, {records} records in them, each as in the original")
-}
-
-/// Copies in an order of chance what is not there yet.
-fn copy_rest(from: &Path, to: &Path, stage: &mut Stage) {
-    let mut entries: Vec<_> = std::fs::read_dir(from)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    stage.random.shuffle(&mut entries);
-    for path in entries {
-        let target = to.join(path.file_name().unwrap());
-        if path.is_dir() {
-            std::fs::create_dir(&target).unwrap();
-            copy_rest(&path, &target, stage);
-        } else if !target.exists() {
-            // A name may be gone by now (`tmp`).
-            let _ = std::fs::copy(&path, &target);
-        }
-    }
 }
 
 /// The copy holds what the original does, at least up to those ends; returns its records.

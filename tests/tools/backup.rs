@@ -1,14 +1,15 @@
-//! The script docs/deploy/backup.
+//! `mini-broker backup` and the script docs/deploy/backup.
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::thread;
 
 use mini_broker::fs::disk::DiskFs;
 
-use crate::harness::BINARY;
-use crate::setup::{RECORDS, fill};
+use crate::harness::{BINARY, Server};
+use crate::setup::{Dir, RECORDS, edit, fill, str, tool};
 
 /// Backs up `root/data`, with `root` first in PATH. Returns whether that succeeded, and the copy.
 fn back_up(root: &Path) -> (bool, PathBuf) {
@@ -35,15 +36,131 @@ fn a_backup_holds_the_records_of_a_linked_partition() {
 }
 
 #[test]
-fn a_backup_fails_when_tar_cannot_read_everything() {
-    let root = tempfile::tempdir().unwrap();
-    fill(DiskFs, &root.path().join("data"), RECORDS);
-    // Permissions would not stop root, so a wrapper reports the failure.
-    let tar = root.path().join("tar");
-    let wrapper = "#!/bin/sh\nPATH=${PATH#*:} tar \"$@\"\n[ \"$3\" = -x ] || exit 2\n";
-    fs::write(&tar, wrapper).unwrap();
-    fs::set_permissions(&tar, fs::Permissions::from_mode(0o755)).unwrap();
-    let (succeeded, copy) = back_up(root.path());
-    assert!(!succeeded);
-    assert_eq!(copy.extension().unwrap(), "partial");
+fn a_backup_fails_when_a_file_is_unreadable() {
+    for name in [
+        "orders-0/00000000000000000000.log",
+        "orders-0",
+        "topics/orders",
+    ] {
+        let dir = Dir::filled();
+        let root = dir.data.parent().unwrap();
+        // Permissions would not stop root.
+        fs::rename(dir.data.join(name), root.join("moved")).unwrap();
+        symlink("missing", dir.data.join(name)).unwrap();
+        let (succeeded, copy) = back_up(root);
+        assert!(!succeeded, "{name}");
+        assert_eq!(copy.extension().unwrap(), "partial");
+    }
+}
+
+#[test]
+fn a_backup_reports_damage_in_the_active_segment_even_without_stdout() {
+    let dir = Dir::filled();
+    fs::remove_file(dir.data.join("recovery-point")).unwrap();
+    edit(&dir.log(48), |log| log[130] ^= 1);
+    let copy = dir.data.with_file_name("copy");
+    let (_, closed) = std::io::pipe().unwrap();
+    let output = Command::new(BINARY)
+        .arg("backup")
+        .args([&dir.data, &copy])
+        .stdout(closed)
+        .output()
+        .unwrap();
+    assert_eq!((output.status.code(), copy.exists()), (Some(1), false));
+}
+
+#[test]
+fn a_backup_refuses_to_overwrite_or_contain_itself() {
+    let dir = Dir::filled();
+    let before = dir.state();
+    for (copy, reason) in [("..", "already exists"), ("a/b", "is inside")] {
+        let (code, _, error) = tool(&["backup", str(&dir.data), str(&dir.data.join(copy))]);
+        assert!(code == 1 && error.contains(reason), "{error}");
+    }
+    assert_eq!(dir.state(), before);
+}
+
+#[test]
+fn a_backup_finishes_a_compaction_and_keeps_all_files_with_their_attributes() {
+    let dir = Dir::filled();
+    // More files than are opened at once.
+    for number in 0..600 {
+        fs::write(dir.log(0).with_extension(format!("damaged.{number}")), "x").unwrap();
+    }
+    fs::set_permissions(dir.log(24), fs::Permissions::from_mode(0o640)).unwrap();
+    let mut files = dir.state();
+    files.retain(|path, _| {
+        path.is_file() && !str(path).ends_with("index") && !path.ends_with("LOCK")
+    });
+    fs::rename(dir.log(0), dir.log(0).with_extension("log.cleaned")).unwrap();
+    fs::write(dir.log(0).with_extension("replace"), "0 1656\nend\n").unwrap();
+    let copy = Dir::new();
+    assert_eq!(tool(&["backup", str(&dir.data), str(&copy.data)]).0, 0);
+    let copied = copy.state();
+    for (path, file) in files {
+        let path = copy.data.join(path.strip_prefix(&dir.data).unwrap());
+        assert_eq!(copied.get(&path), Some(&file), "{path:?}");
+    }
+    assert_eq!(
+        copy.log(24).metadata().unwrap().permissions().mode() & 0o777,
+        0o640
+    );
+}
+
+#[test]
+fn a_backup_after_a_power_cut_has_the_journal() {
+    let (data, copy) = (Path::new("tests/data/format-3/power-cut"), Dir::new());
+    let result = tool(&["backup", str(data), str(&copy.data)]);
+    assert_eq!(result.0, 0, "{result:?}");
+    let journal = |dir: &Path| fs::read(dir.join("journal.0")).unwrap();
+    assert!(journal(data) == journal(&copy.data));
+}
+
+#[test]
+fn a_backup_is_complete_during_appends_compaction_and_topic_deletion() {
+    let dir = Dir::new();
+    let server = Server::start(
+        &dir.data,
+        &["--fsync", "never", "--config", "log.cleaner.backoff.ms=10"],
+    );
+    let mut client = server.client();
+    let mut request = |line: &str| assert!(client.ask(line).starts_with("OK"), "{line}");
+    request(
+        "CREATE table cleanup.policy=compact segment.bytes=2000 min.cleanable.dirty.ratio=0.01 file.delete.delay.ms=0",
+    );
+    let mut keys = 0;
+    for _ in 0..6 {
+        let (root, acknowledged) = (tempfile::tempdir().unwrap(), keys);
+        let root = root.path();
+        symlink(&dir.data, root.join("data")).unwrap();
+        let (succeeded, copy) = thread::scope(|scope| {
+            let backup = scope.spawn(|| back_up(root));
+            while !backup.is_finished() && keys < acknowledged + 100 {
+                request(&format!("PUT table:k{keys} v"));
+                request(&format!("PUT table:hot {}", "x".repeat(500)));
+                request(&format!("PUT wide {}", "x".repeat(9000)));
+                request(if keys % 8 == 7 {
+                    "DELETE brief"
+                } else {
+                    "PUT brief v"
+                });
+                keys += 1;
+            }
+            backup.join().unwrap()
+        });
+        assert!(succeeded, "{:?}", tool(&["verify", str(&copy)]));
+        let restored = Server::start(&copy, &[]);
+        let (_, found, _) = tool(&[
+            "consume",
+            "table",
+            "--format",
+            "%k,",
+            "-b",
+            &restored.address.to_string(),
+        ]);
+        assert_eq!(
+            (0..acknowledged).find(|key| !found.contains(&format!("k{key},"))),
+            None
+        );
+    }
 }

@@ -72,7 +72,7 @@ pub(crate) const PROPERTIES: &str = "broker.properties";
 /// The line of broker.properties that says that no time index relies on an unvalidated batch header. Older versions skip it as a comment.
 pub(super) const TIMESTAMPS_CHECKED: &str = "# batch.timestamps=checked\n";
 pub(crate) const SECURITY: &str = "security";
-const CLEAN_SHUTDOWN: &str = "clean-shutdown";
+pub(crate) const CLEAN_SHUTDOWN: &str = "clean-shutdown";
 /// The broker-wide topic defaults that were set at runtime.
 pub(crate) const DEFAULTS: &str = "defaults";
 /// Marks a directory that the container created when it already applied all of Kafka's variables.

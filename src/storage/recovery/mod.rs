@@ -6,6 +6,8 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "cli")]
+pub(crate) mod copy;
 mod log_end;
 mod open;
 mod producers;

@@ -1,0 +1,114 @@
+//! Copies files with their mode, modification time and owner.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, File, Metadata};
+use std::io::{self, ErrorKind, Read};
+use std::os::unix::fs::{DirBuilderExt, DirEntryExt, MetadataExt, OpenOptionsExt, fchown};
+use std::path::Path;
+
+/// The names in a directory, with their inodes.
+pub(super) type Listing = BTreeMap<OsString, u64>;
+
+/// Changes when a file is replaced or written.
+pub(super) type Version = (u64, u64, i64, i64);
+
+pub(super) fn version(file: &Metadata) -> Version {
+    (file.ino(), file.len(), file.mtime(), file.mtime_nsec())
+}
+
+/// Adds the path to an error.
+pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
+}
+
+pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        result => result.map(Some),
+    }
+}
+
+pub(super) fn list(dir: &Path) -> io::Result<Listing> {
+    fs::read_dir(dir)
+        .and_then(|entries| {
+            entries
+                .map(|entry| entry.map(|entry| (entry.file_name(), entry.ino())))
+                .collect()
+        })
+        .map_err(at(dir))
+}
+
+/// An open file, which stays readable if the broker renames or removes it.
+pub(super) struct Source {
+    pub(super) file: File,
+    /// From the time when it was opened.
+    pub(super) metadata: Metadata,
+}
+
+impl Source {
+    pub(super) fn open(path: &Path) -> io::Result<Self> {
+        let file = File::open(path).map_err(at(path))?;
+        let metadata = file.metadata().map_err(at(path))?;
+        if metadata.is_dir() {
+            return Err(at(path)(ErrorKind::IsADirectory.into()));
+        }
+        Ok(Self { file, metadata })
+    }
+
+    pub(super) fn copy_to(&self, path: &Path) -> io::Result<File> {
+        self.write_like(path, &self.file)
+    }
+
+    /// Creates or replaces a file, with the attributes of this one.
+    pub(super) fn write_like(&self, path: &Path, mut content: impl Read) -> io::Result<File> {
+        if_found(fs::remove_file(path)).map_err(at(path))?;
+        let mut copy = File::options()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(path)
+            .map_err(at(path))?;
+        io::copy(&mut content, &mut copy)
+            .and_then(|_| set_attributes(&copy, &self.metadata))
+            .map_err(at(path))?;
+        Ok(copy)
+    }
+}
+
+fn set_attributes(copy: &File, original: &Metadata) -> io::Result<()> {
+    // Only root can give a file away, and some file systems have no owners or modes.
+    let _ = fchown(copy, Some(original.uid()), Some(original.gid()));
+    let _ = copy.set_permissions(original.permissions());
+    copy.set_modified(original.modified()?)
+}
+
+/// Creates the directory `to`, fills it, and gives it the attributes of `from`. It is private until then.
+pub(super) fn copy_dir(
+    from: &Path,
+    to: &Path,
+    fill: impl FnOnce() -> io::Result<()>,
+) -> io::Result<()> {
+    let original = from.metadata().map_err(at(from))?;
+    DirBuilder::new().mode(0o700).create(to).map_err(at(to))?;
+    fill()?;
+    File::open(to)
+        .and_then(|copy| set_attributes(&copy, &original))
+        .map_err(at(to))
+}
+
+/// Copies a file or directory if it exists. Follows symbolic links, and skips sockets and other special files.
+pub(super) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
+    match if_found(from.metadata()).map_err(at(from))? {
+        Some(found) if found.is_dir() => copy_dir(from, to, || {
+            list(from)?
+                .keys()
+                .try_for_each(|name| copy_tree(&from.join(name), &to.join(name)))
+        }),
+        Some(found) if found.is_file() => {
+            if_found(Source::open(from))?.map_or(Ok(()), |source| source.copy_to(to).map(drop))
+        }
+        None if from.is_symlink() => Err(at(from)(io::Error::other("dangling symbolic link"))),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,205 @@
+//! Copies one partition as it was at one moment.
+//!
+//! Compaction moves records between files, so a copy made file by file can miss some. All files are therefore opened first, and copied only if
+//! no name changed meanwhile. Later renames do not affect open files.
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+use std::thread;
+use std::time::Duration;
+
+use super::files::{Listing, Source, Version, at, copy_dir, copy_tree, if_found, list, version};
+use crate::fs::disk::DiskFs;
+use crate::storage::names::{APPEND_TIMES, FileKind, PRODUCERS, file_kind};
+use crate::storage::recovery::copy::{finish_compaction, intact_part};
+
+/// Files that are open at once. The older files of a larger partition are copied in advance, and again if they change.
+const OPEN_FILES_MAX: usize = 512;
+const ATTEMPTS_MAX: u32 = 3000;
+const BACKOFF: Duration = Duration::from_millis(10);
+/// How often, and how long, to wait for the rest of a record that is being written.
+const WRITE_WAITS: [Duration; 3] = [BACKOFF, Duration::from_millis(200), Duration::from_secs(2)];
+
+pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    copy_dir(from, to, || {
+        let mut partition = Partition {
+            from,
+            to,
+            copied: BTreeMap::new(),
+        };
+        for _ in 0..ATTEMPTS_MAX {
+            if partition.attempt()? {
+                return partition.finish();
+            }
+            thread::sleep(BACKOFF);
+        }
+        Err(at(from)(io::Error::other(format!(
+            "its segments changed during each of {ATTEMPTS_MAX} attempts; raise the topic's segment.bytes, or stop the broker"
+        ))))
+    })
+}
+
+fn kind(name: &OsStr) -> FileKind {
+    file_kind(&name.to_string_lossy())
+}
+
+/// The files that must be from the same moment.
+#[derive(PartialEq)]
+struct Segments {
+    files: Listing,
+    last_base: i64,
+}
+
+impl Segments {
+    /// Ignores segments after `last_base`. The indexes of the last segment change with every append, and are rebuilt instead.
+    fn of(mut files: Listing, last_base: Option<i64>) -> Self {
+        let bases = files.keys().filter_map(|name| match kind(name) {
+            FileKind::Log(base) => Some(base),
+            _ => None,
+        });
+        let last_base = last_base.or_else(|| bases.max()).unwrap_or(i64::MAX);
+        let is_replacing = files
+            .keys()
+            .any(|name| matches!(kind(name), FileKind::Replace(_)));
+        files.retain(|name, _| match kind(name) {
+            FileKind::Index(base) | FileKind::TimeIndex(base) => base < last_base,
+            FileKind::Leftover => is_replacing && name.as_encoded_bytes().ends_with(b".cleaned"),
+            FileKind::Producers | FileKind::AppendTimes | FileKind::Unknown => false,
+            _ => {
+                let base = name
+                    .to_str()
+                    .and_then(|name| name.split_once('.')?.0.parse::<i64>().ok());
+                base.is_none_or(|base| base <= last_base)
+            }
+        });
+        Self { files, last_base }
+    }
+
+    fn are_unchanged_in(&self, later: Listing) -> bool {
+        *self == Self::of(later, Some(self.last_base))
+    }
+}
+
+struct Partition<'a> {
+    from: &'a Path,
+    to: &'a Path,
+    /// The files in the copy; `None` if one must be copied again.
+    copied: BTreeMap<OsString, Option<Version>>,
+}
+
+impl Partition<'_> {
+    /// Returns whether the copy is complete.
+    fn attempt(&mut self) -> io::Result<bool> {
+        let before = Segments::of(list(self.from)?, None);
+        // Every roll replaces these two. They may be older than the last segment, but not newer.
+        let mut sources = Vec::new();
+        for name in [PRODUCERS, APPEND_TIMES].map(OsStr::new) {
+            sources.extend(if_found(self.open(name))?);
+        }
+        let listing = list(self.from)?;
+        let segments = Segments::of(listing.clone(), None);
+        let pending: Vec<_> = segments
+            .files
+            .keys()
+            .filter(|name| !self.is_copied(name))
+            .collect();
+        if pending.len() > OPEN_FILES_MAX {
+            for name in pending.iter().take(pending.len() - OPEN_FILES_MAX / 2) {
+                if let Some((name, source)) = if_found(self.open(name))? {
+                    self.store(name, &source, segments.last_base)?;
+                }
+            }
+            return Ok(false);
+        }
+        let opened: io::Result<Vec<_>> = pending.iter().map(|name| self.open(name)).collect();
+        if !segments.are_unchanged_in(list(self.from)?) || !before.are_unchanged_in(listing) {
+            return Ok(false);
+        }
+        sources.extend(opened?);
+        for (name, _) in self
+            .copied
+            .extract_if(.., |name, _| !segments.files.contains_key(name))
+        {
+            fs::remove_file(self.to.join(name)).map_err(at(self.to))?;
+        }
+        for (name, source) in sources {
+            if !self.store(name, &source, segments.last_base)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn open<'n>(&self, name: &'n OsStr) -> io::Result<(&'n OsStr, Source)> {
+        Ok((name, Source::open(&self.from.join(name))?))
+    }
+
+    fn is_copied(&self, name: &OsStr) -> bool {
+        let copied = self.copied.get(name).copied().flatten();
+        copied.is_some_and(|copied| {
+            self.from
+                .join(name)
+                .metadata()
+                .is_ok_and(|file| version(&file) == copied)
+        })
+    }
+
+    /// Copies a file. Returns false if it has shrunk: the broker deletes large files by truncating them in steps.
+    fn store(&mut self, name: &OsStr, source: &Source, last_base: i64) -> io::Result<bool> {
+        let path = self.to.join(name);
+        let mut copy = source.copy_to(&path)?;
+        self.copied.insert(name.into(), None);
+        if copy.metadata()?.len() < source.metadata.len() {
+            return Ok(false);
+        }
+        if kind(name) == FileKind::Log(last_base) {
+            self.close_segment(source, &mut copy, &path, last_base)
+                .map_err(at(&path))?;
+        } else {
+            self.copied
+                .insert(name.into(), Some(version(&source.metadata)));
+        }
+        Ok(true)
+    }
+
+    /// Ends the active segment after a whole record, and indexes it. Only bytes written after it was opened are cut, so damage stays for `verify` to find.
+    fn close_segment(
+        &mut self,
+        source: &Source,
+        copy: &mut File,
+        path: &Path,
+        base: i64,
+    ) -> io::Result<()> {
+        let required = source.metadata.len();
+        let mut intact = intact_part(&DiskFs, path, base)?;
+        for wait in WRITE_WAITS {
+            if intact.bytes < required {
+                thread::sleep(wait);
+                if io::copy(&mut &source.file, copy)? > 0 {
+                    intact = intact_part(&DiskFs, path, base)?;
+                }
+            }
+        }
+        if (required..copy.metadata()?.len()).contains(&intact.bytes) {
+            copy.set_len(intact.bytes)?;
+        }
+        for (suffix, content) in intact.indexes {
+            let index = path.with_extension(suffix);
+            source.write_like(&index, content.as_slice())?;
+            self.copied
+                .extend(index.file_name().map(|name| (name.into(), None)));
+        }
+        Ok(())
+    }
+
+    fn finish(&self) -> io::Result<()> {
+        finish_compaction(&DiskFs, self.to).map_err(|error| io::Error::other(error.to_string()))?;
+        list(self.from)?
+            .keys()
+            .filter(|name| kind(name) == FileKind::Unknown)
+            .try_for_each(|name| copy_tree(&self.from.join(name), &self.to.join(name)))
+    }
+}

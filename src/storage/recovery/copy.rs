@@ -1,0 +1,53 @@
+//! What a backup does to the copy of a partition that a broker was writing.
+
+use std::io;
+use std::path::Path;
+
+use crate::fs::{File, Fs, OpenMode};
+use crate::storage::data_dir::replace;
+use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES};
+use crate::storage::segment::walk::{Step, Walk, detect_bounds};
+use crate::storage::segment::window::Window;
+use crate::storage::{Error, LogConfig, OffsetRow, Row};
+
+/// The part of a segment before its first incomplete or damaged entry.
+pub(crate) struct Intact {
+    pub(crate) bytes: u64,
+    /// The suffix and content of each index of that part.
+    pub(crate) indexes: [(&'static str, Vec<u8>); 2],
+}
+
+/// Scans the last segment of a partition.
+pub(crate) fn intact_part<F: Fs>(fs: &F, log: &Path, base: i64) -> io::Result<Intact> {
+    let log = fs.open(log, OpenMode::Read)?;
+    let mut window = Window::new(&log, log.len()?, SCAN_CHUNK_BYTES, Vec::new());
+    let (mut builder, mut bytes) = (RowBuilder::default(), 0);
+    let no_index: Vec<OffsetRow> = Vec::new();
+    let interval = LogConfig::default().index_interval_bytes;
+    if let Some(bounds) = detect_bounds(&mut window, base, i64::MAX, &no_index)? {
+        let mut walk = Walk::new(bounds, 0, base);
+        while let Step::Entry { position, head } = walk.step(&mut window, &no_index)? {
+            builder.note(base, position, &head, interval, false);
+            bytes = position + u64::from(head.length);
+        }
+    }
+    builder.note_time();
+    let indexes = [
+        ("index", encode(&builder.offset_rows)),
+        ("timeindex", encode(&builder.time_rows)),
+    ];
+    Ok(Intact { bytes, indexes })
+}
+
+fn encode(entries: &[impl Row]) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    for entry in entries {
+        entry.encode(&mut bytes);
+    }
+    bytes
+}
+
+/// Completes the renames of a compaction, as startup does.
+pub(crate) fn finish_compaction<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
+    replace::finish_all(fs, dir).map(drop)
+}
