@@ -11,7 +11,8 @@ use crate::fs::Fs;
 
 use super::chunk::{Ask, Chunk, Key, Place, Seen, SeenBatch};
 use super::progress::CleanStats;
-use crate::storage::log::producers::transactions::Transactions;
+use crate::storage::log::Log;
+use crate::storage::log::aborts::AbortFilter;
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::output::Output;
 
@@ -78,16 +79,18 @@ impl Chunk {
     }
 
     /// Marks the records of aborted transactions.
-    pub(super) fn drop_aborted(&mut self, transactions: &Transactions) {
+    pub(super) fn drop_aborted<F: Fs>(&mut self, log: &Log<F>) -> io::Result<()> {
+        let mut filter = AbortFilter::default();
         let mut rest = self.seen.as_mut_slice();
         for batch in &self.batches {
             let records = rest.split_off_mut(..batch.records).unwrap_or_default();
-            if transactions.is_aborted(&batch.head) {
+            if filter.is_aborted(log, &batch.head)? {
                 for seen in records {
                     seen.key = Key::Aborted;
                 }
             }
         }
+        Ok(())
     }
 
     /// Marks the markers below `end` whose transactions have no batch left. Chunks must come in the order of the log.

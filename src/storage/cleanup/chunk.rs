@@ -240,7 +240,9 @@ impl<F: Fs> Log<F> {
             chunk.is_end = at.position + chunk.taken() >= view.limit;
             Ok(damage)
         })?;
-        chunk.drop_aborted(&self.producers.transactions);
+        chunk
+            .drop_aborted(self)
+            .map_err(|error| self.aborts_error(error))?;
         let keys = chunk.seen.iter().filter_map(|seen| seen.key.hash());
         ask.map.warm(keys);
         match damage {

@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+pub(super) mod aborts;
 mod append;
 mod batches;
 pub(super) mod health;

@@ -12,7 +12,7 @@ use std::path::Path;
 
 use crate::format::Layout;
 use crate::fs::task::Task;
-use crate::fs::{Fs, read_file};
+use crate::fs::{File, Fs, OpenMode, read_file};
 
 use super::Log;
 use super::producers::transactions::IndexFiles;
@@ -29,6 +29,8 @@ const INTERVAL_BYTES: u64 = 64 << 20;
 struct Snapshot {
     text: String,
     indexes: Option<IndexFiles>,
+    /// The active segment. From there on, the log may create indexes while the snapshot is written.
+    active: i64,
 }
 
 /// What of the producers is on its way to the disk.
@@ -122,6 +124,7 @@ impl<F: Fs> Log<F> {
     fn snapshot(&self, end: i64) -> Snapshot {
         Snapshot {
             text: self.producers.text(end),
+            active: self.active.base,
             indexes: self
                 .producers
                 .transactions
@@ -183,6 +186,9 @@ impl<F: Fs> Log<F> {
     /// The write buffer, of so many bytes, is in the files.
     pub(super) fn confirm_producers(&mut self, bytes: u64) {
         self.producers.confirm();
+        self.producers
+            .transactions
+            .write_indexes(&self.context, &self.dir);
         if self.active.layout == Layout::V3 {
             self.snapshots.bytes += bytes;
         }
@@ -207,15 +213,23 @@ fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
     // The loop may be using `tmp`.
     let tmp = segment_file(dir, 0, "producers.cleaned");
     for (base, changed) in snapshot.indexes.iter().flatten() {
-        if let Some(bytes) = changed {
-            replace_whole(fs, &tmp, &segment_file(dir, *base, TXN_INDEX), bytes)?;
+        if let Some((bytes, position)) = changed {
+            // If the loop writes there meanwhile, it writes the same bytes.
+            let path = segment_file(dir, *base, TXN_INDEX);
+            fs.open(&path, OpenMode::CreateOrKeep)
+                .and_then(|file| {
+                    file.write_all_at(bytes, *position)
+                        .and_then(|()| file.sync_data())
+                })
+                .and_then(|()| fs.sync_dir(dir))
+                .map_err(Error::io("write", &path))?;
         }
     }
     replace_whole(fs, &tmp, &dir.join(PRODUCERS), &snapshot.text)?;
     if let Some(indexes) = &snapshot.indexes {
         let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
         for base in entries.iter().filter_map(txn_index_base) {
-            if !indexes.contains_key(&base) {
+            if base < snapshot.active && !indexes.contains_key(&base) {
                 remove_if_there(fs, &segment_file(dir, base, TXN_INDEX))?;
             }
         }

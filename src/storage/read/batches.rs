@@ -77,7 +77,9 @@ impl<F: Fs> Log<F> {
             ));
         };
         let is_listed = isolation == Isolation::Committed && next_offset > offset;
-        let aborted = is_listed.then(|| self.aborted_in(offset, next_offset).collect());
+        let aborted = is_listed
+            .then(|| self.aborted_in(offset, next_offset))
+            .transpose()?;
         Ok((batches, aborted.unwrap_or_default()))
     }
 

@@ -5,20 +5,16 @@ use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::format::{EntryHead, Layout};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
+use crate::storage::Error;
 use crate::storage::log::Log;
+use crate::storage::log::aborts::AbortFilter;
 use crate::storage::segment::lookup::Located;
-use crate::storage::{Aborted, Error};
 use crate::work::{self, Budget};
 
 /// Bytes that a lookup by time reads at once, after the index led it to an aborted record.
 const SEARCH_BYTES: u64 = 64 * 1024;
 
 impl<F: Fs> Log<F> {
-    /// The aborted transactions that overlap the offsets `from..to`.
-    pub(super) fn aborted_in(&self, from: i64, to: i64) -> impl Iterator<Item = Aborted> {
-        self.producers.transactions.aborted_in(from, to).copied()
-    }
-
     /// Whether a record is `aborted` or in an `open` transaction, and the offset up to which the same holds.
     pub(crate) fn record_state(
         &mut self,
@@ -27,16 +23,16 @@ impl<F: Fs> Log<F> {
         let Some((entry, head)) = self.batch_at(offset)? else {
             return Ok((None, offset));
         };
-        let state = head.and_then(|head| {
-            let open = self
-                .open_transaction(head.producer_id)
-                .filter(|open| open.first_offset <= offset);
-            self.producers
-                .transactions
-                .is_aborted(&head)
-                .then_some("aborted")
-                .or(open.map(|_| "open"))
-        });
+        let Some(head) = head else {
+            return Ok((None, entry.last_offset));
+        };
+        let open = self
+            .open_transaction(head.producer_id)
+            .filter(|open| open.first_offset <= offset);
+        let is_aborted = AbortFilter::default()
+            .is_aborted(self, &head)
+            .map_err(|error| self.aborts_error(error))?;
+        let state = is_aborted.then_some("aborted").or(open.map(|_| "open"));
         Ok((state, entry.last_offset))
     }
 
@@ -61,6 +57,7 @@ impl<F: Fs> Log<F> {
     ) -> Result<i64, Error> {
         let (earliest, mut end) = (self.log_start_offset(), self.read_end(isolation));
         let budget = Budget::new(work::PHASE);
+        let mut filter = AbortFilter::default();
         loop {
             let start = end.saturating_sub_unsigned(count).max(earliest);
             if count == 0
@@ -77,11 +74,14 @@ impl<F: Fs> Log<F> {
                     .and_then(|(_, head)| head)
                     .filter(|head| head.base_offset < end),
             };
-            let is_skipped = head.is_some_and(|head| {
-                head.attributes.is_control()
-                    || isolation == Isolation::Committed
-                        && self.producers.transactions.is_aborted(&head)
-            });
+            let is_skipped =
+                match head {
+                    Some(head) if head.attributes.is_control() => true,
+                    Some(head) if isolation == Isolation::Committed => filter
+                        .is_aborted(self, &head)
+                        .map_err(|error| self.aborts_error(error))?,
+                    _ => false,
+                };
             let mut first = head.map_or(end - 1, |head| head.base_offset);
             if !is_skipped {
                 first = first.max(start);
@@ -122,9 +122,7 @@ impl<F: Fs> Log<F> {
         let Some((mut offset, _)) = found else {
             return Ok(None);
         };
-        if isolation == Isolation::Uncommitted
-            || self.aborted_in(offset, offset + 1).next().is_none()
-        {
+        if isolation == Isolation::Uncommitted || self.aborted_in(offset, offset + 1)?.is_empty() {
             return Ok(found);
         }
         while offset < end {

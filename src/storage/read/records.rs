@@ -5,13 +5,14 @@
 use std::io;
 
 use crate::api::{CrcMode, Explanation, RecordState, SegmentInfo};
+use crate::format::batch::BatchHead;
 use crate::format::{Content, DecodeError, Layout, Reason, StoredRecords};
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
 use super::limits::{Give, ReadLimits};
 use crate::storage::log::Log;
-use crate::storage::log::producers::transactions::Transactions;
+use crate::storage::log::aborts::AbortFilter;
 use crate::storage::segment::lookup::{Found, Located, Look, Trail, View};
 use crate::storage::segment::records::Place;
 use crate::storage::segment::window::Window;
@@ -101,6 +102,7 @@ impl<F: Fs> Log<F> {
         self.check_range(offset)?;
         let latest = self.read_end(isolation);
         let mut give = Give::new(out, (offset, latest), limits, crc);
+        let mut filter = AbortFilter::default();
         while give.next_offset < latest {
             let from = give.next_offset;
             let (base, found) = match self.locate(from, Look::Inside(crc)) {
@@ -124,9 +126,10 @@ impl<F: Fs> Log<F> {
                 break;
             }
             let ended = self.with_log_view(base, |log, view, window| {
-                let filter =
-                    (isolation == Isolation::Committed).then_some(&log.producers.transactions);
-                read_from(view, window, &found, filter, &mut give)
+                let is_hidden = |head: &BatchHead| {
+                    Ok(isolation == Isolation::Committed && filter.is_aborted(log, head)?)
+                };
+                read_from(view, window, &found, is_hidden, &mut give)
             });
             give.pause_if_spent();
             match ended {
@@ -346,7 +349,7 @@ fn read_from<F: Fs>(
     view: &View<'_, F>,
     window: &mut Window<'_>,
     found: &Found,
-    filter: Option<&Transactions>,
+    mut is_hidden: impl FnMut(&BatchHead) -> io::Result<bool>,
     give: &mut Give<'_>,
 ) -> io::Result<Ended> {
     let bytes = window.slice(found.position, u64::from(found.head.length))?;
@@ -360,9 +363,7 @@ fn read_from<F: Fs>(
             return Ok(Ended::Here);
         }
         match content {
-            Content::Batch { head, .. }
-                if filter.is_some_and(|filter| filter.is_aborted(&head)) =>
-            {
+            Content::Batch { head, .. } if is_hidden(&head)? => {
                 give.next_offset = head.last_offset() + 1;
                 give.skipped_bytes += u64::from(head.length);
             }

@@ -11,6 +11,7 @@ use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::Error;
 use crate::storage::log::Log;
+use crate::storage::log::aborts::AbortFilter;
 use crate::work;
 
 /// The batch headers that one call looks at.
@@ -81,6 +82,7 @@ impl<F: Fs> Log<F> {
             }
             let (mut position, mut expected) = (found.position, found.head.first_offset);
             let (mut bytes, mut batches_end) = (position..position, start);
+            let mut filter = AbortFilter::default();
             for _ in 0..BATCHES_MAX {
                 work::charge(work::ITEM);
                 // The next lookup reports a damaged batch.
@@ -94,8 +96,8 @@ impl<F: Fs> Log<F> {
                     break;
                 };
                 (position, expected) = (position + u64::from(head.length), head.last_offset() + 1);
-                let is_aborted = wanted.isolation == Isolation::Committed
-                    && log.producers.transactions.is_aborted(&head);
+                let is_aborted =
+                    wanted.isolation == Isolation::Committed && filter.is_aborted(log, &head)?;
                 if is_aborted || head.attributes.is_control() || head.count == 0 {
                     selection.next = expected.min(end);
                     if bytes.is_empty() {

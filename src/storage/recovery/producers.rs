@@ -9,8 +9,8 @@ use std::io;
 use std::ops::RangeInclusive;
 
 use crate::format::Layout;
-use crate::format::batch::{BATCH_BYTES_MAX, BatchHead};
-use crate::fs::{Fs, may_be_transient, read_file};
+use crate::format::batch::BatchHead;
+use crate::fs::{Fs, OpenMode, may_be_transient, read_file};
 
 use crate::storage::Error;
 use crate::storage::data_dir::append_times::last_append_by_file;
@@ -53,6 +53,15 @@ impl<F: Fs> Log<F> {
         if txn_from < end {
             self.note_batches(txn_from, from, now_ms)?;
         }
+        if has_txn_index
+            && !self.health.is_unwritable
+            && let Err(error) = self.truncate_txn_indexes()
+        {
+            log::warn!(
+                "{}: a transaction index could not be truncated: {error}",
+                self.dir.display()
+            );
+        }
         self.count_recovered_producers();
         self.drop_obsolete_aborts();
         // Retention may take these segments next.
@@ -67,7 +76,7 @@ impl<F: Fs> Log<F> {
         let transactions = &mut self.producers.transactions;
         let path = |base| segment_file(&self.dir, base, TXN_INDEX);
         let loaded = transactions
-            .load_indexes(|base| read_file(&self.context.fs, &path(base), BATCH_BYTES_MAX).ok());
+            .load_indexes(|base| self.context.fs.open(&path(base), OpenMode::Read).ok());
         if let Err(base) = loaded {
             log::warn!(
                 "{} is missing or damaged, and is rebuilt from the log",
@@ -140,11 +149,14 @@ impl<F: Fs> Log<F> {
                 self.segments.append_times().get(base)
             };
             let appended_ms = appended_ms.or(Some(now_ms));
-            let read = self.with_view(base, |view, window| {
+            let read = self.with_log_view(base, |log, view, window| {
                 each_batch(view, window, from, |head, batch| {
                     if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
                         producers.transactions.apply(event);
                         producers.transactions.publish(durable);
+                        if !log.health.is_unwritable {
+                            producers.transactions.write_indexes(&log.context, &log.dir);
+                        }
                     }
                     let seen_ms =
                         last_append_by_file(appended_ms, Some(head.max_timestamp), &config, now_ms)

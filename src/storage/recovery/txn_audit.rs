@@ -110,7 +110,11 @@ impl Scan {
         {
             let transactions = &mut producers.transactions;
             self.floor = transactions.floor();
-            match transactions.load_indexes(read) {
+            let open = |base| {
+                fs.open(&segment_file(dir, base, TXN_INDEX), OpenMode::Read)
+                    .ok()
+            };
+            match transactions.load_indexes(open) {
                 Ok(()) => (self.covered, self.open_at_covered) = (end, transactions.open().clone()),
                 Err(base) => self.fault(
                     base,
@@ -122,7 +126,9 @@ impl Scan {
             .iter()
             .filter(|base| !self.found.faults.contains_key(base))
         {
-            for entry in Aborted::decode_all(&read(base).unwrap_or_default()) {
+            // A power cut can leave zeros in place of the entries after the snapshot.
+            let is_written = |entry: &Aborted| entry.first_offset < entry.marker_offset;
+            for entry in Aborted::decode_all(&read(base).unwrap_or_default()).filter(is_written) {
                 self.taken.insert(entry.marker_offset);
                 self.listed
                     .insert((entry.producer_id, entry.marker_offset), (base, entry));

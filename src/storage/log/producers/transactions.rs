@@ -11,8 +11,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 
-use super::txn_index::{Aborted, TxnIndex};
+use super::txn_index::{Aborted, Page, TxnIndex};
 use crate::format::batch::{BatchHead, marker_outcome};
+use crate::fs::ReadAt;
 use crate::record::{ProducerEpoch, TxnOutcome};
 
 /// A transaction that has records and no marker in a partition.
@@ -53,8 +54,8 @@ impl TxnEvent {
     }
 }
 
-/// The index files of a snapshot by segment, with the contents of those that must be written.
-pub(in crate::storage) type IndexFiles = BTreeMap<i64, Option<Vec<u8>>>;
+/// The index files of a snapshot by segment, with the unwritten bytes, and their position, of those that must be synced.
+pub(in crate::storage) type IndexFiles = BTreeMap<i64, Option<(Vec<u8>, u64)>>;
 
 /// The transactions of a partition.
 #[derive(Debug, Default)]
@@ -68,9 +69,9 @@ pub(in crate::storage) struct Transactions {
     unstable: BTreeSet<i64>,
     /// Marker offset and first offset of transactions whose marker readers cannot see yet.
     unpublished: VecDeque<(i64, i64)>,
-    indexes: BTreeMap<i64, TxnIndex>,
-    /// The first offset of each aborted transaction, by producer id and marker offset.
-    aborted: BTreeMap<(i64, i64), i64>,
+    pub(in crate::storage) indexes: BTreeMap<i64, TxnIndex>,
+    /// The segments whose buffered entries are to be written.
+    pub(in crate::storage) due: Vec<i64>,
     /// Aborts with a marker below this offset are obsolete: retention or compaction removed their records.
     floor: i64,
     /// Segment, entry count and checksum of the index files that a parsed snapshot lists.
@@ -94,7 +95,14 @@ impl Transactions {
             outcome,
         } = event;
         self.is_used = true;
-        self.indexes.entry(segment).or_default().last_offset = offset;
+        if let Some((&sealed, index)) = self.indexes.last_key_value()
+            && sealed < segment
+            && !index.buffer.is_empty()
+        {
+            self.due.push(sealed);
+        }
+        let index = self.indexes.entry(segment).or_default();
+        index.last_offset = offset;
         let Some(outcome) = outcome else {
             return self.begin(producer, offset);
         };
@@ -105,15 +113,15 @@ impl Transactions {
         if outcome == TxnOutcome::Abort {
             let others = self.unstable.iter().find(|first| **first != first_offset);
             let stable_offset = others.copied().unwrap_or(offset + 1);
-            self.add_aborted(
-                segment,
-                Aborted {
-                    producer_id: producer.id,
-                    first_offset,
-                    marker_offset: offset,
-                    stable_offset,
-                },
-            );
+            let entry = Aborted {
+                producer_id: producer.id,
+                first_offset,
+                marker_offset: offset,
+                stable_offset,
+            };
+            if index.push(entry) && self.due.last() != Some(&segment) {
+                self.due.push(segment);
+            }
         }
     }
 
@@ -123,12 +131,6 @@ impl Transactions {
             first_offset,
         });
         self.unstable.insert(open.first_offset);
-    }
-
-    fn add_aborted(&mut self, segment: i64, entry: Aborted) {
-        self.aborted
-            .insert((entry.producer_id, entry.marker_offset), entry.first_offset);
-        self.indexes.entry(segment).or_default().push(entry);
     }
 
     /// Readers can see the markers below `end`.
@@ -162,33 +164,19 @@ impl Transactions {
             || last.is_some_and(|(_, index)| index.last_offset >= from)
     }
 
-    /// Whether a stored batch holds records of an aborted transaction.
-    pub(in crate::storage) fn is_aborted(&self, head: &BatchHead) -> bool {
-        let (id, offset) = (head.producer_id, head.base_offset);
-        head.attributes.is_transactional() && !head.attributes.is_control() && {
-            let mut later = self.aborted.range((id, offset)..=(id, i64::MAX));
-            later.next().is_some_and(|(_, first)| *first <= offset)
-        }
-    }
-
-    /// The aborted transactions that overlap the offsets `from..to`, in the order of their markers.
-    pub(in crate::storage) fn aborted_in(
+    /// By segment, the pages and buffered entries with markers at or after an offset.
+    pub(in crate::storage) fn aborts_from(
         &self,
         from: i64,
-        to: i64,
-    ) -> impl Iterator<Item = &Aborted> {
-        let from = from.max(self.floor);
+    ) -> impl Iterator<Item = (i64, &[Page], &[Aborted])> {
         let first = self.indexes.range(..=from).next_back();
         let indexes = self.indexes.range(first.map_or(from, |(base, _)| *base)..);
-        let entries = indexes.flat_map(move |(_, TxnIndex { entries, .. })| {
-            entries
-                .iter()
-                .skip(entries.partition_point(|entry| entry.marker_offset < from))
-        });
-        let mut stable = i64::MIN;
-        entries
-            .take_while(move |entry| std::mem::replace(&mut stable, entry.stable_offset) < to)
-            .filter(move |entry| entry.first_offset < to)
+        indexes.map(move |(base, TxnIndex { pages, buffer, .. })| {
+            let (_, pages) = pages.split_at(pages.partition_point(|page| page.offsets.end <= from));
+            let (_, buffer) =
+                buffer.split_at(buffer.partition_point(|entry| entry.marker_offset < from));
+            (*base, pages, buffer)
+        })
     }
 
     /// The offset below which no abort marker is listed to readers any more.
@@ -202,19 +190,18 @@ impl Transactions {
         while let Some(oldest) = self.indexes.first_entry()
             && oldest.get().last_offset < floor
         {
-            for entry in oldest.remove().entries {
-                self.aborted
-                    .remove(&(entry.producer_id, entry.marker_offset));
-            }
+            oldest.remove();
         }
     }
 
     /// The index files of a snapshot, if those on disk are complete below the offset `stored`.
     pub(in crate::storage) fn index_files(&self, stored: i64) -> Option<IndexFiles> {
-        let files = self
-            .indexes
-            .iter()
-            .map(|(base, index)| (*base, (index.last_offset >= stored).then(|| index.encode())));
+        let files = self.indexes.iter().map(|(base, index)| {
+            (
+                *base,
+                (index.last_offset >= stored).then(|| index.unwritten()),
+            )
+        });
         self.is_used.then(|| files.collect())
     }
 
@@ -232,19 +219,11 @@ impl Transactions {
                 open.producer.epoch, open.first_offset
             );
         }
-        for (
-            base,
-            TxnIndex {
-                entries,
-                crc,
-                last_offset,
-            },
-        ) in &self.indexes
-        {
+        for (base, index) in &self.indexes {
             let _ = writeln!(
                 text,
-                "txn index {base} {last_offset} {} {crc}",
-                entries.len()
+                "txn index {base} {} {} {}",
+                index.last_offset, index.count, index.crc
             );
         }
     }
@@ -273,20 +252,17 @@ impl Transactions {
     ///
     /// # Errors
     /// The segment whose index is missing or does not match its checksum.
-    pub(in crate::storage) fn load_indexes(
+    pub(in crate::storage) fn load_indexes<R: ReadAt>(
         &mut self,
-        read: impl Fn(i64) -> Option<Vec<u8>>,
+        open: impl Fn(i64) -> Option<R>,
     ) -> Result<(), i64> {
         for (base, count, crc) in std::mem::take(&mut self.unloaded) {
             if count == 0 {
                 continue;
             }
-            for entry in Aborted::decode_all(&read(base).ok_or(base)?).take(count) {
-                self.add_aborted(base, entry);
-            }
-            let index = self.indexes.get(&base);
-            index
-                .filter(|index| (index.entries.len(), index.crc) == (count, crc))
+            let index = self.indexes.entry(base).or_default();
+            open(base)
+                .and_then(|file| index.load(&file, count, crc))
                 .ok_or(base)?;
         }
         Ok(())
