@@ -338,6 +338,7 @@ impl<F: Fs> Broker<F> {
             .map_err(|error| error.message)?;
         self.complete_makings(clock.now());
         self.note_members(clock.now());
+        self.transactions.marker_work = None;
         self.flush_with(usize::MAX, clock);
         let mut failure = self
             .durability

@@ -126,6 +126,8 @@ pub(crate) struct Session {
     creates_topic: bool,
     /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
     in_transaction: bool,
+    /// Whether a response waits for a transaction. That can take several turns, so later requests wait too.
+    is_settling: bool,
     /// Appends and commits of this turn without an answer.
     undecided: u32,
     /// How many answers they get: one for each record or batch.
@@ -165,6 +167,7 @@ impl Session {
             listing: None,
             creates_topic: false,
             in_transaction: false,
+            is_settling: false,
             undecided: 0,
             undecided_records: 0,
             receipts: VecDeque::new(),
@@ -236,7 +239,7 @@ impl Session {
 
     /// Whether nothing is decoded any more, and the connection ends with what is owed.
     pub(crate) fn is_closing(&self) -> bool {
-        self.state == State::Closing
+        self.state == State::Closing && !self.is_settling
     }
 
     /// Whether the peer has ended its side.
@@ -259,6 +262,7 @@ impl Session {
         let may_come = self.outbox.len() + self.undecided_records * REPLY_BYTES_MAX;
         matches!(self.state, State::Open | State::Tailing)
             && !self.is_full
+            && !self.is_settling
 // A throttled consumer gets no records, but may still acknowledge.
 && (!self.is_paused || self.state == State::Tailing)
             && !self.needs_memory()
@@ -357,6 +361,7 @@ impl Session {
             return;
         }
         self.undecided_records = 0;
+        self.is_starved |= std::mem::take(&mut self.is_settling) && self.input.is_empty();
         match self.state {
             State::BeforeRequest => self.state = self.between_requests(),
             State::BeforeReply => {

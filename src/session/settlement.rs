@@ -27,6 +27,13 @@ impl Settlement {
     }
 }
 
+impl Append {
+    /// Whether its response must wait for a later flush.
+    pub(crate) fn awaits_markers<F: Fs>(&self, gate: &Gate<'_, F>) -> bool {
+        matches!(self, Self::Transaction(Some(settlement)) if gate.is_txn_completing(&settlement.id))
+    }
+}
+
 impl Session {
     /// Sends a response after the flush. With `None` the session only waits for the flush.
     pub(super) fn await_settlement(
@@ -34,6 +41,7 @@ impl Session {
         settlement: Option<Settlement>,
         undecided: &mut Vec<Undecided>,
     ) {
+        self.is_settling |= settlement.is_some();
         self.undecided += 1;
         self.undecided_records += 1;
         undecided.push(Undecided {

@@ -1,7 +1,7 @@
 //! The rules for Kafka's transactional producers, in both protocols of KIP-890.
 
 use super::Transactions;
-use super::transaction::{Transaction, state_after};
+use super::transaction::{Size, Transaction, state_after};
 use crate::api::{ConnectionId, Now, RequestError, TxnError, TxnProducer, TxnState, quoted};
 use crate::record::{ProducerEpoch, TxnOutcome};
 
@@ -73,7 +73,7 @@ impl Transactions {
         now: Now,
     ) -> Result<(), RequestError> {
         if !self.find(id)?.groups.contains(group) {
-            self.reserve(id, group.len())?;
+            self.reserve(id, Size::of_name(group), now)?;
             self.update(id, now, |txn| {
                 txn.begin(now.wall_ms);
                 txn.groups.insert(group.into());

@@ -4,6 +4,7 @@
 //! decision, if it has one. The request is answered after that. If the flush fails, the id refuses requests until a retry succeeds.
 
 mod kafka;
+mod limits;
 mod offsets;
 mod record;
 #[cfg(test)]
@@ -16,26 +17,17 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, ConnectionId, Now, RequestError, TxnDescription, TxnError, TxnMetrics, TxnState,
-    counted, quoted,
+    ApiError, ConnectionId, Now, PartitionKey, RequestError, TxnDescription, TxnError, TxnMetrics,
+    TxnState, quoted,
 };
+use crate::clock::Warnings;
 use crate::record::TxnOutcome;
 
+use limits::id_memory;
 pub(in crate::broker) use text::generated_id;
-use transaction::OffsetKey;
 pub(in crate::broker) use transaction::{Decision, Transaction};
+use transaction::{OffsetKey, Size};
 
-/// Transactional ids at most. Flink uses a new one for each checkpoint and subtask.
-const IDS_MAX: usize = if cfg!(test) { 2000 } else { 1_000_000 };
-/// Distinct offsets in all open transactions. Each takes about 500 bytes in the index of staged offsets.
-const STAGED_MAX: usize = if cfg!(test) { 2000 } else { 250_000 };
-/// The longest transactional id.
-const ID_BYTES_MAX: usize = 512;
-/// Names and offset metadata of one transaction, plus [`ENTRY_BYTES`] for each partition, group and offset.
-const TRANSACTION_BYTES_MAX: usize = 8 << 20;
-/// The same for all open transactions together.
-const TOTAL_BYTES_MAX: usize = 256 << 20;
-const ENTRY_BYTES: usize = 64;
 /// The pause before a failed flush of an id is retried.
 const RETRY: Duration = Duration::from_millis(250);
 /// Timeouts and expirations that one turn handles.
@@ -48,6 +40,23 @@ pub(in crate::broker) struct Unsettled {
     pub(in crate::broker) is_dirty: bool,
     /// Why the last attempt failed.
     pub(in crate::broker) error: Option<ApiError>,
+    pub(in crate::broker) pass: Option<MarkerPass>,
+}
+
+impl Unsettled {
+    /// Whether it needs the next flush, as opposed to a later retry.
+    fn is_due(&self) -> bool {
+        self.error.is_none() || self.pass.is_some()
+    }
+}
+
+/// An attempt to write the markers of a stored decision. It may take several turns.
+#[derive(Debug)]
+pub(in crate::broker) struct MarkerPass {
+    pub(in crate::broker) first_turn: u64,
+    pub(in crate::broker) partitions: std::vec::IntoIter<PartitionKey>,
+    /// The first failure.
+    pub(in crate::broker) error: Option<ApiError>,
 }
 
 /// All transactional ids.
@@ -57,7 +66,9 @@ pub(in crate::broker) struct Transactions {
     pub(in crate::broker) max_timeout_ms: i64,
     /// `transactional.id.expiration.ms`.
     pub(in crate::broker) expiration_ms: i64,
-    by_id: BTreeMap<Rc<str>, Transaction>,
+    /// The work budget of a flush for markers. Startup and shutdown have none.
+    pub(in crate::broker) marker_work: Option<usize>,
+    by_id: BTreeMap<Rc<str>, Box<Transaction>>,
     /// The ids for which [`Transaction::is_open`] holds.
     open: BTreeSet<Rc<str>>,
     deadlines: BTreeSet<(Duration, Rc<str>)>,
@@ -74,13 +85,15 @@ pub(in crate::broker) struct Transactions {
     pub(in crate::broker) replacements: Vec<(Rc<str>, usize)>,
     /// The transaction of each text connection, or why it was aborted.
     by_connection: BTreeMap<ConnectionId, Result<Rc<str>, String>>,
-    bytes: usize,
+    id_memory: usize,
+    open_memory: usize,
+    refusals: Warnings,
     counters: TxnMetrics,
 }
 
 impl Transactions {
     pub(in crate::broker) fn get(&self, id: &str) -> Option<&Transaction> {
-        self.by_id.get(id)
+        self.by_id.get(id).map(|txn| &**txn)
     }
 
     /// Adds an id, or replaces one without an open transaction. `updated_ms` is the time of its last change.
@@ -103,12 +116,15 @@ impl Transactions {
         if txn.is_open() {
             self.open.insert(Rc::clone(id));
         }
-        self.bytes += txn.bytes;
-        self.by_id.insert(Rc::clone(id), txn);
+        txn.size = Size::of(&txn);
+        self.open_memory += txn.size.memory;
+        self.id_memory += id_memory(id);
+        self.by_id.insert(Rc::clone(id), Box::new(txn));
     }
 
     fn remove(&mut self, id: &str) {
         if let Some((id, txn)) = self.by_id.remove_entry(id) {
+            self.id_memory -= id_memory(&id);
             self.deadlines.remove(&(txn.deadline, id));
         }
     }
@@ -170,7 +186,7 @@ impl Transactions {
             .get(id)
             .is_some_and(|txn| txn.partitions.contains(&partition))
         {
-            self.reserve(id, partition.0.len())?;
+            self.reserve(id, Size::of_name(partition.0.as_bytes()), now)?;
             self.update(id, now, |txn| {
                 txn.begin(now.wall_ms);
                 txn.partitions.insert(partition);
@@ -179,34 +195,8 @@ impl Transactions {
         Ok(())
     }
 
-    /// Counts one more entry of a transaction against the limits.
-    fn reserve(&mut self, id: &str, bytes: usize) -> Result<(), RequestError> {
-        let bytes = bytes + ENTRY_BYTES;
-        let has_room = |txn: &&mut Transaction| {
-            txn.bytes + bytes <= TRANSACTION_BYTES_MAX && self.bytes + bytes <= TOTAL_BYTES_MAX
-        };
-        let txn = self.by_id.get_mut(id).filter(has_room).ok_or_else(|| TxnError::Limit.with(format!(
-            "the partitions and offsets of a transaction may take {} MiB, those of all transactions {} MiB; commit sooner", TRANSACTION_BYTES_MAX >> 20, TOTAL_BYTES_MAX >> 20)))?;
-        txn.bytes += bytes;
-        self.bytes += bytes;
-        Ok(())
-    }
-
-    /// Checks the id and timeout of a new producer.
-    pub(in crate::broker) fn check_new(
-        &self,
-        id: &str,
-        timeout_ms: i64,
-    ) -> Result<i32, RequestError> {
-        if id.len() > ID_BYTES_MAX {
-            return Err(TxnError::Limit.with(format!(
-                "the transactional id has {}; the limit is {ID_BYTES_MAX}",
-                counted(id.len(), "byte")
-            )));
-        }
-        if self.by_id.len() >= IDS_MAX && !self.by_id.contains_key(id) {
-            return Err(TxnError::Limit.with(format!("the limit of {IDS_MAX} transactional ids is reached; reuse ids, or lower transactional.id.expiration.ms")));
-        }
+    /// Checks the timeout of a new producer.
+    pub(in crate::broker) fn check_timeout(&self, timeout_ms: i64) -> Result<i32, RequestError> {
         let max = self.max_timeout_ms;
         let timeout = i32::try_from(timeout_ms)
             .ok()
@@ -214,7 +204,7 @@ impl Transactions {
         timeout.ok_or_else(|| TxnError::InvalidTimeout.with(format!("the timeout of {timeout_ms} ms is not between 1 and transaction.max.timeout.ms={max}")))
     }
 
-    /// Whether requests for the id must wait for this turn's flush, which completes its decision.
+    /// Whether requests for the id must wait for the flushes that complete its decision.
     pub(in crate::broker) fn is_completing(&self, id: &str) -> bool {
         self.unsettled
             .get(id)
@@ -240,11 +230,7 @@ impl Transactions {
 
     /// When the next flush has something to do; zero for at once.
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
-        if self
-            .unsettled
-            .values()
-            .any(|unsettled| unsettled.error.is_none())
-        {
+        if self.unsettled.values().any(Unsettled::is_due) {
             return Some(Duration::ZERO);
         }
         let retry =
@@ -289,7 +275,7 @@ impl Transactions {
             self.retry_at = mono + RETRY;
         }
         let due = self.unsettled.iter().filter(|(id, unsettled)| {
-            retries || unsettled.error.is_none() || self.stale.contains_key(*id)
+            retries || unsettled.is_due() || self.stale.contains_key(*id)
         });
         due.map(|(id, _)| Rc::clone(id)).collect()
     }
@@ -318,7 +304,9 @@ impl Transactions {
         }
         txn.partitions.clear();
         txn.groups.clear();
-        self.bytes -= std::mem::take(&mut txn.bytes);
+        // Frees the empty tree's root.
+        txn.offsets.clear();
+        self.open_memory -= std::mem::take(&mut txn.size).memory;
         self.open.remove(id);
         if txn.is_transient {
             self.remove(id);

@@ -2,9 +2,9 @@
 
 use std::rc::Rc;
 
-use super::transaction::{OffsetKey, Staged};
-use super::{STAGED_MAX, Transactions};
-use crate::api::{Now, RequestError, TxnError};
+use super::Transactions;
+use super::transaction::{OffsetKey, Size, Staged};
+use crate::api::{Now, RequestError};
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 
 impl Transactions {
@@ -17,18 +17,10 @@ impl Transactions {
         now: Now,
     ) -> Result<(), RequestError> {
         let key = OffsetKey::new(place);
-        if self.staged.len() >= STAGED_MAX && !self.staged.contains_key(&key) {
-            return Err(TxnError::Limit.with(format!(
-                "open transactions have reached the limit of {STAGED_MAX} offsets; commit sooner"
-            )));
-        }
         let metadata = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
         let old = self.get(id).and_then(|txn| txn.offsets.get(&key));
         if old.is_none_or(|old| metadata(&old.commit) < metadata(&commit)) {
-            self.reserve(
-                id,
-                place.group.len() + place.topic.len() + metadata(&commit),
-            )?;
+            self.reserve(id, Size::of_offset(place, &commit), now)?;
         }
         self.staged
             .entry(key.clone())

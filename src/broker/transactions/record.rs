@@ -114,7 +114,6 @@ impl Transaction {
                 _ => return None,
             }
         }
-        txn.bytes = if txn.is_open() { value.len() } else { 0 };
         Some(txn)
     }
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+use super::limits::{ENTRY_BYTES, ID_BYTES_MAX, MEMORY_MAX, RECORD_BYTES_MAX};
 use super::*;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::record::ProducerEpoch;
@@ -13,7 +14,7 @@ fn with_ids(count: usize) -> Transactions {
         ..Transactions::default()
     };
     for id in (0..count).map(|id| id.to_string()) {
-        let timeout_ms = all.check_new(&id, 1).unwrap();
+        let timeout_ms = all.check_timeout(1).unwrap();
         all.init(
             &id,
             timeout_ms,
@@ -33,20 +34,35 @@ fn abort(all: &mut Transactions, id: &str) {
 }
 
 #[test]
-fn ids_are_limited_in_number_and_length_until_they_expire() {
-    let mut all = with_ids(IDS_MAX);
-    assert!(all.check_new("0", 1).is_ok() && all.check_new("new", 1).is_err());
-    all.expire(Now::default());
+fn ids_are_limited_in_memory_and_length_until_they_expire() {
+    let (mut all, now) = (with_ids(10), Now::default());
+    all.id_memory += MEMORY_MAX - 11 * id_memory("0");
+    assert!(all.check_id("a", now).is_ok());
+    assert!(
+        all.check_id("ab", now)
+            .unwrap_err()
+            .message
+            .contains("256 MiB; reuse ids")
+    );
+    // Startup loads ids above the limit, and they keep working.
+    all.insert(
+        &"ab".into(),
+        Transaction::new(ProducerEpoch { id: 2, epoch: 0 }, 1),
+        0,
+        now,
+    );
+    assert!(all.check_id("ab", now).is_ok() && all.check_id("a", now).is_err());
+    all.expire(now);
     let fits =
-        [ID_BYTES_MAX, ID_BYTES_MAX + 1].map(|len| all.check_new(&"x".repeat(len), 1).is_ok());
+        [ID_BYTES_MAX, ID_BYTES_MAX + 1].map(|len| all.check_id(&"x".repeat(len), now).is_ok());
     assert_eq!(fits, [true, false]);
 }
 
 #[test]
 fn bytes_are_limited_for_one_transaction_and_for_all_until_one_ends() {
-    let count = TOTAL_BYTES_MAX / TRANSACTION_BYTES_MAX;
+    let count = MEMORY_MAX / RECORD_BYTES_MAX - 1;
     let mut all = with_ids(count + 1);
-    let long: Rc<str> = "x".repeat(TRANSACTION_BYTES_MAX - ENTRY_BYTES).into();
+    let long: Rc<str> = "x".repeat(RECORD_BYTES_MAX - ENTRY_BYTES).into();
     let add = |all: &mut Transactions, id: usize, topic: Rc<str>| {
         all.add_partition(&id.to_string(), (topic, 0), Now::default())
             .is_ok()
@@ -54,7 +70,7 @@ fn bytes_are_limited_for_one_transaction_and_for_all_until_one_ends() {
     for id in 0..count {
         assert!(add(&mut all, id, Rc::clone(&long)) && !add(&mut all, id, "t".into()));
     }
-    assert!(!add(&mut all, count, "t".into()));
+    assert!(!add(&mut all, count, Rc::clone(&long)));
     abort(&mut all, "0");
     assert!(add(&mut all, count, long));
 }
@@ -72,8 +88,11 @@ fn staged_offsets_are_limited_until_their_transaction_ends() {
         all.stage(id, place, Commit::default(), Now::default())
             .is_ok()
     };
-    assert!((0..STAGED_MAX).all(|partition| stage(&mut all, "0", partition)));
-    assert!(stage(&mut all, "0", 0) && !stage(&mut all, "1", STAGED_MAX));
+    assert!((0..10).all(|partition| stage(&mut all, "0", partition)) && stage(&mut all, "1", 0));
+    let loaded = ["0", "1"].map(|id| Size::of(all.get(id).unwrap()).memory);
+    assert_eq!(all.open_memory, loaded.iter().sum::<usize>());
+    all.open_memory = MEMORY_MAX;
+    assert!(stage(&mut all, "0", 0) && !stage(&mut all, "1", 1));
     abort(&mut all, "0");
-    assert!(stage(&mut all, "1", STAGED_MAX));
+    assert!(stage(&mut all, "1", 1));
 }

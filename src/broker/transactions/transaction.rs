@@ -54,6 +54,13 @@ pub(in crate::broker) struct Decision {
     pub(in crate::broker) marker_epoch: i16,
 }
 
+/// What an open transaction, or a part of it, counts against the limits.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Size {
+    pub(super) record: usize,
+    pub(super) memory: usize,
+}
+
 /// A transactional id and its current or last transaction.
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::broker) struct Transaction {
@@ -75,8 +82,7 @@ pub(in crate::broker) struct Transaction {
     pub(in crate::broker) has_stale_decision: bool,
     /// When the transaction times out or the idle id expires, by the monotonic clock.
     pub(super) deadline: Duration,
-    /// What partitions, groups and offsets count against the limits.
-    pub(super) bytes: usize,
+    pub(super) size: Size,
 }
 
 impl Transaction {
@@ -95,7 +101,7 @@ impl Transaction {
             connection: None,
             has_stale_decision: false,
             deadline: Duration::ZERO,
-            bytes: 0,
+            size: Size::default(),
         }
     }
 

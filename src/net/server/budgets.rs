@@ -26,6 +26,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(crate) fn set_budgets(&mut self, memory: usize, phase_work: usize) {
         self.table.memory.limit = memory;
         self.phase_work = phase_work;
+        self.broker.set_marker_work(phase_work);
     }
 
     #[cfg(test)]

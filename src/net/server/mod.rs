@@ -327,18 +327,18 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// The durability point, and the answers to everything that it decided.
     fn flush(&mut self) {
         self.broker.flush(&*self.clock);
-        for Undecided {
-            connection: id,
-            append,
-        } in self.undecided.drain(..)
-        {
-            if let Some((slot, connection)) = self.table.find(id) {
-                connection
-                    .session
-                    .decided(&append, &mut self.broker.gate(self.now));
-                self.table.attend(slot);
+        self.undecided.retain(|Undecided { connection, append }| {
+            let Some((slot, connection)) = self.table.find(*connection) else {
+                return false;
+            };
+            let gate = &mut self.broker.gate(self.now);
+            if append.awaits_markers(gate) {
+                return true;
             }
-        }
+            connection.session.decided(append, gate);
+            self.table.attend(slot);
+            false
+        });
     }
 
     fn complete(&mut self) {

@@ -2,7 +2,7 @@
 //!
 //! 1. The data of ending transactions is stored. Usually an earlier turn did that.
 //! 2. The state records are stored. A record with a decision is the commit point: a start completes it.
-//! 3. Markers and offsets are appended, and stored by the ordinary flush.
+//! 3. Markers and offsets are appended, and stored by the ordinary flush. Markers beyond the work budget follow in later turns.
 //! 4. Records that held offsets are stored again without them, so that no start overwrites a later commit. Until that succeeds,
 //!    no commit or deletion of those offsets is acknowledged.
 //!
@@ -16,20 +16,22 @@ use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Target, quoted};
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::coordinator::state_log::StateLog;
 use crate::broker::groups::committed::offset_record::Place;
-use crate::broker::transactions::Decision;
+use crate::broker::transactions::{Decision, MarkerPass};
 use crate::broker::{Broker, errors};
 use crate::clock::{Clock, ManualClock};
 use crate::fs::Fs;
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::storage::FsyncPolicy;
+use crate::work::{self, Budget};
 
 /// An id on its way through a flush.
 #[derive(Debug)]
 pub(in crate::broker) struct Settling {
     id: Rc<str>,
     decision: Option<Decision>,
-    /// The partitions of the decision.
+    /// The partitions of the decision that this flush attends to.
     keys: Vec<PartitionKey>,
+    pass: Option<MarkerPass>,
     /// The first failure.
     error: Option<ApiError>,
 }
@@ -56,18 +58,27 @@ impl<F: Fs> Broker<F> {
         let mut all: Vec<_> = ids
             .map(|id| self.settling(id, owner.clone().err()))
             .collect();
+        for settling in &mut all {
+            let unsettled = self.transactions.unsettled.get_mut(&settling.id);
+            settling.pass = unsettled
+                .and_then(|unsettled| unsettled.pass.take())
+                .filter(|_| owner.is_ok());
+        }
         if owner.is_err() {
             return all;
         }
-        for settling in &mut all {
+        for settling in all.iter_mut().filter(|settling| settling.pass.is_none()) {
             self.store_data(settling, clock);
         }
         self.store_records(&mut all, now);
-        for settling in all.iter_mut().filter(|settling| settling.error.is_none()) {
-            if let Some(decision) = settling.decision {
-                self.apply_decision(settling, decision, now);
+        for settling in &mut all {
+            if let (Some(decision), None, None) =
+                (settling.decision, &settling.pass, &settling.error)
+            {
+                self.apply_decision(settling, decision);
             }
         }
+        self.append_markers(&mut all, now);
         all
     }
 
@@ -77,6 +88,7 @@ impl<F: Fs> Broker<F> {
             id,
             decision,
             keys: Vec::new(),
+            pass: None,
             error,
         }
     }
@@ -136,7 +148,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The partitions of an id's transaction that still exist.
-    pub(super) fn txn_partitions(&self, id: &str) -> Vec<PartitionKey> {
+    fn txn_partitions(&self, id: &str) -> Vec<PartitionKey> {
         let partitions = self
             .transactions
             .get(id)
@@ -210,15 +222,49 @@ impl<F: Fs> Broker<F> {
         self.sync_state(log, self.state_end_offset(log), now)
     }
 
-    /// The appends of step 3. One partition that fails does not hold back the others.
-    fn apply_decision(&mut self, settling: &mut Settling, decision: Decision, now: Now) {
-        for &key in &settling.keys {
-            if self.lacks_marker(key, decision)
-                && let Err(error) = self.append_marker(key, decision, now)
-            {
-                settling.error.get_or_insert(error);
+    /// Old and new decisions have a budget each, so that a large transaction neither starves nor delays the small ones.
+    /// One partition that fails does not hold back the others.
+    fn append_markers(&mut self, all: &mut [Settling], now: Now) {
+        let passes = all.iter_mut().filter_map(|settling| {
+            Some((
+                settling.pass.as_mut()?,
+                settling.decision?,
+                &mut settling.keys,
+            ))
+        });
+        let mut passes: Vec<_> = passes.collect();
+        passes.sort_by_key(|(pass, ..)| (pass.first_turn, pass.partitions.len()));
+        let new =
+            passes.split_off(passes.partition_point(|(pass, ..)| pass.first_turn < self.turn));
+        for passes in [passes, new] {
+            let budget = Budget::new(self.transactions.marker_work.unwrap_or(usize::MAX));
+            for (pass, decision, keys) in passes {
+                while !budget.is_spent()
+                    && let Some(key) = pass.partitions.next()
+                {
+                    keys.push(key);
+                    if self.lacks_marker(key, decision)
+                        && let Err(error) = self.append_marker(key, decision, now)
+                    {
+                        pass.error.get_or_insert(error);
+                    }
+                }
             }
         }
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_marker_work(&mut self, units: usize) {
+        self.transactions.marker_work = Some(units);
+    }
+
+    /// Begins step 3. The offsets come first, so nobody who sees the output can find its input unconsumed.
+    fn apply_decision(&mut self, settling: &mut Settling, decision: Decision) {
+        settling.pass = Some(MarkerPass {
+            first_turn: self.turn,
+            partitions: std::mem::take(&mut settling.keys).into_iter(),
+            error: None,
+        });
         if decision.outcome == TxnOutcome::Abort {
             return;
         }
@@ -237,7 +283,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Nothing is known about an offline partition, so it may lack one.
-    fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
+    pub(super) fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
         self.partitions.get(key).is_some_and(|found| {
             let open = found.log.open_transaction(decision.producer.id);
             found.log.is_offline() || open.is_some_and(|open| open.producer == decision.producer)
@@ -254,6 +300,9 @@ impl<F: Fs> Broker<F> {
             epoch: decision.marker_epoch,
             ..decision.producer
         };
+        // For the write, which the markers of a partition share.
+        let is_shared = self.partitions.get(key).is_some_and(|found| found.is_dirty);
+        work::charge(if is_shared { work::CALL } else { work::FILE });
         let log = &mut self.add_to_flush(key)?.log;
         let appended = log.append_marker(producer, decision.outcome, now.wall_ms);
         appended.map_err(|error| self.refuse_append(key, &error))
@@ -267,11 +316,25 @@ impl<F: Fs> Broker<F> {
     ) {
         let now = clock.now();
         for settling in &mut all {
-            settling.note(self.check_markers(&settling.id, &settling.keys));
+            let earlier = settling.pass.as_mut().and_then(|pass| pass.error.take());
+            settling.note(earlier.map_or(Ok(()), Err));
+            settling.pass.take_if(|pass| pass.partitions.len() == 0);
+            if settling.pass.is_none() {
+                settling.note(self.check_txn_topics(&settling.id));
+            }
+            settling.note(self.check_markers(settling));
             self.settle_offsets(settling, now);
         }
         self.store_records(&mut all, now);
-        for Settling { id, error, .. } in all {
+        for Settling {
+            id, error, pass, ..
+        } in all
+        {
+            if let Some(pass) = pass {
+                self.transactions.unsettled.entry(id).or_default().pass =
+                    Some(MarkerPass { error, ..pass });
+                continue;
+            }
             let Some(error) = error else {
                 self.transactions.settle(&id);
                 continue;
@@ -302,19 +365,23 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// Fails unless every marker of an id's decision is stored.
-    pub(super) fn check_markers(&self, id: &str, keys: &[PartitionKey]) -> Result<(), ApiError> {
-        let Some((txn, decision)) = self
+    /// Fails if a decision names a topic that could not be opened.
+    fn check_txn_topics(&self, id: &str) -> Result<(), ApiError> {
+        let decided = self
             .transactions
             .get(id)
-            .and_then(|txn| Some((txn, txn.decision?)))
-        else {
+            .filter(|txn| txn.decision.is_some());
+        let mut partitions = decided.into_iter().flat_map(|txn| &txn.partitions);
+        partitions.try_for_each(|(topic, _)| self.check_served(topic.as_bytes()))
+    }
+
+    /// Fails unless the markers of this flush are stored.
+    fn check_markers(&self, settling: &Settling) -> Result<(), ApiError> {
+        let Some(decision) = settling.decision else {
             return Ok(());
         };
-        for (topic, _) in &txn.partitions {
-            self.check_served(topic.as_bytes())?;
-        }
-        let Some(&key) = keys
+        let Some(&key) = settling
+            .keys
             .iter()
             .find(|&&key| self.lacks_marker(key, decision) || self.has_unsynced_transaction(key))
         else {

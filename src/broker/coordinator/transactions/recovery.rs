@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use super::STATE;
 use crate::api::word::unescape;
-use crate::api::{Now, PartitionKey};
+use crate::api::{Now, PartitionKey, Target};
 use crate::broker::Broker;
 
 use crate::broker::transactions::{Transaction, generated_id};
@@ -41,17 +41,14 @@ impl<F: Fs> Broker<F> {
         for (id, (txn, updated_ms)) in states {
             owners.insert(txn.producer.id, Rc::clone(&id));
             let (decision, has_offsets) = (txn.decision, !txn.offsets.is_empty());
-            let current = txn.producer;
+            let (current, lacks_markers) = (txn.producer, !txn.partitions.is_empty());
             self.transactions.insert(&id, txn, updated_ms, now);
             let Some(decision) = decision else { continue };
             owners.insert(decision.producer.id, Rc::clone(&id));
-            let has_offsets = has_offsets && decision.outcome == TxnOutcome::Commit;
             // A transaction begins only after the previous one is complete. Were that one left pending, `adopt` would abort the new batches as orphans.
             let has_successor =
                 current != decision.producer && writing.contains(&(current.id, current.epoch));
-            if !has_successor
-                && (has_offsets || self.check_markers(&id, &self.txn_partitions(&id)).is_err())
-            {
+            if !has_successor && (has_offsets || lacks_markers) {
                 // The decision is stored again first: this start may have failed to sync it.
                 self.transactions.update(&id, now, |_| {});
             } else {
@@ -80,17 +77,42 @@ impl<F: Fs> Broker<F> {
         {
             self.flush(clock);
         }
+        self.transactions.marker_work = Some(crate::work::PHASE);
+    }
+
+    /// Drops the finished parts of a decided transaction. The record of an idle id still lists them, and they count against no limit.
+    fn drop_finished(&self, txn: &mut Transaction) {
+        let Some(decision) = txn.decision else { return };
+        txn.groups.clear();
+        if decision.outcome == TxnOutcome::Abort {
+            txn.offsets.clear();
+        }
+        let is_unfinished = |(topic, number): &(Rc<str>, u32)| {
+            let target = Target {
+                topic: topic.as_bytes(),
+                partition: Some(*number),
+            };
+            self.check_served(target.topic).is_err()
+                || self.find_partition(target).is_ok_and(|(key, _)| {
+                    self.lacks_marker(key, decision) || self.has_unsynced_transaction(key)
+                })
+        };
+        txn.partitions = std::mem::take(&mut txn.partitions)
+            .into_iter()
+            .filter(is_unfinished)
+            .collect();
     }
 
     /// The last state of each id, with the time of its record.
     fn replay_transactions(&mut self) -> BTreeMap<Rc<str>, (Transaction, i64)> {
         let mut states = BTreeMap::new();
-        self.replay_state(STATE, |_, stored| {
+        self.replay_state(STATE, |broker, stored| {
             let key = stored.record.key.and_then(unescape);
             let id = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
             match (id, stored.record.value.map(Transaction::decode)) {
                 (Some(id), None) => drop(states.remove(id)),
-                (Some(id), Some(Some(txn))) => {
+                (Some(id), Some(Some(mut txn))) => {
+                    broker.drop_finished(&mut txn);
                     drop(states.insert(Rc::from(id), (txn, stored.record.timestamp)));
                 }
                 _ => log::warn!(

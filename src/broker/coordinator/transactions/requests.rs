@@ -58,7 +58,8 @@ impl<F: Fs> Broker<F> {
         own: Option<ProducerEpoch>,
         now: Now,
     ) -> Result<ProducerEpoch, RequestError> {
-        self.transactions.check_new(id, timeout_ms.into())?;
+        self.transactions.check_id(id, now)?;
+        self.transactions.check_timeout(timeout_ms.into())?;
         self.allow_transactions(now)?;
         let unused = self.unused_producer()?;
         self.transactions.init(id, timeout_ms, own, unused, now)
@@ -72,6 +73,9 @@ impl<F: Fs> Broker<F> {
         timeout_ms: Option<i64>,
         now: Now,
     ) -> Result<bool, RequestError> {
+        if let Some(id) = id {
+            self.transactions.check_id(id, now)?;
+        }
         let producer = self.unused_producer()?;
         let id = id.map_or_else(|| generated_id(producer), Into::into);
         let max = self.transactions.max_timeout_ms;
@@ -80,7 +84,7 @@ impl<F: Fs> Broker<F> {
             Some(i64::MAX) => max,
             Some(ms) => ms,
         };
-        let timeout_ms = self.transactions.check_new(&id, timeout_ms)?;
+        let timeout_ms = self.transactions.check_timeout(timeout_ms)?;
         self.allow_transactions(now)?;
         self.transactions
             .abort(&id, "another connection began one with the same id", now);

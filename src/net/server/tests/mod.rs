@@ -11,6 +11,7 @@ mod fetch;
 mod listings;
 mod memory;
 mod reads;
+mod transactions;
 mod work;
 
 use std::cell::RefCell;
@@ -123,8 +124,12 @@ impl Rig {
     }
 
     fn with(settings: Settings) -> Self {
+        Self::on(MemFs::new(), settings)
+    }
+
+    fn on(files: MemFs, settings: Settings) -> Self {
         let clock = Rc::new(ManualClock::new(Now::default()));
-        let broker = Broker::open(MemFs::new(), settings, &*clock, || Ok(())).unwrap();
+        let broker = Broker::open(files, settings, &*clock, || Ok(())).unwrap();
         let limits = Limits {
             max_connections: 1000,
             max_backlog_bytes: 4 << 20,

@@ -1,0 +1,109 @@
+//! Transactions with many partitions, and logs with many aborts.
+
+use std::path::Path;
+
+use super::*;
+use crate::fs::{File, OpenMode};
+
+/// A client whose transaction has a record in 20 partitions, on a server that writes two markers in a turn.
+fn wide_transaction() -> (Rig, Client) {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=20 record.version=3\nCREATE u record.version=3\n");
+    let puts: Vec<_> = (0..20)
+        .map(|number| format!("PUT t/{number} x\n"))
+        .collect();
+    let client = rig.connect(format!("TXN BEGIN id=a\n{}", puts.concat()));
+    rig.settle();
+    client.text();
+    rig.server.broker.set_marker_work(2 * crate::work::FILE);
+    (rig, client)
+}
+
+#[test]
+fn markers_take_several_turns_and_only_their_own_id_waits() {
+    let (mut rig, client) = wide_transaction();
+    rig.send(&client, "TXN COMMIT\nPUT u y\nREAD t/19 0 as=value\n");
+    rig.turn();
+    let successor = rig.connect("TXN BEGIN id=a\n");
+    let other = rig.connect("TXN BEGIN\nPUT u x\nTXN COMMIT\n");
+    for _ in 0..8 {
+        rig.turn();
+    }
+    assert_eq!(other.text(), "OK\nOK 0 0\nOK\n");
+    assert_eq!(client.text() + &successor.text(), "");
+    rig.settle();
+    assert_eq!(client.text(), "OK\nOK 0 2\nOK 1 2 2 2\nx\n");
+    assert_eq!(successor.text(), "OK\n");
+}
+
+#[test]
+fn a_stop_waits_for_the_response_to_a_commit() {
+    let (mut rig, client) = wide_transaction();
+    rig.send(&client, "TXN COMMIT\n");
+    rig.turn();
+    rig.server.begin_stop(rig.clock.now());
+    rig.settle();
+    assert_eq!(client.text(), "OK\n");
+}
+
+fn values(rig: &mut Rig, mut from: i64) -> Vec<usize> {
+    let mut values = Vec::new();
+    loop {
+        let text = rig.lines(format!("READ t {from} max=1000 as=value\n"));
+        values.extend(
+            text.lines()
+                .skip(1)
+                .map(|line| line.parse::<usize>().unwrap()),
+        );
+        let words: Vec<_> = text.split_whitespace().collect();
+        if words[2] == words[3] {
+            return values;
+        }
+        from = words[2].parse().unwrap();
+    }
+}
+
+#[test]
+fn aborts_are_read_from_their_files_and_a_damaged_file_exposes_none() {
+    let files = MemFs::new();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    rig.lines("CREATE t record.version=3 segment.bytes=4000\n");
+    let long = rig.connect("TXN BEGIN\n");
+    for number in 0..60 {
+        let end = if number % 3 == 0 { "COMMIT" } else { "ABORT" };
+        rig.lines(format!("TXN BEGIN\nPUT t {number}\nTXN {end}\n"));
+        rig.send(
+            &long,
+            if number % 30 == 29 {
+                "TXN ABORT\nTXN BEGIN\n"
+            } else {
+                "PUT t 999\n"
+            },
+        );
+        rig.settle();
+    }
+    let committed: Vec<_> = (0..60).step_by(3).collect();
+    let check = |rig: &mut Rig| {
+        for (first, offset) in (0..20).zip((0..).step_by(9)) {
+            assert_eq!(values(rig, offset), committed[first..]);
+        }
+        assert_eq!(values(rig, -15), committed[5..]);
+    };
+    check(&mut rig);
+    let index = Path::new("/data/t-0/00000000000000000000.txnindex");
+    files
+        .open(index, OpenMode::Write)
+        .unwrap()
+        .write_all_at(&[0; 8], 2)
+        .unwrap();
+    let reader = rig.connect("READ t 0\n");
+    rig.settle();
+    let text = reader.text();
+    assert!(text.starts_with("ERR STORAGE"), "{text}");
+    // The first start rebuilds the indexes, and the second loads them.
+    for _ in 0..2 {
+        rig.server.shut_down().unwrap();
+        rig = Rig::on(files.clone(), Settings::new("/data"));
+        check(&mut rig);
+    }
+}
