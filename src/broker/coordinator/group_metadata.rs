@@ -93,7 +93,7 @@ impl<F: Fs> Broker<F> {
     /// Rebuilds offsets, configs and members at startup.
     pub(super) fn replay_groups(&mut self, now: Now) {
         let (mut classic_groups, mut consumer_groups) = (Replayed::default(), Replayed::default());
-        let mut shares = Replayed::<(), snapshot::Snapshot>::default();
+        let mut shares = snapshot::Replayed::default();
         self.replay_state(OFFSETS, |broker, stored| {
             let Some(key) = stored.record.key.and_then(Key::parse) else {
                 return broker.load_record(stored);
@@ -118,9 +118,7 @@ impl<F: Fs> Broker<F> {
         if self.check_commits().is_err() {
             return;
         }
-        for (group, (_, snapshots)) in shares.0 {
-            self.restore_share(&group.into(), &snapshots);
-        }
+        self.restore_shares(shares);
         self.classic.restore(classic_groups, now.mono);
         let groups = &mut self.groups;
         groups

@@ -1,5 +1,7 @@
 //! Share groups, through the operations that both protocols use.
 
+mod limits;
+
 use std::ops::Range;
 
 use super::*;

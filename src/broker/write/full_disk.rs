@@ -48,6 +48,7 @@ impl<F: Fs> Broker<F> {
                     );
                     log::error!("{lost}");
                     self.durability.failed.get_or_insert(lost);
+                    self.groups.shares.end_chains();
                 }
                 self.note_moved(key, now.mono);
                 self.waiters.wake(key);

@@ -173,13 +173,13 @@ impl<F: Fs> Broker<F> {
                 .get(&partition.number)
             {
                 // After a failure, the flush replaces whatever reached the disk.
-                self.groups.shares.note_change(id);
+                self.groups.shares.rewrite(id);
             }
             let value = partition.record_value([]);
             end = self
                 .append_state(
                     OFFSETS,
-                    &partition.record_key(),
+                    &partition.record_key(0),
                     Some(value.as_bytes()),
                     now,
                 )?
@@ -207,6 +207,7 @@ impl<F: Fs> Broker<F> {
             topic_id: topic.uuid,
             number: partition.number,
             next,
+            delta_keys: 0,
         })
     }
 

@@ -1,20 +1,19 @@
-//! Stores one snapshot for each changed partition and turn, and loads the last ones at startup.
+//! Stores one record for each changed partition and turn, and loads them at startup.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::api::{Target, quoted};
 use crate::broker::Broker;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::coordinator::state_log::Appended;
-use crate::broker::groups::metadata;
-use crate::broker::groups::share::snapshot::{Snapshot, TAG};
+use crate::broker::groups::share::snapshot::{Replayed, record_key};
 use crate::broker::groups::share::spans::ShareId;
 use crate::clock::Clock;
 use crate::fs::Fs;
+use crate::work::{self, Budget};
 
 impl<F: Fs> Broker<F> {
-    /// Before the flush: stores dead letters, then appends the snapshots. `None` if share groups have nothing to do.
+    /// Before the flush: stores dead letters, then appends the changes. `None` if share groups have nothing to do.
     pub(in crate::broker) fn write_shares(
         &mut self,
         clock: &dyn Clock,
@@ -24,8 +23,9 @@ impl<F: Fs> Broker<F> {
         let now = Some(clock.now()).filter(|now| due <= now.mono)?;
         self.finish_failed(now);
         let dirty = self.groups.shares.take_dirty(now.mono).into_iter();
+        let budget = Budget::new(work::PHASE / 4);
         let append = |id| {
-            let (key, value) = self.groups.shares.record(id)?;
+            let (key, value) = self.groups.shares.next_record(id, budget)?;
             Some((
                 id,
                 self.append_state(OFFSETS, &key, Some(value.as_bytes()), now),
@@ -57,31 +57,31 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// Restores a group from its snapshots by `topic/partition`. State beyond the end of a log is dropped, because those offsets will be reused.
-    pub(in crate::broker) fn restore_share(
-        &mut self,
-        group: &Rc<str>,
-        snapshots: &BTreeMap<String, Snapshot>,
-    ) {
-        for (place, snapshot) in snapshots {
+    /// Restores all groups. State beyond the end of a log is dropped, because those offsets will be reused.
+    pub(in crate::broker) fn restore_shares(&mut self, replayed: Replayed) {
+        for ((group, place), stored) in replayed.0 {
+            let group = &Rc::<str>::from(group);
             let (topic, number) = place.split_once('/').unwrap_or_default();
-            let record_key = metadata::key(&[TAG, group, place]);
+            let keys = (0..=stored.delta_keys).map(|delta| record_key(group, &place, delta));
             let target = Target {
                 topic: topic.as_bytes(),
                 partition: number.parse().ok(),
             };
             if self.unserved.contains_key(topic) {
-                self.groups.shares.add_unloaded(group, record_key);
+                self.groups.shares.add_unloaded(group, keys);
             } else if self.topics.find(target.topic).is_none() {
-                self.groups
-                    .committed
-                    .forgotten
-                    .insert(&topic.into(), record_key.into());
+                for key in keys {
+                    self.groups
+                        .committed
+                        .forgotten
+                        .insert(&topic.into(), key.into());
+                }
             } else if let Ok((key, _)) = self.find_partition(target)
                 && let Some(log) = self.partitions.get(key).map(|partition| &partition.log)
-                && let Some(mut partition) = self.share_partition(group, key, snapshot.next.max(0))
-                && snapshot.is_of(partition.topic_id)
+                && let Some(mut partition) = self.share_partition(group, key, 0)
+                && let Some(next) = stored.next_in(partition.topic_id)
             {
+                partition.next = next;
                 if !log.is_offline() && partition.next > log.written_offset() {
                     partition.next = log.written_offset();
                     log::warn!(
@@ -90,7 +90,7 @@ impl<F: Fs> Broker<F> {
                         partition.next
                     );
                 }
-                self.groups.shares.restore(key, partition, snapshot);
+                self.groups.shares.restore(key, partition, &stored);
             }
         }
     }

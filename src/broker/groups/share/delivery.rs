@@ -28,6 +28,11 @@ pub(in crate::broker) struct Candidate {
 }
 
 impl Shares {
+    /// Records that are delivered already may take twice the limit.
+    fn may_grow(&self) -> bool {
+        self.spans.bytes() < 2 * BYTES_MAX
+    }
+
     /// The lowest available offsets below `end`.
     pub(in crate::broker) fn candidate(
         &self,
@@ -42,7 +47,12 @@ impl Shares {
                 .deliveries
                 .checked_sub(limit.div_ceil(2))
                 .filter(|_| limit > 2);
+            let counts = self.spans.counts(id);
             let max_records = match excess {
+                // Receipts split a span. Without memory for that, a partition has one record in progress at a time.
+                _ if span.len() > 1 && !self.may_grow() => {
+                    (counts.available == counts.total()).then_some(1)?
+                }
                 Some(_) if span.deliveries >= limit - 1 => 1,
                 Some(excess) => span.len().unbounded_shr(u32::from(excess) + 1).max(1),
                 None => span.len(),
@@ -75,6 +85,7 @@ impl Shares {
         if let Some(partition) = self.partitions.get_mut(&id) {
             partition.next = partition.next.max(offsets.end);
         }
+        self.note_offsets(id, &offsets);
         self.spans.cut(id, offsets);
     }
 
@@ -84,7 +95,7 @@ impl Shares {
         self.note_change(id);
     }
 
-    pub(in crate::broker) fn note_change(&mut self, id: ShareId) {
+    fn note_change(&mut self, id: ShareId) {
         self.dirty.insert(id);
         self.woken.insert(id);
     }
@@ -144,8 +155,11 @@ impl Shares {
                 break;
             }
             let splits = span.offsets.start < offsets.start || offsets.end < span.offsets.end;
-            if splits && self.spans.bytes() >= 2 * BYTES_MAX {
-                return refusal("share groups have no memory left for unfinished records; acknowledge whole batches".to_owned());
+            if splits && !self.may_grow() {
+                return refusal(format!(
+                    "the unfinished records of share groups are limited to {} MiB; acknowledge whole batches",
+                    (2 * BYTES_MAX) >> 20
+                ));
             }
             next = span.offsets.end;
         }
@@ -179,6 +193,9 @@ impl Shares {
                     until: mono.saturating_add(delay),
                 }),
                 (Ack::Reject { reason: b"" }, _) => Some(failed(b"rejected")),
+                (Ack::Reject { .. }, _) if !self.may_grow() => {
+                    Some(failed(b"rejected; no memory was left for the reason"))
+                }
                 (Ack::Reject { reason }, _) => {
                     Some(failed(reason.get(..REASON_BYTES_MAX).unwrap_or(reason)))
                 }
@@ -205,6 +222,7 @@ impl Shares {
                 None => self.counters.accepted += span.len(),
             }
             if !matches!(ack, Ack::Renew { .. }) {
+                self.note_offsets(id, &span.offsets);
                 self.undo.push((id, span));
                 self.write_due = Duration::ZERO;
                 self.note_change(id);
@@ -239,6 +257,7 @@ impl Shares {
         if let (State::Locked(_), Some(partition)) = (&span.state, self.get(id)) {
             state = exhausted(&span, &configs.share(&partition.group)).unwrap_or(state);
             unlocked = span.len();
+            self.note_offsets(id, &span.offsets);
             self.dirty.insert(id);
         }
         self.woken.insert(id);
@@ -271,7 +290,7 @@ impl Shares {
         Some((id, span, reason))
     }
 
-    /// The partitions whose snapshots this flush writes.
+    /// The partitions whose changes this flush writes.
     pub(in crate::broker) fn take_dirty(&mut self, mono: Duration) -> Vec<ShareId> {
         if self.write_due > mono {
             return Vec::new();
@@ -292,7 +311,9 @@ impl Shares {
                 self.spans.cut(id, span.offsets.clone());
                 self.spans.insert(id, span);
             }
-            self.dirty.extend(written);
+            for id in written {
+                self.rewrite(id);
+            }
             self.write_due = mono + RETRY_INTERVAL;
         }
         self.error = error;

@@ -37,6 +37,8 @@ pub(in crate::broker) struct SharePartition {
     pub(in crate::broker) number: u32,
     /// The first offset that was never delivered.
     pub(in crate::broker) next: i64,
+    /// The highest number of a delta that may be stored.
+    pub(in crate::broker) delta_keys: u16,
 }
 
 impl SharePartition {
@@ -83,9 +85,11 @@ pub(in crate::broker) struct Shares {
     last_served: u64,
     /// Random at first use, so that receipts differ between runs.
     last_receipt: Option<u64>,
-    /// The partitions whose snapshot is outdated, and when to write them.
+    /// The partitions whose stored state is outdated, and when to write them.
     dirty: BTreeSet<ShareId>,
     write_due: Duration,
+    /// The partitions whose next record may be a delta.
+    chains: BTreeMap<ShareId, snapshot::Chain>,
     /// The locks that this turn's acknowledgements ended. A failed flush restores them.
     undo: Vec<(ShareId, Span)>,
     /// The partitions that may have records for a waiting worker.
@@ -174,7 +178,7 @@ impl Shares {
     pub(in crate::broker) fn set(
         &mut self,
         key: PartitionKey,
-        partition: SharePartition,
+        mut partition: SharePartition,
     ) -> ShareId {
         let group = self.group_mut(&partition.group);
         let id = ShareId {
@@ -186,6 +190,7 @@ impl Shares {
             .entry(Rc::clone(&partition.topic))
             .or_default()
             .insert(partition.number, id);
+        partition.delta_keys = self.get(id).unwrap_or(&partition).delta_keys;
         self.remove_partition(id);
         self.partition_bytes += partition.bytes();
         self.partitions.insert(id, partition);
@@ -193,8 +198,12 @@ impl Shares {
     }
 
     /// Remembers a stored partition that cannot be loaded, so that deleting its group deletes it too.
-    pub(in crate::broker) fn add_unloaded(&mut self, group: &Rc<str>, record_key: Vec<u8>) {
-        self.group_mut(group).unloaded.push(record_key);
+    pub(in crate::broker) fn add_unloaded(
+        &mut self,
+        group: &Rc<str>,
+        record_keys: impl Iterator<Item = Vec<u8>>,
+    ) {
+        self.group_mut(group).unloaded.extend(record_keys);
     }
 
     fn remove_partition(&mut self, id: ShareId) {
@@ -203,6 +212,7 @@ impl Shares {
             self.spans.cut(id, 0..i64::MAX);
             self.undo.retain(|(changed, _)| *changed != id);
             self.dirty.remove(&id);
+            self.chains.remove(&id);
             self.served.remove(&id);
             self.cache.remove(id);
         }
@@ -221,12 +231,16 @@ impl Shares {
         let ids: Vec<_> = topics
             .flat_map(|topic| self.in_topic(group, topic).values().copied())
             .collect();
-        self.dirty.extend(&ids);
+        for &id in &ids {
+            self.rewrite(id);
+        }
         let whole = self.groups.get(group).filter(|_| topic.is_none());
         let keys = ids
             .iter()
             .filter_map(|&id| self.get(id))
-            .map(SharePartition::record_key);
+            .flat_map(|partition| {
+                (0..=partition.delta_keys).map(|delta| partition.record_key(delta))
+            });
         keys.chain(whole.into_iter().flat_map(|group| group.unloaded.clone()))
             .collect()
     }
