@@ -225,11 +225,7 @@ None => (self.groups.committed.forgotten.due() > Some(mono)).then(|| ApiError::n
         let committed = &mut self.groups.committed;
         match value.flatten() {
             None => committed.remove(place),
-            Some(commit) => {
-                if let Err(error) = committed.set(place, commit, record.timestamp) {
-                    log::error!("a committed offset was skipped: {error}");
-                }
-            }
+            Some(commit) => committed.set(place, commit, record.timestamp),
         }
     }
 }

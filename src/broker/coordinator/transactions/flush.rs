@@ -271,10 +271,11 @@ impl<F: Fs> Broker<F> {
         self.transactions
             .retain_offsets(&settling.id, |place, staged| {
                 if staged.pending.is_none() {
-                    match self.groups.committed.commit(place, staged.commit.clone()) {
-                        Ok(pending) => staged.pending = Some(pending),
-                        Err(error) => settling.error = Some(error),
-                    }
+                    staged.pending = Some(
+                        self.groups
+                            .committed
+                            .commit_checked(place, staged.commit.clone()),
+                    );
                     self.groups.overrule(place, self.turn);
                     self.groups.contest(place);
                 }

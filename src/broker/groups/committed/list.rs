@@ -71,8 +71,7 @@ mod tests {
                         partition,
                     };
                     let offset = i64::try_from(all.len()).expect("a few");
-                    let set = committed.set(place, Commit::at(offset), 0);
-                    set.expect("there is room");
+                    committed.set(place, Commit::at(offset), 0);
                     all.push((place, offset));
                 }
             }

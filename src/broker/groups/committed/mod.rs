@@ -148,6 +148,11 @@ impl Committed {
         commit: Commit,
     ) -> Result<usize, ApiError> {
         self.check(place, &commit)?;
+        Ok(self.commit_checked(place, commit))
+    }
+
+    /// The same for a commit that passed [`Self::check`] earlier and can no longer be refused.
+    pub(in crate::broker) fn commit_checked(&mut self, place: Place<'_>, commit: Commit) -> usize {
         let next = self.pending.len();
         let (group, topic, entry) = self.entry_or_new(place);
         let at = *entry.pending.get_or_insert(next);
@@ -161,7 +166,7 @@ impl Committed {
                 commit,
             });
         }
-        Ok(at)
+        at
     }
 
     /// Fails if a commit would exceed a limit.
@@ -170,14 +175,17 @@ impl Committed {
         place: Place<'_>,
         commit: &Commit,
     ) -> Result<(), ApiError> {
-        let metadata = commit.metadata.as_deref().map_or(0, str::len);
+        let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
+        let metadata = length(commit);
         if metadata > METADATA_BYTES_MAX {
             return Err(refusal(format!(
                 "the metadata of a committed offset has {}; at most {METADATA_BYTES_MAX} are kept",
                 counted(metadata, "byte")
             )));
         }
-        if self.metadata_bytes + metadata > METADATA_TOTAL_MAX {
+        if self.metadata_bytes + metadata > METADATA_TOTAL_MAX
+            && metadata > self.get(place).map_or(0, length)
+        {
             return Err(refusal(format!(
                 "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
             )));
@@ -236,7 +244,7 @@ impl Committed {
     ) {
         if let Some(place) = pending.place() {
             if error.is_none() {
-                self.put(place, pending.commit.clone(), wall_ms);
+                self.set(place, pending.commit.clone(), wall_ms);
             } else if self.get(place).is_none() {
                 let may_be_written = [ErrorCode::Storage, ErrorCode::DiskFull];
                 if error
@@ -263,22 +271,8 @@ impl Committed {
         self.decided.get(place)?.as_ref()
     }
 
-    /// Puts an offset in force that the disk has.
-    ///
-    /// # Errors
-    /// `BAD_ARGUMENT` where there are too many.
-    pub(in crate::broker) fn set(
-        &mut self,
-        place: Place<'_>,
-        commit: Commit,
-        at_ms: i64,
-    ) -> Result<(), ApiError> {
-        self.check_room(place)?;
-        self.put(place, commit, at_ms);
-        Ok(())
-    }
-
-    fn put(&mut self, place: Place<'_>, commit: Commit, at_ms: i64) {
+    /// Puts an offset in force that the disk has, whatever the limits.
+    pub(in crate::broker) fn set(&mut self, place: Place<'_>, commit: Commit, at_ms: i64) {
         let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
         let added = length(&commit);
         let (.., entry) = self.entry_or_new(place);
@@ -400,7 +394,7 @@ impl Committed {
         let partitions = offsets.and_then(|offsets| offsets.topics.get(place.topic));
         if partitions.is_none() && self.pairs >= PAIRS_MAX {
             return Err(refusal(format!(
-                "group {} in topic {} would exceed the limit of {PAIRS_MAX} group-topic pairs",
+                "group {} in topic {} would exceed the limit of {PAIRS_MAX} group-topic pairs; delete unused groups",
                 quoted(place.group),
                 place.topic
             )));
@@ -408,7 +402,7 @@ impl Committed {
         let is_new = partitions.is_none_or(|entries| !entries.contains_key(&place.partition));
         if is_new && self.entries >= COMMITS_MAX {
             return Err(refusal(format!(
-                "there are {COMMITS_MAX} committed offsets already, which is the limit"
+                "there are {COMMITS_MAX} committed offsets already, which is the limit; delete unused groups"
             )));
         }
         Ok(())

@@ -69,8 +69,8 @@ fn forgotten_offsets_are_gone_and_their_keys_are_to_be_written() {
     };
     let mut committed = Committed::default();
     let fill = |committed: &mut Committed| {
-        committed.set(PLACE, noted(5), 100).unwrap();
-        committed.set(other, noted(5), 200).unwrap();
+        committed.set(PLACE, noted(5), 100);
+        committed.set(other, noted(5), 200);
     };
     let keys = |committed: &mut Committed| {
         let (forgotten, _) = committed.take_writes(usize::MAX, Duration::ZERO);
@@ -96,14 +96,14 @@ fn forgotten_offsets_are_gone_and_their_keys_are_to_be_written() {
         *committed.expire(100, |used| 250 - used, |_| false),
         [PLACE.group.into()]
     );
-    committed.set(PLACE, noted(6), 300).unwrap();
+    committed.set(PLACE, noted(6), 300);
     assert!(keys(&mut committed).is_empty(), "it is committed anew");
 }
 
 #[test]
 fn the_disk_is_told_of_members_where_it_is_far_behind() {
     let mut committed = Committed::default();
-    committed.set(PLACE, noted(5), 100).unwrap();
+    committed.set(PLACE, noted(5), 100);
     committed.note_members(50, |_| 150);
     assert!(!committed.has_pending(), "that is near enough");
     committed.note_members(50, |_| 151);
@@ -123,7 +123,7 @@ fn the_disk_is_told_of_members_where_it_is_far_behind() {
 #[test]
 fn a_commit_of_a_forgotten_partition_is_not_written() {
     let mut committed = Committed::default();
-    committed.set(PLACE, noted(5), 0).unwrap();
+    committed.set(PLACE, noted(5), 0);
     committed.commit(PLACE, noted(6)).unwrap();
     committed.forget_topic(PLACE.topic);
     let (_, pending) = committed.take_writes(0, Duration::ZERO);
@@ -143,4 +143,32 @@ fn too_long_metadata_is_refused() {
     let error = committed.commit(PLACE, long(METADATA_BYTES_MAX + 1));
     let message = error.unwrap_err().message;
     assert!(message.contains("has 4097 bytes"), "{message}");
+}
+
+#[test]
+fn above_the_limits_offsets_load_and_advance_but_do_not_grow() {
+    let mut committed = Committed {
+        entries: COMMITS_MAX,
+        metadata_bytes: METADATA_TOTAL_MAX,
+        ..Committed::default()
+    };
+    committed.set(PLACE, noted(5), 0);
+    committed.commit(PLACE, noted(6)).unwrap();
+    committed.commit(PLACE, Commit::at(7)).unwrap();
+    let longer = Commit {
+        metadata: Some("x".repeat(100).into()),
+        ..Commit::at(8)
+    };
+    assert!(committed.commit(PLACE, longer).is_err());
+    assert!(
+        committed
+            .commit(
+                Place {
+                    partition: 99,
+                    ..PLACE
+                },
+                Commit::at(1)
+            )
+            .is_err()
+    );
 }
