@@ -280,3 +280,33 @@ fn retention_waits_for_a_snapshot_whenever_its_write_fails() {
         assert_eq!(rig.offsets("a"), [(0, 2, 2)], "after {polls} polls");
     }
 }
+
+#[test]
+fn recovery_loads_twice_the_limit_of_producers_and_the_newest_of_every_partition() {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    rig.create("leaky", 3, &[("record.version", "3")]);
+    let targets = ["leaky/0", "leaky/1", "leaky/2"].map(target_of);
+    for (target, producer) in targets
+        .iter()
+        .flat_map(|target| (0..100).map(move |id| (*target, id)))
+    {
+        rig.broker
+            .append_encoded(target, &batch_of(producer, 0, 0), true, rig.now())
+            .unwrap();
+        rig.turn();
+    }
+    rig.broker.context.producers.set(0);
+    rig.broker.context.producers_max.set(90);
+    let now = rig.now();
+    let kept = targets.map(|target| {
+        let (key, _) = rig.broker.find_partition(target).unwrap();
+        let log = &mut rig.broker.partitions.get_mut(key).unwrap().log;
+        log.reopen(now.wall_ms).unwrap();
+        assert!(
+            log.active_producers()
+                .any(|(producer, ..)| producer.id == 99)
+        );
+        log.producer_count()
+    });
+    assert_eq!(kept, [100, 80, 64]);
+}
