@@ -150,7 +150,7 @@ impl<F: Fs> Broker<F> {
         let Some(member) = self.groups.member_mut(connection) else {
             return Ok(Step::Wait);
         };
-        let room = member.room();
+        let room = member.room_to_deliver(now.mono);
         if room == 0 {
             let told = member.tell_full();
             return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));

@@ -178,7 +178,7 @@ impl<F: Fs> Broker<F> {
         let Some(member) = self.groups.member_mut(connection) else {
             return Err(errors::topic_is_gone());
         };
-        let was_full = member.room() == 0;
+        let was_full = member.is_held_back || member.room() == 0;
         let done = member.acknowledge(partition, below, committed, now.mono);
         let is_woken = was_full && member.room() > 0;
         self.renew_deadline(connection);

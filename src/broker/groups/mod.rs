@@ -147,6 +147,7 @@ pub(super) struct Groups {
     subscriptions: Slab<Subscription>,
     /// The partitions of all subscriptions.
     part_count: usize,
+    runs: Rc<line::unacked::RunCount>,
     members: HashMap<ConnectionId, Member>,
     /// How many members there were so far.
     joined: u64,
@@ -177,6 +178,7 @@ impl Groups {
             by_name: BTreeMap::new(),
             subscriptions: Slab::new(),
             part_count: 0,
+            runs: Rc::default(),
             members: HashMap::new(),
             joined: 0,
             underway: BTreeMap::new(),

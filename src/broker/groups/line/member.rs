@@ -3,12 +3,13 @@
 #![forbid(unsafe_code)]
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{AckMode, ApiError, Consume, PartitionKey, StartAt};
 use crate::record::Records;
 
-use super::unacked::Unacked;
+use super::unacked::{RunCount, Unacked};
 use super::underway::Sent;
 use crate::broker::groups::{ConsumeId, SubscriptionId};
 
@@ -80,6 +81,9 @@ pub(in crate::broker) struct Member {
     /// The place in `held` that is looked at first.
     turn: usize,
     inflight: u64,
+    runs: Rc<RunCount>,
+    /// Whether the last attempt to deliver found no room. Other consumers may have changed the room since.
+    pub(in crate::broker) is_held_back: bool,
     /// Whether it is to be told which partitions it has.
     pub(in crate::broker) is_untold: bool,
     /// Whether it was told that delivery is held back, since it last was not.
@@ -98,6 +102,7 @@ impl Member {
         subscription: SubscriptionId,
         name: Box<str>,
         consume: &Consume<'_>,
+        runs: Rc<RunCount>,
     ) -> Self {
         Self {
             id,
@@ -111,6 +116,8 @@ impl Member {
             parted: BTreeMap::new(),
             turn: 0,
             inflight: 0,
+            runs,
+            is_held_back: false,
             is_untold: true,
             is_told_full: false,
             idle_since: None,
@@ -133,7 +140,7 @@ impl Member {
                 position: None,
                 acked: 0,
                 is_contested: false,
-                unacked: Unacked::default(),
+                unacked: Unacked::new(&self.runs),
                 idle_before: None,
                 is_failed: false,
             },
@@ -179,7 +186,7 @@ impl Member {
     /// All that it was sent of a partition that it lost is taken.
     pub(in crate::broker::groups) fn note_taken(&mut self, number: u32) {
         if let Some(held) = self.parted.get_mut(&number) {
-            held.unacked = Unacked::default();
+            held.unacked = Unacked::new(&self.runs);
         }
     }
 
@@ -209,7 +216,7 @@ impl Member {
     /// Acknowledges what was skipped in the partition at that place, unless records before it await an ACK. Returns whether it did.
     pub(in crate::broker) fn acknowledge_gap(&mut self, place: usize) -> bool {
         let held = self.held.get_mut(place);
-        let held = held.filter(|held| held.unacked.len() == 0 && !held.is_contested);
+        let held = held.filter(|held| held.unacked.end().is_none() && !held.is_contested);
         held.map(|held| held.acked = held.position.unwrap_or(held.acked))
             .is_some()
     }
@@ -259,7 +266,18 @@ impl Member {
 
     /// How many records it may be sent now.
     pub(in crate::broker) fn room(&self) -> u64 {
-        self.max_inflight.saturating_sub(self.inflight)
+        let room = self.runs.room(self.held.iter().map(|held| &held.unacked));
+        self.max_inflight.saturating_sub(self.inflight).min(room)
+    }
+
+    /// [`Self::room`] when records are waiting.
+    pub(in crate::broker) fn room_to_deliver(&mut self, mono: Duration) -> u64 {
+        let room = self.room();
+        self.is_held_back = room == 0;
+        if self.is_held_back && self.inflight < self.max_inflight {
+            self.runs.warn(&self.name, mono);
+        }
+        room
     }
 
     /// How many records are out, where it has to be told that this holds delivery back.
@@ -307,9 +325,10 @@ impl Member {
     ) {
         self.skip(place, next);
         if let Some(held) = self.held.get_mut(place) {
-            for record in records.iter() {
-                held.unacked.push(record.offset);
-            }
+            held.unacked.push(
+                records.iter().map(|record| record.offset),
+                self.ack == AckMode::Auto,
+            );
         }
         self.inflight += u64::try_from(records.len()).unwrap_or(u64::MAX);
         if self.inflight > 0 {
@@ -351,7 +370,7 @@ impl Member {
             return Acknowledged::Nothing;
         }
         // The last ACK includes the offsets without records that follow it, so that the lag reaches 0.
-        let is_last = done > 0 && held.unacked.len() == 0;
+        let is_last = done > 0 && held.unacked.end().is_none();
         held.acked = held.position.filter(|_| is_last).unwrap_or(below);
         Acknowledged::Commit(held.acked)
     }

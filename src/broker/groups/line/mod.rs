@@ -4,5 +4,5 @@ pub(super) mod member;
 mod owners;
 mod rebalance;
 mod shown;
-mod unacked;
+pub(super) mod unacked;
 pub(super) mod underway;

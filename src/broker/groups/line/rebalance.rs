@@ -59,7 +59,13 @@ impl Groups {
         subscription.members.push(connection);
         let name = self.names.get(&connection).cloned().unwrap_or_default();
         self.joined += 1;
-        let member = Member::new(ConsumeId(self.joined), id, name, consume);
+        let member = Member::new(
+            ConsumeId(self.joined),
+            id,
+            name,
+            consume,
+            std::rc::Rc::clone(&self.runs),
+        );
         events::joined(&subscription.group, &member.name, member.host());
         self.members.insert(connection, member);
     }

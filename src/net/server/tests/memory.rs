@@ -158,3 +158,25 @@ fn the_partitions_of_all_consume_groups_are_limited() {
     assert_eq!(refused(&members), 2);
     rig.lines("CONSUME late u\n");
 }
+
+#[test]
+fn gaps_in_unacknowledged_offsets_are_limited_for_all_consumers_together() {
+    let mut rig = Rig::new();
+    rig.lines("TXN BEGIN\nPUT t x\nTXN COMMIT\n".repeat(1100) + &"PUT dense x\n".repeat(500));
+    let received = |rig: &mut Rig, client: &Client| {
+        rig.settle();
+        client.text().matches("x\n").count()
+    };
+    let first = rig.connect("CONSUME a t max_inflight=5000\n");
+    assert!((936..=1000).contains(&received(&mut rig, &first)));
+    let second = rig.connect("CONSUME b t max_inflight=5000\n");
+    assert_eq!(received(&mut rig, &second), 64);
+    let without_gaps = rig.connect("CONSUME c dense\n");
+    assert_eq!(received(&mut rig, &without_gaps), 500);
+    rig.send(&second, "ACK 0 18\n");
+    assert_eq!(received(&mut rig, &second), 10);
+    rig.send(&first, "STOP\n");
+    rig.settle();
+    rig.send(&second, "ACK 0 20\n");
+    assert!(received(&mut rig, &second) > 800);
+}
