@@ -80,11 +80,11 @@ def unsigned(number: int) -> bytes:
 
 
 @functools.cache
-def batch(size: int) -> bytes:
+def batch(size: int, producer: int = -1) -> bytes:
     """A gzip batch with one record of `size` zeros."""
     record = b"\0\0\0\1" + varint(size) + bytes(size) + b"\0"
     now = int(time.time() * 1000)
-    body = pack(">hiqqqhii", 1, 0, now, now, -1, -1, -1, 1) + gzip.compress(varint(len(record)) + record)
+    body = pack(">hiqqqhii", 1, 0, now, now, producer, min(producer, 0), min(producer, 0), 1) + gzip.compress(varint(len(record)) + record)
     crc = 0xFFFFFFFF
     for byte in body:
         crc ^= byte
