@@ -42,7 +42,7 @@ use ownership::Ownership;
 pub(super) const NAME_BYTES_MAX: usize = 249;
 
 /// Memory for the members, subscriptions and assignments of all groups of one Kafka protocol.
-const MEMBERSHIP_BYTES_MAX: usize = 64 * 1024 * 1024;
+const MEMBERSHIP_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// How long a Kafka group without members and offsets is kept.
 pub(super) const EMPTY_GROUP_RETENTION: Duration = Duration::from_mins(10);

@@ -355,7 +355,7 @@ fn many_groups_are_deleted_durably_with_one_sync() {
 #[test]
 fn members_beyond_the_memory_limit_are_refused() {
     let rig = &mut with_topic();
-    let name = "x".repeat(1 << 20);
+    let name = "x".repeat(2 << 20);
     let topics = vec![name.as_str(); 64];
     assert_eq!(
         send(

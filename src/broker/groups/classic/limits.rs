@@ -6,7 +6,9 @@ use super::group::{Group, Member};
 use crate::api::{GroupFault, Join};
 use crate::broker::groups::{MEMBERSHIP_BYTES_MAX, events};
 
-/// Estimated overhead of a group, a member or an assigned topic.
+/// Estimated overhead of a group, mostly the first nodes of its trees.
+const GROUP_BYTES: usize = 3200;
+/// Estimated overhead of a member or an assigned topic.
 const STRUCT_BYTES: usize = 384;
 /// Estimated overhead of a protocol or an assigned partition.
 const ENTRY_BYTES: usize = 64;
@@ -44,7 +46,7 @@ impl Group {
             .map(Member::join_bytes)
             .chain(ids)
             .sum();
-        STRUCT_BYTES + self.name.len() + 2 * self.kind.len() + members + self.assignment_bytes()
+        GROUP_BYTES + self.name.len() + 2 * self.kind.len() + members + self.assignment_bytes()
     }
 
     fn assignment_bytes(&self) -> usize {

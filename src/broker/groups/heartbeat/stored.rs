@@ -89,8 +89,10 @@ impl Group {
     }
 
     fn mark_stored(&mut self, shared: &mut Shared) {
+        /// Mostly the first nodes of its trees.
+        const GROUP_BYTES: usize = 5600;
         let names: usize = self.topics.values().map(|name| name.len()).sum();
-        let bytes = size_of::<Self>() + self.name.len() + names + self.ownership.bytes();
+        let bytes = GROUP_BYTES + self.name.len() + names + self.ownership.bytes();
         shared.bytes = shared.bytes + bytes - std::mem::replace(&mut self.bytes, bytes);
         self.is_stored = true;
     }

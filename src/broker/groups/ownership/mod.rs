@@ -192,6 +192,6 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
             .iter()
             .map(|(_, topics, members)| topics.len() * members.len())
             .sum();
-        topics * 40 + self.targets.len().max(self.holders.len()) * 256
+        topics * 40 + self.targets.len().max(self.holders.len()) * 288
     }
 }

@@ -20,11 +20,12 @@ use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
 use crate::storage::data_dir::TopicUuid;
 use spans::{ShareId, Span, Spans};
 
-/// The limit of each of these in all groups together: partitions, spans, sessions.
+/// The limit of each of these in all groups together: spans, sessions.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// The estimated memory of a partition, without names.
-const PARTITION_BYTES: usize = 512;
+/// The estimated memory of a partition, without names, if it is the only one of its group.
+const PARTITION_BYTES: usize = 1200;
+const PARTITIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// The interval at which a failed write is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -151,12 +152,12 @@ impl Shares {
                 .contains_key(&new.number)
         }) {
             bytes += new.bytes();
-            if bytes > BYTES_MAX {
+            if bytes > PARTITIONS_BYTES_MAX {
                 let message = format!(
                     "group {} in topic {} would exceed the {} MiB for the partitions of share groups; delete unused groups",
                     quoted(new.group.as_bytes()),
                     new.topic,
-                    BYTES_MAX >> 20
+                    PARTITIONS_BYTES_MAX >> 20
                 );
                 return Err(ApiError::new(ErrorCode::BadArgument, message));
             }

@@ -10,7 +10,7 @@ use crate::api::{ConnectionId, PartitionKey};
 use crate::work;
 
 /// The estimated memory of a span with its index entries.
-const SPAN_BYTES: usize = 400;
+const SPAN_BYTES: usize = 512;
 
 /// A partition as one share group reads it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]

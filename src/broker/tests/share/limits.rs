@@ -113,7 +113,7 @@ fn above_the_limit_of_partitions_only_new_ones_are_refused() {
     let id = shares.in_topic("q", "t")[&0];
     let large = SharePartition {
         group: "large".into(),
-        topic: "x".repeat(64 << 20).into(),
+        topic: "x".repeat(128 << 20).into(),
         ..shares.get(id).unwrap().clone()
     };
     shares.set(id.key, large);
@@ -125,7 +125,7 @@ fn above_the_limit_of_partitions_only_new_ones_are_refused() {
             })
         })
     };
-    assert!(start(&mut rig).unwrap_err().message.contains("64 MiB"));
+    assert!(start(&mut rig).unwrap_err().message.contains("128 MiB"));
     assert_eq!(delivered(&rig.jobs(1)), [(1, 1)]);
     rig.broker.groups.shares.remove("large", None);
     start(&mut rig).unwrap();
