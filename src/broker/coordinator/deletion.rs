@@ -14,6 +14,10 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn queue_group_deletion(&mut self, group: &[u8]) {
         if let Ok(id) = std::str::from_utf8(group) {
             self.classic.drop_pending(id);
+            let shares = &self.groups.shares;
+            for topic in shares.topics(id) {
+                work::charge(shares.in_topic(id, topic).len() * work::CALL);
+            }
         }
         let deletions = &mut self.groups.deletions;
         deletions.groups.insert(group.into());

@@ -21,6 +21,7 @@ mod line;
 pub(super) mod metadata;
 mod ownership;
 pub(super) mod share;
+mod topic_index;
 pub(super) mod view;
 
 use std::collections::{BTreeMap, HashMap};

@@ -233,10 +233,7 @@ impl<F: Fs> Broker<F> {
     /// Drops the state of all groups in a deleted topic. Its tombstones are written with those of committed offsets.
     pub(in crate::broker) fn end_sharing(&mut self, topic: &str) {
         let (shares, name) = (&mut self.groups.shares, topic.into());
-        let groups = shares
-            .ids_from("")
-            .filter(|group| !shares.in_topic(group, topic).is_empty());
-        for group in groups.map(str::to_owned).collect::<Vec<_>>() {
+        for group in shares.groups_in(topic) {
             for key in shares.begin_removal(&group, Some(topic)) {
                 self.groups.committed.forgotten.insert(&name, key.into());
             }

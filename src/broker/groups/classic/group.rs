@@ -70,6 +70,8 @@ pub(super) struct Group {
     pub(super) protocol: Rc<str>,
     pub(super) leader: Rc<str>,
     pub(super) members: BTreeMap<Rc<str>, Member>,
+    /// The instance id and member id of each static member.
+    instances: BTreeSet<(Rc<str>, Rc<str>)>,
     /// Ids that were given out and that nobody joined with yet, each until a time.
     pub(super) pending: BTreeMap<Rc<str>, Duration>,
     /// While members join or the leader assigns: those who do not answer until then are left out.
@@ -97,6 +99,7 @@ impl Group {
             protocol: "".into(),
             leader: "".into(),
             members: BTreeMap::new(),
+            instances: BTreeSet::new(),
             pending: BTreeMap::new(),
             joining_until: None,
             delayed_until: None,
@@ -117,9 +120,25 @@ impl Group {
 
     /// The member with that instance name.
     pub(super) fn of_instance(&self, instance: &str) -> Option<Rc<str>> {
-        let mut members = self.members.iter();
-        let found = members.find(|(_, member)| member.instance.as_deref() == Some(instance));
-        found.map(|(id, _)| Rc::clone(id))
+        let (found, id) = self
+            .instances
+            .range((Rc::from(instance), Rc::from(""))..)
+            .next()?;
+        (**found == *instance).then(|| Rc::clone(id))
+    }
+
+    pub(super) fn insert(&mut self, id: Rc<str>, member: Member) {
+        self.instances
+            .extend(member.instance.clone().zip(Some(Rc::clone(&id))));
+        self.members.insert(id, member);
+    }
+
+    pub(super) fn take(&mut self, id: &str) -> Option<Member> {
+        let (id, member) = self.members.remove_entry(id)?;
+        if let Some(instance) = &member.instance {
+            self.instances.remove(&(Rc::clone(instance), id));
+        }
+        Some(member)
     }
 
     /// The id of a member that is named by its id, by its instance, or by both.
@@ -183,7 +202,7 @@ impl Group {
 
     /// Takes a member out; a request of its that is parked is answered.
     pub(super) fn remove(&mut self, id: &str, reason: &str, answers: &mut Answers) {
-        let Some(member) = self.members.remove(id) else {
+        let Some(member) = self.take(id) else {
             return;
         };
         events::left(self.name.as_bytes(), id, reason);
@@ -203,7 +222,7 @@ impl Group {
         let is_joining = matches!(member.parked, Some(Parked::Join(_)));
         if member.is_new || is_joining && member.instance.is_none() {
             let id = Rc::clone(id);
-            self.members.remove(&id);
+            self.take(&id);
             events::left(
                 self.name.as_bytes(),
                 &id,

@@ -167,7 +167,7 @@ impl Group {
             is_new: true,
         };
         member.update(join, mono);
-        self.members.insert(Rc::clone(id), member);
+        self.insert(Rc::clone(id), member);
         events::joined(self.name.as_bytes(), id, join.host);
         if self.state != GroupState::Joining {
             self.begin_joining("a member joined", mono, answers);
@@ -208,10 +208,10 @@ impl Group {
         mono: Duration,
         answers: &mut super::group::Answers,
     ) -> Option<Joined> {
-        let mut member = self.members.remove(before)?;
+        let mut member = self.take(before)?;
         refuse(before, member.parked.take(), GroupFault::Fenced, answers);
         member.update(join, mono);
-        self.members.insert(Rc::clone(id), member);
+        self.insert(Rc::clone(id), member);
         events::left(
             self.name.as_bytes(),
             before,

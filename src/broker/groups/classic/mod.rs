@@ -233,6 +233,8 @@ impl Classic {
         group.scheduled = due;
         // An id that was given out costs as much as a member.
         let count = group.members.len() + group.pending.len();
+        // Each change of a group visits all its members.
+        crate::work::charge(count * crate::work::ITEM);
         self.members += count;
         self.members -= std::mem::replace(&mut group.counted, count);
         let bytes = group.bytes();

@@ -110,9 +110,9 @@ impl Classic {
             for (id, member) in members {
                 let id: Rc<str> = id.into();
                 group.stored.members.insert(Rc::clone(&id));
-                group
-                    .members
-                    .extend(member.into_member(mono).map(|member| (id, member)));
+                if let Some(member) = member.into_member(mono) {
+                    group.insert(id, member);
+                }
             }
             if record.stable && record.members == group.members.len() {
                 group.state = GroupState::Stable;

@@ -20,6 +20,7 @@ use crate::api::{ApiError, ErrorCode, counted, quoted};
 use self::entry::Entry;
 use self::forgotten::{Forgotten, ForgottenKey};
 use self::offset_record::{Commit, Place};
+use super::topic_index::TopicIndex;
 
 /// Committed offsets of all groups together, at most: they are in memory.
 const COMMITS_MAX: usize = 1_000_000;
@@ -68,6 +69,7 @@ struct GroupOffsets {
 pub(in crate::broker) struct Committed {
     /// No group is without any.
     groups: BTreeMap<Rc<[u8]>, GroupOffsets>,
+    by_topic: TopicIndex<Rc<[u8]>>,
     /// Number of pairs of a group and a topic in `groups`.
     pairs: usize,
     /// Number of entries in `groups`.
@@ -423,6 +425,7 @@ impl Committed {
         let partitions = offsets.topics.entry(Rc::clone(&topic));
         let partitions = partitions.or_insert_with(|| {
             self.pairs += 1;
+            self.by_topic.insert(&topic, &group);
             BTreeMap::new()
         });
         let entry = partitions.entry(place.partition).or_insert_with(|| {
@@ -447,6 +450,7 @@ impl Committed {
         if partitions.is_empty() {
             offsets.topics.remove(place.topic);
             self.pairs -= 1;
+            self.by_topic.remove(place.topic, &place.group.into());
         }
         if offsets.topics.is_empty() {
             self.groups.remove(place.group);

@@ -28,6 +28,9 @@ fn assert_empty(committed: &Committed) {
     assert_eq!(committed.len(), 0);
     assert_eq!((committed.pairs, committed.entries), (0, 0));
     assert_eq!(committed.metadata_bytes, 0);
+    for topic in [PLACE.topic, "bills"] {
+        assert!(committed.by_topic.groups_in(topic).is_empty());
+    }
 }
 
 #[test]

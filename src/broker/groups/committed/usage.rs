@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::btree_map::Entry::Occupied;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -33,7 +34,7 @@ impl Committed {
     /// A topic has new partitions. The groups that have offsets in it begin at their first records, whatever their members ask for: those may be away while
     /// the records come.
     pub(in crate::broker) fn begin_partitions(&mut self, topic: &str, partitions: Range<u32>) {
-        for group in self.groups_in(topic) {
+        for group in self.by_topic.groups_in(topic) {
             for partition in partitions.clone() {
                 let place = Place {
                     group: &group,
@@ -56,10 +57,11 @@ impl Committed {
     /// Deletes the offsets of all groups in a deleted topic. Later flushes write their tombstones.
     pub(in crate::broker) fn forget_topic(&mut self, topic: &str) {
         let mut deleted = Vec::new();
-        self.groups.retain(|group, offsets| {
-            let Some(entries) = offsets.topics.remove(topic) else {
-                return true;
+        for group in self.by_topic.take(topic) {
+            let Occupied(mut offsets) = self.groups.entry(Rc::clone(&group)) else {
+                continue;
             };
+            let entries = offsets.get_mut().topics.remove(topic).unwrap_or_default();
             self.pairs -= 1;
             self.entries -= entries.len();
             if self.metadata_bytes > 0 {
@@ -68,20 +70,15 @@ impl Committed {
                     .filter_map(|entry| entry.commit.as_ref()?.metadata.as_deref());
                 self.metadata_bytes -= metadata.map(str::len).sum::<usize>();
             }
-            deleted.push((Rc::clone(group), entries));
-            !offsets.topics.is_empty()
-        });
+            deleted.push((group, entries));
+            if offsets.get().topics.is_empty() {
+                offsets.remove();
+            }
+        }
         for pending in &mut self.pending {
             pending.place.take_if(|(_, name, _)| **name == *topic);
         }
         self.forgotten.insert_topic(topic, deleted);
-    }
-
-    /// The groups that have offsets in a topic.
-    fn groups_in(&self, topic: &str) -> Vec<Rc<[u8]>> {
-        let groups = self.groups.iter();
-        let groups = groups.filter(|(_, offsets)| offsets.topics.contains_key(topic));
-        groups.map(|(group, _)| Rc::clone(group)).collect()
     }
 
     /// A commit was refused, but its record may be on the disk. Where the group has no other offset there, a start would take it for one, even of the next

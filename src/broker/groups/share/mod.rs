@@ -15,6 +15,7 @@ use std::ops::{Bound, Range};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::topic_index::TopicIndex;
 use crate::api::share::{ShareCounters, ShareProgress};
 use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
 use crate::storage::data_dir::TopicUuid;
@@ -74,6 +75,7 @@ pub(in crate::broker) struct PendingTake {
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Shares {
     groups: BTreeMap<Rc<str>, ShareGroup>,
+    by_topic: TopicIndex<Rc<str>>,
     last_group: u64,
     partitions: BTreeMap<ShareId, SharePartition>,
     partition_bytes: usize,
@@ -125,6 +127,10 @@ impl Shares {
             .into_iter()
             .flat_map(|group| group.topics.keys())
             .map(|name| &**name)
+    }
+
+    pub(in crate::broker) fn groups_in(&self, topic: &str) -> BTreeSet<Rc<str>> {
+        self.by_topic.groups_in(topic)
     }
 
     /// A group's partitions of a topic, by number.
@@ -181,6 +187,7 @@ impl Shares {
         key: PartitionKey,
         mut partition: SharePartition,
     ) -> ShareId {
+        self.by_topic.insert(&partition.topic, &partition.group);
         let group = self.group_mut(&partition.group);
         let id = ShareId {
             group: group.number,
@@ -251,14 +258,17 @@ impl Shares {
         let Some(group) = self.groups.get_mut(name) else {
             return;
         };
-        let removed: Vec<_> = match topic {
-            Some(topic) => group.topics.remove(topic).into_iter().collect(),
-            None => std::mem::take(&mut group.topics).into_values().collect(),
+        let removed = match topic {
+            Some(topic) => group.topics.remove_entry(topic).into_iter().collect(),
+            None => std::mem::take(&mut group.topics),
         };
         if topic.is_none() || group.topics.is_empty() && group.unloaded.is_empty() {
             self.groups.remove(name);
         }
-        for (_, id) in removed.into_iter().flatten() {
+        for topic in removed.keys() {
+            self.by_topic.remove(topic, &name.into());
+        }
+        for (_, id) in removed.into_values().flatten() {
             self.remove_partition(id);
         }
     }
