@@ -1,6 +1,6 @@
 //! `DescribeAcls`, `CreateAcls` and `DeleteAcls`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use crate::api::{Code, RequestError, counted, quoted};
 use crate::auth::{Acl, Change, Named, Policy, Resource};
@@ -35,7 +35,7 @@ pub(super) fn describe<F: Fs>(
         .caller
         .policy()
         .and_then(acls_of)
-        .and_then(|acls| select(filter, acls));
+        .and_then(|acls| select(filter, acls.iter()));
     let principals: Vec<_> = found.iter().flatten().map(Acl::principal).collect();
     let mut resources: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for (acl, principal) in found.iter().flatten().zip(&principals) {
@@ -96,31 +96,53 @@ pub(super) fn create<F: Fs>(
     })
 }
 
-pub(super) fn delete<F: Fs>(
+/// The removals that each filter asks for.
+fn removals(
     request: &DeleteAclsRequest<'_>,
-    context: &mut Context<'_, F>,
-) -> Served {
-    let acls = context.caller.policy_to_alter().and_then(acls_of);
+    acls: &Result<&[Acl], RequestError>,
+) -> Vec<Result<Vec<Change>, RequestError>> {
+    let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
+    for acl in acls.iter().copied().flatten() {
+        by_name.entry(&acl.name).or_default().push(acl);
+    }
+    let all: Vec<&Acl> = acls.iter().copied().flatten().collect();
+    let candidates = |filter: &DescribeAclsRequest<'_>| match filter.resource_name_filter {
+        Some(name) if filter.pattern_type_filter != MATCH => {
+            by_name.get(name).map_or(&[][..], Vec::as_slice)
+        }
+        _ => all.as_slice(),
+    };
+    let comparisons: usize = request
+        .filters
+        .iter()
+        .map(|filter| candidates(filter).len())
+        .sum();
     let mut matches = 0;
-    let mut entries: Vec<_> = request
+    request
         .filters
         .iter()
         .map(|filter| {
             let acls = acls.clone()?;
-            if request.filters.len().saturating_mul(acls.len()) > COMPARISONS_MAX
-                || matches > MATCHES_MAX
-            {
+            if comparisons > COMPARISONS_MAX || matches > MATCHES_MAX {
                 return Err(invalid_request(format!(
                     "a request with {} is too large for {}; split it",
                     counted(request.filters.len(), "filter"),
                     counted(acls.len(), "ACL")
                 )));
             }
-            let found = select(filter, acls)?;
+            let found = select(filter, candidates(filter).iter().copied())?;
             matches += found.len();
             Ok(found.into_iter().map(Change::RemoveAcl).collect::<Vec<_>>())
         })
-        .collect();
+        .collect()
+}
+
+pub(super) fn delete<F: Fs>(
+    request: &DeleteAclsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Served {
+    let acls = context.caller.policy_to_alter().and_then(acls_of);
+    let mut entries = removals(request, &acls);
     context.caller.change_policy_by_entry(&mut entries);
     let deleted: Vec<Vec<_>> = entries
         .iter()
@@ -215,7 +237,10 @@ fn new_acl(creation: &AclCreation<'_>) -> Result<Acl, RequestError> {
     })
 }
 
-fn select(filter: &DescribeAclsRequest<'_>, acls: &[Acl]) -> Result<Vec<Acl>, RequestError> {
+fn select<'a>(
+    filter: &DescribeAclsRequest<'_>,
+    acls: impl Iterator<Item = &'a Acl>,
+) -> Result<Vec<Acl>, RequestError> {
     let is_match = filter.pattern_type_filter == MATCH;
     let pattern = if is_match {
         ANY
@@ -236,7 +261,8 @@ fn select(filter: &DescribeAclsRequest<'_>, acls: &[Acl]) -> Result<Vec<Acl>, Re
     let principal = filter
         .principal_filter
         .map(|principal| principal.split_once(':'));
-    let selected = acls.iter().filter(|acl| {
+    let selected = acls.filter(|acl| {
+        crate::work::charge(crate::work::ITEM / 4);
         let codes = || {
             [
                 acl.kind.code(),

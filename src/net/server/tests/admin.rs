@@ -5,6 +5,7 @@ use crate::protocol::wire::client::decode_response;
 use crate::protocol::wire::messages::configs::{
     DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResponse,
 };
+use crate::protocol::wire::messages::security::{DeleteAclsRequest, DescribeAclsRequest};
 use crate::protocol::wire::messages::topics::DeleteTopicsRequest;
 
 fn names() -> Vec<String> {
@@ -79,4 +80,46 @@ fn unread_error_messages_and_listings_stay_within_the_budget() {
             rig.peak
         );
     }
+}
+
+#[test]
+fn deleting_acls_by_name_compares_only_those_of_that_name() {
+    let (mut rig, names) = (Rig::new(), names());
+    let acls: Vec<_> = names
+        .iter()
+        .map(|name| format!(" acl allow User:ann read topic literal {name} *"))
+        .collect();
+    let mut owner = crate::broker::Identity::new(ConnectionId(0), "".into());
+    owner.principal = crate::auth::Principal::Owner;
+    let changes = crate::auth::text::parse_changes(&format!(
+        "admin root acl allow User:ANONYMOUS all cluster literal kafka-cluster *{}",
+        acls.concat()
+    ));
+    rig.server
+        .broker
+        .gate(rig.clock.now())
+        .caller(&owner)
+        .change_policy(&changes.unwrap())
+        .unwrap();
+    let filters = names.iter().map(|name| DescribeAclsRequest {
+        resource_type_filter: 2,
+        resource_name_filter: Some(name),
+        pattern_type_filter: 3,
+        operation: 1,
+        permission_type: 1,
+        ..Default::default()
+    });
+    let work = Budget::new(0);
+    rig.lines(encoded(
+        &DeleteAclsRequest {
+            filters: filters.collect(),
+        },
+        1,
+    ));
+    assert!(
+        work.used() < 600 * 600 * crate::work::ITEM / 4,
+        "{}",
+        work.used()
+    );
+    assert!(rig.lines("SECURITY\n").starts_with("OK 2\n"));
 }
