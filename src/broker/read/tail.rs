@@ -3,8 +3,9 @@
 #![forbid(unsafe_code)]
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
-use crate::api::PartitionKey;
+use crate::api::{Now, OffsetSpec, PartitionKey};
 
 /// A place in a partition that a reader goes on from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,6 +24,15 @@ pub(in crate::broker) struct Tail {
     pub(super) news: VecDeque<usize>,
     /// Whether it follows every partition of its topic, those to come included.
     pub(super) is_of_all: bool,
+    pub(super) lookups: Option<Box<Lookups>>,
+}
+
+/// The partitions whose start was not looked up in the turn of the request. Until it is, their position is their end at that time.
+#[derive(Debug)]
+pub(super) struct Lookups {
+    pub(super) places: Range<usize>,
+    pub(super) spec: OffsetSpec,
+    pub(super) requested: Now,
 }
 
 /// A partition that a tail follows.
@@ -40,6 +50,7 @@ impl Tail {
             followed: Vec::with_capacity(positions.len()),
             news: VecDeque::new(),
             is_of_all,
+            lookups: None,
         };
         for position in positions {
             tail.follow(position);

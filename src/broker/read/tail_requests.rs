@@ -3,13 +3,14 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    ApiError, ConnectionId, CrcMode, Now, PartitionKey, Response, TailEvent, TailFrom,
+    ApiError, ConnectionId, CrcMode, Now, OffsetSpec, PartitionKey, Response, TailEvent, TailFrom,
 };
 use crate::fs::Fs;
 use crate::record::Records;
 use crate::storage::Error;
+use crate::work::{self, Budget};
 
-use super::tail::{Position, Tail};
+use super::tail::{Lookups, Position, Tail};
 use super::waiters::{Wait, Waiter};
 use crate::broker::{Broker, Outcome, Resumed};
 
@@ -26,6 +27,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Outcome, ApiError> {
         let isolation = self.waiters.isolation(connection);
         let mut positions = Vec::new();
+        let mut lookups = None;
         let is_of_all = matches!(from, TailFrom::All(..));
         let begin = match from {
             TailFrom::One(target, spec) => {
@@ -42,7 +44,18 @@ impl<F: Fs> Broker<F> {
             TailFrom::All(topic, spec) => {
                 let keys = self.find_topic(topic)?.1.partitions.clone();
                 self.waiters.check_room(keys.len())?;
-                for (number, key) in (0..).zip(keys) {
+                let may_defer = self.response_memory.takes_parts
+                    && matches!(spec, OffsetSpec::Time(_) | OffsetSpec::Last(_));
+                let budget = Budget::new(work::PHASE / 2);
+                for (number, &key) in (0..).zip(&keys) {
+                    if may_defer && lookups.is_none() && budget.is_spent() {
+                        lookups = Some(Box::new(Lookups {
+                            places: positions.len()..keys.len(),
+                            spec,
+                            requested: now,
+                        }));
+                    }
+                    let spec = lookups.as_ref().map_or(spec, |_| OffsetSpec::Latest);
                     let offset = self.offset_of(key, spec, isolation, now)?;
                     self.check_range(key, offset)?;
                     positions.push(Position {
@@ -54,9 +67,13 @@ impl<F: Fs> Broker<F> {
                 None
             }
         };
-        let tail = Tail::new(positions, is_of_all);
+        let has_lookups = lookups.is_some();
+        let tail = Tail {
+            lookups,
+            ..Tail::new(positions, is_of_all)
+        };
         self.waiters.park(connection, Wait::Tail(tail), None);
-        if self.tail_position(connection).is_some() {
+        if has_lookups || self.tail_position(connection).is_some() {
             self.waiters.wake_one(connection);
         }
         Ok(Outcome::Streaming(Response::Tailing(begin)))
@@ -71,7 +88,7 @@ impl<F: Fs> Broker<F> {
         let Wait::Tail(tail) = &mut waiter.wait else {
             return None;
         };
-        if waiter.ended.is_some() {
+        if waiter.ended.is_some() || tail.lookups.is_some() {
             return None;
         }
         let has_more = |position: &Position| {
@@ -105,7 +122,43 @@ impl<F: Fs> Broker<F> {
         }
     }
 
+    fn tail_mut(&mut self, connection: ConnectionId) -> Option<&mut Tail> {
+        match &mut self.waiters.get_mut(connection)?.wait {
+            Wait::Tail(tail) => Some(tail),
+            _ => None,
+        }
+    }
+
+    /// Continues with the [`Lookups`] of a tail, and wakes it again if some are left.
+    fn look_up_starts(&mut self, connection: ConnectionId) -> Result<(), ApiError> {
+        let budget = Budget::new(work::PHASE / 2);
+        while let Some(tail) = self.tail_mut(connection)
+            && let Some(lookups) = &mut tail.lookups
+        {
+            if budget.is_spent() {
+                self.waiters.wake_one(connection);
+                break;
+            }
+            let Some(followed) = lookups
+                .places
+                .next()
+                .and_then(|place| tail.followed.get(place))
+            else {
+                tail.lookups = None;
+                break;
+            };
+            let (end, spec, requested) = (followed.position, lookups.spec, lookups.requested);
+            let start =
+                self.offset_of(end.key, spec, self.waiters.isolation(connection), requested)?;
+            self.advance_tail(connection, end.number, start.min(end.offset));
+        }
+        Ok(())
+    }
+
     pub(super) fn resume_tail(&mut self, connection: ConnectionId, now: Now) -> Resumed {
+        if let Err(error) = self.look_up_starts(connection) {
+            return self.end_tail(connection, error);
+        }
         let isolation = self.waiters.isolation(connection);
         while let Some((key, number, offset)) = self.tail_position(connection) {
             if !self.has_memory_to_read(key, offset, u64::MAX) {

@@ -141,3 +141,32 @@ fn one_response_stays_near_the_consume_quota() {
     let page = rig.lines("GET /api/topics/t/records HTTP/1.0\r\n\r\n");
     assert!(page.contains("\"next\":\"0:1\""), "{page}");
 }
+
+#[test]
+fn a_tail_by_time_finds_its_starts_over_several_turns_and_misses_no_later_record() {
+    let mut rig = Rig::new();
+    let produce = |partition, time, value: &str| {
+        format!(
+            "PRODUCE t/{partition} -1 {} ts={time}\n{value}\n",
+            value.len()
+        )
+    };
+    rig.lines("CREATE t partitions=300\n");
+    for partition in 0..300 {
+        rig.lines(
+            produce(partition, 1, "old")
+                + &produce(
+                    partition,
+                    if partition < 299 { 9 } else { 1 },
+                    &"x".repeat(60_000),
+                ),
+        );
+    }
+    let tail = rig.connect("TAIL t/* @5 as=value\n");
+    rig.connect(produce(299, 1, "late"));
+    rig.turn();
+    assert_eq!(tail.text(), "OK\n");
+    rig.settle();
+    let text = tail.text();
+    assert!(text.lines().count() == 300 && text.contains("late") && !text.contains("old"));
+}
