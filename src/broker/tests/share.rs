@@ -157,6 +157,31 @@ impl Rig {
 }
 
 #[test]
+fn the_lag_includes_an_open_transaction_if_the_workers_read_it() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
+    let record = Payload::Record {
+        timestamp: None,
+        key: None,
+        value: Some(b"open"),
+        headers: &[],
+    };
+    rig.call(BOB, |caller| {
+        assert!(caller.begin_transaction(None, None).unwrap());
+        caller
+            .append_in_transaction(target_of("t"), &record, std::iter::empty())
+            .unwrap();
+    });
+    rig.turn();
+    rig.jobs(5);
+    assert_eq!(rig.queue().lag(), 1);
+    rig.open_share_session();
+    assert_eq!(rig.queue().lag(), 2);
+    rig.configure_queue("share.isolation.level", "read_committed")
+        .unwrap();
+    assert_eq!(rig.queue().lag(), 1);
+}
+
+#[test]
 fn acknowledgements_survive_a_crash_and_locks_do_not() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
     let held = receipts(&rig.jobs(3));

@@ -272,12 +272,19 @@ impl<F: Fs> Broker<F> {
         let group = std::str::from_utf8(group).ok()?;
         let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
         let log = &self.partitions.get(id.key)?.log;
+        // The lag ends where the group's workers stop reading.
+        let default =
+            if self.groups.shares.is_taken(group) && !self.groups.heartbeat.has_members(group) {
+                Isolation::Committed
+            } else {
+                Isolation::Uncommitted
+            };
         let isolation = self
             .groups
             .configs
             .share(group)
             .isolation
-            .unwrap_or_default();
+            .unwrap_or(default);
         self.groups
             .shares
             .progress(id, log.log_start_offset()..log.read_end(isolation))

@@ -66,6 +66,7 @@ impl<F: Fs> Broker<F> {
             .or(config.offset_reset)
             .unwrap_or(OffsetReset::Earliest);
         self.start_sharing(&take.group, &take.topic, (from, isolation), now)?;
+        self.groups.shares.note_take(&take.group);
         self.groups.shares.seed_receipts()?;
         let duration = take.lock.unwrap_or(config.lock);
         let mut response = TakeResponse {

@@ -57,6 +57,8 @@ struct ShareGroup {
     unloaded: Vec<Vec<u8>>,
     /// The connections that wait in TAKE.
     waiting: BTreeSet<ConnectionId>,
+    /// Whether TAKE has read it since startup.
+    is_taken: bool,
 }
 
 /// A TAKE in progress.
@@ -107,6 +109,16 @@ pub(in crate::broker) struct Shares {
 impl Shares {
     pub(in crate::broker) fn contains(&self, group: &str) -> bool {
         self.groups.contains_key(group)
+    }
+
+    pub(in crate::broker) fn note_take(&mut self, group: &str) {
+        if let Some(group) = self.groups.get_mut(group) {
+            group.is_taken = true;
+        }
+    }
+
+    pub(in crate::broker) fn is_taken(&self, group: &str) -> bool {
+        self.groups.get(group).is_some_and(|group| group.is_taken)
     }
 
     pub(in crate::broker) fn ids_from<'a>(
