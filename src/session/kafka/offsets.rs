@@ -5,6 +5,7 @@
 use std::collections::HashSet;
 
 use crate::api::{Code, CommittedOffset, Membership, Target};
+use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Gate, Ticket};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -86,6 +87,9 @@ pub(super) fn commit_refusal<F: Fs>(
     match code {
         ErrorCode::GROUP_AUTHORIZATION_FAILED
         | ErrorCode::TRANSACTIONAL_ID_AUTHORIZATION_FAILED => code,
+        _ if !caller.may(Operation::Read, Resource::Topic(topic.as_bytes())) => {
+            ErrorCode::TOPIC_AUTHORIZATION_FAILED
+        }
         _ if Some(index.cast_unsigned()) < caller.partition_count(topic.as_bytes()) => code,
         _ if caller.is_offline(topic.as_bytes()) => code,
         _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -114,6 +118,8 @@ fn check_committer<F: Fs>(
         .map_err(|error| code_of(&error));
     match checked {
         _ if membership.member.is_empty() || !caller.is_consumer_group(membership.group) => checked,
+        // Without an epoch, it was accepted as from outside an empty group.
+        Ok(()) if membership.generation < 0 => checked,
         Ok(()) | Err(ErrorCode::ILLEGAL_GENERATION) if call.version < COMMIT_WITH_MEMBER_EPOCH => {
             Err(ErrorCode::UNSUPPORTED_VERSION)
         }

@@ -125,6 +125,9 @@ pub(super) fn init_producer_id<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Served {
     let result = match request.transactional_id {
+        None if (request.producer_id == -1) != (request.producer_epoch == -1) => {
+            Err(ErrorCode::INVALID_REQUEST)
+        }
         None => context
             .caller
             .new_producer_id()
