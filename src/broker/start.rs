@@ -275,6 +275,12 @@ impl<F: Fs> Broker<F> {
             .in_force(None)
             .number("group.initial.rebalance.delay.ms");
         self.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
+        let interval_ms = self
+            .in_force(None)
+            .number("group.consumer.heartbeat.interval.ms");
+        self.groups
+            .configs
+            .set_default_heartbeat_interval(interval_ms);
         self.load_commits(now);
         self.note_rewinds(is_clean);
         self.load_transactions(clock);

@@ -22,6 +22,9 @@ TESTS = """
 
 # 0102 and 0113 expect two members in the first rebalance, which Kafka's default delay gives them.
 FLAGS = ["--config", "num.partitions=4", "--config", "group.initial.rebalance.delay.ms=3000"]
+# Kafka's default too. The tests act at multiples of 500 ms, and so race with heartbeats at our default: 0113 fails if one falls between the creation
+# of two topics, and 0089 if a partition's next owner reads before the previous one has purged its queue.
+FLAGS += ["--config", "group.consumer.heartbeat.interval.ms=5000"]
 
 # Failures that are understood. Another one fails the suite, and so does one of these that passes.
 FAILURES = {

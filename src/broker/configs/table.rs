@@ -189,6 +189,7 @@ pub(super) const TABLE: &[Entry] = &[
     topic("unclean.leader.election.enable", Kind::Boolean, 0).is(Config::UncleanLeaderElectionEnable),
     broker("auto.create.topics.enable", Kind::Boolean, 1).is(Config::AutoCreateTopicsEnable),
     broker("connections.max.reauth.ms", number(0, i64::MAX), 0),
+    broker("group.consumer.heartbeat.interval.ms", number(100, 15_000), 500),
     broker("group.initial.rebalance.delay.ms", number(0, INT_MAX), 0),
     broker("log.cleaner.backoff.ms", number(0, i64::MAX), 15_000).is(Config::CleanerBackoffMs),
     broker("log.cleaner.dedupe.buffer.size", number(1024, i64::MAX), 128 << 20).is(Config::CleanerDedupeBufferSize),

@@ -234,12 +234,24 @@ pub(in crate::broker) struct Timing {
 
 /// The configs of all groups.
 #[derive(Debug, Default)]
-pub(in crate::broker) struct GroupConfigs(BTreeMap<String, GroupOverrides>);
+pub(in crate::broker) struct GroupConfigs {
+    overrides: BTreeMap<String, GroupOverrides>,
+    /// The broker's settings that replace built-in defaults, by the name of the group config.
+    defaults: GroupOverrides,
+}
 
 impl GroupConfigs {
+    /// Applies the broker's `group.consumer.heartbeat.interval.ms`.
+    pub(in crate::broker) fn set_default_heartbeat_interval(&mut self, millis: i64) {
+        let value = millis.to_string();
+        if value != HEARTBEAT_INTERVAL.default {
+            self.defaults.insert(HEARTBEAT_INTERVAL.name.into(), value);
+        }
+    }
+
     fn of(&self, group: &str) -> &GroupOverrides {
         static NONE: GroupOverrides = GroupOverrides::new();
-        self.0.get(group).unwrap_or(&NONE)
+        self.overrides.get(group).unwrap_or(&NONE)
     }
 
     /// Every config of a group, as Kafka describes it.
@@ -259,8 +271,10 @@ impl GroupConfigs {
                     .of(group)
                     .get(name)
                     .map(|value| (name, value.clone(), Source::Group));
+                let of_broker = self.defaults.get(name);
                 let values = own
                     .into_iter()
+                    .chain(of_broker.map(|value| (name, value.clone(), Source::Startup)))
                     .chain([(name, default.to_owned(), Source::BuiltIn)]);
                 Setting {
                     name,
@@ -303,14 +317,14 @@ impl GroupConfigs {
 
     /// The groups that have overrides.
     pub(in crate::broker) fn groups(&self) -> impl Iterator<Item = &str> {
-        self.0.keys().map(String::as_str)
+        self.overrides.keys().map(String::as_str)
     }
 
     pub(in crate::broker) fn set(&mut self, group: &str, overrides: GroupOverrides) {
         if overrides.is_empty() {
-            self.0.remove(group);
+            self.overrides.remove(group);
         } else {
-            self.0.insert(group.to_owned(), overrides);
+            self.overrides.insert(group.to_owned(), overrides);
         }
     }
 
@@ -321,7 +335,7 @@ impl GroupConfigs {
         changes: &[(&str, &str)],
     ) -> Result<GroupOverrides, ApiError> {
         let mut overrides = self.of(group).clone();
-        if overrides.is_empty() && self.0.len() >= GROUPS_MAX {
+        if overrides.is_empty() && self.overrides.len() >= GROUPS_MAX {
             return Err(invalid(format!(
                 "{GROUPS_MAX} groups have configs already; delete those of unused groups"
             )));
@@ -359,11 +373,15 @@ impl GroupConfigs {
         let (interval, timeout) = timers(is_share);
         let overrides = self.of(group);
         let session_timeout = timeout.millis(overrides);
-        let mut heartbeat_interval = interval.millis(overrides);
-        if !overrides.contains_key(interval.name) {
+        let heartbeat_interval = if overrides.contains_key(interval.name) {
+            interval.millis(overrides)
+        } else {
             let spread = Duration::from_millis(members as u64 / 2);
-            heartbeat_interval = heartbeat_interval.max(spread).min(session_timeout / 3);
-        }
+            interval
+                .millis(&self.defaults)
+                .max(spread)
+                .min(session_timeout / 3)
+        };
         Timing {
             heartbeat_interval,
             session_timeout,
