@@ -134,6 +134,7 @@ pub(crate) struct MemberDetails<'a> {
     pub(crate) id: &'a str,
     pub(crate) epoch: i32,
     pub(crate) profile: &'a MemberProfile,
+    /// Includes the partitions that it is still revoking.
     pub(crate) assignment: PartitionSet,
     pub(crate) target: PartitionSet,
 }

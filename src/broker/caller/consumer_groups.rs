@@ -63,7 +63,13 @@ impl<F: Fs> Caller<'_, F> {
                 message,
             ));
         }
-        let details = broker.groups.heartbeat.details(group, summary);
+        let mut details = broker.groups.heartbeat.details(group, summary);
+        // The group itself notices a deleted topic only at the next heartbeat.
+        for member in &mut details.members {
+            for partitions in [&mut member.assignment, &mut member.target] {
+                partitions.retain(|&(id, _)| broker.topics.find_uuid(id).is_some());
+            }
+        }
         if !details
             .topics
             .values()

@@ -111,6 +111,60 @@ fn a_partition_moves_only_after_its_revocation_is_confirmed() {
     assert_eq!(send(rig, plain("b", 3)), Ok((3, Some(vec![1]))));
 }
 
+/// How many partitions the description of the first member has in topics that it names.
+fn described_partitions(rig: &mut Rig) -> usize {
+    let (identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
+    let mut gate = rig.broker.gate(now);
+    let caller = gate.caller(&identity);
+    let group = caller.group_details("g", GroupKind::Consumer).unwrap();
+    let partitions = group.members[0].assignment.iter();
+    partitions
+        .filter(|(id, _)| group.topics.contains_key(id))
+        .count()
+}
+
+#[test]
+fn a_revoking_member_loses_an_unsubscribed_topic_at_once_and_is_described_with_it_until_it_confirms()
+ {
+    let rig = &mut revoking();
+    send(rig, plain("b", Heartbeat::LEAVE)).unwrap();
+    let unsubscribe = Heartbeat {
+        topics: Some(&[]),
+        ..plain("a", 2)
+    };
+    assert_eq!(send(rig, unsubscribe), Ok((2, Some(vec![]))));
+    assert_eq!(described_partitions(rig), 2);
+    assert_eq!(owning(rig, "a", 2, &[]), Ok((5, None)));
+    assert_eq!(described_partitions(rig), 0);
+}
+
+#[test]
+fn a_description_omits_a_deleted_topic_before_the_next_heartbeat() {
+    let rig = &mut revoking();
+    rig.reply(&Request::Delete(b"t"));
+    assert_eq!(described_partitions(rig), 0);
+}
+
+#[test]
+fn the_brokers_heartbeat_interval_is_the_default_of_its_groups() {
+    let rig = &mut Rig::with(Settings {
+        configs: vec![("group.consumer.heartbeat.interval.ms".into(), "5000".into())],
+        ..settings(FsyncPolicy::Always)
+    });
+    for (own, millis) in [
+        (None, 5000),
+        (Some(("consumer.session.timeout.ms", "3000")), 1000),
+        (Some(("consumer.heartbeat.interval.ms", "200")), 200),
+    ] {
+        let configs = &mut rig.broker.groups.configs;
+        configs.set("g", configs.altered("g", own.as_slice()).unwrap());
+        let reply = rig
+            .broker
+            .consumer_heartbeat(first("a"), &BTreeSet::new(), rig.now());
+        assert_eq!(reply.unwrap().interval, Duration::from_millis(millis));
+    }
+}
+
 #[test]
 fn an_old_epoch_counts_only_for_partitions_held_since_then() {
     let rig = &mut revoking();

@@ -10,6 +10,7 @@
 //! - `appends`: `max.message.bytes`, `message.timestamp.type`, `message.timestamp.after.max.ms`, `record.version`
 //! - `durability`: `flush.messages`, `flush.ms`
 //! - `topics`: `auto.create.topics.enable`, `num.partitions`
+//! - `consumer_groups`: `group.consumer.heartbeat.interval.ms`
 //! - `tests/server/groups.rs`: `offsets.retention.minutes`
 //! - `src/sim/workloads/transactions/rules/mod.rs`: `transaction.max.timeout.ms`, `transactional.id.expiration.ms`
 //! - `src/broker/configs/tests.rs`: unknown names, and values out of range

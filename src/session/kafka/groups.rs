@@ -366,7 +366,7 @@ fn described<'a>(
     hosts: &'a Hosts<'_>,
     version: i16,
 ) -> DescribedGroup<'a> {
-    // During a rebalance the protocol and the assignments are those of the previous generation.
+    // During a rebalance the protocol is undecided, and the assignments are those of the previous generation.
     let is_stable = group.state == GroupState::Stable;
     let is_missing = group.state == GroupState::Dead && version >= 6;
     let members = group.members.iter().map(|member| DescribedMember {
@@ -375,7 +375,7 @@ fn described<'a>(
         client_id: &member.client,
         client_host: hosts.get(&member.host),
         member_metadata: if is_stable { &member.metadata } else { &[] },
-        member_assignment: if is_stable { &member.assignment } else { &[] },
+        member_assignment: &member.assignment,
     });
     DescribedGroup {
         error_code: if is_missing {

@@ -239,6 +239,10 @@ impl Group {
     pub(super) fn begin_joining(&mut self, reason: &str, mono: Duration, answers: &mut Answers) {
         events::rebalancing(self.name.as_bytes(), self.members.len(), reason);
         for (id, member) in &mut self.members {
+            if self.state == GroupState::Assigning {
+                // This generation ends without assignments.
+                member.assignment = Rc::from([]);
+            }
             if let Some(Parked::Sync(_)) = member.parked {
                 refuse(id, member.parked.take(), GroupFault::Rebalancing, answers);
                 member.renew(mono);

@@ -38,7 +38,7 @@ impl HeartbeatGroups {
             id: &member.id,
             epoch: member.epoch,
             profile: &member.profile,
-            assignment: group.assignment(key),
+            assignment: &group.assignment(key) | &member.revoking,
             target: group.target(key),
         });
         GroupDetails {

@@ -70,7 +70,7 @@ pub(super) struct Group {
     by_id: BTreeMap<Rc<str>, MemberKey>,
     by_instance: BTreeMap<String, MemberKey>,
     pub(super) ownership: Ownership<MemberKey, TopicUuid>,
-    /// The names of the subscribed topics that exist.
+    /// The names of the subscribed topics that exist, and of those that a member has yet to revoke.
     pub(super) topics: BTreeMap<TopicUuid, Rc<str>>,
     /// The catalog version for which all subscriptions were resolved, and when. `None` until the first heartbeat after startup.
     pub(super) resolved: Option<(u64, Duration)>,

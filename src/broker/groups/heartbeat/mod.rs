@@ -91,6 +91,9 @@ impl HeartbeatGroups {
                 } else {
                     group.assign();
                     group.reconcile(key, request.owned.as_ref(), mono);
+                    if is_resubscribed {
+                        group.extend_revocation(key);
+                    }
                 }
                 reply.interval = timing.heartbeat_interval;
                 group.fill_reply(key, request, &mut reply);

@@ -22,8 +22,7 @@ impl Group {
     pub(super) fn assign(&mut self) {
         if self.assignment_epoch != self.epoch {
             self.ownership.assign(self.assignor());
-            self.topics
-                .retain(|&id, _| self.ownership.target((id, 0)).is_some());
+            self.topics.retain(|&id, _| self.ownership.has_topic(id));
             self.assignment_epoch = self.epoch;
             self.is_stored = false;
         }
@@ -62,6 +61,22 @@ impl Group {
         }
     }
 
+    /// Adds the topics that the member no longer subscribes to, if it is revoking. It would otherwise keep them until that revocation ends.
+    pub(super) fn extend_revocation(&mut self, key: MemberKey) {
+        if let Some((member, stake)) = self.members.get_mut(&key).zip(self.ownership.stake(key))
+            && !member.revoking.is_empty()
+        {
+            let topics = self.ownership.topics_of(key);
+            for &partition in stake.held.keys() {
+                if topics.is_none_or(|topics| !topics.contains_key(&partition.0))
+                    && member.revoking.insert(partition)
+                {
+                    (member.is_notified, member.is_stored) = (false, false);
+                }
+            }
+        }
+    }
+
     /// Releases what the member is revoking if it no longer owns any of it. Returns whether nothing is left to revoke.
     pub(super) fn confirm_revocation(
         &mut self,
@@ -75,6 +90,9 @@ impl Group {
             member.revoke_by = None;
             for partition in std::mem::take(&mut member.revoking) {
                 self.ownership.release(key, partition);
+                if !self.ownership.has_topic(partition.0) {
+                    self.topics.remove(&partition.0);
+                }
                 member.is_stored = false;
             }
         }

@@ -175,6 +175,12 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
         self.targets.get(&partition).copied()
     }
 
+    /// Whether any partition of the topic has a target or a holder.
+    pub(super) fn has_topic(&self, topic: T) -> bool {
+        let all = (topic, 0)..=(topic, u32::MAX);
+        self.targets.range(all.clone()).next().is_some() || self.holders.range(all).next().is_some()
+    }
+
     /// The member that has held the partition longest.
     pub(super) fn holder(&self, partition: (T, u32)) -> Option<M> {
         self.holders.get(&partition)?.first().copied()
