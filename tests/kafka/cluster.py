@@ -9,17 +9,18 @@ import programs
 class Kafka(programs.Program):
     """Serves as long as the `with` lasts, at `address`."""
 
-    def __init__(self, directory, settings=None):
+    def __init__(self, directory, settings=None, sasl_address=None):
         controller, port = programs.free_port(), programs.free_port()
         self.address = f"127.0.0.1:{port}"
+        listeners = f"PLAINTEXT://{self.address}" + (f",SASL_PLAINTEXT://{sasl_address}" if sasl_address else "")
         self.settings = programs.properties(
             os.path.join(directory, "kafka.properties"),
             {
                 "process.roles": "broker,controller",
                 "node.id": 1,
                 "controller.quorum.bootstrap.servers": f"127.0.0.1:{controller}",
-                "listeners": f"PLAINTEXT://{self.address},CONTROLLER://127.0.0.1:{controller}",
-                "advertised.listeners": f"PLAINTEXT://{self.address}",
+                "listeners": f"{listeners},CONTROLLER://127.0.0.1:{controller}",
+                "advertised.listeners": listeners,
                 "controller.listener.names": "CONTROLLER",
                 "log.dirs": os.path.join(directory, "kafka"),
                 "offsets.topic.replication.factor": 1,

@@ -1,7 +1,7 @@
 """Sends the same seeded requests to Apache Kafka and to this broker, and compares the responses.
 
-A run is a series of episodes. The APIs and versions are those of our ApiVersions response. SEED sets the seed, and ROUNDS how often each version
-is sent at least (5). A classic group has one member, so that no request waits.
+A run is a series of episodes. The APIs and versions are those of our ApiVersions response. SEED sets the seeds, separated by commas; SEEDS asks
+for that many fresh ones (1). ROUNDS is how often each version is sent at least (3).
 """
 
 import os
@@ -11,15 +11,26 @@ import tempfile
 
 import broker
 import cluster
+import programs
 
-from . import codec
+from . import codec, security
 from .episode import Episode
 from .known import KNOWN
+from .members import ClassicGroup, ConsumerGroup
 from .side import Side
 
-STEPS = 15
 KAFKA_SETTINGS = {
+    **security.KAFKA_SETTINGS,
     "node.id": 0,
+    # Requests of different connections are handled in the order of their arrival.
+    "num.io.threads": 1,
+    "num.network.threads": 1,
+    # The metadata log grows only by changes, and at once.
+    "controller.quorum.append.linger.ms": 0,
+    "metadata.max.idle.interval.ms": 0,
+    # No empty group expires during a run.
+    "offsets.retention.check.interval.ms": 86_400_000,
+    "share.coordinator.append.linger.ms": 0,
     "group.consumer.assignment.interval.ms": 0,
     "group.coordinator.append.linger.ms": 0,
     "group.share.assignment.interval.ms": 0,
@@ -40,26 +51,36 @@ FAMILIES = [
 
 
 def run():
-    seed = int(os.environ.get("SEED") or random.randrange(1 << 32))
-    print(f"differential: SEED={seed}", flush=True)
+    seeds = [int(seed) for seed in os.environ.get("SEED", "").split(",") if seed]
+    seeds = seeds or [random.randrange(1 << 32) for _ in range(int(os.environ.get("SEEDS", "1")))]
+    print(f"differential: SEED={','.join(map(str, seeds))}", flush=True)
     with open(os.path.join(broker.ROOT, "docs", "kafka.md"), encoding="utf-8") as file:
         page = file.read()
     undocumented = [row for row in KNOWN if f"\n| {row} |" not in page]
     assert not undocumented, f"docs/kafka.md lacks the rows {undocumented}"
-    ours = broker.Broker()
-    with tempfile.TemporaryDirectory() as directory, cluster.Kafka(directory, KAFKA_SETTINGS) as kafka, ours:
+    ours, protected, sasl_address = broker.Broker(), broker.Broker(), f"127.0.0.1:{programs.free_port()}"
+    failed = []
+    with tempfile.TemporaryDirectory() as directory, cluster.Kafka(directory, KAFKA_SETTINGS, sasl_address) as kafka, ours, protected:
+        sides = Side(kafka.address), Side(ours.address)
+        admins = security.add_admins(sides[0], sasl_address, protected)
 
         def restart():
-            kafka.stop()
-            kafka.start()
-            ours.kill()
-            ours.restart()
+            # Ours are down for as long as Kafka, so that no session times out on one side only.
+            for step in (ours.kill, protected.kill, kafka.stop, kafka.start, ours.restart, protected.restart):
+                step()
+            for side in sides + admins:
+                side.await_coordinators()
 
-        sides = Side(kafka.address), Side(ours.address)
-        done = list(episodes(sides, random.Random(seed), int(os.environ.get("ROUNDS", "5")), restart))
-    print(f"differential: {summary(done)}", flush=True)
-    found = unknown([difference for episode in done for difference in episode.differences])
-    assert not found, f"differences with SEED={seed}, as Kafka / mini-broker:\n" + "\n".join(map(str, found))
+        sides[0].await_coordinators()
+        for seed in seeds:
+            done = []
+            for episode in episodes(sides, admins, random.Random(seed), int(os.environ.get("ROUNDS", "3")), restart):
+                episode.clean_up()
+                done.append(episode)
+            found = unknown([difference for episode in done for difference in episode.differences])
+            print(f"differential: SEED={seed} {'FAILED' if found else 'passed'}: {summary(done)}", *found, sep="\n", flush=True)
+            failed += [str(seed)] * bool(found)
+    assert not failed, f"differences with SEED={','.join(failed)}, printed above as Kafka / mini-broker"
 
 
 def advertised(side):
@@ -72,28 +93,45 @@ def advertised(side):
     return versions
 
 
-def episodes(sides, chance, rounds, restart):
-    """Runs episodes until each version has been sent `rounds` times. Restarts the brokers twice."""
+def episodes(sides, admins, chance, rounds, restart):
+    """Runs episodes until each version has been sent `rounds` times. Several of each kind span a restart."""
     versions = advertised(sides[1])
-    families = [apis for family in FAMILIES if (apis := [api for api in versions if re.fullmatch(family, api)])]
-    deck = [(api, version) for api in versions for version in versions[api]] * rounds
+    open_versions = {api: offered for api, offered in versions.items() if api not in security.APIS}
+    families = [[api for api in versions if re.fullmatch(family, api)] for family in FAMILIES]
+    deck = [(api, version) for api in open_versions for version in versions[api]] * rounds
     chance.shuffle(deck)
-    restarts = [len(deck) // 3, len(deck) * 2 // 3]
-    for side in sides:
-        side.await_coordinators()
+
+    def play(kind, *arguments):
+        brokers = (admins, versions) if kind is security.Security else (sides, open_versions)
+        # With its own generator, an episode that ends early does not change the values of later ones.
+        episode = kind(*brokers, random.Random(chance.random()))
+        episode.play(*arguments)
+        return episode
+
+    for kind in [ClassicGroup, ConsumerGroup, security.Security] * 2 * rounds:
+        yield play(kind)
+    # These episodes overlap, so they must not change the broker's settings or quotas.
+    local = [family for family in families if "AlterConfigs" not in family]
+    plans = [(security.Security,), *[(ClassicGroup,), (ConsumerGroup,)] * 2]
+    plans += [(Episode, family, [(api, versions[api][-1]) for api in chance.choices(family, k=3)]) for family in local]
+    yield from across_restart((play(*plan) for plan in plans), restart)
     while deck:
-        episode, focus = Episode(sides, versions, chance), chance.choice(families)
-        episode.prepare(focus)
-        for api in chance.choices(focus, k=STEPS):
-            if deck and not episode.has_diverged:
-                episode.send_random(*deck.pop())
-                episode.send_random(api, chance.choice(versions[api]))
-        if restarts and len(deck) <= restarts[-1] and not episode.has_diverged:
-            restarts.pop()
-            restart()
-            episode.check_restart()
-        for side in sides:
-            side.clean_up(episode.prefix)
+        yield play(Episode, chance.choice(families), deck)
+
+
+def across_restart(played, restart):
+    waiting = []
+    for episode in played:
+        episode.before_restart()
+        if episode.has_diverged:
+            yield episode
+        else:
+            waiting.append(episode)
+    restart()
+    for episode in waiting:
+        episode.history.append("restart")
+        episode.compare_states()
+        episode.after_restart()
         yield episode
 
 
@@ -103,7 +141,8 @@ def summary(done):
     refused = sorted(apis - {api for api, _, is_success in sent if is_success})
     return (
         f"{len(sent)} requests in {len({one[:2] for one in sent})} versions of {len(apis)} APIs, "
-        f"{sum('restart' in episode.history for episode in done)} restarts; Kafka refused all of: {', '.join(refused)}"
+        f"{len(done)} episodes ({sum('restart' in one.history for one in done)} across a restart, {sum(one.has_diverged for one in done)} ended by a difference); "
+        f"Kafka refused all of: {', '.join(refused)}"
     )
 
 

@@ -1,10 +1,12 @@
 """A Kafka client driven by the message definitions in Kafka's own jar. Messages are dicts with Kafka's field names."""
 
+import contextlib
 import functools
 import glob
 import io
 import json
 import re
+import select
 import socket
 import struct
 import zipfile
@@ -184,11 +186,12 @@ class Codec:
 
 
 class Connection:
-    """Sends one request at a time, and reconnects after a failure."""
+    """Reconnects after a failure."""
 
-    def __init__(self, address, seconds=30):
+    def __init__(self, address, seconds=30, client="test"):
         self.address = address
         self.seconds = seconds
+        self.client = client.encode()
         self.socket = None
 
     def close(self):
@@ -197,22 +200,42 @@ class Connection:
         self.socket = None
 
     def call(self, api, version, request):
-        """The response, or `{"Connection": "closed"}` or `{"Connection": "silent"}`."""
+        self.send(api, version, request)
+        return self.receive(api, version)
+
+    def send(self, api, version, request):
         message = definitions()[api + "Request"]
         codec = Codec(message, version)
         frame = (
-            struct.pack(">hhih4s", message["apiKey"], version, 7, 4, b"test")
+            struct.pack(">hhih", message["apiKey"], version, 7, len(self.client))
+            + self.client
             + b"\0" * codec.flexible
             + codec.write(message, request)
         )
-        self.socket = self.socket or socket.create_connection(
-            tuple(self.address.split(":")), self.seconds
-        )
-        try:
+        if not self.socket:
+            self.socket = socket.create_connection(tuple(self.address.split(":")), self.seconds)
+            self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        # `receive` reports a closed connection.
+        with contextlib.suppress(ConnectionError):
             self.socket.sendall(struct.pack(">i", len(frame)) + frame)
-            with self.socket.makefile("rb") as incoming:
-                stream = io.BytesIO(incoming.read(unpack("i", incoming)))
-        except (OSError, struct.error) as error:
+
+    def read(self, size):
+        data = b""
+        while len(data) < size:
+            if not (self.socket and (more := self.socket.recv(size - len(data)))):
+                raise ConnectionResetError
+            data += more
+        return io.BytesIO(data)
+
+    def has_response(self):
+        return bool(select.select([self.socket], [], [], 0)[0])
+
+    def receive(self, api, version):
+        """The response, or `{"Connection": "closed"}` or `{"Connection": "silent"}`."""
+        codec = Codec(definitions()[api + "Request"], version)
+        try:
+            stream = self.read(unpack("i", self.read(4)))
+        except OSError as error:
             self.close()
             return {
                 "Connection": "silent" if isinstance(error, TimeoutError) else "closed"

@@ -21,7 +21,9 @@ OPAQUE = re.compile(
     r"ClusterId|Leader|LogDir|MemberId|Port|ProducerId|SessionId|TopicId|Last\w*Timestamp|TransactionStartTimeMs|(Total|Usable)Bytes"
 )
 # What identifies an element of an array. Kafka's order is often that of a hash table.
-KEYS = "ApiKey ResourceType ResourceName GroupId TransactionalId Key Name Topic TopicName TopicId Source Index Partition PartitionId PartitionIndex".split()
+KEYS = "ApiKey ResourceType ResourceName GroupId TransactionalId Key Name Topic TopicName TopicId Source Index Partition PartitionId PartitionIndex User MemberId".split()
+# Both brokers start a member id with the client id or the instance id.
+NAMED_MEMBER = re.compile(r"member\d+")
 
 
 def normalize(value, prefix, names, field=""):
@@ -29,6 +31,9 @@ def normalize(value, prefix, names, field=""):
     if isinstance(value, dict) and "AcquiredRecords" in value:
         others = {name: inner for name, inner in value.items() if not name.endswith("Records")}
         return {**normalize(others, prefix, names), "AcquiredRecords": delivered(value)}
+    if isinstance(value, dict) and value.get("GroupState") == "Empty" and "AssignmentEpoch" in value:
+        # Under its own name, a pattern can tell it from the epoch of a live group.
+        value = {name.replace("AssignmentEpoch", "AssignmentEpochWhileEmpty"): inner for name, inner in value.items()}
     if isinstance(value, dict):
         return {
             name: normalize(inner, prefix, names, name)
@@ -60,6 +65,8 @@ def normalize(value, prefix, names, field=""):
         return elements
     if field == "TopicId" and value in names:
         return names[value].removeprefix(prefix)
+    if field in ("MemberId", "Leader") and (name := NAMED_MEMBER.match(value or "")):
+        return name[0]
     if OPAQUE.fullmatch(field):
         return (
             "unset"
@@ -84,7 +91,7 @@ def delivered(partition):
             base, _, attributes, content = max(batch for batch in batches(partition["Records"]) if batch[0] <= offset)
             if not attributes & 32:
                 found.append((offset, acquired["DeliveryCount"], zlib.crc32(repr((base, content)).encode())))
-    return found
+    return sorted(found)
 
 
 def is_placeholder(partition):
@@ -93,15 +100,18 @@ def is_placeholder(partition):
     return has_nothing and partition["ErrorCode"] == partition.get("AcknowledgeErrorCode", "NONE") == "NONE"
 
 
+def whole_batches(data):
+    """A response may end with part of a batch."""
+    while len(data) >= (size := 12 + int.from_bytes(data[8:12])):
+        yield data[:size]
+        data = data[size:]
+
+
 def batches(data):
     """Offset, leader epoch, attributes, timestamps and records of each whole batch. Of a transaction marker, only the first three and its type."""
-    while len(data) >= 61:
-        offset, length, epoch, attributes, first, last = struct.unpack_from(
-            ">qii5xh4xqq", data
-        )
-        if len(data) < length + 12:
-            return
-        records, data = data[61 : length + 12], data[length + 12 :]
+    for batch in whole_batches(data):
+        offset, epoch, attributes, first, last = struct.unpack_from(">q4xi5xh4xqq", batch)
+        records = batch[61:]
         content = (
             records[:9]
             if attributes & 32

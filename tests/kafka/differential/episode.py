@@ -8,9 +8,12 @@ import re
 import time
 from dataclasses import dataclass
 
-from . import compare, generate
+from . import compare, generate, share
 from .known import HARMLESS, KNOWN
 
+STEPS = 15
+# Kafka stores some share state after the response, and no request shows when. A difference counts if it outlasts these pauses.
+PAUSES = (0, 0.02, 0.1, 0.5, 2)
 READ_ONLY = re.compile(r".*Describe|List|Fetch|OffsetF|Find|ApiVersions|Elect|Sasl")
 # Differences between responses that imply different states.
 DIVERGED = re.compile(r"Connection|\bNONE\b|Offset:|Epoch:|^Produce|^Txn|^Join|^Share(Fetch|Ack)")
@@ -35,12 +38,34 @@ class Episode:
         self.prefix = f"episode{random.randrange(10**9)}-"
         self.history, self.differences, self.sent = [], [], []
         self.has_diverged = False
+        # The last responses to each of `state_requests`, and Kafka's in normalized form.
+        self.compared, self.state = {}, {}
+
+    def play(self, focus, deck):
+        """Sends the APIs of `focus` in turn with versions from the deck."""
+        self.focus = focus
+        self.prepare(focus)
+        for api in self.random.choices(focus, k=STEPS):
+            if deck and not self.has_diverged:
+                self.send_random(*deck.pop())
+                self.send_random(api, self.version(api))
+
+    def version(self, api, lowest=0):
+        return self.random.choice([version for version in self.versions[api] if version >= lowest])
+
+    def create_topic(self, name, partitions, policy="delete"):
+        topic = {"Name": self.prefix + name, "NumPartitions": partitions, "ReplicationFactor": 1}
+        self.exchange("CreateTopics", 7, {"Topics": [{**topic, "Configs": [{"Name": "cleanup.policy", "Value": policy}]}]})
+
+    def clean_up(self):
+        for side in self.sides:
+            side.clean_up(self.prefix)
+        self.sides[0].settle()
 
     def prepare(self, focus):
         """Creates topics with records, and the state that the APIs of `focus` need. Other state is left to chance."""
         for name, partitions, policy in (("plain", 2, "delete"), ("compact", 1, "compact")):
-            topic = {"Name": self.prefix + name, "NumPartitions": partitions, "ReplicationFactor": 1}
-            self.exchange("CreateTopics", 7, {"Topics": [{**topic, "Configs": [{"Name": "cleanup.policy", "Value": policy}]}]})
+            self.create_topic(name, partitions, policy)
             self.exchange("Produce", 9, self.produce_request(name, generate.Batch()))
         for transaction in (None, self.prefix + "txn"):
             self.exchange("InitProducerId", 4, {"TransactionalId": transaction, "TransactionTimeoutMs": 600_000})
@@ -60,14 +85,24 @@ class Episode:
         """Joins, and acquires the first records. Offsets can be altered only after the member has left."""
         member = {"GroupId": self.prefix + "share", "MemberId": generate.SHARE_MEMBER}
         names = [self.prefix + "plain", self.prefix + "compact"]
+        if "restart" not in self.history and self.random.random() < 0.7:
+            # Otherwise Kafka shows no start offset and no lag until the first acknowledgement.
+            topics = [{"TopicName": name, "Partitions": [{"PartitionIndex": index} for index in range(count)]} for name, count in zip(names, (2, 1), strict=True)]
+            self.exchange("AlterShareGroupOffsets", 0, {**member, "Topics": topics})
         self.exchange("ShareGroupHeartbeat", 1, {**member, "SubscribedTopicNames": names})
-        for epoch, name in enumerate(names):
-            topic = {"TopicId": generate.Assigned(("TopicId", name), None), "Partitions": [{}]}
-            limits = {"MaxWaitMs": 5000, "MinBytes": 1, "MaxRecords": 100, "BatchSize": 100}
-            self.exchange("ShareFetch", 1, {**member, **limits, "ShareSessionEpoch": epoch, "Topics": [topic]})
+        epoch = generate.Assigned(("ShareSessionEpoch", member["GroupId"]), 0)
+        for name in names:
+            topic = {"TopicId": generate.Assigned(("TopicId", name), None), "Partitions": [{"PartitionIndex": 0}]}
+            limits = {"MaxWaitMs": 200, "MinBytes": 1, "MaxRecords": 100, "BatchSize": 100}
+            self.step("ShareFetch", 1, {**member, **limits, "ShareSessionEpoch": epoch, "Topics": [topic]})
         if not stays:
-            self.exchange("ShareAcknowledge", 1, {**member, "ShareSessionEpoch": -1})
-            self.exchange("ShareGroupHeartbeat", 1, {**member, "MemberEpoch": -1})
+            self.leave_share_group("share")
+
+    def leave_share_group(self, name):
+        member = {"GroupId": self.prefix + name, "MemberId": generate.SHARE_MEMBER}
+        if ("ShareSessionEpoch", member["GroupId"]) in self.sides[0].learned:
+            self.step("ShareAcknowledge", 1, {**member, "ShareSessionEpoch": -1})
+        self.step("ShareGroupHeartbeat", 1, {**member, "MemberEpoch": -1})
 
     def produce_request(self, topic, batch):
         data = {"Name": self.prefix + topic, "PartitionData": [{"Records": batch}]}
@@ -81,50 +116,92 @@ class Episode:
             self.exchange("AddPartitionsToTxn", 3, {**request, "V3AndBelowTopics": [{"Name": self.prefix + "plain", "Partitions": [0]}]})
         self.exchange("Produce", version, self.produce_request("plain", generate.Batch(self.prefix + "txn", sequence=0, attributes=16)))
 
-    def check_restart(self):
-        self.history.append("restart")
-        for side in self.sides:
-            side.await_coordinators()
-        self.compare_states()
+    def before_restart(self):
+        """Brings about a state that both brokers promise to keep. Ours does not keep the members of share groups."""
+        for group in self.state.get("ShareGroupDescribe", {}).get("Groups", {}).values():
+            if group["ErrorCode"] == "NONE":
+                self.leave_share_group(group["GroupId"])
+
+    def after_restart(self):
+        if "ShareFetch" in self.focus and not self.has_diverged:
+            self.join_share_group(stays=True)
         for api in [*filter(READ_ONLY.match, self.versions)] * 3 + ["Heartbeat", "ConsumerGroupHeartbeat", "EndTxn"]:
             self.send_random(api, self.versions[api][-1], odd=0)
 
-    def send_random(self, api, version, odd=generate.ODD):
+    def send_random(self, api, version, odd=generate.ODD, sides=None):
+        self.step(api, version, generate.Generator(self.random, self.prefix, api, version, odd).request(), sides)
+
+    def step(self, api, version, request, sides=None):
+        """Compares the responses and the resulting states. Returns Kafka's response, or nothing after the episode has ended."""
         if self.has_diverged:
-            return
-        self.exchange(api, version, generate.Generator(self.random, self.prefix, api, version, odd).request())
+            return {}
+        response = self.exchange(api, version, request, sides)
         if not self.has_diverged and not READ_ONLY.match(api):
             self.compare_states()
+        return response
 
-    def exchange(self, api, version, request):
-        kafka, ours = self.responses(api, version, request)
+    def exchange(self, api, version, request, sides=None):
+        sides = sides or self.sides
+        if api in ("AlterShareGroupOffsets", "DeleteShareGroupOffsets", "DeleteGroups"):
+            for side in sides:
+                share.end_idle_sessions(side, request.get("GroupsNames", [request.get("GroupId")]))
+        responses, lines = [side.call(api, version, request) for side in sides], []
+        if api == "ShareGroupHeartbeat" and all(response.get("MemberEpoch", 0) > 0 for response in responses):
+            share.await_assignment(sides[0], request, responses[0])
+        if api == "ShareFetch" and all(share.is_fetching(request, response) for response in responses):
+            lines = self.drain(version, request, responses)
+        return self.record(api, version, request, responses, lines)
+
+    def drain(self, version, request, responses):
+        """Completes the responses to a share fetch. Returns what is wrong with our first one."""
+        first = share.delivery_counts(responses[1])
+        share.drain(self.sides[1], request, responses[1], 0)
+        for pause in PAUSES[1:]:
+            share.drain(self.sides[0], request, responses[0], int(pause * 1000))
+            kafka, ours = self.normalize(responses)
+            step = self.describe("ShareFetch", version, request, kafka)
+            if all(Difference(line, step, self.history).is_intended() for line in compare.differences(kafka, ours, "ShareFetch")):
+                break
+        return share.check_first_response(request, first, share.delivery_counts(responses[1]))
+
+    def normalize(self, responses):
+        return [compare.normalize(response, self.prefix, side.topic_names) for side, response in zip(self.sides, responses, strict=True)]
+
+    def describe(self, api, version, request, kafka):
         errors = sorted(set(re.findall(r"(?:ErrorCode|Connection)': '(\w+)", repr(kafka))) - {"NONE"})
-        step = f"{api} {version} {generate.describe(request)} -> {' '.join(errors) or 'NONE'}".replace(self.prefix, "")
-        lines = list(compare.differences(kafka, ours, api))
-        self.sent.append((api, version, not errors))
+        return f"{api} {version} {generate.describe(request)} -> {' '.join(errors) or 'NONE'}".replace(self.prefix, "")
+
+    def record(self, api, version, request, responses, lines=()):
+        """Notes the differences between two responses, and returns Kafka's."""
+        kafka, ours = self.normalize(responses)
+        step = self.describe(api, version, request, kafka)
+        lines = [*lines, *compare.differences(kafka, ours, api)]
+        self.sent.append((api, version, step.endswith("-> NONE")))
         self.differences += [Difference(line, step, self.history.copy()) for line in lines]
         if not READ_ONLY.match(api):
             self.history.append(step)
             self.sides[0].settle()
             self.has_diverged |= any(DIVERGED.search(line) and not HARMLESS.fullmatch(line) for line in lines)
-
-    def responses(self, api, version, request):
-        for side in self.sides:
-            response = side.call(api, version, request)
-            if api == "ShareGroupHeartbeat" and response.get("MemberEpoch", 0) > 0:
-                response = side.await_share_assignment(request, response)
-            yield compare.normalize(response, self.prefix, side.topic_names)
+        return kafka
 
     def compare_states(self):
         """The lines of these differences start with `then`."""
-        for api, request in self.state_requests().items():
-            # Kafka's coordinators learn of a change after its broker, and no request shows when.
-            for pause in (0, 0.02, 0.1, 0.5):
-                time.sleep(pause)
-                # Version 3 of ListOffsets has no leader epoch, which differs after a restart.
-                version = 3 if api == "ListOffsets" else min(9, self.versions[api][-1])
-                lines = compare.differences(*self.responses(api, version, request), f"then {api}")
-                found = [Difference(line, self.history[-1], self.history[:-1]) for line in lines]
+        # Version 3 of ListOffsets has no leader epoch, which differs after a restart.
+        calls = [(api, 3 if api == "ListOffsets" else min(9, self.versions[api][-1]), request) for api, request in self.state_requests().items()]
+        for side in self.sides:
+            for call in calls:
+                side.connection().send(*call)
+        pipelined = [[side.connection().receive(api, version) for side in self.sides] for api, version, _ in calls]
+        for (api, version, request), responses in zip(calls, pipelined, strict=True):
+            if responses == self.compared.get(api):
+                continue
+            for pause in PAUSES:
+                if pause:
+                    time.sleep(pause)
+                    responses = [side.call(api, version, request) for side in self.sides]
+                self.compared[api] = responses
+                self.state[api], ours = self.normalize(responses)
+                found = [Difference(line, self.history[-1], self.history[:-1]) for line in compare.differences(self.state[api], ours, f"then {api}")]
                 if all(difference.is_intended() for difference in found):
                     break
             self.differences += found
@@ -144,4 +221,5 @@ class Episode:
             "ConsumerGroupDescribe": {"GroupIds": groups},
             "ShareGroupDescribe": {"GroupIds": groups},
             "DescribeShareGroupOffsets": offsets,
+            "DescribeClientQuotas": {},
         }

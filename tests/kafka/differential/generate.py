@@ -39,7 +39,6 @@ VALUES = {
     ),
     "ConsumerGroupHeartbeat.RebalanceTimeoutMs": ([300_000], [-1]),
     "Count": ([2, 3, 4], [0, -1]),
-    "CreateAcls.ResourceType": ([2, 3], []),
     "CreatePartitions.Assignments": (
         [None],
         [[], [{"BrokerIds": [0]}], [{"BrokerIds": [7]}]],
@@ -62,22 +61,18 @@ VALUES = {
     "KeyType": ([0, 1], [2]),
     "LastOffset": ([1], [0, 3, 1000]),
     "LeaderEpoch": ([0], [-1, 1]),
-    "Match": (["anna", None], []),
     "MatchType": ([0, 1, 2], [3]),
     "MaxBytes": ([1 << 20], [0, 1]),
     "MaxRecords": ([100] * 5 + [1], []),
     "Metadata": ([SUBSCRIPTION], []),
     "NumPartitions": ([1, 2, -1], [0, -2]),
     "Offset": ([0, 1, -1], [-2, 1000]),
-    "Operation": ([3, 4], []),
     "PartitionMaxBytes": ([1 << 20], [0, 1]),
-    "PermissionType": ([2, 3], []),
     "ProtocolName": (["range", None], ["other"]),
     "ProtocolType": (["consumer"], ["", "other"]),
     "RebalanceTimeoutMs": ([300_000], []),
     "ReplicaId": ([-1], []),
     "ReplicationFactor": ([1, -1], [0, 3]),
-    "ResourceTypeFilter": ([1, 2], []),
     "ResourceTypes": ([[], [2], [4, 32]], [[16], [3]]),
     "ResponsePartitionLimit": ([1, 2, 2000], [0]),
     "SaslHandshake.Mechanism": (["PLAIN", "SCRAM-SHA-256"], ["other"]),
@@ -87,8 +82,7 @@ VALUES = {
     "ShareAcquireMode": ([0, 1], []),
     # Less than a batch, but a byte for each partition: with fewer, Kafka picks partitions at random.
     "ShareFetch.MaxBytes": ([1 << 20], [0, 16]),
-    # Kafka loads a partition's share state during the first fetch.
-    "ShareFetch.MaxWaitMs": ([400], []),
+    "ShareFetch.MaxWaitMs": ([20], []),
     "ShareFetch.MinBytes": ([1], []),
     "StartOffset": ([0, 1, 2], []),
     "StateFilters": ([[], ["Ongoing"]], [["other"]]),
@@ -276,6 +270,10 @@ class Generator:
             field["name"]: self.value(field, definition["name"])
             for field in codec.fields(definition, self.version)
         }
+        if "MatchType" in value:
+            # Only an exact match has a name.
+            right, wrong = ("anna", None) if value["MatchType"] == 0 else (None, "anna")
+            value["Match"] = self.pick([right], [wrong])
         if {"Name", "TopicId"} <= value.keys():
             by_id = [{"Name": None}] * (self.api != "Metadata" or self.version >= 12)
             value.update(
@@ -348,7 +346,7 @@ class Generator:
             case "string", "MemberId" if "Share" in self.api:
                 return SHARE_MEMBER
             case _, "ShareSessionEpoch":
-                return self.pick([Assigned((name, self.group), 0)], [-1, 0, 99])
+                return self.pick([Assigned((name, self.group), 0)], [-1, 0, 9999])
             case "string", "MemberId":
                 first = "member" if self.api.endswith("GroupHeartbeat") else ""
                 return self.pick([Assigned((name, self.group), first)], ["stranger"])

@@ -1,33 +1,57 @@
 """Intended differences. Each key of `KNOWN` is the first cell of a row in docs/kafka.md."""
 
+import operator
 import re
+from collections.abc import Callable
 from dataclasses import dataclass
 
 
 @dataclass
 class Known:
-    """Patterns for a whole line of `compare.differences`, for a part of its request, and for the start of an earlier request."""
+    """Patterns for a whole line of `compare.differences`, for a part of its request, and for the start of an earlier request.
+
+    `cause` is for the start of this request or an earlier one. `%(name)s` stands for a named group of `line`. `numbers` tests Kafka's value and ours.
+    """
 
     line: str
     request: str = ""
     earlier: str = ""
+    cause: str = ""
+    numbers: Callable | None = None
 
     def matches(self, difference):
+        if not (line := re.fullmatch(self.line, difference.line, re.DOTALL)):
+            return False
+        names, history = line.groupdict(), "\n".join(difference.history)
         return (
-            re.fullmatch(self.line, difference.line, re.DOTALL)
-            and re.search(self.request, difference.request)
-            and re.search(f"(?m)^(?:{self.earlier})", "\n".join(difference.history))
+            re.search(self.request % names, difference.request)
+            and re.search(f"(?m)^(?:{self.earlier % names})", history)
+            and re.search(f"(?m)^(?:{self.cause % names})", f"{history}\n{difference.request}")
+            and (not self.numbers or self.numbers(*map(int, difference.line.rpartition(": ")[2].split(" / "))))
         )
+
+
+def one_more(kafka, ours):
+    return kafka == ours + 1
 
 
 NO_GROUP = r"then DescribeGroups\S+ErrorCode: NONE / GROUP_ID_NOT_FOUND"
 TRANSACTION = r"then DescribeTransactions\.TransactionStates\[\w+\]\."
-END_OFFSET = r"then ListOffsets\S+\.Offset: \d+ / \d+"
+END_OFFSET = r"then ListOffsets\.Topics\[(?P<topic>\w+)\]\S+\.Offset: \d+ / \d+"
 ENDED = r"(EndTxn|InitProducerId) . TransactionalId='.*NONE$"
 BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
 GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
-# A share fetch gets records of a topic or partition only from us, or other records than from Kafka.
-OTHER_RECORDS = r"ShareFetch\.Responses\S+(\]: absent / (present|NONE)|AcquiredRecords: .*)"
+SHARE_OFFSETS = r"(then )?DescribeShareGroupOffsets\.Groups\[(?P<group>\w+)\]\.Topics\[(?P<topic>\w+)( set)?\]"
+SHARE_PARTITION = r"Share(Fetch|Acknowledge)\.Responses\[(?P<topic>\w+)\]\.Partitions\[(?P<partition>\d)\]"
+# Requests about the group and topic that a line names.
+SHARE_REQUEST = r"Share(Fetch|Acknowledge) . GroupId='%(group)s' .*TopicId=<%(topic)s>"
+MARKER_FETCHED = rf"Produce .*%(topic)s.*producer='txn'[\s\S]*^{ENDED}[\s\S]*^ShareFetch . GroupId='%(group)s'"
+# No fetch has named the partition since Kafka last dropped its cached state.
+NOT_FETCHED = (
+    r"(\A|restart|(Alter|Delete)ShareGroupOffsets|DeleteGroups)"
+    r"(?![\s\S]*^ShareFetch . GroupId='share' (?!.*(Epoch=-1|IsRenewAck=True)).*<%(topic)s> Partitions=\[PartitionIndex=%(partition)s\b.*NONE$)"
+)
+TRIMMED = r"DeleteRecords .*'%(topic)s'"
 # Errors that a request gets for the broker's state, whatever else is wrong with it.
 STATE_ERRORS = "UNKNOWN_TOPIC_OR_PARTITION|UNKNOWN_TOPIC_ID|TOPIC_ALREADY_EXISTS|INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
 # Other errors, and the value in a request that deserves them.
@@ -48,9 +72,8 @@ FAULTS = {
 
 # Differences in state that change no other response, so that an episode can continue.
 SHARE_EPOCH = r"(then )?ShareGroup\S+Epoch: [1-9]\d* / [1-9]\d*"
-SHARE_LAG = r"(then )?DescribeShareGroupOffsets.*\.Lag: \d+ / \d+"
-SHARE_START = r"(then )?DescribeShareGroupOffsets.*(\]: absent / (present|NONE)|\.StartOffset: \d+ / [1-9]\d*)"
-HARMLESS = re.compile(f"{SHARE_EPOCH}|{SHARE_LAG}|{SHARE_START}")
+EMPTY_EPOCH = r"(then )?(Consumer|Share)GroupDescribe\S+AssignmentEpochWhileEmpty: \d+ / \d+"
+HARMLESS = re.compile(rf"{SHARE_EPOCH}|{EMPTY_EPOCH}|{SHARE_OFFSETS}\S*(: absent / (present|NONE)|\.Lag: \d+ / \d+|\.StartOffset: \d+ / [1-9]\d*)")
 
 KNOWN = {
     "APIs and features": [
@@ -75,6 +98,8 @@ KNOWN = {
     ],
     "Request with several faults": [
         *(Known(rf".*ErrorCode: (({STATE_ERRORS}) / ({codes})|({codes}) / ({STATE_ERRORS}))", fault) for codes, fault in FAULTS.items()),
+        Known(r"ListOffsets\S+: TOPIC_AUTHORIZATION_FAILED / UNSUPPORTED_VERSION", r"^ListOffsets [1-6] .*Timestamp=-3"),
+        Known(r"AlterUserScramCredentials\.Results\[(?P<user>\w+)\]\.ErrorCode: RESOURCE_NOT_FOUND / DUPLICATE_RESOURCE", r"Deletions=[^]]*'%(user)s'.*'%(user)s'"),
         Known(r"ListOffsets\S+: UNSUPPORTED_VERSION / (UNKNOWN|FENCED)_LEADER_EPOCH", r"^ListOffsets [4-6] .*CurrentLeaderEpoch=(1|-2) Timestamp=-3"),
     ],
     "Batch with offset deltas other than 0, 1, 2 …": [
@@ -83,12 +108,20 @@ KNOWN = {
     "Partition or group named twice in a request": [
         Known(r"IncrementalAlterConfigs\.Responses\[.*\]\+: INVALID_REQUEST / absent"),
     ],
+    "Topic that the user may not describe": [
+        Known(r"AlterShareGroupOffsets\S+TopicId: \w+ / unset", r"-> TOPIC_AUTHORIZATION_FAILED"),
+        Known(r"DescribeLogDirs\S+Topics\[\w+\]: present / absent", earlier=r"CreateAcls"),
+        Known(r"OffsetForLeaderEpoch\S+: \w+ / TOPIC_AUTHORIZATION_FAILED", earlier=r"CreateAcls .*'kafka-cluster'[^,]* Operation=[29] PermissionType=3"),
+    ],
+    "Authorized operations": [
+        Known(r"\S+TopicAuthorizedOperations: \d+ / \d+", earlier=r"CreateAcls .*'kafka-cluster'[^,]* Operation=[25] ", numbers=lambda kafka, ours: ours == kafka | 1 << 5),
+        Known(r"\S+ClusterAuthorizedOperations: \d+ / \d+", earlier=r"CreateAcls .*ResourceType=2[^,]* Operation=[24] ", numbers=lambda kafka, ours: ours == kafka | 1 << 12),
+    ],
     "Size of a partition": [
         Known(r"DescribeLogDirs\S+PartitionSize: \d+ / \d+", earlier=r"DeleteRecords .*NONE$"),
     ],
     "Logins on a broker without users": [
         Known(r"SaslHandshake\.ErrorCode: ILLEGAL_SASL_STATE / (NONE|UNSUPPORTED_SASL_MECHANISM)"),
-        Known(r"AlterUserScramCredentials\S+: \w+ / CLUSTER_AUTHORIZATION_FAILED"),
     ],
     "Group without members or offsets": [
         Known(NO_GROUP, r"^(DeleteTopics|OffsetDelete|TxnOffsetCommit) |-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)"),
@@ -102,10 +135,8 @@ KNOWN = {
     "New partitions": [
         Known(r"then OffsetFetch\S+Partitions\[[1-3]\]: absent / NONE", r"^CreatePartitions"),
     ],
-    "`DescribeGroups` during a rebalance": [
-        Known(r"then DescribeGroups\S+MemberAssignment: \S+ / b''", r"^JoinGroup"),
-    ],
     "[Consumer protocol](groups.md#the-consumer-protocol)": [
+        Known(rf"{BROKER_SETTING}\[group\.consumer\.heartbeat\.interval\.ms\].*\.Value: 5000 / 500"),
         Known(r"ConsumerGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
         Known(
             r"JoinGroup\.ErrorCode: \w+ / INCONSISTENT_GROUP_PROTOCOL",
@@ -125,7 +156,7 @@ KNOWN = {
         Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"SubscribedTopicNames=\[\]"),
     ],
     "Assignment epoch of an empty group": [
-        Known(r"then ConsumerGroupDescribe\S+AssignmentEpoch: \d+ / \d+", r"MemberEpoch=-1"),
+        Known(EMPTY_EPOCH),
     ],
     "Group settings": [
         Known(rf"{GROUP_SETTING}\[streams\.[\w.]+\]: present / absent"),
@@ -154,17 +185,14 @@ KNOWN = {
         Known(rf"{TRANSACTION}TransactionStartTimeMs: set / unset", r"^EndTxn 5 .*Committed=False"),
     ],
     "Partition of a transaction that gets no record": [
-        Known(END_OFFSET, r"^(EndTxn|InitProducerId) .*NONE$", earlier=r"AddPartitionsToTxn .*NONE$|Produce 1[23] .*-> (?!NONE)"),
+        Known(END_OFFSET, r"^(EndTxn|InitProducerId) .*NONE$", r"AddPartitionsToTxn .*'%(topic)s'.*NONE$|Produce 1[23] .*%(topic)s.*-> (?!NONE)", numbers=one_more),
     ],
     "`InitProducerId` during a transaction": [
-        Known(r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*", earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5"),
-        Known(END_OFFSET, r"^InitProducerId (.*-> PRODUCER_FENCED|3 .*-> INVALID_PRODUCER_EPOCH)"),
+        Known(r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*", earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5", numbers=one_more),
+        Known(END_OFFSET, r"^InitProducerId (.*-> PRODUCER_FENCED|3 .*-> INVALID_PRODUCER_EPOCH)", numbers=one_more),
     ],
     "Commit with a generation to a group that never had members": [
         Known(r"\w*OffsetCommit\S+: (UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND) / ILLEGAL_GENERATION", r"GenerationId\w*=\d"),
-    ],
-    "Describing a consumer or share group after a topic is deleted": [
-        Known(r"then (Consumer|Share)GroupDescribe\S+TopicPartitions\[[\w ]+\]: absent / present", r"^DeleteTopics"),
     ],
     "Leader epoch": [
         Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),
@@ -179,7 +207,7 @@ KNOWN = {
         Known(r"Produce\S+LogAppendTimeMs: \d+ / -1", r"sequence=\d", earlier=r"Produce .*sequence=\d.*NONE$"),
     ],
     "Broker settings": [
-        Known(rf"{BROKER_SETTING}\[(?!log\.retention\.bytes)[\w.]+\]: present / absent"),
+        Known(rf"{BROKER_SETTING}\[(?!log\.retention\.bytes)[\w.-]+\]: present / absent"),
         Known(rf"{BROKER_SETTING}\[(log\.dirs|listeners|advertised\.listeners)\].*Value: .*"),
         Known(r"\w*AlterConfigs\.Responses\[4 0?\]\.ErrorCode: NONE / INVALID_REQUEST", r"'(colour|num\.partitions)'"),
         Known(r"ListConfigResources\.ConfigResources\[8 0\]: present / absent"),
@@ -210,17 +238,8 @@ KNOWN = {
     "Null as the value of a setting": [
         Known(r"(CreateTopics|AlterConfigs).*: INVALID_(CONFIG|REQUEST) / NONE", r"Value=None"),
     ],
-    "`ConsumerGroupDescribe` during a revocation": [
-        Known(
-            r"then ConsumerGroupDescribe\S+\.Assignment\.TopicPartitions\[[\w ]+\]: present / absent",
-            r"^ConsumerGroupHeartbeat .*SubscribedTopicNames=\[.*TopicPartitions=(None|\[T)",
-        ),
-    ],
     "First consumer of a group": [
         Known(rf"{BROKER_SETTING}\[group\.initial\.rebalance\.delay\.ms\]\.(ConfigSource: 4 / 5|Synonyms.*)"),
-    ],
-    "`InitProducerId` without a transactional id": [
-        Known(r"InitProducerId\.ErrorCode: INVALID_REQUEST / NONE", r"TransactionalId=None.*=(-1|32000)"),
     ],
     "Aborted transactions in a Fetch response": [
         Known(r"Fetch\S+AbortedTransactions\[\]\+*: present / absent", r"MaxBytes=[01]\b"),
@@ -235,17 +254,22 @@ KNOWN = {
         Known(r"Metadata\.Topics\[[\w ]+\]\+?: absent / \w+", r"^Metadata 1[23] (?=.*TopicId=<)(?=.*TopicId='0)"),
     ],
     "Share groups": [
+        # A start offset beyond the end of an empty partition.
+        Known(rf"{SHARE_OFFSETS}\S+(StartOffset: |Lag: -)(?P<offset>[12]) / 0", r"^AlterShareGroupOffsets .*(PartitionIndex=1|'(new|missing)' \S+) StartOffset=%(offset)s"),
         Known(r"ShareGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
-        Known(r"then ShareGroupDescribe\S+(: NONE / GROUP_ID_NOT_FOUND|GroupState: Stable / Empty|Members\[\]: present / absent|Epoch: \d+ / \d+)", r"^restart"),
+        Known(
+            r"then ShareGroupDescribe\.Groups\[(?P<group>\w+)\]\.ErrorCode: NONE / GROUP_ID_NOT_FOUND",
+            r"^restart",
+            # The group has no offsets.
+            r"\A(?![\s\S]*^ShareFetch . GroupId='%(group)s'.*NONE$)|Delete(ShareGroupOffsets|Groups) .*'%(group)s'.*NONE$",
+        ),
     ],
     "First assignment of a topic in a share group": [
-        Known(SHARE_EPOCH),
+        Known(SHARE_EPOCH, numbers=operator.gt),
     ],
     "Lag of a share group": [
-        Known(SHARE_LAG, earlier=r"Produce .*producer='txn'"),
-        Known(SHARE_LAG, r"^Produce .*producer='txn'"),
-        Known(SHARE_LAG, r"^DeleteRecords"),
-        Known(SHARE_LAG, earlier=r"DeleteRecords .*NONE$"),
+        Known(rf"{SHARE_OFFSETS}\S+Lag: \d+ / \d+", cause=TRIMMED, numbers=operator.gt),
+        Known(rf"{SHARE_OFFSETS}\S+Lag: \d+ / \d+", cause=MARKER_FETCHED, numbers=one_more),
     ],
     "Request that Kafka fails on": [
         Known(r"ShareFetch\.Responses\S+ErrorCode: UNKNOWN_SERVER_ERROR / UNKNOWN_TOPIC_OR_PARTITION"),
@@ -260,13 +284,12 @@ KNOWN = {
         Known(r"ConsumerGroupHeartbeat\.ErrorCode: INVALID_REQUEST / UNKNOWN_MEMBER_ID", r"RebalanceTimeoutMs=-1"),
     ],
     "Start offset in `DescribeShareGroupOffsets`": [
-        Known(SHARE_START, earlier=r"ShareFetch"),
-        Known(SHARE_START, r"^ShareFetch"),
-        Known(SHARE_START, r"^DeleteRecords"),
-        Known(SHARE_START, earlier=r"DeleteRecords .*NONE$"),
+        Known(rf"{SHARE_OFFSETS}(\.Partitions\[\d\])?: absent / (present|NONE)", cause=SHARE_REQUEST),
+        Known(rf"{SHARE_OFFSETS}\S+StartOffset: \d+ / \d+", cause=rf"{SHARE_REQUEST}.*AcknowledgeTypes=\[[013]|{TRIMMED}", numbers=operator.lt),
     ],
     "Acknowledgement of records that were never fetched": [
-        Known(r"Share(Fetch|Acknowledge)\S+: UNKNOWN_TOPIC_OR_PARTITION / INVALID_RECORD_STATE", r"PartitionIndex=1|GroupId='(simple|missing)'|TopicId=<new>"),
+        Known(r"Share(Fetch|Acknowledge)\S+: UNKNOWN_TOPIC_OR_PARTITION / INVALID_RECORD_STATE", r"GroupId='(simple|missing)'"),
+        Known(rf"{SHARE_PARTITION}\.\w*ErrorCode: UNKNOWN_TOPIC_OR_PARTITION / (INVALID_RECORD_STATE|NONE)", r"AcknowledgeTypes", NOT_FETCHED),
         Known(r"Share(Fetch|Acknowledge)\S+: (INVALID_REQUEST|NONE) / INVALID_RECORD_STATE", r"LastOffset=(3|1000) "),
     ],
     "Acknowledgements that overlap in one offset": [
@@ -274,28 +297,8 @@ KNOWN = {
     ],
     "Share request with nothing to do": [
         Known(r"ShareAcknowledge\.Responses\[\w+\]: absent / present", r"AcknowledgementBatches=\[\]"),
-        Known(r"ShareFetch\.Responses\S+: (absent / (present|NONE)|\[\] / .*)", r"MaxBytes=0"),
-    ],
-    "Share fetch after offsets were altered or deleted": [
-        Known(
-            rf"Share(Fetch|Acknowledge)\.(Responses\[{topic}\].*|NodeEndpoints\[\]: present / absent)",
-            earlier=rf"((Alter|Delete)ShareGroupOffsets .*'{topic}'|DeleteGroups .*'share').*NONE$",
-        )
-        for topic in ("plain", "compact")
-    ],
-    "Closing a share session that replaced another": [
-        Known(
-            rf"Share(Fetch|Acknowledge)\.Responses\S+ErrorCode: NONE / INVALID_RECORD_STATE|{OTHER_RECORDS}",
-            earlier=r"ShareFetch .*ShareSessionEpoch=0 MaxWaitMs.*NONE$[\s\S]*ShareSessionEpoch=-1 ",
-        ),
-    ],
-    "Records of a share fetch": [
-        Known(rf"{OTHER_RECORDS}|ShareFetch\.Responses\S+\]: (present|NONE) / absent", r"MaxRecords=1 |MaxBytes=16 "),
     ],
     "Restart during a classic rebalance": [
-        Known(r"then DescribeGroups\..*", r"^restart", earlier=r"JoinGroup . (GroupId=\S+) .*(NONE|REQUIRED)$(?![\s\S]*^SyncGroup . \1 .*NONE$)"),
-    ],
-    "Record that a share fetch releases": [
-        Known(OTHER_RECORDS, r"AcknowledgeTypes=\[(1, )?2\]"),
+        Known(r"then DescribeGroups\.Groups\[(?P<group>\w+)\].*", r"^restart", earlier=r"JoinGroup . GroupId='%(group)s' .*(NONE|REQUIRED)$(?![\s\S]*^SyncGroup . GroupId='%(group)s' .*NONE$)"),
     ],
 }

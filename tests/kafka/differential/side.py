@@ -3,7 +3,7 @@
 import re
 import time
 
-from . import codec, compare, generate
+from . import codec, compare, generate, scram
 
 # Errors after which clients retry: a partition or a coordinator is loading, or a transaction is ending.
 TRANSIENT = re.compile(r"ErrorCode': (6|14|15|16|19|51)\b")
@@ -11,23 +11,53 @@ TRANSIENT = re.compile(r"ErrorCode': (6|14|15|16|19|51)\b")
 LEARNED = {"MemberId": "MemberId", "GenerationId": "Epoch", "MemberEpoch": "Epoch", "ProducerId": "ProducerId", "ProducerEpoch": "ProducerEpoch"}
 
 
+def wait_until(condition):
+    for _ in range(12_000):
+        if condition():
+            return
+        time.sleep(0.005)
+    raise AssertionError("Kafka did not finish its background work")
+
+
 class Side:
-    def __init__(self, address):
-        self.connection = codec.Connection(address, 15)
+    def __init__(self, address, client="test", login=None):
+        """`login` is a user and a password."""
+        self.address, self.client, self.login = address, client, login
+        self.connections = {}
         self.learned = {}
         self.topic_names = {}
+        self.metadata_offset = None
+
+    def another(self, client="test", login=None):
+        """A client with connections of its own, which starts with what this one has learned."""
+        other = Side(self.address, client, login)
+        other.learned, other.topic_names = self.learned.copy(), self.topic_names
+        return other
+
+    def connection(self, share_group=None):
+        """Each share session has its own connection, with which it ends."""
+        connection = self.connections.setdefault(share_group, codec.Connection(self.address, 15, self.client))
+        if not connection.socket and self.login:
+            response = scram.log_in(connection, *self.login)
+            assert response == {"ErrorCode": 0}, f"{self.login[0]} cannot log in at {self.address}: {response}"
+        return connection
+
+    def disconnect(self):
+        while self.connections:
+            self.connections.popitem()[1].close()
 
     def call(self, api, version, request, attempts=20):
         request = generate.resolve(request, self.learned)
         if api.startswith("Sasl"):
             # A connection with an unfinished login serves nothing else.
-            connection = codec.Connection(self.connection.address)
+            connection = codec.Connection(self.address)
             response = connection.call(api, version, request)
             connection.close()
             return response
         for _ in range(attempts):
-            response = self.connection.call(api, version, request)
-            if "ShareSessionEpoch" in request or not TRANSIENT.search(repr(response)):
+            share_group = request["GroupId"] if "ShareSessionEpoch" in request else None
+            response = self.connection(share_group).call(api, version, request)
+            if share_group or not TRANSIENT.search(repr(response)):
                 break
             time.sleep(0.1)
         self.learn(api, request, response)
@@ -41,6 +71,8 @@ class Side:
                     self.learned[name, owner] = response[field]
             if "ShareSessionEpoch" in request:
                 self.learned["ShareSessionEpoch", owner] = request["ShareSessionEpoch"] + 1
+            if api == "ConsumerGroupHeartbeat" and response.get("Assignment"):
+                self.learned["Assignment", owner] = response["Assignment"]["TopicPartitions"]
             if response.get("MemberEpoch") == -1:
                 self.learned.pop(("Epoch", owner), None)
         if api == "CreateTopics" and not request.get("validateOnly"):
@@ -51,42 +83,32 @@ class Side:
 
     def settle(self):
         """Waits for what Kafka does after its response: applying metadata and writing transaction markers."""
+        wait_until(lambda: not self.call("ListTransactions", 0, {"StateFilters": ["PrepareCommit", "PrepareAbort"]})["TransactionStates"])
+        if (offset := self.await_metadata()) != self.metadata_offset:
+            # Kafka shows a change before its coordinators and its authorizer have it, but starts on the next change only after that.
+            configs = [{"Name": "consumer.session.timeout.ms", "Value": str(45_000 + offset % 15_000)}]
+            self.call("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": 32, "ResourceName": "episode0-barrier", "Configs": configs}]})
+            self.metadata_offset = self.await_metadata()
+
+    def await_metadata(self):
+        """Returns the last offset of Kafka's metadata log, once its broker has begun to apply it."""
         quorum = self.call("DescribeQuorum", 0, {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})
         last = quorum["Topics"][0]["Partitions"][0]["HighWatermark"] - 1
         software = {"ClientSoftwareName": "test", "ClientSoftwareVersion": "1"}
-        ending = {"StateFilters": ["PrepareCommit", "PrepareAbort"]}
-        for _ in range(6000):
-            is_applied = self.call("ApiVersions", 3, software)["FinalizedFeaturesEpoch"] >= last
-            if is_applied and not self.call("ListTransactions", 0, ending)["TransactionStates"]:
-                return
-            time.sleep(0.01)
-        raise AssertionError("Kafka did not finish its background work")
+        wait_until(lambda: last == self.metadata_offset or self.call("ApiVersions", 3, software)["FinalizedFeaturesEpoch"] >= last)
+        return last
 
     def await_coordinators(self):
-        self.connection.close()
+        self.disconnect()
+        self.call("FindCoordinator", 6, {"CoordinatorKeys": [f"any:{generate.SHARE_MEMBER}:0"], "KeyType": 2}, attempts=600)
         for kind in (0, 1):
             self.call("FindCoordinator", 3, {"Key": "any", "KeyType": kind}, attempts=600)
         for api in ("ListGroups", "ListTransactions"):
             self.call(api, 0, {}, attempts=600)
 
-    def await_share_assignment(self, request, response):
-        """Kafka assigns a topic in a later heartbeat, once its share state is stored. Returns `response` with the final assignment."""
-        group = request["GroupId"]
-        (member,) = (
-            one for one in self.call("ShareGroupDescribe", 1, {"GroupIds": [group]})["Groups"][0]["Members"] if one["MemberId"] == response["MemberId"]
-        )
-        topics = self.call("Metadata", 4, {"Topics": [{"Name": name} for name in member["SubscribedTopicNames"]], "AllowAutoTopicCreation": False})
-        expected = sum(len(topic["Partitions"]) for topic in topics["Topics"])
-        heartbeat = {"GroupId": group, "MemberId": response["MemberId"], "MemberEpoch": generate.Assigned(("Epoch", group), 0)}
-        for _ in range(200):
-            if sum(len(topic["Partitions"]) for topic in (response["Assignment"] or member["Assignment"])["TopicPartitions"]) == expected:
-                break
-            time.sleep(0.02)
-            response["Assignment"] = self.call("ShareGroupHeartbeat", 1, heartbeat)["Assignment"] or response["Assignment"]
-        return response
-
     def clean_up(self, prefix):
         """Deletes the topics of an episode, and the broker settings that it may have changed."""
+        self.disconnect()
         names = [topic["Name"] for topic in self.call("Metadata", 1, {"Topics": None})["Topics"]]
         self.call("DeleteTopics", 5, {"TopicNames": [name for name in names if name.startswith(prefix)], "TimeoutMs": 30_000})
         for setting in ("log.retention.bytes", "colour"):
