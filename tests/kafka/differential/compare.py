@@ -97,7 +97,7 @@ def delivered(partition):
 def is_placeholder(partition):
     """Whether an entry of a share API tells a client no more than its absence would."""
     has_nothing = partition.get("AcquiredRecords") == [] or partition.get("StartOffset") == -1
-    return has_nothing and partition["ErrorCode"] == partition.get("AcknowledgeErrorCode", "NONE") == "NONE"
+    return has_nothing and "IsAcknowledged" not in partition and partition["ErrorCode"] == partition.get("AcknowledgeErrorCode", "NONE") == "NONE"
 
 
 def whole_batches(data):

@@ -148,8 +148,11 @@ class Episode:
         responses, lines = [side.call(api, version, request) for side in sides], []
         if api == "ShareGroupHeartbeat" and all(response.get("MemberEpoch", 0) > 0 for response in responses):
             share.await_assignment(sides[0], request, responses[0])
-        if api == "ShareFetch" and all(share.is_fetching(request, response) for response in responses):
-            lines = self.drain(version, request, responses)
+        if api == "ShareFetch":
+            for side, response in zip(sides, responses, strict=True):
+                share.mark_acknowledged(generate.resolve(request, side.learned), response)
+            if all(share.is_fetching(request, response) for response in responses):
+                lines = self.drain(version, request, responses)
         return self.record(api, version, request, responses, lines)
 
     def drain(self, version, request, responses):

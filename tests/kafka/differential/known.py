@@ -51,6 +51,7 @@ NOT_FETCHED = (
     r"(\A|restart|(Alter|Delete)ShareGroupOffsets|DeleteGroups)"
     r"(?![\s\S]*^ShareFetch . GroupId='share' (?!.*(Epoch=-1|IsRenewAck=True)).*<%(topic)s> Partitions=\[PartitionIndex=%(partition)s\b.*NONE$)"
 )
+CLUSTER_ACL = r"CreateAcls .*'kafka-cluster'[^,]* PermissionType=3"
 TRIMMED = r"DeleteRecords .*'%(topic)s'"
 # Errors that a request gets for the broker's state, whatever else is wrong with it.
 STATE_ERRORS = "UNKNOWN_TOPIC_OR_PARTITION|UNKNOWN_TOPIC_ID|TOPIC_ALREADY_EXISTS|INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
@@ -110,7 +111,9 @@ KNOWN = {
     ],
     "Topic that the user may not describe": [
         Known(r"AlterShareGroupOffsets\S+TopicId: \w+ / unset", r"-> TOPIC_AUTHORIZATION_FAILED"),
-        Known(r"DescribeLogDirs\S+Topics\[\w+\]: present / absent", earlier=r"CreateAcls"),
+        Known(r"DescribeLogDirs\S+Topics\[\w+\]: present / absent", earlier=CLUSTER_ACL),
+        Known(r"ListConfigResources\.ConfigResources\[(2|32) \w+\]: present / absent", earlier=CLUSTER_ACL),
+        Known(r"ElectLeaders\S+: ELECTION_NOT_NEEDED / UNKNOWN_TOPIC_OR_PARTITION", earlier=CLUSTER_ACL),
         Known(r"OffsetForLeaderEpoch\S+: \w+ / TOPIC_AUTHORIZATION_FAILED", earlier=r"CreateAcls .*'kafka-cluster'[^,]* Operation=[29] PermissionType=3"),
     ],
     "Authorized operations": [
@@ -191,8 +194,9 @@ KNOWN = {
         Known(r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*", earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5", numbers=one_more),
         Known(END_OFFSET, r"^InitProducerId (.*-> PRODUCER_FENCED|3 .*-> INVALID_PRODUCER_EPOCH)", numbers=one_more),
     ],
-    "Commit with a generation to a group that never had members": [
+    "Commit with a generation to a group that is deleted or never had members": [
         Known(r"\w*OffsetCommit\S+: (UNKNOWN_MEMBER_ID|GROUP_ID_NOT_FOUND) / ILLEGAL_GENERATION", r"GenerationId\w*=\d"),
+        Known(r"\w*OffsetCommit\S+: GROUP_ID_NOT_FOUND / ILLEGAL_GENERATION", cause=r"DeleteGroups .*('\w+').*NONE$[\s\S]*GroupId=\1 .*\Z"),
     ],
     "Leader epoch": [
         Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),

@@ -30,6 +30,14 @@ def partitions(response):
     return {(topic["TopicId"], one["PartitionIndex"]): one for topic in response.get("Responses", []) for one in topic["Partitions"]}
 
 
+def mark_acknowledged(request, response):
+    """The result of an acknowledgement is compared even if its partition has no records."""
+    found = partitions(response)
+    for key, partition in partitions({"Responses": request["Topics"]}).items():
+        if partition.get("AcknowledgementBatches") and key in found:
+            found[key]["IsAcknowledged"] = True
+
+
 def delivery_counts(response):
     """One for each acquired record."""
     ranges = [one for partition in partitions(response).values() for one in partition["AcquiredRecords"]]
