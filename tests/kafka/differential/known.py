@@ -201,6 +201,9 @@ KNOWN = {
     "Leader epoch": [
         Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),
     ],
+    "Appending an empty value to a list setting": [
+        Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),
+    ],
     "Deleting an unknown setting": [
         Known(r"IncrementalAlterConfigs.*: NONE / INVALID_CONFIG", r"'colour' ConfigOperation=1"),
     ],
