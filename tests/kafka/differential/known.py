@@ -204,6 +204,9 @@ KNOWN = {
     "Appending an empty value to a list setting": [
         Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),
     ],
+    "Appending an empty value to a list setting": [
+        Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),
+    ],
     "Deleting an unknown setting": [
         Known(r"IncrementalAlterConfigs.*: NONE / INVALID_CONFIG", r"'colour' ConfigOperation=1"),
     ],
