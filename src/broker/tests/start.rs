@@ -298,6 +298,8 @@ fn a_start_needs_no_more_syncs_for_more_torn_ends() {
 #[test]
 fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
     let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("t", 1, &[]);
+    rig = rig.restarted();
     rig.put("t", "x");
     let commit = Request::Commit {
         group: b"g",
@@ -309,7 +311,7 @@ fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
     rig.mem.remove_file(Path::new("/data/topics/t")).unwrap();
     rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
     for _ in 0..2 {
-        rig = rig.restarted();
+        rig = rig.killed();
         rig.settle();
         assert_eq!(rig.broker.group_count(), 1);
         assert_eq!(rig.stat("offline_topics"), 1);

@@ -8,9 +8,9 @@ use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::fs::{DirEntry, Fs, is_out_of_descriptors};
+use crate::fs::{DirEntry, File, Fs, OpenMode, is_out_of_descriptors};
 use crate::storage::Error;
-use crate::storage::names::{FileKind, entry_kind};
+use crate::storage::names::{FileKind, entry_kind, segment_file};
 
 use super::checkpoints::{LOG_START, RECOVERY_POINT, SPARE, TMP, remove_if_there};
 use super::deletion::Deletion;
@@ -253,7 +253,15 @@ impl<F: Fs> DataDir<F> {
     /// A topic that had records here and lost only its file is offline, not deleted: its groups keep their offsets.
     fn note_missing_file(&self, topic: &str, partition: u32, loaded: &mut Loaded) {
         let path = self.topic_path(topic);
-        if self.checkpoints.recovery_point(topic, partition) > Some(0)
+        // A failed creation can leave a recovery point of 0 and an empty segment.
+        let first = segment_file(&self.partition_dir(topic, partition), 0, "log");
+        let first_bytes = || {
+            self.fs
+                .open(&first, OpenMode::Read)
+                .and_then(|file| file.len())
+        };
+        let point = self.checkpoints.recovery_point(topic, partition);
+        if point.is_some_and(|point| point > 0 || first_bytes().is_ok_and(|bytes| bytes > 0))
             && matches!(self.fs.exists(&path), Ok(false))
             && loaded.unread.iter().all(|(name, _)| name != topic)
         {
@@ -279,7 +287,7 @@ impl<F: Fs> DataDir<F> {
             }
             if let Some(point) = self.checkpoints.recovery_point(&topic.name, partition) {
                 log::error!(
-                    "topic={} partition={partition}: {} is missing, but it held records below offset {point}; they are lost, and the partition continues there",
+                    "topic={} partition={partition}: {} is missing, but it held records below offset {point}; they are lost unless you stop the broker and replace the new directory with the old one",
                     topic.name,
                     dir.display()
                 );

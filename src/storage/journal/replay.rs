@@ -64,7 +64,7 @@ pub(crate) fn recover<F: Fs>(
             // After a kill the segment lacks nothing, so a full or read-only disk can still serve it.
             if redo.is_needed(true).unwrap_or(true) {
                 log::error!(
-                    "{}/{} lacks records until the journal is replayed: {error}",
+                    "{}/{} lacks records until the journal is replayed: {error}; {REMEDY}",
                     redo.topic,
                     redo.partition
                 );
@@ -161,7 +161,7 @@ impl<F: Fs> Redo<'_, F> {
     /// [`Self::apply`] for the topic that `topics/` names.
     fn apply_at_startup(&self, checkpoints: &Checkpoints<F>) -> Result<Option<i64>, Error> {
         let (fs, topics) = (self.contents.fs, self.contents.root.join(TOPICS));
-        let found = self.contents.topic_id(self.topic);
+        let found = self.topic_id();
         if let Some(topic_id) = found.map_err(Error::io("journal replay", &self.dir()))? {
             return self.apply(topic_id);
         }
@@ -170,11 +170,6 @@ impl<F: Fs> Redo<'_, F> {
         if let Some(text) = read_text(fs, &path).map_err(Error::io("read", &path))? {
             checkpoints.overwrite_text(&path, &text)?;
             fs.sync_dir(&topics).map_err(Error::io("fsync", &topics))?;
-        } else if fs.exists(&self.dir()).unwrap_or(true) {
-            // A deletion removes the topic's file last.
-            return Err(Error::io("journal replay", &self.dir())(missing(
-                "its file in topics/",
-            )));
         }
         Ok(None)
     }
@@ -198,7 +193,7 @@ impl<F: Fs> Redo<'_, F> {
 
     /// Whether [`Self::apply`] would change the segment.
     pub(crate) fn is_needed(&self, drops_cache: bool) -> io::Result<bool> {
-        let Some(topic_id) = self.contents.topic_id(self.topic)? else {
+        let Some(topic_id) = self.topic_id()? else {
             return Ok(false);
         };
         let Some((file, entries)) = self.open(topic_id, OpenMode::Read)? else {
@@ -214,6 +209,19 @@ impl<F: Fs> Redo<'_, F> {
             }
         }
         Ok(false)
+    }
+
+    /// `None` if the topic is deleted.
+    fn topic_id(&self) -> io::Result<Option<TopicUuid>> {
+        let Contents { fs, root, .. } = self.contents;
+        // A deletion removes the topic's file last.
+        if !fs.exists(&root.join(TOPICS).join(self.topic))? && fs.exists(&self.dir())? {
+            return Err(io::Error::other(format!(
+                "topics/{} is missing",
+                self.topic
+            )));
+        }
+        self.contents.topic_id(self.topic)
     }
 
     fn dir(&self) -> PathBuf {
@@ -239,7 +247,9 @@ impl<F: Fs> Redo<'_, F> {
                 FileKind::Log(base) => Some(base),
                 _ => None,
             });
-        let base = bases.max().ok_or_else(|| missing("its segment"))?;
+        let base = bases
+            .max()
+            .ok_or_else(|| io::Error::other("the directory has no segment"))?;
         let file = fs.open(&segment_file(&dir, base, "log"), mode)?;
         let mut len = file.len()?;
         let mut entries = self.entries.clone();
@@ -255,8 +265,4 @@ impl<F: Fs> Redo<'_, F> {
         });
         Ok(Some((file, entries)))
     }
-}
-
-fn missing(what: &str) -> io::Error {
-    io::Error::other(format!("{what} is missing; {REMEDY}"))
 }
