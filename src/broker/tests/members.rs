@@ -72,3 +72,17 @@ fn a_client_that_only_has_an_id_does_not_keep_a_deleted_group() {
     rig.broker.delete_group(b"mail", now).unwrap();
     assert_eq!(rig.broker.group_count(), 0);
 }
+
+#[test]
+fn a_static_member_is_found_by_its_instance_after_a_restart_until_it_leaves() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    let (now, mut request) = (rig.now(), join("mail"));
+    request.instance = Some("i");
+    rig.broker.join_group(ALICE, &request, now);
+    rig.flush();
+    let results = rig
+        .restarted()
+        .broker
+        .leave_group("mail", &[("", Some("i")); 2], now);
+    assert_eq!(results, [Ok(()), Err(GroupFault::UnknownMember)]);
+}

@@ -62,16 +62,25 @@ impl Group {
         }
         let stable = self.state == GroupState::Stable;
         let is_reassigned = stable && !self.stored.record.stable;
-        self.stored.members.retain(|id| {
-            let is_member = self.members.contains_key(id);
-            if !is_member {
-                changes.delete(&[MEMBER_TAG, &self.name, id]);
-            }
-            is_member
-        });
-        for (id, member) in self.members.iter().filter(|(_, member)| !member.is_new) {
-            if self.stored.members.insert(Rc::clone(id)) || is_reassigned {
-                changes.put(&[MEMBER_TAG, &self.name, id], &MemberRecord::of(member));
+        let established = self.members.iter().filter(|(_, member)| !member.is_new);
+        // Most requests of a rebalance change no member, and comparing the sorted ids needs no lookups.
+        if is_reassigned
+            || !established
+                .clone()
+                .map(|(id, _)| id)
+                .eq(&self.stored.members)
+        {
+            self.stored.members.retain(|id| {
+                let is_member = self.members.contains_key(id);
+                if !is_member {
+                    changes.delete(&[MEMBER_TAG, &self.name, id]);
+                }
+                is_member
+            });
+            for (id, member) in established {
+                if self.stored.members.insert(Rc::clone(id)) || is_reassigned {
+                    changes.put(&[MEMBER_TAG, &self.name, id], &MemberRecord::of(member));
+                }
             }
         }
         let record = GroupRecord {
