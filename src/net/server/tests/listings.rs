@@ -123,6 +123,9 @@ fn unfinished_listings_stay_within_the_memory_budget() {
     rig.server.set_budgets(64 << 10, PHASE / 32);
     rig.peak = 0;
     let clients: Vec<_> = (0..30).map(|_| rig.connect("LAG\n")).collect();
+    rig.turn();
+    // The lists that have begun count with their final size.
+    assert!(rig.peak > 500 * "g0\t0\t1\tsimple\tempty\t0\n".len());
     rig.settle();
     assert!(rig.peak < 96 << 10, "{}", rig.peak);
     assert!(
