@@ -315,8 +315,8 @@ impl Scan {
             self.report(producer.id, first_offset < self.covered && !was_open);
         }
         for ((_, offset), (base, _)) in std::mem::take(&mut self.listed) {
-            // A running broker may have indexed more since its log was listed.
-            if (self.floor..self.next_offset).contains(&offset) {
+            // A running broker may have indexed more since its log was listed. Entries after the snapshot may be torn, and startup replaces them.
+            if (self.floor..self.next_offset.min(self.covered)).contains(&offset) {
                 self.fault(
                     base,
                     format!(
