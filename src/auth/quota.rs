@@ -48,6 +48,13 @@ pub(crate) struct QuotaKey {
 /// Bytes per second.
 pub(crate) type Quotas = BTreeMap<QuotaKey, u64>;
 
+/// The part of a client id that quotas depend on.
+pub(crate) fn metered_id(client: &str) -> &str {
+    client
+        .split_at(client.floor_char_boundary(CLIENT_ID_BYTES_MAX))
+        .0
+}
+
 /// The most specific quota of a client, with the key of its meter.
 pub(crate) fn find(
     quotas: &Quotas,
@@ -55,7 +62,7 @@ pub(crate) fn find(
     client: &str,
     direction: Direction,
 ) -> Option<(QuotaKey, u64)> {
-    let (client, _) = client.split_at(client.floor_char_boundary(CLIENT_ID_BYTES_MAX));
+    let client = metered_id(client);
     let selectors = |name: &str| {
         [
             Selector::Name(name.into()),

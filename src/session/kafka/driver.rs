@@ -8,7 +8,7 @@
 use std::task::Poll;
 
 use crate::api::{Asked, MemberAnswer};
-use crate::auth::quota::Direction;
+use crate::auth::quota::{Direction, metered_id};
 use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::FetchResponse;
@@ -178,10 +178,7 @@ impl Session {
         turn: &mut Turn<'_, F>,
     ) -> bool {
         if let Ok((header, Request::ShareFetch(_))) = decoded {
-            header
-                .client_id
-                .unwrap_or_default()
-                .clone_into(&mut client.fetcher_id);
+            metered_id(header.client_id.unwrap_or_default()).clone_into(&mut client.fetcher_id);
             // It carries acknowledgements, so above the quota it waits rather than getting an empty response.
             if self.throttle(Direction::Consume, &client.fetcher_id, 0, &mut turn.gate) > 0 {
                 return false;
@@ -259,10 +256,7 @@ impl Session {
         header: &Header<'_>,
         gate: &mut Gate<'_, F>,
     ) -> bool {
-        header
-            .client_id
-            .unwrap_or_default()
-            .clone_into(&mut client.fetcher_id);
+        metered_id(header.client_id.unwrap_or_default()).clone_into(&mut client.fetcher_id);
         let throttle_time_ms = self.throttle(Direction::Consume, &client.fetcher_id, 0, gate);
         if throttle_time_ms > 0 {
             client.fetch_session = None;
