@@ -6,8 +6,8 @@ use super::*;
 use crate::fs::{File, OpenMode};
 
 /// A client whose transaction has a record in 20 partitions, on a server that writes two markers in a turn.
-fn wide_transaction() -> (Rig, Client) {
-    let mut rig = Rig::new();
+fn wide_transaction(files: &MemFs) -> (Rig, Client) {
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
     rig.lines("CREATE t partitions=20 record.version=3\nCREATE u record.version=3\n");
     let puts: Vec<_> = (0..20)
         .map(|number| format!("PUT t/{number} x\n"))
@@ -21,7 +21,7 @@ fn wide_transaction() -> (Rig, Client) {
 
 #[test]
 fn markers_take_several_turns_and_only_their_own_id_waits() {
-    let (mut rig, client) = wide_transaction();
+    let (mut rig, client) = wide_transaction(&MemFs::new());
     rig.send(&client, "TXN COMMIT\nPUT u y\nREAD t/19 0 as=value\n");
     rig.turn();
     let successor = rig.connect("TXN BEGIN id=a\n");
@@ -38,12 +38,48 @@ fn markers_take_several_turns_and_only_their_own_id_waits() {
 
 #[test]
 fn a_stop_waits_for_the_response_to_a_commit() {
-    let (mut rig, client) = wide_transaction();
+    let (mut rig, client) = wide_transaction(&MemFs::new());
     rig.send(&client, "TXN COMMIT\n");
     rig.turn();
     rig.server.begin_stop(rig.clock.now());
     rig.settle();
     assert_eq!(client.text(), "OK\n");
+}
+
+#[test]
+fn a_start_writes_the_markers_that_a_killed_broker_had_left() {
+    let files = MemFs::new();
+    let (mut rig, client) = wide_transaction(&files);
+    rig.send(&client, "TXN COMMIT\n");
+    rig.turn();
+    assert_eq!(client.text(), "");
+    let mut rig = Rig::on(files.kill(), Settings::new("/data"));
+    for number in 0..20 {
+        assert_eq!(
+            rig.lines(format!("READ t/{number} 0 as=value\n")),
+            "OK 1 2 2 2\nx\n"
+        );
+    }
+}
+
+#[test]
+fn a_start_removes_index_entries_whose_markers_were_lost() {
+    let (files, mut settings) = (MemFs::new(), Settings::new("/data"));
+    settings.fsync = crate::storage::FsyncPolicy::Never;
+    Rig::on(files.clone(), settings.clone()).lines("TXN BEGIN\nPUT t x\nTXN ABORT\n".repeat(4));
+    let files = files.kill();
+    let open = |suffix| {
+        files
+            .open(
+                Path::new(&format!("/data/t-0/{:020}.{suffix}", 0)),
+                OpenMode::Write,
+            )
+            .unwrap()
+    };
+    assert_eq!(open("txnindex").len().unwrap(), 4 * 34);
+    open("log").set_len(open("log").len().unwrap() / 4).unwrap();
+    Rig::on(files.clone(), settings);
+    assert_eq!(open("txnindex").len().unwrap(), 34);
 }
 
 fn values(rig: &mut Rig, mut from: i64) -> Vec<usize> {

@@ -315,7 +315,7 @@ fn transactions_are_atomic_under_random_faults() {
     use crate::sim::{env_number, is_long, run_seed};
     let (from, count) = (
         env_number("SIM_FROM").unwrap_or(0),
-        if is_long() { 60 } else { 3 },
+        if is_long() { 60 } else { 4 },
     );
     let seeds = env_number("SEED").map_or(from..from + count, |seed| seed..seed + 1);
     let failed: Vec<u64> = seeds
