@@ -66,9 +66,9 @@ impl<F: Fs> Gate<'_, F> {
         self.broker.verdict(run)
     }
 
-    /// Whether the flush stored all changes of a transactional id.
+    /// Whether the flush stored all changes of a transactional id. The markers of its decision may still follow.
     pub(crate) fn is_txn_settled(&self, id: &str) -> bool {
-        self.broker.transactions.check_settled(id).is_ok()
+        self.is_txn_completing(id) || self.broker.transactions.check_settled(id).is_ok()
     }
 
     /// Whether a request for a transactional id must wait for the flush.

@@ -122,7 +122,7 @@ fn encode<'a>(spans: impl IntoIterator<Item = &'a Span>, offsets: &Range<i64>) -
         end = span.offsets.end.min(offsets.end);
         match unfinished.last_mut() {
             Some(last) if (gap, deliveries, has_failed) == (0, last.2, last.3) => {
-                last.1 += end.abs_diff(start)
+                last.1 += end.abs_diff(start);
             }
             _ => unfinished.push((gap, end.abs_diff(start), deliveries, has_failed)),
         }

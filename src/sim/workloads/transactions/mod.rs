@@ -324,6 +324,28 @@ fn transactions_are_atomic_under_random_faults() {
     assert!(failed.is_empty(), "replay these with SEED=<n>: {failed:?}");
 }
 
+#[test]
+fn a_batch_gets_no_storage_error_while_the_markers_of_a_fencing_abort_are_written() {
+    let sim = Sim::new(0);
+    sim.spawn("txn producer", async move |sim| {
+        let (mut kafka, mut text) = (sim.connect("kafka").await, sim.connect("text").await);
+        create_topics(&mut text).await.unwrap();
+        let mut producer = Producer::new(IDS[0], true, TIMEOUT_MAX_MS);
+        producer.init(&mut kafka).await.unwrap();
+        producer.send(&mut kafka, FIRST, "0").await.unwrap();
+        sim.spawn("fencer", async move |_| {
+            text.command("TXN ABORT id=txn-a").await.unwrap();
+        });
+        let sent = producer.send(&mut kafka, SECOND, "0").await;
+        assert!(!sent.is_err_and(|error| error.is_storage()));
+    });
+    let mut machine = crate::sim::machine::Machine::new(&sim);
+    machine.start();
+    machine.server.as_mut().unwrap().broker.set_marker_work(1);
+    machine.run_clients();
+    machine.finish();
+}
+
 /// An open transaction of a Kafka producer survives each crash, and a repeated `EndTxn` succeeds.
 fn three_transactions(sim: &Sim, protocol: Protocol) {
     let history = History::new(sim);
