@@ -7,7 +7,7 @@ use crate::api::{GroupFault, Join};
 use crate::broker::groups::{MEMBERSHIP_BYTES_MAX, events};
 
 /// Estimated overhead of a group, mostly the first nodes of its trees.
-const GROUP_BYTES: usize = 3200;
+const GROUP_BYTES: usize = 3500;
 /// Estimated overhead of a member or an assigned topic.
 const STRUCT_BYTES: usize = 384;
 /// Estimated overhead of a protocol or an assigned partition.

@@ -90,7 +90,7 @@ impl Group {
 
     fn mark_stored(&mut self, shared: &mut Shared) {
         /// Mostly the first nodes of its trees.
-        const GROUP_BYTES: usize = 5600;
+        const GROUP_BYTES: usize = 5900;
         let names: usize = self.topics.values().map(|name| name.len()).sum();
         let bytes = GROUP_BYTES + self.name.len() + names + self.ownership.bytes();
         shared.bytes = shared.bytes + bytes - std::mem::replace(&mut self.bytes, bytes);
