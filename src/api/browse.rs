@@ -100,3 +100,16 @@ pub struct IndexRows {
     /// Some of them, in order.
     pub rows: Vec<IndexRow>,
 }
+
+#[cfg(feature = "broker")]
+impl super::OffsetSpec {
+    /// Where a reader starts in an offline partition, given its checkpointed offsets. It misses no record when the partition is back.
+    pub(crate) fn lower_bound(self, earliest: i64, latest: i64) -> i64 {
+        match self {
+            Self::Offset(offset) => offset,
+            Self::Earliest | Self::Time(_) => earliest,
+            Self::Latest => latest,
+            Self::Last(count) => latest.saturating_sub_unsigned(count).max(earliest),
+        }
+    }
+}

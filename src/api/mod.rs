@@ -16,6 +16,7 @@ mod group_kinds;
 mod groups;
 mod listings;
 mod members;
+pub(crate) mod messages;
 #[cfg(feature = "broker")]
 pub(crate) mod share;
 mod text;

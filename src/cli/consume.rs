@@ -210,15 +210,7 @@ impl<'a> Run<'a> {
             if is_idle {
                 self.check_patience()?;
             }
-            for part in &parts {
-                let position = consumer.position(self.topic, part.partition);
-                if part.is_done(position) {
-                    consumer
-                        .pause(self.topic, part.partition)
-                        .map_err(failure)?;
-                }
-            }
-            parts.retain(|part| !part.is_done(consumer.position(self.topic, part.partition)));
+            self.drop_finished(&mut consumer, &mut parts)?;
             let may_end = if self.args.follow {
                 self.window.is_over()
             } else {
@@ -266,12 +258,21 @@ impl<'a> Run<'a> {
             Some(last) => OffsetSpec::Last(last),
             None => args.from.unwrap_or(OffsetSpec::Earliest),
         };
+        let topic = self.topic;
+        let offline = match offsets.len() {
+            2.. if self.partition.is_none() => self.asked(|| admin.offline_partitions(topic))?,
+            _ => Vec::new(),
+        };
         let mut parts = Vec::new();
         for ends in offsets {
             if self.partition.is_some_and(|only| only != ends.partition) {
                 continue;
             }
-            let (topic, window) = (self.topic, self.window);
+            if offline.contains(&ends.partition) {
+                parts.extend(self.offline_part(ends, from));
+                continue;
+            }
+            let window = self.window;
             let mut resolve = |offset| self.asked(|| admin.resolve(topic, ends.partition, offset));
             let end = match args.to {
                 None if args.follow => None,
@@ -342,8 +343,7 @@ impl<'a> Run<'a> {
                 Ok(Some(records))
             }
             Err(error) if error.is_skip() => {
-                self.progress.tell(&error.to_string());
-                self.skips += 1;
+                self.report_skip(&error);
                 Ok(None)
             }
             Err(error) => {
@@ -351,6 +351,11 @@ impl<'a> Run<'a> {
                 Ok(None)
             }
         }
+    }
+
+    fn report_skip(&mut self, error: &Error) {
+        self.progress.tell(&error.to_string());
+        self.skips += 1;
     }
 
     /// The result, or `None` where the broker is out of reach and asked again later.

@@ -13,7 +13,7 @@ use crate::client::{Admin, Committed, Error, PartitionOffsets};
 
 use super::failure::failure;
 use super::online::{self, Cell, Connect, Rows};
-use super::target::{no_partition, parse_target};
+use super::target::{no_partition, parse_target, skip_offline};
 use super::{Failure, say, start_words};
 
 /// List, describe or reset consumer groups.
@@ -292,12 +292,12 @@ impl Reset {
         let target = self.topic.as_deref().map(parse_target).transpose()?;
         let mut admin = self.connect.admin()?;
         // All are planned before the first is set, so that a refusal changes nothing.
-        let mut moves = Vec::new();
+        let (mut moves, mut skipped) = (Vec::new(), Vec::new());
         if let Some((topic, only)) = target {
-            moves = self.plan(&mut admin, topic, only)?;
+            moves = self.plan(&mut admin, topic, only, &mut skipped)?;
         } else {
             for (topic, _) in used_topics(&mut admin, &self.group)? {
-                moves.extend(self.plan(&mut admin, &topic, None)?);
+                moves.extend(self.plan(&mut admin, &topic, None, &mut skipped)?);
             }
         }
         let mut rows = Rows::new(self.json);
@@ -323,7 +323,8 @@ impl Reset {
                 ("to", to.into()),
             ]);
         }
-        rows.print()
+        rows.print()?;
+        skipped.into_iter().reduce(Failure::and).map_or(Ok(()), Err)
     }
 
     fn plan(
@@ -331,17 +332,21 @@ impl Reset {
         admin: &mut Admin,
         topic: &str,
         only: Option<u32>,
+        skipped: &mut Vec<Failure>,
     ) -> Result<Vec<Move>, Failure> {
-        let offsets = admin.offsets(topic).map_err(failure)?;
+        let mut offsets = admin.offsets(topic).map_err(failure)?;
         let before = match admin.committed(&self.group, topic) {
             Err(error) if self.force && error.is_refusal(ErrorCode::UnknownGroup) => Vec::new(),
             result => result.map_err(failure)?,
         };
+        let count = offsets.len();
+        offsets.retain(|ends| only.is_none_or(|only| only == ends.partition));
+        if offsets.is_empty() {
+            return Err(no_partition(topic, only.unwrap_or_default(), count));
+        }
+        skipped.extend(skip_offline(admin, topic, &mut offsets)?);
         let mut moves = Vec::new();
-        for ends in offsets
-            .iter()
-            .filter(|ends| only.is_none_or(|only| only == ends.partition))
-        {
+        for ends in &offsets {
             let row = before.get(ends.partition as usize);
             if let Some(owner) = row.and_then(|row| row.owner.as_deref())
                 && !self.force
@@ -366,9 +371,6 @@ impl Reset {
                 from,
                 to,
             });
-        }
-        if moves.is_empty() {
-            return Err(no_partition(topic, only.unwrap_or_default(), offsets.len()));
         }
         Ok(moves)
     }

@@ -6,6 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use crate::client::{Admin, Error, PartitionOffsets};
 use crate::storage::data_dir::is_topic_name;
 use crate::sys;
 
@@ -46,6 +47,19 @@ pub(super) fn no_partition(topic: &str, partition: u32, partitions: usize) -> Fa
     Failure::Failed(format!(
         "topic {topic} has no partition {partition}, only {there_is}"
     ))
+}
+
+/// Removes the offline partitions from those that a command changes. Returns the failure to end with if there are any.
+pub(super) fn skip_offline(
+    admin: &mut Admin,
+    topic: &str,
+    partitions: &mut Vec<PartitionOffsets>,
+) -> Result<Option<Failure>, Error> {
+    let offline = admin.offline_partitions(topic)?;
+    Ok(partitions
+        .extract_if(.., |ends| offline.contains(&ends.partition))
+        .map(|ends| Error::skipped_offline(topic, ends.partition).into())
+        .reduce(Failure::and))
 }
 
 /// Has root write into a data directory as the directory's owner does: with sudo, a command would else leave files that the broker may not open.

@@ -4,7 +4,7 @@ use crate::api::OffsetSpec;
 
 use super::failure::{Failure, failure};
 use super::online::{self, Connect, Rows};
-use super::target::{no_partition, parse_target};
+use super::target::{no_partition, parse_target, skip_offline};
 
 /// Delete the records before an offset or time, and print each partition's earliest offset before and after
 #[derive(Debug, clap::Args)]
@@ -44,8 +44,9 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
         }
         _ => {}
     }
+    let skipped = skip_offline(&mut admin, topic, &mut partitions)?;
     let mut rows = Rows::new(args.json);
-    let result = partitions.iter().try_for_each(|ends| {
+    let result: Result<(), Failure> = partitions.iter().try_for_each(|ends| {
         // Unlike `Admin::resolve`, this needs no permission to read the records.
         let offset = match args.before {
             OffsetSpec::Offset(offset) => offset,
@@ -70,5 +71,6 @@ pub(super) fn run(args: &Args) -> Result<(), Failure> {
     });
     // Partitions that were trimmed before a failure are printed too.
     rows.print()?;
-    result.map_err(failure)
+    result?;
+    skipped.map_or(Ok(()), Err)
 }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 mod answers;
+mod offline;
 
 use std::time::{Duration, Instant};
 

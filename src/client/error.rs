@@ -8,7 +8,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::addr::Address;
-use crate::api::ErrorCode;
+use crate::api::{ErrorCode, messages};
+
+/// The word of the refusal with which a consumer reports that it skips an offline partition. No broker sends it.
+const PARTITION_OFFLINE: &str = "PARTITION_OFFLINE";
 
 /// Why something could not be done. Displayed, it is one line for a person; [`Error::is_retryable`] is for the program.
 ///
@@ -119,10 +122,27 @@ impl Error {
         matches!(self, Self::Refused(refusal) if refusal.is(code))
     }
 
-    /// Whether a [`Consumer`](super::Consumer) that said this goes on at another place with its next poll.
+    /// Whether a [`Consumer`](super::Consumer) that said this goes on at another place with its next poll: after damage, after a reset, or in
+    /// the other partitions while one is offline.
     #[must_use]
     pub fn is_skip(&self) -> bool {
         matches!(self, Self::Corrupt { .. } | Self::Reset { .. })
+            || matches!(self, Self::Refused(refusal) if refusal.word == PARTITION_OFFLINE)
+    }
+
+    /// Whether the broker refused because the partition is offline.
+    pub(crate) fn is_offline(&self) -> bool {
+        matches!(self, Self::Refused(refusal) if refusal.message.contains(messages::OFFLINE))
+    }
+
+    /// The report that an operation on a whole topic continues without a partition.
+    pub(crate) fn skipped_offline(topic: &str, partition: u32) -> Self {
+        Self::Refused(Refusal {
+            word: PARTITION_OFFLINE.to_owned(),
+            message: format!(
+                "{topic}/{partition} is offline and is skipped; the broker's log has the cause"
+            ),
+        })
     }
 
     /// The refusal in a line that begins with `ERR `.

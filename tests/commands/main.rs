@@ -11,6 +11,7 @@ mod groups;
 mod habits;
 mod large_batches;
 mod lost;
+mod offline;
 mod pipes;
 mod produce;
 mod queue;

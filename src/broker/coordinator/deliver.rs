@@ -70,7 +70,9 @@ impl<F: Fs> Broker<F> {
             let end = log.map_or(i64::MIN, |log| {
                 log.read_end(self.waiters.isolation(connection))
             });
-            !held.is_failed && held.position.is_none_or(|position| position < end)
+            !held.is_failed
+                && held.position.is_none_or(|position| position < end)
+                && !self.is_offline(held.key)
         })
     }
 

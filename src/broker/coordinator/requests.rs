@@ -41,6 +41,7 @@ impl<F: Fs> Broker<F> {
         }
         self.check_kind(consume.group, GroupKind::Line)
             .map_err(|message| ApiError::new(ErrorCode::BadArgument, message))?;
+        self.check_any_online(consume.topic)?;
         let topic = self.topic_name(consume.topic)?;
         self.groups.set_time(now.wall_ms);
         let partitions = self.partition_keys(&topic).len();

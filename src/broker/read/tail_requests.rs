@@ -42,6 +42,7 @@ impl<F: Fs> Broker<F> {
                 Some(offset)
             }
             TailFrom::All(topic, spec) => {
+                self.check_any_online(topic)?;
                 let keys = self.find_topic(topic)?.1.partitions.clone();
                 self.waiters.check_room(keys.len())?;
                 let may_defer = self.response_memory.takes_parts
@@ -56,8 +57,12 @@ impl<F: Fs> Broker<F> {
                         }));
                     }
                     let spec = lookups.as_ref().map_or(spec, |_| OffsetSpec::Latest);
-                    let offset = self.offset_of(key, spec, isolation, now)?;
-                    self.check_range(key, offset)?;
+                    // An offline partition never has a record at this offset, so it is never read.
+                    let mut offset = i64::MAX;
+                    if !self.is_offline(key) {
+                        offset = self.offset_of(key, spec, isolation, now)?;
+                        self.check_range(key, offset)?;
+                    }
                     positions.push(Position {
                         key,
                         number,
@@ -148,6 +153,9 @@ impl<F: Fs> Broker<F> {
                 break;
             };
             let (end, spec, requested) = (followed.position, lookups.spec, lookups.requested);
+            if self.is_offline(end.key) {
+                continue;
+            }
             let start =
                 self.offset_of(end.key, spec, self.waiters.isolation(connection), requested)?;
             self.advance_tail(connection, end.number, start.min(end.offset));

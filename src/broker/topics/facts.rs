@@ -4,7 +4,7 @@
 
 use std::collections::HashMap;
 
-use crate::api::{ApiError, ConfigSource, ErrorCode, PartitionFigures, Target};
+use crate::api::{ApiError, ConfigSource, ErrorCode, PartitionFigures, PartitionKey, Target};
 use crate::broker::configs::Overrides;
 use crate::broker::{Broker, errors};
 use crate::fs::Fs;
@@ -79,6 +79,23 @@ impl<F: Fs> Broker<F> {
         all.filter(|partition| partition.log.is_offline())
             .map(|partition| partition.number)
             .collect()
+    }
+
+    pub(in crate::broker) fn is_offline(&self, key: PartitionKey) -> bool {
+        self.partitions
+            .get(key)
+            .is_some_and(|partition| partition.log.is_offline())
+    }
+
+    /// Readers of a whole topic skip its offline partitions. This refuses them if there is no other.
+    pub(in crate::broker) fn check_any_online(&mut self, topic: &[u8]) -> Result<(), ApiError> {
+        let keys = &self.find_topic(topic)?.1.partitions;
+        match keys.first() {
+            Some(&first) if keys.iter().all(|&key| self.is_offline(key)) => {
+                self.written(first).map(drop)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Whether `cleanup.policy` lets old records of a partition go, whatever their keys.

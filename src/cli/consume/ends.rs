@@ -4,7 +4,8 @@
 
 use std::time::Instant;
 
-use crate::client::{Admin, Error, PartitionOffsets};
+use crate::api::OffsetSpec;
+use crate::client::{Admin, Consumer, Error, PartitionOffsets};
 
 use super::super::failure::Stop;
 use super::{PARTITIONS_POLL, Part, Run};
@@ -17,6 +18,41 @@ impl Run<'_> {
         let offsets = admin.offsets(self.topic);
         admin.set_limit(None);
         offsets
+    }
+
+    /// A run without an end reads an offline partition when it is back, and its first poll reports it. Any other run skips it.
+    pub(super) fn offline_part(
+        &mut self,
+        ends: &PartitionOffsets,
+        from: OffsetSpec,
+    ) -> Option<Part> {
+        if !self.args.follow || self.args.to.is_some() {
+            self.report_skip(&Error::skipped_offline(self.topic, ends.partition));
+            return None;
+        }
+        Some(Part {
+            partition: ends.partition,
+            start: from.lower_bound(ends.earliest, ends.latest),
+            end: None,
+        })
+    }
+
+    /// Stops reading the partitions that have reached their end, or went offline before it.
+    pub(super) fn drop_finished(
+        &self,
+        consumer: &mut Consumer,
+        parts: &mut Vec<Part>,
+    ) -> Result<(), Error> {
+        let offline = consumer.offline();
+        let finished: Vec<_> = parts
+            .extract_if(.., |part| {
+                part.is_done(consumer.position(self.topic, part.partition))
+                    || part.end.is_some() && offline.contains(&part.partition)
+            })
+            .collect();
+        finished
+            .iter()
+            .try_for_each(|part| consumer.pause(self.topic, part.partition))
     }
 
     /// Reads partitions no further than they go now. One that was made anew, or lost its end in a power cut, may never reach the end it had.

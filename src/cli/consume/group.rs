@@ -317,6 +317,7 @@ impl Run<'_> {
             let latest = row.map_or(i64::MAX, |row| row.latest);
             match admin.resolve(self.topic, partition, from) {
                 Ok(next) if next >= share.end_of(partition).min(latest) => {}
+                Err(error) if error.is_offline() => {}
                 Ok(_) => return Ok(false),
                 // It is told where the group goes on instead.
                 Err(error) if error.is_refusal(ErrorCode::OffsetOutOfRange) => return Ok(false),

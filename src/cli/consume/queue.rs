@@ -56,6 +56,8 @@ struct Worker<'a, 'r> {
     queue: &'r str,
     /// The options that every `TAKE` has.
     options: String,
+    /// The partitions that `TAKE` skips; `None` if the broker may have restarted.
+    offline: Option<Vec<u32>>,
     lock: Duration,
     may_renew: bool,
     delivery_limit: u32,
@@ -109,6 +111,7 @@ impl Run<'_> {
             admin,
             queue,
             options: format!("on_close=release lock={}{from}", lock.as_millis()),
+            offline: None,
             lock,
             may_renew: info.config(RENEW_CONFIG).unwrap_or(true),
             delivery_limit: info.config(LIMIT_CONFIG).unwrap_or(u32::MAX),
@@ -153,6 +156,7 @@ impl Worker<'_, '_> {
             match step {
                 Ok(()) => self.run.outage = None,
                 Err(error) => {
+                    self.offline = None;
                     if let Err(stop) = self.run.try_again(error) {
                         self.stop(Err(stop));
                     }
@@ -262,6 +266,13 @@ impl Worker<'_, '_> {
     }
 
     fn take(&mut self) -> Result<(), Error> {
+        if self.offline.is_none() {
+            let topic = self.run.topic;
+            for partition in self.offline.insert(self.admin.offline_partitions(topic)?) {
+                self.run
+                    .report_skip(&Error::skipped_offline(topic, *partition));
+            }
+        }
         let follow = self.run.args.follow;
         let wait = if follow && self.running.is_empty() {
             self.run.wait()
@@ -302,8 +313,10 @@ impl Worker<'_, '_> {
         }
         if !self.run.args.follow {
             let rows = self.admin.queue(self.queue, "")?.partitions;
+            let offline = self.offline.as_deref().unwrap_or_default();
             if rows
                 .iter()
+                .filter(|row| !offline.contains(&row.partition))
                 .all(|row| row.topic != self.run.topic || row.ready + row.delayed == 0)
             {
                 self.stop(Ok(()));

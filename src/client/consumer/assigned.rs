@@ -35,6 +35,8 @@ const SLICE_MAX: Duration = Duration::from_millis(50);
 const NEWS_INTERVAL: Duration = Duration::from_millis(100);
 /// An impatient poll waits so much longer than it was told for an answer that is due: the way there and back takes its time.
 const GRACE: Duration = Duration::from_secs(1);
+/// How often an offline partition is tried again.
+const OFFLINE_RETRY: Duration = Duration::from_secs(1);
 
 /// A partition that is read.
 #[derive(Debug)]
@@ -49,6 +51,17 @@ struct Slot {
     /// Whether it is asked for record batches. An older broker sends none, and what one holds may be nothing that this program can unpack: then the
     /// broker is asked for single records.
     takes_batches: bool,
+    /// When the last fetch found it offline.
+    offline_at: Option<Instant>,
+}
+
+impl Slot {
+    fn is_fetchable(&self) -> bool {
+        !self.is_paused
+            && self
+                .offline_at
+                .is_none_or(|at| at.elapsed() >= OFFLINE_RETRY)
+    }
 }
 
 /// A FETCH whose reply did not come yet.
@@ -111,6 +124,16 @@ impl Assigned {
         self.silent_since.is_some()
     }
 
+    /// The partitions that are skipped because they are offline.
+    #[cfg(feature = "cli")]
+    pub(super) fn offline(&self) -> Vec<u32> {
+        self.slots
+            .iter()
+            .filter(|slot| slot.offline_at.is_some())
+            .map(|slot| slot.partition)
+            .collect()
+    }
+
     pub(super) fn admin(&mut self) -> &mut Admin {
         &mut self.admin
     }
@@ -127,6 +150,7 @@ impl Assigned {
                 is_paused: false,
                 is_idle: false,
                 takes_batches: true,
+                offline_at: None,
             });
         }
         // What was asked for is of slots that may have moved.
@@ -307,7 +331,7 @@ impl Assigned {
             .find(|&at| {
                 self.slots
                     .get(at)
-                    .is_some_and(|slot| !slot.is_paused && slot.is_idle == is_idle)
+                    .is_some_and(|slot| slot.is_fetchable() && slot.is_idle == is_idle)
             })
     }
 

@@ -134,6 +134,7 @@ fn about(line: &[u8], topic: &Arc<str>) -> Option<Line> {
             from: number(3)?,
             to: number(4)?,
         })),
+        "offline" => Some(Line::Skip(Error::skipped_offline(topic, partition()?))),
         "corrupt" => Some(Line::Skip(Error::Corrupt {
             topic: topic.to_string(),
             partition: partition()?,

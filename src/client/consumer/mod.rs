@@ -287,6 +287,15 @@ impl Consumer {
         }
     }
 
+    /// The assigned partitions that polls have found offline.
+    #[cfg(feature = "cli")]
+    pub(crate) fn offline(&self) -> Vec<u32> {
+        match &self.source {
+            Source::Assigned(chosen) => chosen.assigned.offline(),
+            Source::Group(_) => Vec::new(),
+        }
+    }
+
     /// Whether it is known what is read: in a group, a poll hears of it.
     pub(crate) fn is_placed(&self) -> bool {
         match &self.source {
@@ -399,7 +408,7 @@ impl Chosen {
         let is_told = |refusal: &Error| told.iter().any(|code| refusal.is_refusal(*code));
         let mut refusals = self.commit_positions()?.into_iter();
         refusals
-            .find(|refusal| !is_told(refusal))
+            .find(|refusal| !is_told(refusal) && !refusal.is_offline())
             .map_or(Ok(()), Err)
     }
 

@@ -181,20 +181,30 @@ impl State {
         Ok(is_last)
     }
 
-    /// The broker does not know a topic or a partition that was known: it is looked up again.
+    /// The broker does not know a topic or a partition that was known: it is looked up again. An offline partition is avoided.
     fn doubt(&mut self, queue: usize, error: &Error) {
         let is_gone = error.is_refusal(ErrorCode::UnknownTopic)
             || error.is_refusal(ErrorCode::UnknownPartition);
-        let topic = self.queues.get(queue).map(|queue| queue.topic);
-        if is_gone && let Some(topic) = topic.and_then(|topic| self.topics.get_mut(topic)) {
-            topic.is_known = false;
+        if let Some(queue) = self.queues.get(queue)
+            && let Some(topic) = self.topics.get_mut(queue.topic)
+        {
+            topic.is_known &= !is_gone;
+            if error.is_offline() {
+                topic.add_offline(queue.partition);
+            }
         }
     }
 
     /// Every answer to something came.
     fn over(&mut self, what: Asked, now: Instant) {
         match what {
-            Asked::Topic { topic, count, .. } => self.set_partitions(topic, count, now),
+            Asked::Topic { topic, count, .. } => {
+                self.set_partitions(topic, count, now);
+                // Only a full lookup shows whether an offline partition is back.
+                if let Some(topic) = self.topics.get_mut(topic) {
+                    topic.is_known &= topic.offline.is_empty();
+                }
+            }
             Asked::Batch {
                 queue: at,
                 batch,

@@ -298,13 +298,18 @@ impl Producer {
             result => result?.len(),
         };
         let partitions = u32::try_from(partitions).unwrap_or(u32::MAX);
-        // Only speed hangs on this answer, so nobody waits long for it.
+        // The producer works without these responses, so it does not wait long for them.
         admin.set_limit(Some(until.min(after(Instant::now(), DESCRIBE_TIMEOUT))));
         let described = admin.describe(message.topic).ok();
         let encoded_max = described.as_ref().and_then(largest_batch);
+        let offline =
+            described.and_then(|described| admin.offline_in(message.topic, &described).ok());
         admin.set_limit(Some(until));
         let mut state = self.shared.lock();
         state.learn(message.topic, partitions, encoded_max, Instant::now());
+        if let Some(offline) = offline {
+            state.set_offline(message.topic, &offline);
+        }
         drop(state);
         match (first, message.partition) {
             (None, Some(partition)) if partition >= partitions => Err(Error::Usage(format!(

@@ -210,6 +210,22 @@ impl State {
         self.set_partitions(at, partitions, now);
     }
 
+    /// `offline` is ascending.
+    pub(super) fn set_offline(&mut self, name: &str, offline: &[u32]) {
+        if let Some(topic) = self
+            .by_name
+            .get(name)
+            .and_then(|&at| self.topics.get_mut(at))
+        {
+            topic
+                .offline
+                .retain(|partition| offline.binary_search(partition).is_ok());
+            for &partition in offline {
+                topic.add_offline(partition);
+            }
+        }
+    }
+
     pub(super) fn set_partitions(&mut self, at: usize, partitions: u32, now: Instant) {
         let Some(topic) = self.topics.get_mut(at) else {
             return;
@@ -345,7 +361,7 @@ impl State {
         if let Some(topic) = self.topics.get_mut(topic)
             && topic.sticky == partition
         {
-            topic.sticky = (partition + 1) % topic.active.max(1);
+            topic.stick_from(partition + 1);
         }
     }
 

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Instant;
 
@@ -36,6 +37,8 @@ pub(super) struct Topic {
     pub(super) encoded_max: Option<usize>,
     /// The partition that records without a key stick to.
     pub(super) sticky: u32,
+    /// Records without a key avoid these partitions.
+    pub(super) offline: BTreeSet<u32>,
     /// When it was looked up.
     pub(super) looked_up: Instant,
     pub(super) is_being_looked_up: bool,
@@ -51,6 +54,7 @@ impl Topic {
             encoded_max: None,
             // Many short-lived producers must not all begin with the same one.
             sticky: any_number(),
+            offline: BTreeSet::new(),
             looked_up: now,
             is_being_looked_up: false,
         }
@@ -61,7 +65,25 @@ impl Topic {
         self.active = partitions;
         self.looked_up = now;
         self.is_being_looked_up = false;
-        self.sticky %= partitions.max(1);
+        self.stick_from(self.sticky % partitions.max(1));
+    }
+
+    /// Sends records without a key to the first partition from `first` on that is not offline, if there is one.
+    pub(super) fn stick_from(&mut self, first: u32) {
+        let mut candidates = (first..self.active).chain(0..self.active);
+        self.sticky = candidates
+            .find(|partition| !self.offline.contains(partition))
+            .unwrap_or(0);
+    }
+
+    pub(super) fn add_offline(&mut self, partition: u32) {
+        if self.offline.insert(partition) {
+            log::warn!(
+                "{}/{partition} is offline; records without a key or partition go to the others",
+                self.name
+            );
+            self.stick_from(self.sticky);
+        }
     }
 
     /// How a record of so many bytes is sent, and about how many bytes leave together.

@@ -22,6 +22,7 @@ use super::Context;
 use super::fault::Fault;
 use super::parameters::{self, Value};
 use super::record::write_records;
+use super::topic::write_offline;
 
 /// Records of one answer.
 const RECORDS_MAX: u64 = 1000;
@@ -55,6 +56,8 @@ struct Place {
 pub(super) struct Asked {
     pub(super) topic: Vec<u8>,
     places: Vec<Place>,
+    /// These are not read, but stay in the cursor.
+    offline: Vec<Place>,
     max: u64,
     /// Only records that hold these bytes.
     search: Option<Finder<'static>>,
@@ -121,6 +124,7 @@ impl Asked {
         let mut asked = Self {
             topic: topic.to_owned(),
             places: Vec::new(),
+            offline: Vec::new(),
             max,
             search: needle(search, search_hex)?,
             until: context.now.mono.saturating_add(Duration::from_millis(wait)),
@@ -128,7 +132,15 @@ impl Asked {
         let from = from.as_deref().unwrap_or(b"earliest");
         match cursor(from) {
             Some(places) => asked.go_on(places?, count, only, context)?,
-            None => asked.begin(parameters::offset(from)?, count, only, context)?,
+            None => {
+                let from = parameters::offset(from)?;
+                asked.begin(from, count, only, context)?;
+                for place in &mut asked.offline {
+                    if let Some(&(_, earliest, latest)) = partitions.get(place.partition as usize) {
+                        place.next = from.lower_bound(earliest, latest);
+                    }
+                }
+            }
         }
         if let Some(to) = to {
             let to = parameters::offset(&to)?;
@@ -160,6 +172,7 @@ impl Asked {
         }
         self.places.extend(numbers.map(place));
         self.check_numbered(from, "from")?;
+        self.skip_offline(context);
         for place in &mut self.places {
             place.next = context
                 .caller
@@ -192,6 +205,7 @@ impl Asked {
                 "the cursor in from= does not match the partitions",
             ));
         }
+        self.skip_offline(context);
         for place in &self.places {
             // One that is gone is an error, and one behind the end belongs to another topic of that name.
             let latest = context
@@ -211,9 +225,18 @@ impl Asked {
         Ok(())
     }
 
+    /// Sets the offline partitions aside, unless there is no other.
+    fn skip_offline<F: Fs>(&mut self, context: &Context<'_, F>) {
+        let offline = context.caller.offline_partitions(&self.topic);
+        let is_offline = |place: &Place| offline.binary_search(&place.partition).is_ok();
+        if !self.places.iter().all(is_offline) {
+            (self.offline, self.places) = self.places.iter().copied().partition(is_offline);
+        }
+    }
+
     /// An offset means a record of one partition.
     fn check_numbered(&self, spec: OffsetSpec, name: &str) -> Result<(), Fault> {
-        if matches!(spec, OffsetSpec::Offset(_)) && self.places.len() > 1 {
+        if matches!(spec, OffsetSpec::Offset(_)) && self.places.len() + self.offline.len() > 1 {
             let words =
                 format!("an offset in {name}= belongs to one partition: name it with partition=");
             return Err(ApiError::new(ErrorCode::AmbiguousPartition, words).into());
@@ -237,8 +260,9 @@ impl Asked {
         out.push(b']');
         self.places.sort_by_key(|place| place.is_seen);
         let next = self
-            .places
+            .offline
             .iter()
+            .chain(&self.places)
             .map(|place| format!("{}:{}", place.partition, place.next));
         let next = next.collect::<Vec<_>>().join(",");
         out.push(b',');
@@ -248,6 +272,7 @@ impl Asked {
         } else {
             b",\"end\":false"
         });
+        write_offline(self.offline.iter().map(|place| place.partition), &mut out);
         if !covered.lost.is_empty() {
             out.extend_from_slice(b",\"lost\":");
             json::list(&covered.lost, &mut out, |&(partition, from, to), out| {
@@ -415,73 +440,4 @@ fn holds(stored: &StoredRecord<'_>, search: &Finder<'_>) -> bool {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::record::Record;
-
-    #[test]
-    fn a_cursor_names_each_partition_once() {
-        let places = |text: &str| {
-            let places = cursor(text.as_bytes())?.ok()?;
-            Some(
-                places
-                    .iter()
-                    .map(|place| (place.partition, place.next))
-                    .collect::<Vec<_>>(),
-            )
-        };
-        assert_eq!(places("0:400"), Some(vec![(0, 400)]));
-        assert_eq!(places("2:7,0:400"), Some(vec![(2, 7), (0, 400)]));
-        for other in ["", "42", "-10", "@2026-01-01T00:00:00Z", "earliest"] {
-            assert!(cursor(other.as_bytes()).is_none(), "{other}");
-        }
-        for bad in [
-            "0:",
-            "0:-1",
-            "0:1,",
-            "0:1,0:2",
-            "0:1:2",
-            "4294967296:0",
-            "0:x",
-        ] {
-            assert!(
-                cursor(bad.as_bytes()).is_some_and(|found| found.is_err()),
-                "{bad}"
-            );
-        }
-    }
-
-    #[test]
-    fn hex_is_pairs_of_digits() {
-        assert_eq!(bytes_of_hex(b"00fF"), Some(vec![0, 255]));
-        for bad in [&b"0"[..], b"0x", b"fff"] {
-            assert_eq!(bytes_of_hex(bad), None);
-        }
-    }
-
-    #[test]
-    fn a_search_finds_what_stands_in_headers_and_not_how_long_they_are() {
-        // The value has 55 bytes, and `7` is the letter of that number.
-        let trace = b"00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
-        let headers = [&[0, 1, 0, 0, 0, 5][..], b"trace", &[0, 0, 0, 55], trace].concat();
-        let stored = StoredRecord {
-            offset: 0,
-            crc_ok: true,
-            record: Record {
-                timestamp: 0,
-                key: None,
-                value: Some(b"v"),
-                headers: &headers,
-            },
-        };
-        for (search, is_there) in [
-            (&b"trace"[..], true),
-            (b"00-4bf", true),
-            (b"v", true),
-            (b"700-4bf", false),
-            (b"\0", false),
-        ] {
-            assert_eq!(holds(&stored, &Finder::new(search)), is_there, "{search:?}");
-        }
-    }
-}
+mod tests;

@@ -66,6 +66,7 @@ impl TopicPage {
         let mut budget = Budget::begin(out);
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
+            write_offline(caller.offline_partitions(self.topic.as_bytes()), out);
             out.extend_from_slice(b",\"partitions\":[");
         }
         if !self.write_partitions(caller, &mut budget, out)
@@ -204,4 +205,15 @@ pub(super) fn write_overview(overview: &PartitionOverview, object: &mut json::Ob
         .number("bytes_in", traffic.bytes_in)
         .number("records_out", traffic.records_out)
         .number("bytes_out", traffic.bytes_out);
+}
+
+/// Appends the member `offline` to an object, unless the list is empty.
+pub(super) fn write_offline(partitions: impl IntoIterator<Item = u32>, out: &mut Vec<u8>) {
+    let numbers: Vec<_> = partitions
+        .into_iter()
+        .map(|number| number.to_string())
+        .collect();
+    if !numbers.is_empty() {
+        out.extend_from_slice(format!(",\"offline\":[{}]", numbers.join(",")).as_bytes());
+    }
 }

@@ -9,7 +9,7 @@ mod transactions;
 
 use std::time::Duration;
 
-use crate::api::{Asked, Payload, Request, RequestError, Response};
+use crate::api::{Asked, Consume, Payload, Request, RequestError, Response, TailFrom};
 use crate::auth::quota::Direction;
 use crate::broker::Outcome;
 use crate::fs::Fs;
@@ -279,6 +279,13 @@ impl Session {
             Outcome::Streaming(response) => {
                 turn.gate.count_answers(Asked::LineOther, 1);
                 self.answer(&response);
+                if let Request::Tail(TailFrom::All(topic, _))
+                | Request::Consume(Consume { topic, .. }) = request
+                {
+                    for partition in turn.gate.caller(&self.identity).offline_partitions(topic) {
+                        self.write_line(&format!("# offline {partition}"));
+                    }
+                }
                 self.state = State::Tailing;
             }
         }

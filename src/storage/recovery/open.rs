@@ -101,7 +101,7 @@ impl<F: Fs> Log<F> {
     /// Fails with the cause if the partition is offline.
     pub(crate) fn check_online(&self) -> Result<(), Error> {
         self.health.offline_cause.as_ref().map_or(Ok(()), |cause| {
-            let message = format!("the partition is offline until a restart: {cause}");
+            let message = format!("{}: {cause}", crate::api::messages::OFFLINE);
             Err(Error::io("opening", &self.dir)(io::Error::other(message)))
         })
     }

@@ -46,7 +46,15 @@ impl<F: Fs> Broker<F> {
             .filter(|(number, _)| !known.contains_key(number));
         let mut starts: BTreeMap<_, _> = missing.map(|(_, &key)| (key, 0)).collect();
         for (&key, start) in &mut starts {
-            *start = self.offset_of(key, spec, isolation, now)?;
+            *start = match self
+                .partitions
+                .get(key)
+                .map(|partition| &partition.log)
+                .filter(|log| log.is_offline())
+            {
+                Some(log) => spec.lower_bound(log.log_start_offset(), log.read_end(isolation)),
+                None => self.offset_of(key, spec, isolation, now)?,
+            };
         }
         self.set_share_starts(group, &starts, now)
     }

@@ -37,6 +37,7 @@ impl<F: Fs> Broker<F> {
         max_bytes: u64,
         now: Now,
     ) -> Result<Option<Jobs>, ApiError> {
+        self.check_any_online(take.topic)?;
         let pending = Rc::new(PendingTake {
             group: take.queue.into(),
             topic: self.find_topic(take.topic)?.1.name.clone(),
@@ -99,6 +100,7 @@ impl<F: Fs> Broker<F> {
             .in_topic(&take.group, &take.topic)
             .values()
             .copied()
+            .filter(|id| !self.is_offline(id.key))
             .collect();
         let Some(mut errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
             self.groups.shares.park_take(connection, take);

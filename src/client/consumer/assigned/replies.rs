@@ -4,6 +4,7 @@
 
 use std::ops::Range;
 use std::sync::Arc;
+use std::time::Instant;
 
 use crate::api::{ErrorCode, OffsetSpec};
 use crate::client::Error;
@@ -39,6 +40,9 @@ impl Assigned {
             {
                 return Ok(None);
             }
+            Err(error) if error.is_offline() && self.slots.len() > 1 => {
+                return self.skip_offline(asked).map_or(Ok(None), Err);
+            }
             Err(error @ Error::Refused(_)) => return Err(self.refused(asked, error)),
             Err(error) => return Err(error),
         };
@@ -46,6 +50,7 @@ impl Assigned {
         let len = usize::try_from(bytes).map_err(|_| Error::unexpected(&head))?;
         let is_stale = self.is_stale(asked);
         if !is_stale && let Some(slot) = self.slots.get_mut(asked.slot) {
+            slot.offline_at = None;
             slot.is_idle = next >= latest;
             if len == 0 {
                 slot.position = OffsetSpec::Offset(next);
@@ -115,6 +120,14 @@ impl Assigned {
     fn stop_taking_batches(&mut self, asked: &Asked) -> bool {
         let slot = self.slots.get_mut(asked.slot);
         slot.is_some_and(|slot| std::mem::take(&mut slot.takes_batches))
+    }
+
+    /// Returns the error to report, unless the partition was offline before.
+    fn skip_offline(&mut self, asked: &Asked) -> Option<Error> {
+        let slot = self.slots.get_mut(asked.slot)?;
+        slot.is_idle = false;
+        let is_new = slot.offline_at.replace(Instant::now()).is_none();
+        is_new.then(|| Error::skipped_offline(&slot.topic, slot.partition))
     }
 
     /// What a refusal of a FETCH means for a consumer.

@@ -144,11 +144,15 @@ export function records({ main, parts: [, topic], query, signal }) {
   }
 
   async function ends(mine) {
-    const { partitions } = await insist(['topics', topic], { isolation: state.query.isolation }, mine);
+    const { partitions, offline = [] } = await insist(['topics', topic], { isolation: state.query.isolation }, mine);
     state.latest = new Map(partitions.map((each) => [each.partition, each.latest]));
     if (partition.length !== partitions.length + 1) {
       partition.replaceChildren(h('option', { value: '' }, 'all'), ...partitions.map((each) => h('option', {}, each.partition)));
       partition.value = state.query.partition ?? '';
+    }
+    if (offline.length > 0 && !state.query.partition) {
+      says.say(`Offline partitions are not shown: ${offline.join(', ')}.`);
+      for (const number of offline) partitions[number].earliest = partitions[number].latest;
     }
     return partitions.filter((each) => !state.query.partition || String(each.partition) === state.query.partition);
   }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use super::commits::Change;
-use super::readers::{expect_damage, parse_streamed};
+use super::readers::{expect_damage, expect_offline, parse_streamed};
 use super::{Group, Topic};
 use crate::sim::connection::{Connection, Error, Result, numbers};
 use crate::sim::world::Step;
@@ -167,6 +167,7 @@ impl Consumer<'_> {
             None => self.receive(line),
             Some("assigned") => self.assign(&numbers),
             Some("inflight") => assert_eq!(usize::try_from(numbers[0]), Ok(self.max_inflight)),
+            Some("offline") => expect_offline(self.topic),
             Some("corrupt") => expect_damage(self.topic),
             Some("reset") if numbers[1] > numbers[2] => expect_damage(self.topic),
             Some("reset") => self

@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::{Topic, is_out_of_range};
 use crate::protocol::wire::ErrorCode;
 use crate::sim::batch::{self, Message};
-use crate::sim::connection::{Connection, Result, numbers};
+use crate::sim::connection::{Connection, Error, Result, numbers};
 use crate::sim::requests::Fetched;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,6 +46,11 @@ pub(super) fn expect_damage(topic: &Topic) {
         topic.sim,
         topic.name
     );
+}
+
+/// A partition may be offline only when a storage error is allowed.
+pub(super) fn expect_offline(topic: &Topic) {
+    topic.expect_fault(&Error::Text("STORAGE the partition is offline".into()));
 }
 
 /// The log start offset and the high watermark.
@@ -227,6 +232,10 @@ pub(super) async fn tail_from(client: &mut Connection, topic: &Topic, from: &str
                 Err(error) if is_out_of_range(&error) => break,
                 result => result?,
             };
+            if line.starts_with("# offline") {
+                expect_offline(topic);
+                continue;
+            }
             if line.starts_with("# corrupt") {
                 expect_damage(topic);
                 continue;
