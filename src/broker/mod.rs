@@ -296,7 +296,7 @@ impl<F: Fs> Broker<F> {
     /// for each such change, in slices: the caller goes on with the next turn where a budget ends.
     pub fn next_ready(&mut self, now: Now) -> Option<ConnectionId> {
         // What came since the turn began is not read yet, and may be a heartbeat.
-        self.expire_members(now.mono);
+        self.expire_members(now);
         let connection = self.waiters.next_ready(now.mono)?;
         if self.groups.has_members() {
             self.check_ack_wait(connection, now);

@@ -1,6 +1,6 @@
 //! When groups and their offsets expire.
 
-use crate::api::{GroupState, Now, quoted};
+use crate::api::{GroupKind, GroupState, Now, quoted};
 use crate::broker::Broker;
 use crate::broker::configs::Config;
 use crate::broker::groups::EMPTY_GROUP_RETENTION;
@@ -11,6 +11,9 @@ impl<F: Fs> Broker<F> {
     /// Deletes the groups and offsets that nobody uses any more.
     pub(in crate::broker) fn expire_groups(&mut self, now: Now) {
         let retention_ms = self.note_members(now);
+        for group in self.transactions.staged_groups() {
+            self.groups.committed.note_use(group, now.wall_ms);
+        }
         let context = std::rc::Rc::clone(&self.context);
         let age_ms = |time| context.age_ms(time, now.wall_ms, retention_ms);
         for name in self.groups.expire(retention_ms, now.mono, age_ms) {
@@ -45,7 +48,14 @@ impl<F: Fs> Broker<F> {
         let Some(subscribed) = stable.and_then(|view| view.subscribed()) else {
             return;
         };
-        old.retain(|(topic, _)| !subscribed.contains(&**topic));
+        old.retain(|&(ref topic, partition)| {
+            !subscribed.contains(&**topic)
+                && !self.transactions.is_staged(Place {
+                    group,
+                    topic,
+                    partition,
+                })
+        });
         if !old.is_empty() {
             log::info!(
                 "group={} offsets={} expired in topics that it no longer reads",
@@ -68,7 +78,33 @@ impl<F: Fs> Broker<F> {
         let minutes = self.in_force(None).value(Config::OffsetsRetentionMinutes);
         let retention_ms = minutes.saturating_mul(60_000);
         self.groups.set_time(now.wall_ms);
-        self.groups.note_members(retention_ms / 100, &self.classic);
+        for group in self.groups.note_members(retention_ms / 100, &self.classic) {
+            self.recommit(&group);
+        }
         retention_ms
+    }
+
+    /// Stores one of a group's offsets again, with the current time. That must not renew an offset that `expire_unsubscribed` would delete.
+    fn recommit(&mut self, group: &[u8]) {
+        let subscribed = self
+            .group_view(group)
+            .filter(|view| view.empty_since().is_none() && view.summary().kind != GroupKind::Line)
+            .and_then(|view| view.subscribed());
+        let accepts = |topic: &str| {
+            subscribed
+                .as_ref()
+                .is_none_or(|topics| topics.contains(topic))
+        };
+        if let Some((topic, partition, commit)) = self.groups.committed.newest(group, accepts) {
+            // The entry exists, so it needs no room.
+            drop(self.groups.committed.commit(
+                Place {
+                    group,
+                    topic: &topic,
+                    partition,
+                },
+                commit,
+            ));
+        }
     }
 }

@@ -15,7 +15,11 @@ impl Groups {
     }
 
     /// Takes note of when each group with committed offsets had members last ([`Committed::note_members`]).
-    pub(in crate::broker) fn note_members(&mut self, slack_ms: i64, classic: &Classic) {
+    pub(in crate::broker) fn note_members(
+        &mut self,
+        slack_ms: i64,
+        classic: &Classic,
+    ) -> Vec<Rc<[u8]>> {
         let (by_name, subscriptions, wall_ms) = (&self.by_name, &self.subscriptions, self.wall_ms);
         let has_others = |name: &[u8]| {
             std::str::from_utf8(name)
@@ -35,7 +39,7 @@ impl Groups {
             } else {
                 group.map_or(i64::MIN, |group| group.used_ms)
             }
-        });
+        })
     }
 
     /// Forgets the groups without members in which nobody came, went or committed for `retention_ms`. `age_ms` gives the age of a time. Returns their names.

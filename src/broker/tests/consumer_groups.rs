@@ -332,24 +332,72 @@ fn a_restart_moves_an_offset_back_only_if_its_log_lost_records() {
     assert_eq!(send(rig, plain("a", 2)), Err(HeartbeatFault::UnknownMember));
 }
 
-#[test]
-fn a_live_group_loses_only_the_old_offsets_of_topics_that_it_does_not_read() {
+/// Group `g` has committed in these topics, in this order. Offsets are kept for two minutes.
+fn with_expiring_offsets(topics: &[&str]) -> Rig {
     let configs = vec![("offsets.retention.minutes".to_owned(), "2".to_owned())];
-    let rig = &mut Rig::with(Settings {
+    let mut rig = Rig::with(Settings {
         configs,
         ..settings(FsyncPolicy::Never)
     });
-    for topic in ["old", "t"] {
-        rig.create(topic, 1, &[]);
-        commit(rig, "g", topic, 0);
-        wait(rig, 1);
+    rig.create("t", 1, &[]);
+    rig.create("old", 1, &[]);
+    for topic in topics {
+        commit(&mut rig, "g", topic, 0);
+        wait(&mut rig, 1);
     }
+    rig
+}
+
+#[test]
+fn a_live_group_loses_only_the_old_offsets_of_topics_that_it_does_not_read() {
+    for topics in [&["old", "t"][..], &["t", "old"], &["old"]] {
+        let rig = &mut with_expiring_offsets(topics);
+        send(rig, first("a")).unwrap();
+        for _ in 0..8 {
+            wait(rig, 30);
+            send(rig, plain("a", 2)).unwrap();
+        }
+        let expected = topics.iter().filter(|topic| **topic == "t");
+        assert!(
+            rig.broker.committed_offsets("g").keys().eq(expected),
+            "{topics:?}"
+        );
+    }
+}
+
+#[test]
+fn an_offset_that_a_transaction_has_staged_does_not_expire() {
+    for has_member in [false, true] {
+        let rig = &mut with_expiring_offsets(&["old", "t"]);
+        rig.broker
+            .begin_transaction(ALICE, None, Some(600_000), rig.now())
+            .unwrap();
+        rig.broker
+            .commit_in_transaction(ALICE, b"g", target_of("old"), OffsetSpec::Latest, rig.now())
+            .unwrap();
+        rig.turn();
+        for _ in 0..8 {
+            if has_member {
+                send(rig, first("a")).unwrap();
+            }
+            wait(rig, 30);
+        }
+        assert!(
+            rig.broker.committed_offsets("g").contains_key("old"),
+            "{has_member}"
+        );
+    }
+}
+
+#[test]
+fn retention_counts_from_the_timeout_of_the_last_member() {
+    let rig = &mut with_expiring_offsets(&["t"]);
     send(rig, first("a")).unwrap();
-    for _ in 0..8 {
-        wait(rig, 30);
-        send(rig, plain("a", 2)).unwrap();
+    wait(rig, 50);
+    for (seconds, topics) in [(110, 1), (121, 0)] {
+        wait(rig, seconds);
+        assert_eq!(rig.broker.committed_offsets("g").len(), topics);
     }
-    assert!(rig.broker.committed_offsets("g").keys().eq(["t"]));
 }
 
 #[test]

@@ -43,6 +43,11 @@ impl Transactions {
         !self.staged.is_empty() && self.staged.contains_key(&OffsetKey::new(place))
     }
 
+    /// The group of each staged offset.
+    pub(in crate::broker) fn staged_groups(&self) -> impl Iterator<Item = &[u8]> {
+        self.staged.keys().map(|key| key.place().group)
+    }
+
     /// A plain commit waits for the flush. If it is stored, it wins over the offsets that were staged before it.
     pub(in crate::broker) fn note_plain_commit(&mut self, place: Place<'_>, pending: usize) {
         if self.staged.is_empty() && self.stale.is_empty() {

@@ -9,7 +9,7 @@ pub(super) mod retention;
 
 use std::time::Duration;
 
-use crate::api::PartitionKey;
+use crate::api::{Now, PartitionKey};
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::Error;
@@ -90,8 +90,18 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Goes on without members of Kafka's groups that were not heard of.
-    pub(super) fn expire_members(&mut self, mono: Duration) {
+    pub(super) fn expire_members(&mut self, Now { mono, wall_ms }: Now) {
         for _ in 0..TICK_SYNCS {
+            // The retention of a group's offsets counts from the timeout of its last member.
+            for group in [
+                self.classic.due_group(mono),
+                self.groups.heartbeat.due_group(mono),
+            ]
+            .into_iter()
+            .flatten()
+            {
+                self.groups.committed.note_use(group.as_bytes(), wall_ms);
+            }
             if !self.classic.expire(mono) && !self.groups.heartbeat.expire(mono) {
                 break;
             }

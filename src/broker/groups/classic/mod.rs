@@ -212,6 +212,12 @@ impl Classic {
         self.next_deadline().is_some_and(|due| due <= mono)
     }
 
+    /// The group in which [`Self::expire`] has work next.
+    pub(in crate::broker) fn due_group(&self, mono: Duration) -> Option<&str> {
+        let (due, name) = self.deadlines.first()?;
+        (*due <= mono).then_some(name)
+    }
+
     /// Notes when the group is to be looked at next, stores its changes, and drops one that nobody ever joined.
     fn schedule(&mut self, name: &str) {
         let Some((name, group)) = self.groups.get_key_value(name) else {

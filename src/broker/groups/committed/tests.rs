@@ -107,20 +107,18 @@ fn forgotten_offsets_are_gone_and_their_keys_are_to_be_written() {
 fn the_disk_is_told_of_members_where_it_is_far_behind() {
     let mut committed = Committed::default();
     committed.set(PLACE, noted(5), 100);
-    committed.note_members(50, |_| 150);
-    assert!(!committed.has_pending(), "that is near enough");
-    committed.note_members(50, |_| 151);
-    assert_eq!(flush(&mut committed, None, 160), 1);
-    assert_eq!(committed.get(PLACE), Some(&noted(5)), "the same offset");
-    committed.note_members(50, |_| 200);
-    assert!(!committed.has_pending());
-    committed.commit(PLACE, Commit::at(7)).unwrap();
-    committed.note_members(50, |_| 300);
+    assert!(committed.note_members(50, |_| 150).is_empty());
+    assert_eq!(committed.note_members(50, |_| 151).len(), 1);
+    let (.., newest) = committed.newest(PLACE.group, |_| true).unwrap();
+    assert_eq!(newest, noted(5));
+    committed.commit(PLACE, newest).unwrap();
     assert_eq!(
-        committed.latest(PLACE),
-        Some(7),
-        "what is to be written stays"
+        committed.newest(PLACE.group, |_| true),
+        None,
+        "a pending commit must not be overwritten"
     );
+    assert_eq!(flush(&mut committed, None, 160), 1);
+    assert!(committed.note_members(50, |_| 200).is_empty());
 }
 
 #[test]

@@ -97,43 +97,42 @@ impl Committed {
         }
     }
 
-    /// Takes note of when each group had members last. Where the disk is behind by more than `slack_ms`, the next flush writes one of the group's offsets
-    /// anew, with the time of then: a start counts from there.
+    /// Records when each group last had members. Returns those whose newest stored commit is more than `slack_ms` older.
     pub(in crate::broker) fn note_members(
         &mut self,
         slack_ms: i64,
         last_ms: impl Fn(&[u8]) -> i64,
-    ) {
-        let mut behind = Vec::new();
+    ) -> Vec<Rc<[u8]>> {
+        let mut stale = Vec::new();
         for (group, offsets) in &mut self.groups {
             offsets.used_ms = offsets.used_ms.max(last_ms(group));
-            if offsets.used_ms.saturating_sub(offsets.noted_ms) <= slack_ms {
-                continue;
+            if offsets.used_ms.saturating_sub(offsets.noted_ms) > slack_ms {
+                stale.push(Rc::clone(group));
             }
-            // The newest, so that offsets of topics that the group no longer reads still expire.
-            let entries = offsets.topics.iter().flat_map(|(topic, entries)| {
+        }
+        stale
+    }
+
+    /// The group's newest stored commit in the accepted topics, except in partitions with a pending one.
+    pub(in crate::broker) fn newest(
+        &self,
+        group: &[u8],
+        accepts: impl Fn(&str) -> bool,
+    ) -> Option<(Rc<str>, u32, Commit)> {
+        let (topic, partition, entry) = self
+            .groups
+            .get(group)?
+            .topics
+            .iter()
+            .filter(|(topic, _)| accepts(topic))
+            .flat_map(|(topic, entries)| {
                 entries
                     .iter()
                     .map(move |(&number, entry)| (topic, number, entry))
-            });
-            let newest = entries
-                .filter(|(.., entry)| entry.pending.is_none())
-                .min_by_key(|(.., entry)| std::cmp::Reverse(entry.committed_ms));
-            if let Some((topic, number, entry)) = newest
-                && let Some(commit) = entry.commit.clone()
-            {
-                behind.push((Rc::clone(group), (Rc::clone(topic), number, commit)));
-            }
-        }
-        for (group, (topic, partition, commit)) in behind {
-            let place = Place {
-                group: &group,
-                topic: &topic,
-                partition,
-            };
-            // It has its place in the table, so there is room for it.
-            drop(self.commit(place, commit));
-        }
+            })
+            .filter(|(.., entry)| entry.pending.is_none())
+            .min_by_key(|(.., entry)| std::cmp::Reverse(entry.committed_ms))?;
+        Some((Rc::clone(topic), partition, entry.commit.clone()?))
     }
 
     /// Forgets the groups that nobody used for `retention_ms`, but for those that are known otherwise. `age_ms` gives the age of a time. Returns their names.

@@ -156,6 +156,12 @@ impl HeartbeatGroups {
         true
     }
 
+    /// The group in which [`Self::expire`] has work next.
+    pub(in crate::broker) fn due_group(&self, mono: Duration) -> Option<&str> {
+        let (due, name, _) = self.shared.deadlines.first()?;
+        (*due <= mono).then_some(name)
+    }
+
     /// An administrator removes a member, named by its id, its instance id or both.
     pub(in crate::broker) fn remove_member(
         &mut self,
