@@ -210,17 +210,29 @@ fn list_long(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
 /// The topics in which the group has committed offsets or consumers, each with all its partitions.
 fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Committed>)>, Failure> {
     let mut used = Vec::new();
-    for topic in admin.topics().map_err(failure)? {
-        let partitions = match admin.committed(group, &topic.name) {
+    let (topics, are_used) = match admin.group_topics(group)? {
+        Some(topics) => (topics, true),
+        None => (
+            admin
+                .topics()?
+                .into_iter()
+                .map(|topic| topic.name)
+                .collect(),
+            false,
+        ),
+    };
+    for topic in topics {
+        let partitions = match admin.committed(group, &topic) {
             // It was deleted since it was listed.
             Err(error) if error.is_refusal(ErrorCode::UnknownTopic) => continue,
             result => result.map_err(failure)?,
         };
-        if partitions
-            .iter()
-            .any(|row| row.offset.is_some() || row.owner.is_some())
+        if are_used
+            || partitions
+                .iter()
+                .any(|row| row.offset.is_some() || row.owner.is_some())
         {
-            used.push((topic.name, partitions));
+            used.push((topic, partitions));
         }
     }
     if used.is_empty() {

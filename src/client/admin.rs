@@ -412,6 +412,16 @@ impl Admin {
         })
     }
 
+    /// The topics in which a group has a lag; `None` if the broker is too old to list them.
+    #[cfg(feature = "cli")]
+    pub(crate) fn group_topics(&mut self, group: &str) -> Result<Option<Vec<String>>, Error> {
+        let line = group_line("LAG", group, "");
+        match self.with(|connection| connection.list(&line, |fields| text_of(fields.first()?))) {
+            Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => Ok(None),
+            topics => topics.map(Some),
+        }
+    }
+
     /// Deletes a group that nobody consumes in, with all that it committed.
     ///
     /// # Errors

@@ -446,3 +446,34 @@ fn a_loss_up_to_the_end_of_the_log_is_reported_once() {
     let consume = || run(&broker, &["consume", "t", "--group", "g"]).code;
     assert_eq!([consume(), consume()], [1, 0]);
 }
+
+#[test]
+fn describe_shows_the_topics_that_the_lag_of_the_list_counts() {
+    use std::io::{Read, Write};
+    let broker = Broker::start();
+    crate::run_with_input(
+        &broker,
+        &["shell"],
+        b"PUT t a\nPUT other b\nCONSUME left t\nSTOP\n",
+    )
+    .good();
+    let mut worker = std::net::TcpStream::connect(broker.addr()).unwrap();
+    worker.write_all(b"TAKE q t on_close=release\n").unwrap();
+    worker.read_exact(&mut [0; 4]).unwrap();
+    for group in ["q", "left"] {
+        let rows = run(&broker, &["groups", "describe", group]).good();
+        assert!(
+            rows.starts_with("t\t0\t") && rows.lines().count() == 1,
+            "{rows}"
+        );
+        assert_eq!(
+            run(&broker, &["shell", &format!("LAG {group}")]).good(),
+            "OK 1\nt\t1\n"
+        );
+    }
+    assert!(
+        run(&broker, &["shell", "COMMITTED q other"])
+            .good()
+            .ends_with("\t-\n")
+    );
+}

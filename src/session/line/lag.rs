@@ -1,5 +1,6 @@
 //! GROUPS and LAG.
 
+use crate::api::RequestError;
 use crate::broker::TopicLags;
 use crate::fs::Fs;
 use crate::protocol::line::extension::lag::write_group;
@@ -7,6 +8,23 @@ use crate::session::listing::Listing;
 use crate::session::{Session, Turn};
 
 impl Session {
+    /// Responds with a group's lag in each of its topics.
+    pub(super) fn group_lag<F: Fs>(
+        &mut self,
+        group: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> Result<(), RequestError> {
+        let caller = turn.gate.caller(&self.identity);
+        let (topics, mut lags) = (caller.group_overview(group)?.topics, TopicLags::default());
+        let out = self.outbox.tail_mut();
+        out.extend_from_slice(format!("OK {}\n", topics.len()).as_bytes());
+        for topic in topics {
+            let lag = caller.lag_in(group, &topic, &mut lags);
+            out.extend_from_slice(format!("{topic}\t{lag}\n").as_bytes());
+        }
+        Ok(())
+    }
+
     /// Responds with all groups, or leaves the unfinished list in `self.listing`.
     pub(super) fn list_groups<F: Fs>(
         &mut self,

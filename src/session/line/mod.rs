@@ -144,6 +144,7 @@ impl Session {
         let is_listing = matches!(
             request,
             SessionRequest::Groups { .. }
+                | SessionRequest::GroupLag(_)
                 | SessionRequest::Security("")
                 | SessionRequest::Txn(TxnRequest::List)
         ) || matches!(request, SessionRequest::Queue(_, changes) if changes.is_empty());
@@ -187,6 +188,7 @@ impl Session {
                 self.list_groups(listing.unwrap_or_default(), with_lag, turn);
                 Ok(())
             }
+            SessionRequest::GroupLag(ref group) => self.group_lag(group, turn),
             SessionRequest::Txn(ref request) => self.transaction(request, turn),
             SessionRequest::Auth { user, password } => self.auth(user, password, turn),
         };

@@ -95,8 +95,9 @@ impl<'a> GroupView<'a> for ShareView<'a> {
         None
     }
 
-    fn owner(&self, _: (&str, TopicUuid), _: u32) -> Option<String> {
-        (self.summary().members > 0).then(|| "shared".to_owned())
+    fn owner(&self, (topic, _): (&str, TopicUuid), _: u32) -> Option<String> {
+        let is_read = !self.groups.shares.in_topic(&self.name, topic).is_empty();
+        (is_read && self.summary().members > 0).then(|| "shared".to_owned())
     }
 
     fn empty_since(&self) -> Option<Duration> {

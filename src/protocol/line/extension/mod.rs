@@ -24,6 +24,8 @@ pub(crate) enum SessionRequest<'a> {
     Groups {
         with_lag: bool,
     },
+    /// LAG with a group.
+    GroupLag(std::borrow::Cow<'a, [u8]>),
     Take(queue::TakeRequest<'a>),
     /// ACCEPT, RELEASE, REJECT or RENEW.
     Acknowledge(Vec<Receipt>, Ack<'a>),

@@ -73,7 +73,7 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ("alter on topic", &["PARTITIONS named 2"]),
     ("alter-configs on topic", &["ALTER named retention.ms=1"]),
     ("read on group", &["CONSUME named named", "TAKE named named", "COMMIT named named 0"]),
-    ("describe on group", &["COMMITTED named named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
+    ("describe on group", &["COMMITTED named named", "LAG named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
     ("delete on group", &["FORGET named"]),
     ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
     ("describe on cluster", &["STATS", "SECURITY", "/metrics"]),
