@@ -99,9 +99,7 @@ enum Action {
 /// A config as it is typed. What is allowed is the broker's to say.
 fn config(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() && !value.is_empty() => {
-            Ok((name.to_owned(), value.to_owned()))
-        }
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
         _ => Err("use the form name=value".to_owned()),
     }
 }

@@ -453,7 +453,15 @@ fn config_words(configs: &[(&str, &str)]) -> Result<String, Error> {
         words.push(' ');
         words += word("config", name)?;
         words.push('=');
-        words += word("value of a config", value)?;
+        // A list may be empty, or have spaces around its items.
+        let value = value
+            .split(',')
+            .map(str::trim)
+            .collect::<Vec<_>>()
+            .join(",");
+        if !value.is_empty() {
+            words += word("value of a config", &value)?;
+        }
     }
     Ok(words)
 }

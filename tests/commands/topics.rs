@@ -153,3 +153,35 @@ fn a_description_has_configs_and_partitions() {
         "{\"partition\":1,\"earliest\":0,\"latest\":1,\"bytes\":37,\"segments\":1,\"health\":\"ok\"}\n"
     ), "{described}");
 }
+
+#[test]
+fn a_list_setting_may_have_spaces_or_be_empty() {
+    let broker = Broker::start();
+    for (action, setting, shown) in [
+        (
+            "create",
+            "cleanup.policy=compact, delete",
+            "cleanup.policy\tcompact,delete\ttopic",
+        ),
+        ("alter", "cleanup.policy=", "cleanup.policy\t\ttopic"),
+        (
+            "alter",
+            "leader.replication.throttled.replicas= 0:1, 1:2 ",
+            "\t0:1,1:2\t",
+        ),
+    ] {
+        run(&broker, &["topics", action, "t", "--config", setting]).good();
+        assert!(
+            run(&broker, &["topics", "describe", "t"])
+                .good()
+                .contains(shown),
+            "{setting}"
+        );
+    }
+    for setting in ["retention.ms=", "retention.ms=1 segment.ms=5"] {
+        assert_eq!(
+            run(&broker, &["topics", "alter", "t", "--config", setting]).code,
+            2
+        );
+    }
+}
