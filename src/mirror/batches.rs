@@ -82,9 +82,10 @@ impl<'a> Fetched<'a> {
         ))
     }
 
+    /// `visit` gets each offset, its record, and its headers in the raw form, which alone can hold all that Kafka accepts.
     pub(super) fn for_each(
         &self,
-        mut visit: impl FnMut(i64, &Record<'_>) -> Result<()>,
+        mut visit: impl FnMut(i64, &Record<'_>, &[u8]) -> Result<()>,
     ) -> Result<()> {
         self.batches
             .iter()
@@ -95,24 +96,18 @@ impl<'a> Fetched<'a> {
         &self,
         head: &BatchHead,
         bytes: &[u8],
-        mut visit: impl FnMut(i64, &Record<'_>) -> Result<()>,
+        mut visit: impl FnMut(i64, &Record<'_>, &[u8]) -> Result<()>,
     ) -> Result<()> {
         let mut scratch = Vec::new();
-        let records =
-            batch::records(bytes, &mut scratch, UNPACKED_BYTES_MAX).map_err(
-                |error| match error {
-                    DecodeError::Corrupt(reason) => self.unreadable(head.base_offset, &reason),
-                    DecodeError::Incomplete(_) => {
-                        self.unreadable(head.base_offset, &"it is truncated")
-                    }
-                },
-            )?;
-        records
-            .check_headers()
-            .map_err(|error| self.unreadable(head.base_offset, &error))?;
-        records
-            .filter(|stored| self.range.contains(&stored.offset))
-            .try_for_each(|stored| visit(stored.offset, &stored.record))
+        let mut records = batch::records(bytes, &mut scratch, UNPACKED_BYTES_MAX).map_err(
+            |error| match error {
+                DecodeError::Corrupt(reason) => self.unreadable(head.base_offset, &reason),
+                DecodeError::Incomplete(_) => self.unreadable(head.base_offset, &"it is truncated"),
+            },
+        )?;
+        std::iter::from_fn(|| records.next_with_raw_headers())
+            .filter(|(stored, _)| self.range.contains(&stored.offset))
+            .try_for_each(|(stored, headers)| visit(stored.offset, &stored.record, headers))
     }
 
     /// The records before offset `end` as one batch, if they fit.
@@ -130,7 +125,7 @@ impl<'a> Fetched<'a> {
         packer.codec = codecs
             .find(|codec| *codec != Codec::None)
             .unwrap_or(Codec::None);
-        self.for_each(|_, record| packer.push(record))?;
+        self.for_each(|_, record, headers| packer.push(record, Some(headers)))?;
         let mut batches = packer.finish();
         Ok(batches.pop().filter(|_| batches.is_empty()))
     }
@@ -171,9 +166,9 @@ impl<'a> Fetched<'a> {
             if codec != Codec::None {
                 packer.codec = codec;
             }
-            self.decode(head, bytes, |offset, record| {
+            self.decode(head, bytes, |offset, record, headers| {
                 map.push(offset, 1);
-                packer.push(record)
+                packer.push(record, Some(headers))
             })?;
         }
         map.source_end = self.range.end;
@@ -206,15 +201,26 @@ impl Packer {
         }
     }
 
-    pub(super) fn push(&mut self, record: &Record<'_>) -> Result<()> {
+    /// Adds the timestamp, key and value of a record, with these headers.
+    pub(super) fn push(&mut self, record: &Record<'_>, raw_headers: Option<&[u8]>) -> Result<()> {
+        let record = &Record {
+            headers: &[],
+            ..*record
+        };
         let len = batch::encoded_len(record).map_err(|error| Error::Fatal(error.to_string()))?;
-        if self.buffer.len() + len as usize + DELTA_BYTES_MAX > self.max_bytes {
+        let len = len as usize + raw_headers.map_or(0, <[u8]>::len);
+        if self.buffer.len() + len + DELTA_BYTES_MAX > self.max_bytes {
             self.flush();
         }
         let builder = self
             .builder
             .get_or_insert_with(|| BatchBuilder::new(0, record.timestamp, &mut self.buffer));
-        if builder.push(builder.count().into(), record, &mut self.buffer) {
+        if builder.push_with(
+            builder.count().into(),
+            record,
+            raw_headers,
+            &mut self.buffer,
+        ) {
             return Ok(());
         }
         Err(Error::Fatal(format!(

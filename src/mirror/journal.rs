@@ -146,7 +146,7 @@ impl Journal {
         while self.end < end {
             target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, |_, result| {
                 let fetched = Fetched::parse(&partition, result, self.end..end)?;
-                fetched.for_each(|offset, record| {
+                fetched.for_each(|offset, record, _| {
                     self.apply(offset, decode(record).map_err(|error| {
                         Error::Fatal(format!("offset {offset} of {partition} is not a mirror's state ({error}); use another --name"))
                     })?);
@@ -214,12 +214,15 @@ impl Journal {
         let mut packer = Packer::new(usize::MAX);
         for (key, value) in entries {
             let value = value.as_ref().map(encode).transpose()?;
-            packer.push(&Record {
-                timestamp,
-                key: Some(&encode(key)?),
-                value: value.as_deref(),
-                headers: &[],
-            })?;
+            packer.push(
+                &Record {
+                    timestamp,
+                    key: Some(&encode(key)?),
+                    value: value.as_deref(),
+                    headers: &[],
+                },
+                None,
+            )?;
         }
         let mut end = self.end;
         for batch in packer.finish() {

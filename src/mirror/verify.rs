@@ -52,11 +52,11 @@ impl<'a> Reader<'a> {
                 |partition, result| {
                     let fetched = Fetched::parse(partition, result, self.unread.clone())?;
                     self.unread.start = fetched.range.end;
-                    fetched.for_each(|offset, record| {
+                    fetched.for_each(|offset, record, headers| {
                         let fields = [
                             record.key,
                             record.value,
-                            Some(record.headers),
+                            Some(headers),
                             Some(&record.timestamp.to_be_bytes()),
                         ];
                         self.records

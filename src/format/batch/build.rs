@@ -65,6 +65,19 @@ impl BatchBuilder {
     #[must_use]
     #[inline]
     pub fn push(&mut self, offset: i64, record: &Record<'_>, out: &mut Vec<u8>) -> bool {
+        self.push_with(offset, record, None, out)
+    }
+
+    /// As [`Self::push`]. `raw_headers` are in a batch's form, their count included, and replace those of the record.
+    #[must_use]
+    #[inline]
+    pub(crate) fn push_with(
+        &mut self,
+        offset: i64,
+        record: &Record<'_>,
+        raw_headers: Option<&[u8]>,
+        out: &mut Vec<u8>,
+    ) -> bool {
         let offset_delta = offset.wrapping_sub(self.base_offset);
         let lowest = self.last_offset_delta.map_or(0, |last| i64::from(last) + 1);
         let Some(last_offset_delta) = i32::try_from(offset_delta)
@@ -79,7 +92,7 @@ impl BatchBuilder {
             + varint::len(offset_delta)
             + field_len(record.key)
             + field_len(record.value)
-            + headers_len(record.headers);
+            + raw_headers.map_or_else(|| headers_len(record.headers), <[u8]>::len);
         let most = len + varint::BYTES_MAX;
         if self.len(out) + most > BATCH_BYTES_MAX {
             return false;
@@ -91,7 +104,10 @@ impl BatchBuilder {
         varint::put(offset_delta, out);
         put_field(record.key, out);
         put_field(record.value, out);
-        put_headers(record.headers, out);
+        match raw_headers {
+            Some(raw) => out.extend_from_slice(raw),
+            None => put_headers(record.headers, out),
+        }
         self.last_offset_delta = Some(last_offset_delta);
         self.max_timestamp = self.max_timestamp.max(record.timestamp);
         self.count += 1;

@@ -216,6 +216,20 @@ impl<'a> BatchRecords<'a> {
         Ok(())
     }
 
+    /// The next record, with its headers as the batch has them, their count included. These are exact even if [`Self::check_headers`] fails.
+    #[cfg(feature = "cli")]
+    pub(crate) fn next_with_raw_headers(&mut self) -> Option<(StoredRecord<'a>, &'a [u8])> {
+        let (mut rest, stored) = self.next_stored()?;
+        // Length, attributes, two deltas, key and value.
+        varint::take_int(&mut rest)?;
+        rest = rest.get(1..)?;
+        varint::take_long(&mut rest)?;
+        varint::take_int(&mut rest)?;
+        take_field(&mut rest)?;
+        take_field(&mut rest)?;
+        Some((stored, rest))
+    }
+
     /// The next record, with its bytes in the batch.
     #[inline]
     pub(super) fn next_stored(&mut self) -> Option<(&'a [u8], StoredRecord<'a>)> {

@@ -478,3 +478,35 @@ fn copying_continues_after_the_target_has_deleted_all_records() {
     assert_eq!(run(&pair.target, "consume t"), "value-5\n");
     assert!(run(&pair.target, "consume _mirror.default --json").contains("\"value\":null"));
 }
+
+#[test]
+fn a_header_name_that_is_not_utf8_is_copied_unchanged() {
+    use mini_broker::format::batch::BatchBuilder;
+    use mini_broker::format::compression::Codec;
+    let pair = Pair::start();
+    run(&pair.source, "topics create raw --config record.version=3");
+    let record = mini_broker::record::Record {
+        timestamp: 1,
+        key: None,
+        value: Some(b"v"),
+        headers: b"\0\x01\0\0\0\x02\xff\xfe\0\0\0\x01x",
+    };
+    let mut batch = Vec::new();
+    let mut builder = BatchBuilder::new(0, 1, &mut batch);
+    assert!(builder.push(0, &record, &mut batch));
+    builder.finish(Codec::None, &mut Vec::new(), &mut batch);
+    let mut client = pair.source.client();
+    client.send(
+        [
+            format!("BATCH raw/0 1 {} version=3\n", batch.len()).as_bytes(),
+            &batch,
+            b"\n",
+        ]
+        .concat(),
+    );
+    assert!(client.line().starts_with("OK"));
+    pair.mirror("").output(0);
+    pair.mirror("--verify").output(0);
+    let copy = std::fs::read(pair.target.data_dir.join("raw-0/00000000000000000000.log")).unwrap();
+    assert!(copy.ends_with(b"v\x02\x04\xff\xfe\x02x"), "{copy:?}");
+}
