@@ -171,12 +171,5 @@ fn page(mut command: clap::Command) -> io::Result<Vec<u8>> {
 }
 
 fn print(bytes: &[u8]) -> Result<ExitCode, Failure> {
-    let mut stdout = super::stdio::stdout();
-    match stdout.write_all(bytes).and_then(|()| stdout.flush()) {
-        // A reader who has gone away missed nothing.
-        Err(e) if e.kind() != io::ErrorKind::BrokenPipe => {
-            Err(Failure::Failed(format!("cannot write to stdout: {e}")))
-        }
-        Ok(()) | Err(_) => Ok(ExitCode::SUCCESS),
-    }
+    super::online::print_out(bytes).map(|()| ExitCode::SUCCESS)
 }

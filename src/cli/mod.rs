@@ -112,7 +112,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
             let words = meant(&args, &error).unwrap_or_else(|| usage_line(&error));
             return Err(Failure::Usage(words));
         }
-        Err(answer) => return Ok(print(&answer)),
+        Err(answer) => return print(&answer),
     };
     match cli.command {
         None => launch::run(&cli.serve, &matches),
@@ -234,10 +234,8 @@ pub(crate) fn start_words() {
 }
 
 /// Prints `--help` or `--version`.
-fn print(answer: &clap::Error) -> ExitCode {
-    // A reader who has gone away missed nothing.
-    let _ = write!(stdio::stdout(), "{}", answer.render());
-    ExitCode::SUCCESS
+fn print(answer: &clap::Error) -> Result<ExitCode, Failure> {
+    online::print_out(answer.render().to_string().as_bytes()).map(|()| ExitCode::SUCCESS)
 }
 
 /// What is meant by an argument that a command does not take, where other programs have taught it.

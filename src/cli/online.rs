@@ -340,10 +340,15 @@ impl Rows {
     /// Prints what was added; a reader who has gone is a quiet end.
     pub(super) fn print(mut self) -> Result<(), Failure> {
         self.end_table();
-        match write_out(&self.out) {
-            Ok(()) | Err(Stop::Quiet) => Ok(()),
-            Err(Stop::Failed(failure)) => Err(failure),
-        }
+        print_out(&self.out)
+    }
+}
+
+/// Prints the result of a command. A closed pipe is no failure.
+pub(super) fn print_out(bytes: &[u8]) -> Result<(), Failure> {
+    match write_out(bytes) {
+        Ok(()) | Err(Stop::Quiet) => Ok(()),
+        Err(Stop::Failed(failure)) => Err(failure),
     }
 }
 

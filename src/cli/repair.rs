@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::fmt::Write as _;
-use std::io::{self, Write};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::rc::Rc;
@@ -86,9 +86,9 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             report.path.display()
         );
     }
-    // A reader who has gone away missed nothing.
-    let _ = super::stdio::stdout().write_all(report.text.as_bytes());
-    result.map_err(|error| Failure::Failed(error.to_string()))
+    let printed = super::online::print_out(report.text.as_bytes());
+    let code = result.map_err(|error| Failure::Failed(error.to_string()))?;
+    printed.map(|()| code)
 }
 
 /// What was done. It is written down step by step: a repair that is cut short leaves word of what it moved where.

@@ -3,7 +3,8 @@
 #![forbid(unsafe_code)]
 
 use std::collections::VecDeque;
-use std::io::{self, Write};
+use std::fmt::Write;
+use std::io;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -105,12 +106,11 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
     }
     found.apply_total(args.retention_total_bytes);
-    let mut out = super::stdio::stdout();
-    for line in &found.lines {
-        if writeln!(out, "{}", line.text(args.json)).is_err() {
-            return Ok(ExitCode::SUCCESS);
-        }
-    }
+    let mut out: String = found
+        .lines
+        .iter()
+        .map(|line| line.text(args.json) + "\n")
+        .collect();
     if !args.json {
         let total: u64 = found.lines.iter().map(|line| line.bytes).sum();
         let _ = writeln!(
@@ -119,6 +119,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             found.lines.len()
         );
     }
+    super::online::print_out(out.as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -56,3 +56,36 @@ fn input_waits_for_an_empty_non_blocking_pipe() {
         assert_eq!(run(&broker, &["consume", "t"]).good(), "first\nsecond\n");
     }
 }
+
+#[test]
+fn a_full_stdout_fails_a_command_and_a_closed_one_does_not() {
+    let dir = tempfile::tempdir().unwrap();
+    Broker::builder()
+        .directory(dir.path())
+        .start()
+        .unwrap()
+        .stop()
+        .unwrap();
+    for line in [
+        "repair .",
+        "retention . --dry-run",
+        "verify .",
+        "completions bash",
+        "--help",
+        "--version",
+    ] {
+        let mut command = Command::new(BINARY);
+        command.current_dir(dir.path()).args(line.split(' '));
+        let full = std::fs::File::options()
+            .write(true)
+            .open("/dev/full")
+            .unwrap();
+        assert_eq!(
+            command.stdout(full).output().unwrap().status.code(),
+            Some(1),
+            "{line}"
+        );
+        let (_, closed) = pipe().unwrap();
+        assert!(command.stdout(closed).status().unwrap().success(), "{line}");
+    }
+}
