@@ -7,6 +7,7 @@ use std::io;
 use std::process::ExitCode;
 
 use crate::api::ErrorCode;
+use crate::api::messages::split_verb_advice;
 use crate::client::{Error, Refusal};
 
 /// Why a command ends early. Displayed, it is one line for the person who typed the command.
@@ -116,16 +117,35 @@ pub(super) fn failure(error: Error) -> Failure {
     }
 }
 
-/// Replaces the broker's advice, which is about the protocol, in an error or `ERR` line about a missing login or TLS.
-pub(super) fn with_login_advice(error: &impl fmt::Display) -> String {
+/// Replaces the broker's advice, which is about the protocol, in an error or `ERR` line.
+pub(super) fn with_cli_advice(error: &impl fmt::Display) -> String {
     let text = error.to_string();
     let advice = match text.trim_start_matches("ERR ").split(' ').next() {
         Some("AUTH_REQUIRED") => "set MINI_BROKER_USER and MINI_BROKER_PASSWORD",
         Some("TLS_REQUIRED") => "connect to tls://HOST:PORT",
-        _ => return text,
+        _ => return with_command(&text),
     };
     let cause = text.split("; ").next().unwrap_or_default();
     format!("{cause}; {advice}, or use --connect file:client.conf")
+}
+
+/// Replaces the advice to send a verb with the command that does the same, if there is one.
+fn with_command(message: &str) -> String {
+    let (fact, advice) = split_verb_advice(message);
+    let advice = match advice.split(' ').collect::<Vec<_>>()[..] {
+        ["ALTER", topic, setting, ..] => {
+            format!("`mini-broker topics alter {topic} --config {setting}` changes it")
+        }
+        ["CREATE", topic, "partitions=<n>", ..] => {
+            format!("`mini-broker topics create {topic} --partitions <n>` creates more")
+        }
+        ["CREATE", topic, ..] => format!("`mini-broker topics create {topic}` creates it"),
+        ["FORGET", ..] => "`mini-broker groups delete` deletes unused groups".to_owned(),
+        ["PUT", ..] => "`mini-broker produce` reads keys with --key-separator or --json".to_owned(),
+        ["use", "TAIL", ..] => "omit --group".to_owned(),
+        _ => return fact.to_owned(),
+    };
+    format!("{fact}; {advice}")
 }
 
 /// A refusal with advice for somebody who does not speak the protocol: the broker's own, behind the semicolon, names verbs.
@@ -150,7 +170,7 @@ fn advised(refusal: &Refusal) -> String {
     ];
     let found = advice.iter().find(|(code, _)| refusal.is(*code));
     let Some((_, advice)) = found else {
-        return with_login_advice(&format!("{} {}", refusal.word, refusal.message));
+        return with_cli_advice(&format!("{} {}", refusal.word, refusal.message));
     };
     let words = refusal.message.split("; ").next().unwrap_or_default();
     format!("{} {words}; {advice}", refusal.word)

@@ -19,7 +19,7 @@ use crate::format::DecodeError;
 use crate::fs::disk::DiskFs;
 use crate::record::Record;
 
-use super::failure::{failure, with_login_advice};
+use super::failure::{failure, with_cli_advice};
 use super::old_records::OldRecords;
 use super::online::{Progress, with_environment};
 use super::stored::Stored;
@@ -348,7 +348,7 @@ impl<'t> Online<'t> {
             let is_stored = reply.starts_with(b"OK");
             self.stored.note(1, is_stored);
             if !is_stored {
-                let words = with_login_advice(&String::from_utf8_lossy(&reply));
+                let words = with_cli_advice(&String::from_utf8_lossy(&reply));
                 let record = self.stored.decided;
                 refusal.get_or_insert_with(|| {
                     Failure::Failed(format!("record {record} was refused: {words}"))

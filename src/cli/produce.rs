@@ -20,7 +20,7 @@ use crate::client::{Admin, Endpoint, Message, Producer, ProducerOptions};
 use crate::protocol::line::offsets::other_unit;
 use crate::text::without_mark;
 
-use super::failure::{failure, with_login_advice};
+use super::failure::{failure, with_cli_advice};
 use super::old_records::OldRecords;
 use super::online::{Connect, Progress};
 use super::spoken::TERMINAL_LINE_BYTES;
@@ -323,7 +323,7 @@ impl<'t> Sink<'t> {
         };
         let delivery = producer
             .send(message)
-            .map_err(|error| Failure::Failed(format!("{place}: {}", with_login_advice(&error))))?;
+            .map_err(|error| Failure::Failed(format!("{place}: {}", with_cli_advice(&error))))?;
         self.progress.advance(1);
         let mut ledger = lock(&self.ledger);
         let waiting = ledger.add(place, Some(delivery));

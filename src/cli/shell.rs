@@ -20,7 +20,7 @@ use crate::protocol::line::extension::find_verb;
 use crate::protocol::line::verbs::{self, Kind};
 
 use super::client::{Payload, Rest, connect, has_password, held_back, is_idle, rest_of, verb};
-use super::failure::{Failure, Stop, with_login_advice};
+use super::failure::{Failure, Stop, with_cli_advice};
 use super::online::Connect;
 use super::spoken::{Argument, Spoken, Stdin, Takes};
 use super::start_words;
@@ -317,7 +317,7 @@ impl<W: Write> Shell<W> {
         // What is neither is no reply of this protocol: the connection ends with it.
         self.had_error |= !reply.starts_with(b"OK");
         match std::str::from_utf8(&reply) {
-            Ok(text) => self.print(with_login_advice(&text).as_bytes())?,
+            Ok(text) => self.print(with_cli_advice(&text).as_bytes())?,
             Err(_) => self.print(&reply)?,
         }
         self.rest(rest_of(line, &reply), line, source)

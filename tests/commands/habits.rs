@@ -125,3 +125,41 @@ fn status_fails_while_a_topic_is_offline() {
         "{status:?}"
     );
 }
+
+#[test]
+fn commands_and_http_advise_no_verb_of_the_line_protocol() {
+    use std::io::Write;
+    let broker = Broker::start();
+    run_with_input(
+        &broker,
+        &["shell"],
+        b"CREATE table cleanup.policy=compact\nCREATE old record.version=1\n",
+    )
+    .good();
+    for (line, advice) in [
+        ("produce table", "needs a key"),
+        ("produce table --transaction", "needs a key"),
+        (
+            "produce old --transaction",
+            "`mini-broker topics alter old --config record.version=3`",
+        ),
+        (
+            "produce new/5",
+            "`mini-broker topics create new --partitions <n>`",
+        ),
+    ] {
+        let input = br#"{"value":"v","headers":[["a","b"]]}"#;
+        let error = run_with_input(&broker, &line.split(' ').collect::<Vec<_>>(), input).err;
+        assert!(error.contains(advice) && !error.contains("PUT"), "{error}");
+    }
+    for (path, end) in [
+        ("topics/no", "no topic no\""),
+        ("groups/no", "no group no\""),
+        ("topics/old/partitions/0/index?segment=5", "begins at 5\""),
+    ] {
+        let mut stream = std::net::TcpStream::connect(broker.addr()).unwrap();
+        write!(stream, "GET /api/{path} HTTP/1.0\r\n\r\n").unwrap();
+        let response = std::io::read_to_string(stream).unwrap();
+        assert!(response.contains(end), "{response}");
+    }
+}

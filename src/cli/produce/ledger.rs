@@ -7,7 +7,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use crate::cli::failure::with_login_advice;
+use crate::cli::failure::with_cli_advice;
 use crate::client::{Delivery, Error};
 
 use super::super::Failure;
@@ -92,7 +92,7 @@ impl Ledger {
                 Some(Some(Ok(_))) => self.stored.note(1, true),
                 Some(Some(Err(error))) => {
                     self.stored.note(1, false);
-                    let words = format!("{place}: {}", with_login_advice(&error));
+                    let words = format!("{place}: {}", with_cli_advice(&error));
                     self.refused.get_or_insert(Failure::Failed(words));
                 }
                 // No record.

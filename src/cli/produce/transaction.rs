@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::ledger::Place;
 use crate::cli::Failure;
+use crate::cli::failure::with_cli_advice;
 use crate::client::{Error, Message, Producer, Transaction, TransactionOptions};
 
 /// Records whose place in the input is kept until the broker has accepted them.
@@ -38,7 +39,7 @@ impl<'p> Atomic<'p> {
         let status = Status::default();
         let transaction = producer
             .transaction_with(TransactionOptions::default().timeout(Duration::MAX))
-            .map_err(|error| Failure::Failed(status.describe(&error.to_string())))?;
+            .map_err(|error| Failure::Failed(status.describe(&with_cli_advice(&error))))?;
         Ok(Self {
             transaction,
             status,
@@ -77,8 +78,8 @@ impl<'p> Atomic<'p> {
             .zip(&self.unconfirmed)
             .find(|(number, _)| Some(*number) == refused);
         Failure::Failed(found.map_or_else(
-            || error.to_string(),
-            |(_, place)| format!("{place}: {error}"),
+            || with_cli_advice(error),
+            |(_, place)| format!("{place}: {}", with_cli_advice(error)),
         ))
     }
 
@@ -94,7 +95,7 @@ impl<'p> Atomic<'p> {
             self.status
                 .0
                 .store(matches!(error, Error::Lost { .. }), Ordering::SeqCst);
-            Failure::Failed(self.status.describe(&error.to_string()))
+            Failure::Failed(self.status.describe(&with_cli_advice(&error)))
         })
     }
 }

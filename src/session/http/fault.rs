@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use crate::api::messages::split_verb_advice;
 use crate::api::{ApiError, Code, ErrorCode, RequestError};
 use crate::json;
 use crate::protocol::http::{Refusal, Status};
@@ -57,7 +58,7 @@ impl From<RequestError> for Fault {
                 _ => Status::BAD_REQUEST,
             },
             code: error.code.word(),
-            message: error.message,
+            message: split_verb_advice(&error.message).0.to_owned(),
         }
     }
 }

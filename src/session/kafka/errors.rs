@@ -42,7 +42,7 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
 pub(super) fn code_and_message<T>(result: &Result<T, RequestError>) -> (ErrorCode, Option<&str>) {
     match result {
         Ok(_) => (ErrorCode::NONE, None),
-        Err(error) => (code_of(error), Some(&error.message)),
+        Err(error) => (code_of(error), Some(message_of(error))),
     }
 }
 
@@ -135,18 +135,7 @@ fn code_of_batch(fault: BatchFault) -> ErrorCode {
 
 /// The message of an error, without its advice to send a verb of the line protocol.
 pub(super) fn message_of(error: &RequestError) -> &str {
-    const ADVICE: [&str; 6] = [
-        "; ALTER ",
-        "; CONSUME ",
-        "; CREATE ",
-        "; DESCRIBE ",
-        "; TOPICS ",
-        ": PUT ",
-    ];
-    let cut = ADVICE
-        .iter()
-        .find_map(|advice| error.message.split_once(advice));
-    cut.map_or(&error.message, |(fact, _)| fact)
+    crate::api::messages::split_verb_advice(&error.message).0
 }
 
 pub(super) fn refused(error: &RequestError) -> super::Refused {
