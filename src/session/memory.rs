@@ -54,7 +54,8 @@ impl Session {
         let pending = self.input.pending();
         let is_partial = match self.protocol {
             Protocol::Kafka(_) | Protocol::Http(_) => !pending.is_empty(),
-            Protocol::Unknown(_) => pending.starts_with(b"GET /") || pending.starts_with(b"HEAD /"),
+            // A line of the text protocol is recognized at its second field.
+            Protocol::Unknown(_) => pending.trim_ascii_end().contains(&b' '),
             Protocol::Lines => false,
         };
         is_partial && self.wants_input()
@@ -64,6 +65,10 @@ impl Session {
     pub(crate) fn set_response_room(&mut self, room: Option<u64>) {
         self.room.bytes = room;
         self.room.is_deferred &= room.is_some();
+    }
+
+    pub(super) fn response_room(&self) -> Option<u64> {
+        self.room.bytes
     }
 
     /// The backlog up to which appends are accepted, counting each response at its upper bound.

@@ -40,10 +40,6 @@ impl Session {
                 self.is_starved = true;
                 0
             }
-            Parsed::Whole(request, _) if reads_records(&request) && self.defer_if_limited() => {
-                client.scanned = 0;
-                0
-            }
             Parsed::Whole(mut request, used) => {
                 let Poll::Ready(login) = authenticate(
                     (&mut request, bytes),
@@ -71,7 +67,12 @@ impl Session {
                     clock: turn.clock,
                 };
                 let before = self.outbox.len();
+                let start = self.outbox.tail_mut().len();
                 let served = client.serve(&request, login, &mut context, around, &mut self.outbox);
+                if reads_records(&request) && self.defer_if_too_large(start) {
+                    client.scanned = 0;
+                    return 0;
+                }
                 self.throttle_output(before, &mut turn.gate);
                 self.served_http(served, &mut turn.gate);
                 used
@@ -99,9 +100,10 @@ impl Session {
 
     /// Answers the parked request, if there are records for it or its time is over; returns whether it did.
     pub(in crate::session) fn resume_http<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
-        if self.defer_if_limited() {
+        if self.needs_memory() && self.defer_if_limited() {
             return false;
         }
+        let room = self.response_room();
         let Protocol::Http(Some(client)) = &mut self.protocol else {
             return false;
         };
@@ -109,7 +111,10 @@ impl Session {
             now: gate.now(),
             caller: gate.caller(&self.identity),
         };
-        let served = client.resume(&mut context, &mut self.outbox);
+        let Some(served) = client.resume(&mut context, room, &mut self.outbox) else {
+            self.defer_if_limited();
+            return false;
+        };
         self.served_http(served, gate);
         self.settle(gate);
         served != Served::Parked

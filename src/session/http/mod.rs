@@ -158,14 +158,17 @@ impl Client {
     }
 
     /// Answers the request that waits for records, if some came or its time is over.
+    /// `None` if the response exceeds `room`: the request then keeps waiting.
     pub(super) fn resume<F: Fs>(
         &mut self,
         context: &mut Context<'_, F>,
+        room: Option<u64>,
         out: &mut Outbox,
-    ) -> Served {
+    ) -> Option<Served> {
         let Some((call, mut asked)) = self.waiting.take() else {
-            return Served::Parked;
+            return Some(Served::Parked);
         };
+        let unanswered = room.map(|_| asked.clone());
         let allowed = context
             .caller
             .check(Operation::Read, Resource::Topic(&asked.topic));
@@ -175,13 +178,17 @@ impl Client {
         {
             Ok(None) => {
                 self.waiting = Some((call, asked));
-                return Served::Parked;
+                return Some(Served::Parked);
+            }
+            Ok(Some(body)) if room.is_some_and(|room| body.len() as u64 > room) => {
+                self.waiting = unanswered.map(|asked| (call, asked));
+                return None;
             }
             Ok(Some(body)) => write(call, JSON, &body, context.now, out),
             Err(fault) => write_fault(call, &fault, context.now, out),
         }
         context.caller.stop();
-        served(call)
+        Some(served(call))
     }
 
     fn give<F: Fs>(

@@ -52,7 +52,7 @@ struct Place {
 }
 
 /// What was asked for. It is asked again where it waits.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Asked {
     pub(super) topic: Vec<u8>,
     places: Vec<Place>,
@@ -130,15 +130,14 @@ impl Asked {
             until: context.now.mono.saturating_add(Duration::from_millis(wait)),
         };
         let from = from.as_deref().unwrap_or(b"earliest");
-        match cursor(from) {
-            Some(places) => asked.go_on(places?, count, only, context)?,
-            None => {
-                let from = parameters::offset(from)?;
-                asked.begin(from, count, only, context)?;
-                for place in &mut asked.offline {
-                    if let Some(&(_, earliest, latest)) = partitions.get(place.partition as usize) {
-                        place.next = from.lower_bound(earliest, latest);
-                    }
+        if let Some(places) = cursor(from) {
+            asked.go_on(places?, count, only, context)?;
+        } else {
+            let from = parameters::offset(from)?;
+            asked.begin(from, count, only, context)?;
+            for place in &mut asked.offline {
+                if let Some(&(_, earliest, latest)) = partitions.get(place.partition as usize) {
+                    place.next = from.lower_bound(earliest, latest);
                 }
             }
         }

@@ -91,6 +91,23 @@ fn large_responses_wait_for_memory_and_arrive_unchanged() {
 }
 
 #[test]
+fn only_large_http_responses_wait_for_memory() {
+    let mut rig = limited();
+    let get = |topic, query| format!("GET /api/topics/{topic}/records?{query} HTTP/1.0\r\n\r\n");
+    let [small, large] =
+        ["small", "t"].map(|topic| rig.connect(get(topic, "from=latest&wait=60000&max=1000")));
+    rig.settle();
+    let _readers = paused(&mut rig, b"READ big 0 max=100\n", 12);
+    assert!(rig.lines(get("small", "max=1")).contains(r#""value":"x""#));
+    // JSON needs six bytes for each of these.
+    rig.lines(format!("PUT small y\nPUT t {}end\n", "\x01".repeat(2000)));
+    assert!(small.text().contains(r#""value":"y""#));
+    assert_eq!(large.text(), "");
+    rig.pass_seconds(20);
+    assert!(large.text().contains("0001end"));
+}
+
+#[test]
 fn a_paused_reader_is_closed_only_when_others_wait_for_its_memory() {
     let mut rig = limited();
     let first = paused(&mut rig, b"READ big 0 max=100\n", 8);
@@ -119,12 +136,15 @@ fn a_stalled_sender_loses_its_reservation() {
 #[test]
 fn partial_kafka_and_http_requests_have_a_deadline_and_lines_have_none() {
     let mut rig = Rig::new();
-    let inputs: [&[u8]; 5] = [
+    let inputs: [&[u8]; 8] = [
         &[0, 0],
         b"GET /he",
         b"GET / HTTP/1.1\r\nHo",
         b"PUT t ty",
         &[0, 0, 1, 0],
+        b"POST /x",
+        b"PUT /x",
+        b"PUT ",
     ];
     let clients = inputs.map(|input| rig.connect(input));
     rig.pass_seconds(30);
@@ -133,7 +153,7 @@ fn partial_kafka_and_http_requests_have_a_deadline_and_lines_have_none() {
     rig.pass_seconds(2);
     assert_eq!(
         clients.map(|client| client.is_closed()),
-        [true, true, true, false, false]
+        [true, true, true, false, false, true, true, false]
     );
 }
 
