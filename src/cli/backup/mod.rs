@@ -60,7 +60,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     })? != ExitCode::SUCCESS
     {
         return Err(failed(io::Error::other(
-            "the copy is damaged: check the data directory with `mini-broker repair`",
+            "the copy is damaged: after a crash, start the broker once so that it removes incomplete writes; otherwise check the data directory with `mini-broker repair`",
         )));
     }
     DiskFs
