@@ -1,7 +1,7 @@
 //! No room, no descriptors, and a directory that is copied while it changes.
 #![forbid(unsafe_code)]
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
