@@ -99,6 +99,7 @@ KNOWN = {
     ],
     "Request with several faults": [
         *(Known(rf".*ErrorCode: (({STATE_ERRORS}) / ({codes})|({codes}) / ({STATE_ERRORS}))", fault) for codes, fault in FAULTS.items()),
+        Known(r"Produce\S+: TRANSACTIONAL_ID_AUTHORIZATION_FAILED / UNKNOWN_TOPIC_ID", r"^Produce 13", r"DeleteTopics .*NONE$"),
         Known(r"ListOffsets\S+: TOPIC_AUTHORIZATION_FAILED / UNSUPPORTED_VERSION", r"^ListOffsets [1-6] .*Timestamp=-3"),
         Known(r"AlterUserScramCredentials\.Results\[(?P<user>\w+)\]\.ErrorCode: RESOURCE_NOT_FOUND / DUPLICATE_RESOURCE", r"Deletions=[^]]*'%(user)s'.*'%(user)s'"),
         Known(r"ListOffsets\S+: UNSUPPORTED_VERSION / (UNKNOWN|FENCED)_LEADER_EPOCH", r"^ListOffsets [4-6] .*CurrentLeaderEpoch=(1|-2) Timestamp=-3"),
@@ -282,6 +283,12 @@ KNOWN = {
         Known(rf"{SHARE_OFFSETS}\S+Lag: \d+ / \d+", cause=MARKER_FETCHED, numbers=one_more),
     ],
     "Request that Kafka fails on": [
+        # A fetch from a topic in which the group has no offsets, and to which no member has subscribed.
+        Known(
+            rf"{SHARE_PARTITION}\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE",
+            r"^ShareFetch",
+            r"(\A|DeleteShareGroupOffsets .*'%(topic)s'.*NONE$|DeleteGroups .*'share'.*NONE$)(?![\s\S]*^ShareGroupHeartbeat . GroupId='share'.*'%(topic)s'.*NONE$)",
+        ),
         Known(r"ShareFetch\.Responses\S+ErrorCode: UNKNOWN_SERVER_ERROR / UNKNOWN_TOPIC_OR_PARTITION"),
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", earlier=r"DeleteTopics"),
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"TopicId=<(new|missing|bad name)>"),

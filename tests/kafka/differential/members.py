@@ -119,6 +119,14 @@ class ClassicGroup(Group):
         else:
             self.advance(member)
 
+    def before_restart(self):
+        """Kafka stores only the chosen protocol of each member, so each first rejoins with a single one."""
+        for member in self.members:
+            super().before_restart()
+            member.subscription = member.subscription[-1:]
+            self.join(member)
+        super().before_restart()
+
     def advance(self, member):
         """Sends what a well-behaved member would."""
         if not member.waiting:
