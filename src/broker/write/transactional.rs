@@ -91,6 +91,13 @@ impl<F: Fs> Broker<F> {
                 );
             }
             self.add_to_transaction(sender.id, key, now)?;
+        }
+        let open = self
+            .partitions
+            .get(key)
+            .and_then(|found| found.log.open_transaction(head.producer_id))
+            .map(|open| open.producer);
+        if sender.is_v2 && open.is_none() {
             self.expect_batch(
                 key,
                 &BatchHead {
@@ -100,11 +107,7 @@ impl<F: Fs> Broker<F> {
                 now,
             );
         }
-        let open = self
-            .partitions
-            .get(key)
-            .and_then(|found| found.log.open_transaction(head.producer_id));
-        if has_stale_decision || open.is_some_and(|open| open.producer != sender.producer) {
+        if has_stale_decision || open.is_some_and(|open| open != sender.producer) {
             return Err(TxnError::Unavailable.with(
                 "the producer's previous transaction is still being stored; send the batch again",
             ));
