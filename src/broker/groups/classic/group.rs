@@ -161,10 +161,11 @@ impl Group {
 
     /// The member that says so of itself, if it belongs to this generation.
     pub(super) fn check(&mut self, membership: &Membership<'_>) -> Result<&mut Member, GroupFault> {
-        if membership.member.is_empty() {
-            return Err(GroupFault::UnknownMember);
-        }
         let id = self.resolve(membership.member, membership.instance)?;
+        if membership.member.is_empty() {
+            // The instance id belongs to a member, and the sender does not have its id.
+            return Err(GroupFault::Fenced);
+        }
         if membership.generation != self.generation {
             return Err(GroupFault::IllegalGeneration);
         }
