@@ -7,7 +7,7 @@ use crate::api::{
 };
 use crate::auth::HIDDEN_TOPIC;
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
-use crate::auth::Resource::Topic;
+use crate::auth::Resource::{Cluster, Topic};
 use crate::broker::{Broker, Settings};
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
@@ -169,7 +169,14 @@ impl<F: Fs> Caller<'_, F> {
         self.visible(Broker::topic_sizes, |(name, _)| Topic(name.as_bytes()))
     }
 
-    /// The name of the topic with this id, if the caller may know of it.
+    /// As [`Self::topic_name`], but `delete` on the cluster reveals every name, as in Kafka.
+    pub(crate) fn topic_name_for_deletion(&self, uuid: TopicUuid) -> Option<&str> {
+        if self.may(Delete, Cluster) {
+            return Some(&self.general().topics.find_uuid(uuid)?.name);
+        }
+        self.topic_name(uuid)
+    }
+
     /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it.
     pub(crate) fn topic_name(&self, uuid: TopicUuid) -> Option<&str> {
         let name = &*self.general().topics.find_uuid(uuid)?.name;

@@ -259,7 +259,11 @@ pub(super) fn offset_delete<F: Fs>(
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
-        let is_read = subscribed.contains(topic.name);
+        // As in Kafka, a missing permission is reported first.
+        let is_read = subscribed.contains(topic.name)
+            && context
+                .caller
+                .may(Operation::Read, Resource::Topic(topic.name.as_bytes()));
         let count = context.caller.partition_count(topic.name.as_bytes());
         for partition in &topic.partitions {
             let index = partition.partition_index;

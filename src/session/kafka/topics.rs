@@ -148,7 +148,7 @@ pub(super) fn delete_topics<F: Fs>(
         };
         let name = topic
             .name
-            .or_else(|| context.caller.topic_name(topic.topic_id))
+            .or_else(|| context.caller.topic_name_for_deletion(topic.topic_id))
             .map(str::to_owned);
         let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
         (name, result)
@@ -195,7 +195,10 @@ fn delete_topic<F: Fs>(
             "no topic has this id".to_owned(),
         )
     })?;
-    let id = uuid_of(&context.caller, name);
+    let id = context
+        .caller
+        .topic_uuid(name.as_bytes())
+        .unwrap_or(topic.topic_id);
     let deleted = context.ask(&Ask::Delete(name.as_bytes()));
     deleted.map(|_| id).map_err(|error| refused(&error))
 }

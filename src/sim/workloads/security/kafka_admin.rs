@@ -6,7 +6,9 @@ use crate::protocol::wire::messages::security::{
     CredentialDeletion, CredentialUpsertion, DeleteAclsRequest, DescribeAclsRequest,
     DescribeClientQuotasRequest, QuotaAlteration, QuotaEntity, QuotaFilter, QuotaOp,
 };
-use crate::protocol::wire::messages::topics::MetadataRequest;
+use crate::protocol::wire::messages::topics::{
+    DeleteTopicState, DeleteTopicsRequest, MetadataRequest,
+};
 
 fn filter(pattern_type_filter: i8) -> DescribeAclsRequest<'static> {
     DescribeAclsRequest {
@@ -212,5 +214,43 @@ fn quotas_are_validated_and_filtered() {
                 .unwrap();
             assert_eq!(response.entries.unwrap().len(), count);
         }
+    });
+}
+
+#[test]
+fn delete_on_the_cluster_deletes_a_hidden_topic_by_its_id() {
+    scenario(async |sim, mut root| {
+        root.must("CREATE orders").await;
+        let (mut admin, mut ann) = (sim.kafka_user("root").await, sim.kafka_user("ann").await);
+        let all = MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        };
+        let topic_id = admin.call(12, &all).await.unwrap().topics[0].topic_id;
+        let deletion = DeleteTopicsRequest {
+            topics: vec![DeleteTopicState {
+                name: None,
+                topic_id,
+            }],
+            ..DeleteTopicsRequest::default()
+        };
+        let refused = ann.call(6, &deletion).await.unwrap().responses.remove(0);
+        assert_eq!((refused.error_code.code(), refused.name), (29, None));
+        let creations = vec![AclCreation {
+            resource_type: 4,
+            resource_name: "kafka-cluster",
+            resource_pattern_type: 3,
+            principal: "User:ann",
+            host: "*",
+            operation: 6,
+            permission_type: 3,
+        }];
+        admin
+            .call(3, &CreateAclsRequest { creations })
+            .await
+            .unwrap();
+        let deleted = ann.call(6, &deletion).await.unwrap().responses.remove(0);
+        assert_eq!((deleted.error_code.code(), deleted.topic_id), (0, topic_id));
+        assert!(admin.call(12, &all).await.unwrap().topics.is_empty());
     });
 }
