@@ -159,6 +159,13 @@ KNOWN = {
         Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"ServerAssignor='", earlier=r"ConsumerGroupHeartbeat"),
         Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"SubscribedTopicNames=\[\]"),
     ],
+    "A member leaves just after a subscribed topic changed": [
+        Known(
+            r"(then )?ConsumerGroup\S+Epoch: \d+ / \d+",
+            earlier=r"(CreatePartitions|CreateTopics|DeleteTopics) .*\n((?!ConsumerGroupHeartbeat.*NONE$).*\n)*ConsumerGroupHeartbeat .*MemberEpoch=-1",
+            numbers=lambda kafka, ours: ours == kafka + 1,
+        ),
+    ],
     "Assignment epoch of an empty group": [
         Known(EMPTY_EPOCH),
     ],
@@ -201,9 +208,6 @@ KNOWN = {
     ],
     "Leader epoch": [
         Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),
-    ],
-    "Appending an empty value to a list setting": [
-        Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),
     ],
     "Appending an empty value to a list setting": [
         Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),
