@@ -459,7 +459,8 @@ fn config_words(configs: &[(&str, &str)]) -> Result<String, Error> {
             .map(str::trim)
             .collect::<Vec<_>>()
             .join(",");
-        if !value.is_empty() {
+        let is_list = *name == "cleanup.policy" || name.contains("throttled.replicas");
+        if !is_list || !value.is_empty() {
             words += word("value of a config", &value)?;
         }
     }
