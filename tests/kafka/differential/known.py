@@ -107,6 +107,12 @@ KNOWN = {
     "Batch with offset deltas other than 0, 1, 2 …": [
         Known(r"Produce\S+: (NONE|UNKNOWN_SERVER_ERROR) / INVALID_RECORD", r"flaw='deltas'"),
     ],
+    "`DeleteTopics` with both the name and the id of a topic, as two entries": [
+        Known(
+            r"DeleteTopics\.Responses\S+: (INVALID_REQUEST / NONE|absent / UNKNOWN_TOPIC_\w+)",
+            r"(?=.*Name=None TopicId=<(\w+)>).*Name='\1' TopicId='0+'",
+        ),
+    ],
     "Partition or group named twice in a request": [
         Known(r"IncrementalAlterConfigs\.Responses\[.*\]\+: INVALID_REQUEST / absent"),
     ],
@@ -289,8 +295,8 @@ KNOWN = {
     "Request that Kafka fails on": [
         # A fetch from a topic in which the group has no offsets, and to which no member has subscribed.
         Known(
-            rf"{SHARE_PARTITION}\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE",
-            r"^ShareFetch",
+            r"ShareFetch\.Responses\[(?P<topic>\w+)\](\S*: present / absent|\S+ErrorCode: UNKNOWN_SERVER_ERROR / NONE)",
+            r"^ShareFetch .*-> .*UNKNOWN_SERVER_ERROR",
             r"(\A|DeleteShareGroupOffsets .*'%(topic)s'.*NONE$|DeleteGroups .*'share'.*NONE$)(?![\s\S]*^ShareGroupHeartbeat . GroupId='share'.*'%(topic)s'.*NONE$)",
         ),
         Known(r"ShareFetch\.Responses\S+ErrorCode: UNKNOWN_SERVER_ERROR / UNKNOWN_TOPIC_OR_PARTITION"),
