@@ -18,6 +18,10 @@ use crate::fs::Fs;
 /// Key, value and append result of each record of a flush.
 type InFlight = Vec<(Vec<u8>, Option<Vec<u8>>, Appended)>;
 
+fn is_retriable(error: &ApiError) -> bool {
+    matches!(error.code, ErrorCode::Storage | ErrorCode::DiskFull)
+}
+
 impl<F: Fs> Broker<F> {
     /// Before the flush: appends the membership changes of this turn.
     pub(in crate::broker) fn write_metadata(&mut self, clock: &dyn Clock) -> InFlight {
@@ -64,8 +68,14 @@ impl<F: Fs> Broker<F> {
         if self.check_commits().is_err() || self.ownership.is_refused() {
             return Vec::new();
         }
+        // No record may overtake one that failed: a group would be stable without its assignments.
+        let mut failure = None;
         let append = |(key, value): (Vec<u8>, Option<Vec<u8>>)| {
-            let appended = self.append_state(OFFSETS, &key, value.as_deref(), now);
+            let appended = match failure.take() {
+                Some(error) => Err(error),
+                None => self.append_state(OFFSETS, &key, value.as_deref(), now),
+            };
+            failure = appended.as_ref().err().cloned().filter(is_retriable);
             (key, value, appended)
         };
         changes.into_iter().map(append).collect()
@@ -81,7 +91,7 @@ impl<F: Fs> Broker<F> {
         let mut first = None;
         for (key, value, appended) in records {
             if let Some(error) = error_of(self, appended) {
-                if matches!(error.code, ErrorCode::Storage | ErrorCode::DiskFull) {
+                if is_retriable(&error) {
                     self.groups.backlog.retry(key, value, mono);
                 }
                 first.get_or_insert(error);

@@ -237,3 +237,26 @@ fn unsynced_records_stay_hidden_when_the_recovery_point_is_before_the_first_segm
     rig.later(RETRY);
     assert_eq!(rig.offsets("a"), [(0, 1, 2)]);
 }
+
+#[test]
+fn group_metadata_is_stored_in_order_whichever_operation_fails() {
+    for at in 0..20 {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        for name in ["first", "second"] {
+            rig.broker
+                .classic
+                .changes
+                .0
+                .insert(name.into(), Some(name.into()));
+        }
+        rig.fail_at(at, FaultKind::NoDescriptor);
+        rig.turn();
+        rig.later(Duration::from_secs(2));
+        let mut rig = rig.killed();
+        let stored = rig.values("__consumer_offsets");
+        assert!(
+            stored.is_empty() || stored == ["first", "second"],
+            "at {at}: {stored:?}"
+        );
+    }
+}
