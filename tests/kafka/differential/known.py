@@ -100,6 +100,8 @@ KNOWN = {
     "Request with several faults": [
         *(Known(rf".*ErrorCode: (({STATE_ERRORS}) / ({codes})|({codes}) / ({STATE_ERRORS}))", fault) for codes, fault in FAULTS.items()),
         Known(r"Produce\S+: TRANSACTIONAL_ID_AUTHORIZATION_FAILED / UNKNOWN_TOPIC_ID", r"^Produce 13", r"DeleteTopics .*NONE$"),
+        Known(r"OffsetCommit\S+: GROUP_AUTHORIZATION_FAILED / UNKNOWN_TOPIC_ID", r"^OffsetCommit 10"),
+        Known(r"Produce\S+: MESSAGE_TOO_LARGE / INVALID_RECORD", FAULTS["INVALID_RECORD"], r".*'max\.message\.bytes'"),
         Known(r"ListOffsets\S+: TOPIC_AUTHORIZATION_FAILED / UNSUPPORTED_VERSION", r"^ListOffsets [1-6] .*Timestamp=-3"),
         Known(r"AlterUserScramCredentials\.Results\[(?P<user>\w+)\]\.ErrorCode: RESOURCE_NOT_FOUND / DUPLICATE_RESOURCE", r"Deletions=[^]]*'%(user)s'.*'%(user)s'"),
         Known(r"ListOffsets\S+: UNSUPPORTED_VERSION / (UNKNOWN|FENCED)_LEADER_EPOCH", r"^ListOffsets [4-6] .*CurrentLeaderEpoch=(1|-2) Timestamp=-3"),
@@ -321,6 +323,13 @@ KNOWN = {
     ],
     "Acknowledgements that overlap in one offset": [
         Known(r"Share(Fetch|Acknowledge)\S+: (NONE|INVALID_RECORD_STATE) / INVALID_REQUEST", r"LastOffset=1 \S+ FirstOffset=1"),
+    ],
+    "First share fetch from a topic, after the last member has left": [
+        Known(
+            rf"{SHARE_PARTITION}\.ErrorCode: NONE / UNKNOWN_TOPIC_OR_PARTITION",
+            r"^ShareFetch",
+            r"ShareGroupHeartbeat .*MemberEpoch=-1 .*NONE$(?![\s\S]*^ShareGroupHeartbeat .*NONE$)",
+        ),
     ],
     "Share request with nothing to do": [
         Known(r"ShareAcknowledge\.Responses\[\w+\]: absent / present", r"AcknowledgementBatches=\[\]"),

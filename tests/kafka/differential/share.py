@@ -73,7 +73,8 @@ def check_first_response(request, first, available):
     is_exact = request.get("ShareAcquireMode") == 1
     # A batch has two records. From the third delivery on, records come in smaller portions.
     most = min(request["MaxRecords"] + (not is_exact), 2 if request.get("MaxBytes", 100) < 100 else len(available))
-    least = 1 if most < len(available) or request["MaxRecords"] == 1 or max(available, default=0) > 2 else most
+    is_one_batch = request["MaxRecords"] == 1 or request.get("MaxBytes", 100) < 100
+    least = 1 if most < len(available) or is_one_batch or max(available, default=0) > 2 else most
     if available and request["ShareSessionEpoch"] != 0 and not least <= len(first) <= most:
         yield f"ShareFetch.RecordsInFirstResponse: {least} to {most} / {len(first)}"
 
