@@ -218,7 +218,7 @@ fn fetch_group<F: Fs>(
         caller.check_offset_fetch(group.group_id, group.member_id, group.member_epoch)
     {
         let code = match error.code {
-            // The client asks again. Without an offset it would begin anew.
+            // The client retries. Without an offset it would reset its position.
             Code::Api(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
             _ => code_of(&error),
         };
