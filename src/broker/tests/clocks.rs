@@ -91,3 +91,41 @@ fn nothing_is_deleted_because_append_times_is_wrong() {
     rig.later(second() * 101);
     assert_eq!(rig.offsets("a"), [(0, 4, 4)], "they are old by themselves");
 }
+
+fn after_power_cut(rig: &Rig) -> Rig {
+    let mem = rig.mem.crash(&mut |_| 0);
+    Rig::start_at(mem, rig.settings.clone(), rig.now().wall_ms).unwrap()
+}
+
+/// With this many small segments, several rolls share one rewrite of `append-times`.
+#[test]
+fn a_merged_segment_has_the_age_of_its_newest_record_after_a_crash() {
+    for (old_records, crashes_first) in (34..38).flat_map(|n| [(n, true), (n, false)]) {
+        let mut rig = rig(&[("retention.ms", "600000"), ("segment.bytes", "14")]);
+        rig.create("a", 1, &[]);
+        for n in 0..old_records {
+            rig.put_keyed("a", &n.to_string(), Some("old"));
+        }
+        rig.later(second() * 400);
+        rig.put_keyed("a", "young", Some("young"));
+        // Too large to be merged.
+        rig.put_keyed("a", "large", Some(&"x".repeat(5000)));
+        rig.put_keyed("a", "active", Some("young"));
+        if crashes_first {
+            rig = after_power_cut(&rig);
+        }
+        let compacted = [
+            ("cleanup.policy", "compact,delete"),
+            ("segment.bytes", "4000"),
+        ];
+        rig.alter("a", &compacted);
+        rig.later(second() * 60);
+        assert_eq!(rig.segments("a").len(), 3);
+        let mut rig = after_power_cut(&rig);
+        rig.later(second() * 300);
+        let case = format!("{old_records} old records, crashes first: {crashes_first}");
+        assert_eq!(rig.offsets("a")[0].1, 0, "{case}");
+        rig.later(second() * 300);
+        assert_eq!(rig.values("a").len(), 0, "{case}");
+    }
+}

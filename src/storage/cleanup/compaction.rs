@@ -33,6 +33,8 @@ pub struct Cleaning<F: Fs> {
     pass: Pass<F>,
     chunk: Chunk,
     stats: CleanStats,
+    /// Whether the round has begun a merge of several segments.
+    has_merged: bool,
 }
 
 #[derive(Debug)]
@@ -106,6 +108,7 @@ impl<F: Fs> Log<F> {
             },
             chunk: Chunk::default(),
             stats: CleanStats::default(),
+            has_merged: false,
         }))
     }
 
@@ -259,7 +262,16 @@ impl<F: Fs> Log<F> {
         let path = segment_file(&self.dir, first, "log.cleaned");
         let output =
             Output::create(&self.context.fs, &path, first).map_err(Error::io("create", &path))?;
-        cleaning.pass = Pass::Merge(Box::new(Merge::new(sources, output)));
+        let is_first_merge =
+            sources.len() > 1 && !std::mem::replace(&mut cleaning.has_merged, true);
+        let mut merge = Merge::new(sources, output);
+        if is_first_merge {
+            // Without the append time of a later source, the merged segment would get the age of an earlier one.
+            // One rewrite covers the round, whose segments are all sealed.
+            self.segments.fill_append_times(now_ms);
+            merge.stores_append_times = true;
+        }
+        cleaning.pass = Pass::Merge(Box::new(merge));
         Ok(CleanProgress::More)
     }
 

@@ -22,7 +22,7 @@ use crate::storage::Error;
 use crate::storage::data_dir::replace;
 use crate::storage::data_dir::{remove_if_there, replace_whole};
 use crate::storage::log::Log;
-use crate::storage::names::{CLEANED, SEGMENT_SUFFIXES, segment_file};
+use crate::storage::names::{APPEND_TIMES, CLEANED, SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::SealedName;
 use crate::storage::segment::output::{Output, make_durable};
 use crate::storage::segment::sealed::SealedFiles;
@@ -77,6 +77,8 @@ pub(in crate::storage) struct Merge<F: Fs> {
     in_use: Vec<Weak<F::File>>,
     /// [`Chunk::live_transactions`] before the first source, for reading it a second time.
     live_at_start: BTreeSet<i64>,
+    /// Whether it stores `append-times` before the replacement.
+    pub(super) stores_append_times: bool,
 }
 
 /// The next step of a merge.
@@ -119,6 +121,7 @@ impl<F: Fs> Merge<F> {
             work: None,
             in_use: Vec::new(),
             live_at_start: BTreeSet::new(),
+            stores_append_times: false,
         }
     }
 
@@ -342,10 +345,15 @@ impl<F: Fs> Log<F> {
         rows.note_time();
         // Whatever the policy becomes: from here on a missing offset is no loss.
         let marker = (!self.cleaned.is_there()).then(|| self.cleaned.text());
+        let times = (merge.stores_append_times).then(|| self.segments.append_times().text());
         let (dir, base) = (self.dir.clone(), merge.output.base);
         merge.stage = Stage::Announce;
         merge.work = Some(self.context.fs.spawn(move |fs| {
             make_durable(fs, &dir, base, &rows)?;
+            if let Some(times) = times {
+                let tmp = replace::text_file(&dir, base);
+                replace_whole(fs, &tmp, &dir.join(APPEND_TIMES), times)?;
+            }
             marker.map_or(Ok(()), |text| write_marker(fs, &dir, base, &text))
         }));
     }
@@ -460,7 +468,7 @@ impl<F: Fs> Log<F> {
             last_append_ms = last_append_ms.max(forgotten.last_append_ms);
             merge.in_use.extend(forgotten.in_use);
         }
-        // `append-times` may lag behind: a start counts the lines of merged segments for the one that is left.
+        // `append-times` has a line for each source, and startup counts them all for the merged segment.
         self.segments
             .insert(base, bytes, last_append_ms.unwrap_or(now_ms));
         self.note_records(merge);
