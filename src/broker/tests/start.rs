@@ -297,23 +297,27 @@ fn a_start_needs_no_more_syncs_for_more_torn_ends() {
 
 #[test]
 fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("t", 1, &[]);
-    rig = rig.restarted();
-    rig.put("t", "x");
-    let commit = Request::Commit {
-        group: b"g",
-        target: target_of("t"),
-        offset: OffsetSpec::Offset(1),
-    };
-    assert!(matches!(rig.handle(ALICE, &commit), Outcome::Commit(Ok(_))));
-    rig.turn();
-    rig.mem.remove_file(Path::new("/data/topics/t")).unwrap();
-    rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
-    for _ in 0..2 {
-        rig = rig.killed();
-        rig.settle();
-        assert_eq!(rig.broker.group_count(), 1);
-        assert_eq!(rig.stat("offline_topics"), 1);
+    for has_recovery_point in [true, false] {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        rig.create("t", 1, &[]);
+        if has_recovery_point {
+            rig = rig.restarted();
+        }
+        rig.put("t", "x");
+        let commit = Request::Commit {
+            group: b"g",
+            target: target_of("t"),
+            offset: OffsetSpec::Offset(1),
+        };
+        assert!(matches!(rig.handle(ALICE, &commit), Outcome::Commit(Ok(_))));
+        rig.turn();
+        rig.mem.remove_file(Path::new("/data/topics/t")).unwrap();
+        rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
+        for _ in 0..2 {
+            rig = rig.killed();
+            rig.settle();
+            assert_eq!(rig.broker.group_count(), 1);
+            assert_eq!(rig.stat("offline_topics"), 1);
+        }
     }
 }

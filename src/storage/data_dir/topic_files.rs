@@ -2,15 +2,16 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::fs::{DirEntry, File, Fs, OpenMode, is_out_of_descriptors};
+use crate::fs::{DirEntry, Fs, is_out_of_descriptors, may_be_transient};
 use crate::storage::Error;
-use crate::storage::names::{FileKind, entry_kind, segment_file};
+use crate::storage::names::{FileKind, entry_kind};
 
 use super::checkpoints::{LOG_START, RECOVERY_POINT, SPARE, TMP, remove_if_there};
 use super::deletion::Deletion;
@@ -65,7 +66,7 @@ impl<F: Fs> DataDir<F> {
     /// What the system says.
     pub fn load_topics(&self) -> Result<Loaded, Error> {
         let mut loaded = Loaded::default();
-        let mut topics = BTreeMap::new();
+        let (mut topics, mut listed) = (BTreeMap::new(), BTreeSet::new());
         let dir = self.root.join(TOPICS);
         for entry in self.list(&dir)? {
             match self.read_topic(&dir, &entry, &mut loaded)? {
@@ -85,6 +86,7 @@ impl<F: Fs> DataDir<F> {
                 }
                 None => loaded.strangers.push(dir.join(&entry.name)),
             }
+            listed.insert(entry.name);
         }
         if !topics.is_empty() && self.checkpoints.has_no_recovery_point() {
             log::info!(
@@ -92,7 +94,7 @@ impl<F: Fs> DataDir<F> {
                 self.root.display()
             );
         }
-        self.name_strangers(&topics, &mut loaded)?;
+        self.name_strangers(&topics, listed, &mut loaded)?;
         if self.is_read_only() {
             loaded.topics.extend(topics.into_values());
             return Ok(loaded);
@@ -225,9 +227,11 @@ impl<F: Fs> DataDir<F> {
         Ok(None)
     }
 
+    /// `listed` has the names of all files in `topics/`.
     fn name_strangers(
         &self,
         topics: &BTreeMap<String, TopicFile>,
+        mut listed: BTreeSet<OsString>,
         loaded: &mut Loaded,
     ) -> Result<(), Error> {
         for entry in self.list(&self.root)? {
@@ -239,10 +243,14 @@ impl<F: Fs> DataDir<F> {
                 _ => name.is_some_and(|name| OURS.contains(&name) || is_report(name)),
             };
             if !is_known {
-                if let Some((topic, partition)) = name.and_then(parse_partition_dir) {
-                    self.note_missing_file(topic, partition, loaded);
-                }
                 let path = self.root.join(&entry.name);
+                if let Some((topic, partition)) = name.and_then(parse_partition_dir)
+                    && !listed.contains(OsStr::new(topic))
+                    && self.has_had_records(topic, partition)
+                {
+                    listed.insert(topic.into());
+                    self.note_missing_file(topic, &path, loaded);
+                }
                 log::warn!("{} belongs to no topic and is ignored", path.display());
                 loaded.strangers.push(path);
             }
@@ -250,27 +258,25 @@ impl<F: Fs> DataDir<F> {
         Ok(())
     }
 
-    /// A topic that had records here and lost only its file is offline, not deleted: its groups keep their offsets.
-    fn note_missing_file(&self, topic: &str, partition: u32, loaded: &mut Loaded) {
+    /// Whether a partition's directory has or had records. After a crash, a young one has no recovery point.
+    fn has_had_records(&self, topic: &str, partition: u32) -> bool {
+        // A failed creation leaves only an empty segment.
+        let has_records = |file: &DirEntry| matches!(entry_kind(file), FileKind::Log(base) if base > 0 || file.len > 0);
+        self.checkpoints.recovery_point(topic, partition) > Some(0)
+            || match self.fs.read_dir(&self.partition_dir(topic, partition)) {
+                Ok(files) => files.iter().any(has_records),
+                Err(error) => may_be_transient(&error),
+            }
+    }
+
+    /// A topic that lost only its file is offline, not deleted: its groups keep their offsets.
+    fn note_missing_file(&self, topic: &str, dir: &Path, loaded: &mut Loaded) {
         let path = self.topic_path(topic);
-        // A failed creation can leave a recovery point of 0 and an empty segment.
-        let first = segment_file(&self.partition_dir(topic, partition), 0, "log");
-        let first_bytes = || {
-            self.fs
-                .open(&first, OpenMode::Read)
-                .and_then(|file| file.len())
-        };
-        let point = self.checkpoints.recovery_point(topic, partition);
-        if point.is_some_and(|point| point > 0 || first_bytes().is_ok_and(|bytes| bytes > 0))
-            && matches!(self.fs.exists(&path), Ok(false))
-            && loaded.unread.iter().all(|(name, _)| name != topic)
-        {
-            let reason = format!("{} is missing", path.display());
-            log::error!(
-                "{reason}; restore it or move the topic's directories away, and restart the broker"
-            );
-            loaded.unread.push((topic.to_owned(), reason));
-        }
+        let reason = format!("{} is missing for {}", path.display(), dir.display());
+        log::error!(
+            "{reason}; restore it or move the topic's directories away, and restart the broker"
+        );
+        loaded.unread.push((topic.to_owned(), reason));
     }
 
     fn make_missing_dirs(&self, topic: &TopicFile, loaded: &mut Loaded) -> Result<(), Error> {
