@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::damage::HiddenFile;
 use super::world::{Crash, Sim, Step};
 use crate::fs::fault::{FaultKind, Operation};
 use crate::fs::mem::MemFs;
@@ -44,6 +45,8 @@ pub(super) struct Disk {
     /// A crash after this many more changes.
     pub(super) crash: Option<(u64, Crash)>,
     pub(super) next_sync_ms: i64,
+    /// A file that the broker misses until the faults end.
+    pub(super) hidden_file: Option<HiddenFile>,
     pub(super) has_failed: bool,
     /// The last start of the broker after which the disk was full; 0 for none.
     pub(super) last_full_start: u32,
@@ -155,5 +158,8 @@ impl Disk {
     pub(super) fn end_faults(&mut self) {
         self.bursts.clear();
         (self.crash, self.next_sync_ms) = (None, 0);
+        if let Some(file) = self.hidden_file.take() {
+            file.restore(&self.files);
+        }
     }
 }

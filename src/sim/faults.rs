@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use super::damage::{self, list, overwrite};
 use super::disk::Burst;
 use super::machine::Machine;
 use super::world::{Crash, Sim};
 use crate::fs::fault::{Fault, FaultKind};
 use crate::fs::mem::MemFs;
-use crate::fs::{File, Fs, OpenMode, read_file};
+use crate::fs::read_file;
 use crate::storage::FsyncPolicy;
 
 /// The default `retention.ms` of a run: longer than any run, shorter than a step of the wall clock.
@@ -55,7 +56,7 @@ pub(super) struct Faults {
     injectors: Vec<Injector>,
     disk_errors: Vec<FaultKind>,
     crashes: bool,
-    corrupts_checkpoints: bool,
+    damage: Vec<fn(&Sim)>,
     busy_step_ms: i64,
 }
 
@@ -92,7 +93,10 @@ impl Faults {
                 .collect(),
             disk_errors: kinds.into_iter().filter(|_| sim.one_in(4)).collect(),
             crashes: !sim.one_in(3),
-            corrupts_checkpoints: sim.one_in(4),
+            damage: damage::KINDS
+                .into_iter()
+                .filter(|_| sim.one_in(4))
+                .collect(),
             busy_step_ms: sim.pick(&[3, 20, 60]),
         }
     }
@@ -137,8 +141,10 @@ impl Faults {
         if sim.one_in(2) {
             self.schedule_bursts(sim, sim.pick(&[10, 60, 400]));
         }
-        if self.corrupts_checkpoints && sim.one_in(3) {
-            corrupt_checkpoint(sim);
+        for inject in &self.damage {
+            if sim.one_in(3) {
+                inject(sim);
+            }
         }
     }
 
@@ -234,56 +240,4 @@ fn topics_and_logs(files: &MemFs) -> BTreeMap<PathBuf, Vec<u8>> {
         .filter(|path| path.starts_with("/data/topics") || path.to_string_lossy().contains(".log"))
         .map(|path| (path.clone(), read_file(files, &path, 1 << 30).unwrap()))
         .collect()
-}
-
-fn list(files: &MemFs, directory: &Path) -> std::vec::IntoIter<PathBuf> {
-    let entries = files.read_dir(directory).unwrap_or_default();
-    let paths: Vec<_> = entries
-        .iter()
-        .map(|entry| directory.join(&entry.name))
-        .collect();
-    paths.into_iter()
-}
-
-/// Writes impossible numbers into a file that describes a log. The broker must not delete records because of them.
-fn corrupt_checkpoint(sim: &Sim) {
-    let files = sim.disk.borrow().files.clone();
-    let topics: Vec<_> = list(&files, Path::new("/data/topics")).collect();
-    if topics.is_empty() {
-        return;
-    }
-    let topic = sim.pick(&topics).file_name().unwrap().display().to_string();
-    // Without a segment, no number is impossible.
-    let mut names = list(&files, Path::new(&format!("/data/{topic}-0")));
-    if !names.any(|path| path.extension().is_some_and(|suffix| suffix == "log")) {
-        return;
-    }
-    let offset = sim.pick(&[1 << 40, i64::MAX]);
-    let (name, text) = match sim.random(0..3) {
-        0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),
-        1 => ("recovery-point".to_owned(), format!("{topic} 0 {offset}\n")),
-        _ => {
-            // The existing lines stay: they are the only record of a TRIM.
-            let old = read_file(&files, Path::new("/data/log-start-offset"), 1 << 20);
-            let old = String::from_utf8_lossy(&old.unwrap_or_default()).into_owned();
-            if old.contains(&format!("{topic} 0 ")) {
-                return;
-            }
-            (
-                "log-start-offset".to_owned(),
-                format!("{old}{topic} 0 {offset}\n"),
-            )
-        }
-    };
-    sim.trace(format_args!("FAULT {name} says {text:?}"));
-    overwrite(&files, &Path::new("/data").join(name), &text);
-}
-
-fn overwrite(files: &MemFs, path: &Path, text: &str) {
-    files.set_capacity(None);
-    if let Ok(file) = files.open(path, OpenMode::Write) {
-        file.set_len(0).unwrap();
-        file.write_all_at(text.as_bytes(), 0).unwrap();
-        file.sync_data().unwrap();
-    }
 }

@@ -100,7 +100,8 @@ impl Machine {
         sim.wall_clock_error.set(0);
         sim.up.set(true);
         let files = sim.disk.borrow().files.clone();
-        sim.disk.borrow_mut().has_failed = false;
+        let misses_file = sim.disk.borrow().hidden_file.is_some();
+        sim.disk.borrow_mut().has_failed = misses_file;
         sim.disk.borrow_mut().has_failed_to_write = false;
         let journal = sim.settings.borrow().data_dir.join("journal.0");
         sim.sometimes(

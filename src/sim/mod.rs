@@ -18,6 +18,7 @@
 mod admin_tests;
 mod batch;
 mod connection;
+mod damage;
 mod disk;
 mod faults;
 mod machine;

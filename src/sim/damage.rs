@@ -1,0 +1,207 @@
+//! Changes to the files of a stopped broker. None of them excuses the loss of a record.
+
+use std::path::{Path, PathBuf};
+
+use super::world::{Crash, Sim};
+use crate::fs::mem::MemFs;
+use crate::fs::{File, Fs, OpenMode, read_file};
+
+pub(super) const KINDS: [fn(&Sim); 4] = [
+    corrupt_checkpoint,
+    drop_append_times,
+    corrupt_journal_length,
+    hide_file,
+];
+
+/// Where a file is while it is missing.
+const HIDDEN: &str = "/hidden";
+
+fn random_topic(sim: &Sim) -> Option<String> {
+    let files = sim.disk.borrow().files.clone();
+    let topics: Vec<_> = list(&files, Path::new("/data/topics")).collect();
+    (!topics.is_empty()).then(|| sim.pick(&topics).file_name().unwrap().display().to_string())
+}
+
+/// The `.log` files of partition 0.
+fn segments(files: &MemFs, topic: &str) -> Vec<PathBuf> {
+    list(files, Path::new(&format!("/data/{topic}-0")))
+        .filter(|path| has_suffix(path, "log"))
+        .collect()
+}
+
+fn has_suffix(path: &Path, suffix: &str) -> bool {
+    path.extension().is_some_and(|found| found == suffix)
+}
+
+fn content(files: &MemFs, path: &Path) -> Vec<u8> {
+    read_file(files, path, 1 << 30).unwrap_or_default()
+}
+
+pub(super) fn list(files: &MemFs, directory: &Path) -> std::vec::IntoIter<PathBuf> {
+    let entries = files.read_dir(directory).unwrap_or_default();
+    let paths: Vec<_> = entries
+        .iter()
+        .map(|entry| directory.join(&entry.name))
+        .collect();
+    paths.into_iter()
+}
+
+/// Writes impossible numbers into a file that describes a log. The broker must not delete records because of them.
+fn corrupt_checkpoint(sim: &Sim) {
+    let files = sim.disk.borrow().files.clone();
+    let Some(topic) = random_topic(sim) else {
+        return;
+    };
+    // Without a segment, no number is impossible.
+    if segments(&files, &topic).is_empty() {
+        return;
+    }
+    let offset = sim.pick(&[1 << 40, i64::MAX]);
+    let (name, text) = match sim.random(0..3) {
+        0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),
+        1 => ("recovery-point".to_owned(), format!("{topic} 0 {offset}\n")),
+        _ => {
+            // The existing lines stay: they are the only record of a TRIM.
+            let old = read_file(&files, Path::new("/data/log-start-offset"), 1 << 20);
+            let old = String::from_utf8_lossy(&old.unwrap_or_default()).into_owned();
+            if old.contains(&format!("{topic} 0 ")) {
+                return;
+            }
+            (
+                "log-start-offset".to_owned(),
+                format!("{old}{topic} 0 {offset}\n"),
+            )
+        }
+    };
+    sim.trace(format_args!("FAULT {name} says {text:?}"));
+    overwrite(&files, &Path::new("/data").join(name), &text);
+}
+
+pub(super) fn overwrite(files: &MemFs, path: &Path, content: impl AsRef<[u8]>) {
+    files.set_capacity(None);
+    if let Ok(file) = files.open(path, OpenMode::Write) {
+        file.set_len(0).unwrap();
+        file.write_all_at(content.as_ref(), 0).unwrap();
+        file.sync_data().unwrap();
+    }
+}
+
+/// Removes the last lines of `append-times`, as if its latest rewrites had failed.
+fn drop_append_times(sim: &Sim) {
+    let files = sim.disk.borrow().files.clone();
+    let Some(topic) = random_topic(sim) else {
+        return;
+    };
+    let dir = PathBuf::from(format!("/data/{topic}-0"));
+    // Compaction has made the lines of the segments that it merges durable.
+    if list(&files, &dir).any(|path| has_suffix(&path, "replace")) {
+        return;
+    }
+    let path = dir.join("append-times");
+    let text = String::from_utf8(content(&files, &path)).unwrap();
+    let mut lines: Vec<_> = text.split_inclusive('\n').collect();
+    for _ in 0..sim.random(1..4) {
+        let dropped = lines.pop_if(|line| {
+            let base = line.split(' ').next().unwrap();
+            files.exists(&dir.join(format!("{base:0>20}.log"))).unwrap()
+        });
+        sim.sometimes("missing append time", dropped.is_some());
+    }
+    sim.trace(format_args!("FAULT {} says {lines:?}", path.display()));
+    overwrite(&files, &path, lines.concat());
+}
+
+/// After a power cut, damages the length of a journal entry whose bytes have reached their segment. Later entries must be replayed.
+fn corrupt_journal_length(sim: &Sim) {
+    sim.crash(Crash::PowerCut(sim.random(0..1 << 32)));
+    let files = sim.disk.borrow().files.clone();
+    let path = Path::new(sim.pick(&["/data/journal.0", "/data/journal.1"]));
+    let mut journal = content(&files, path);
+    let number = |at: usize, len: usize| {
+        let digits = journal[at..at + len].iter();
+        digits.fold(0, |number, digit| number << 8 | usize::from(*digit))
+    };
+    // docs/format.md has the layout.
+    let (mut at, mut redundant) = (0, Vec::new());
+    while at + 57 < journal.len() && journal[at..at + 8] == journal[..8] {
+        let (data_at, end) = (at + 57 + number(at + 56, 1), at + 12 + number(at + 8, 4));
+        let Some(data) = journal.get(data_at..end) else {
+            break;
+        };
+        let topic = String::from_utf8_lossy(&journal[at + 57..data_at]);
+        let (partition, base) = (number(at + 28, 4), number(at + 32, 8));
+        let segment = format!("/data/{topic}-{partition}/{base:020}.log");
+        let stored = content(&files, Path::new(&segment));
+        if (stored.get(number(at + 40, 8)..)).is_some_and(|stored| stored.starts_with(data)) {
+            redundant.push(at);
+        }
+        at = end + 4;
+    }
+    if sim.sometimes("damaged journal", !redundant.is_empty()) {
+        let at = sim.pick(&redundant) + sim.random(8..12);
+        sim.trace(format_args!("FAULT byte {at} of {}", path.display()));
+        journal[at] ^= 1 << sim.random(0..8);
+        overwrite(&files, path, journal);
+    }
+}
+
+/// For one start, a topic's file is missing, or a directory is in place of a segment.
+fn hide_file(sim: &Sim) {
+    let files = sim.disk.borrow().files.clone();
+    let Some(topic) = random_topic(sim) else {
+        return;
+    };
+    let mut segments = segments(&files, &topic);
+    // Without a record, the topic cannot be told from the remains of a failed creation.
+    segments.retain(|path| !content(&files, path).is_empty());
+    if segments.is_empty() {
+        return;
+    }
+    let topic_file = Path::new("/data/topics").join(&topic);
+    let id = topic_id(&files, &topic_file);
+    let path = sim.pick(&[sim.pick(&segments), topic_file.clone()]);
+    sim.trace(format_args!("FAULT {} is missing", path.display()));
+    sim.sometimes("missing file", true);
+    files.rename(&path, Path::new(HIDDEN)).unwrap();
+    if has_suffix(&path, "log") {
+        files.create_dir(&path).unwrap();
+    }
+    files.sync_dir(path.parent().unwrap()).unwrap();
+    files.sync_dir(Path::new("/")).unwrap();
+    sim.disk.borrow_mut().hidden_file = Some(HiddenFile {
+        path,
+        topic_file,
+        id,
+    });
+}
+
+pub(super) struct HiddenFile {
+    path: PathBuf,
+    topic_file: PathBuf,
+    id: Option<String>,
+}
+
+impl HiddenFile {
+    /// Undoes [`hide_file`], unless the topic was deleted meanwhile.
+    pub(super) fn restore(self, files: &MemFs) {
+        let is_needed = if self.path == self.topic_file {
+            !files.exists(&self.path).unwrap()
+        } else {
+            files.remove_dir(&self.path).is_ok()
+                && files.exists(&self.topic_file).unwrap()
+                && topic_id(files, &self.topic_file).is_none_or(|id| Some(id) == self.id)
+        };
+        if is_needed {
+            files.rename(Path::new(HIDDEN), &self.path).unwrap();
+        }
+        // The directory of a deleted topic may be gone.
+        let _ = files.sync_dir(self.path.parent().unwrap());
+        files.sync_dir(Path::new("/")).unwrap();
+    }
+}
+
+fn topic_id(files: &MemFs, topic_file: &Path) -> Option<String> {
+    let text = String::from_utf8_lossy(&content(files, topic_file)).into_owned();
+    let id = text.lines().find(|line| line.starts_with("# id="));
+    id.map(str::to_owned)
+}
