@@ -204,12 +204,16 @@ impl Transactions {
         timeout.ok_or_else(|| TxnError::InvalidTimeout.with(format!("the timeout of {timeout_ms} ms is not between 1 and transaction.max.timeout.ms={max}")))
     }
 
-    /// Whether requests for the id must wait for the flushes that complete its decision.
-    pub(in crate::broker) fn is_completing(&self, id: &str) -> bool {
+    /// Whether the id has a change that the next flushes store, as opposed to a later retry.
+    pub(in crate::broker) fn awaits_flush(&self, id: &str) -> bool {
         self.unsettled
             .get(id)
             .is_some_and(|unsettled| unsettled.error.is_none())
-            && self.get(id).is_some_and(|txn| txn.decision.is_some())
+    }
+
+    /// Whether requests for the id must wait for the flushes that complete its decision.
+    pub(in crate::broker) fn is_completing(&self, id: &str) -> bool {
+        self.awaits_flush(id) && self.get(id).is_some_and(|txn| txn.decision.is_some())
     }
 
     /// Fails while a change of the id could not be stored, or its decision is incomplete.

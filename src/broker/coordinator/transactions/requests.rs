@@ -65,7 +65,7 @@ impl<F: Fs> Broker<F> {
         self.transactions.init(id, timeout_ms, own, unused, now)
     }
 
-    /// `TXN BEGIN`. Returns false if the flush must first end an earlier transaction of the id; then the request is to be repeated.
+    /// `TXN BEGIN`. Returns false if the flush must first store an earlier change of the id; then the request is to be repeated.
     pub(in crate::broker) fn begin_transaction(
         &mut self,
         connection: ConnectionId,
@@ -88,7 +88,8 @@ impl<F: Fs> Broker<F> {
         self.allow_transactions(now)?;
         self.transactions
             .abort(&id, "another connection began one with the same id", now);
-        if self.transactions.is_completing(&id) {
+        // The new transaction replaces the id's state, and with it an epoch that is granted but not stored yet.
+        if self.transactions.awaits_flush(&id) {
             return Ok(false);
         }
         self.transactions.check_settled(&id)?;

@@ -1,6 +1,7 @@
 //! Scripted scenarios: Kafka's rules, and anomalies that Jepsen found in other brokers.
 
 mod disk_errors;
+mod takeover;
 
 use std::path::Path;
 
