@@ -324,7 +324,8 @@ impl<F: Fs> Log<F> {
     }
 
     pub(super) fn turn_read_only(&mut self, operation: &str, error: &std::io::Error) {
-        self.health.is_read_only = true;
+        // Reopening the log after a full disk would serve the records that a failed rollback has left.
+        (self.health.is_read_only, self.health.is_full) = (true, false);
         log::error!(
             "{} is read-only until a restart: {operation} failed: {error}",
             self.label()

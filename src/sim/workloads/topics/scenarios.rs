@@ -76,6 +76,32 @@ fn a_refused_batch_that_spans_segments_leaves_no_record() {
 }
 
 #[test]
+fn a_refused_batch_stays_invisible_if_its_rollback_fails_on_a_full_disk() {
+    fail_at_every_operation(FaultKind::NoSpaceAtSync, 1, |sim| {
+        on_topic(sim, async |sim, topic| {
+            let messages: Vec<_> = (0..20)
+                .map(|_| topic.history.borrow_mut().new_message(0, true))
+                .collect();
+            let mut client = sim.connect("producer").await;
+            let is_pending = !sim.disk.borrow().bursts.is_empty();
+            let second = is_pending.then_some(Burst {
+                kind: FaultKind::NoSpace,
+                includes_reads: false,
+                skip: 1,
+                failures: 1,
+            });
+            sim.disk.borrow_mut().bursts.extend(second);
+            send_unencoded(&client, "a", &messages);
+            if client.read_ok().await.is_err() {
+                sim.sleep(3000).await;
+                assert_eq!(offsets(&mut client, topic, 0).await?, 0..0);
+            }
+            Ok(())
+        });
+    });
+}
+
+#[test]
 fn a_rollback_that_is_interrupted_leaves_no_gap() {
     for skip in 0..8 {
         fail_at_every_operation(FaultKind::Io, 1, |sim| {
