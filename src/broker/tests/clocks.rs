@@ -129,3 +129,43 @@ fn a_merged_segment_has_the_age_of_its_newest_record_after_a_crash() {
         assert_eq!(rig.values("a").len(), 0, "{case}");
     }
 }
+
+#[test]
+fn a_time_index_without_its_last_entry_makes_no_record_old() {
+    // The larger segments take several slices to check.
+    for (records, is_sealed) in [(300, false), (300, true), (40_000, true)] {
+        let mut rig = rig(&[("retention.ms", "-1")]);
+        rig.create("a", 1, &[]);
+        let (now, fresh) = (rig.now(), records - 200);
+        for offset in 0..records {
+            let payload = Payload::Record {
+                timestamp: Some(if offset == fresh { now.wall_ms } else { 5 }),
+                key: None,
+                value: Some(&[0; 40]),
+                headers: &[],
+            };
+            rig.broker.append(target_of("a"), &payload, now).unwrap();
+        }
+        rig.turn();
+        if is_sealed {
+            rig.alter("a", &[("segment.bytes", "14")]);
+            put_at(&mut rig, 5);
+        }
+        rig.broker.close(&rig.clock).unwrap();
+        let path = Path::new("/data/a-0/00000000000000000000.timeindex");
+        let index = rig.mem.open(path, OpenMode::Write).unwrap();
+        index.set_len(index.len().unwrap() - 12).unwrap();
+        let mut rig = rig.killed();
+        rig.alter("a", &[("retention.ms", "100000")]);
+        for _ in 0..20 {
+            rig.later(second());
+        }
+        assert_eq!(rig.offsets("a")[0].1, 0, "{records} {is_sealed}");
+        assert_eq!(
+            rig.mem.open(path, OpenMode::Read).unwrap().len().unwrap(),
+            24
+        );
+        rig.later(second() * 100);
+        assert!(rig.offsets("a")[0].1 >= records, "{records} {is_sealed}");
+    }
+}

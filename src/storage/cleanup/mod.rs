@@ -12,3 +12,4 @@ pub(super) mod offset_map;
 mod outlook;
 pub(super) mod progress;
 pub mod retention;
+mod timestamps;

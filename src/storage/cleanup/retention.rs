@@ -132,6 +132,15 @@ impl<F: Fs> Log<F> {
         if let Some(facts) = self.oldest_sealed()?
             && let Some(reason) = self.why_due(&facts, now_ms)
         {
+            let without_index = SegmentFacts {
+                largest_timestamp: None,
+                ..facts
+            };
+            if self.why_due(&without_index, now_ms).is_none()
+                && !self.confirm_largest_timestamp(facts.base)?
+            {
+                return Ok(Retirement::Waiting);
+            }
             return self.retire(&facts, reason);
         }
         if self.must_seal_idle(now_ms) {

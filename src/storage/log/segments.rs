@@ -25,6 +25,8 @@ pub(in crate::storage) struct Sealed {
 pub(in crate::storage) struct Known {
     /// Its largest timestamp.
     pub(in crate::storage) largest_timestamp: Option<i64>,
+    /// The records before this position have no larger timestamp.
+    pub(in crate::storage) checked_bytes: u64,
     /// What SEGMENTS shows of it.
     pub(in crate::storage) info: Option<SegmentInfo>,
 }
