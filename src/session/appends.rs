@@ -139,6 +139,13 @@ impl Session {
         });
     }
 
+    /// Whether the session's last request was a commit or acknowledgement of this turn, whose sync the next one can share.
+    pub(super) fn follows_commit<F: Fs>(&self, turn: &Turn<'_, F>) -> bool {
+        turn.undecided.last().is_some_and(|last| {
+            last.connection == self.id && matches!(last.append, Append::Commit(_))
+        })
+    }
+
     pub(super) fn committing(
         &mut self,
         commit: Result<Ticket, RequestError>,

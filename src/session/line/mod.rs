@@ -58,8 +58,13 @@ impl Session {
                     }
                 }
                 Decoded::Request { request, used } => {
-                    let goes_on =
-                        matches!(request, Request::Ack { .. }) && self.codec.is_consuming();
+                    let goes_on = if self.codec.is_consuming() {
+                        matches!(request, Request::Ack { .. })
+                    } else {
+                        matches!(request, Request::Commit { .. })
+                            && !self.in_transaction
+                            && self.follows_commit(turn)
+                    };
                     if self.undecided > 0 && !goes_on {
                         // It stays in the input, and is decoded again after the flush.
                         self.state = State::BeforeRequest;

@@ -9,7 +9,7 @@ use crate::protocol::line::Form;
 use crate::protocol::line::extension::SessionRequest;
 use crate::protocol::line::extension::queue::{TakeRequest, write_jobs, write_queue};
 use crate::session::login::Reading;
-use crate::session::{Append, Session, State, Turn};
+use crate::session::{Session, State, Turn};
 
 impl Session {
     pub(super) fn take<F: Fs>(
@@ -68,10 +68,7 @@ impl Session {
         request: &SessionRequest<'_>,
         turn: &Turn<'_, F>,
     ) -> bool {
-        let joins = matches!(request, SessionRequest::Acknowledge(..))
-            && turn.undecided.last().is_some_and(|last| {
-                last.connection == self.id && matches!(last.append, Append::Commit(_))
-            });
+        let joins = matches!(request, SessionRequest::Acknowledge(..)) && self.follows_commit(turn);
         self.undecided > 0 && !joins
     }
 

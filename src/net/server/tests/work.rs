@@ -249,3 +249,26 @@ fn a_consumer_starts_in_its_partitions_with_linear_work() {
     });
     assert!(many <= 10 * few, "{few} {many}");
 }
+
+#[test]
+fn pipelined_commits_share_a_sync_and_wait_for_earlier_appends() {
+    let files = MemFs::new();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    rig.lines("PUT t x\nCOMMIT g t 0\n");
+    let before = files.syncs();
+    let commits: Vec<_> = (0..100).map(|n| format!("COMMIT g{n} t 1\n")).collect();
+    assert_eq!(rig.lines(commits.concat()), "OK\n".repeat(100));
+    assert!(files.syncs() - before < 5, "{}", files.syncs() - before);
+    let client =
+        rig.connect("COMMIT g t 9\nCOMMIT g t 1\nPUT t y\nCOMMIT g t latest\nCOMMITTED g t\n");
+    rig.settle();
+    let responses = client.text();
+    assert!(
+        responses.starts_with("ERR OFFSET_OUT_OF_RANGE"),
+        "{responses}"
+    );
+    assert!(
+        responses.contains("\nOK\nOK 0 1\nOK\nOK 1\n0\t2\t2\t"),
+        "{responses}"
+    );
+}
