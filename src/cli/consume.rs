@@ -86,11 +86,13 @@ struct Run<'a> {
 /// A partition that has an end.
 #[derive(Debug, Clone, Copy)]
 struct Part {
-    partition: u32,
     start: i64,
     /// `None` for no end.
     end: Option<i64>,
 }
+
+/// By partition.
+type Parts = BTreeMap<u32, Part>;
 
 impl Part {
     fn is_done(&self, position: Option<i64>) -> bool {
@@ -175,11 +177,11 @@ impl<'a> Run<'a> {
         let mut consumer =
             self.asked(|| Consumer::connect_to(endpoint.clone(), ConsumerOptions::default()))?;
         consumer.be_impatient();
-        parts.retain(|part| part.end.is_none_or(|end| part.start < end));
-        for part in &parts {
+        parts.retain(|_, part| part.end.is_none_or(|end| part.start < end));
+        for (&partition, part) in &parts {
             let from = OffsetSpec::Offset(part.start);
             consumer
-                .assign(self.topic, &[part.partition], from)
+                .assign(self.topic, &[partition], from)
                 .map_err(failure)?;
         }
         self.progress = Progress::new(self.total(&parts), "record", !is_stdout_a_terminal());
@@ -188,8 +190,10 @@ impl<'a> Run<'a> {
             let records = consumer.poll(self.wait());
             let is_answered = !consumer.is_answer_due();
             let records = self.received(records, is_answered)?;
+            let mut polled = None;
             for record in records.iter().flat_map(Records::iter) {
-                let part = parts.iter().find(|part| part.partition == record.partition);
+                polled = Some(record.partition);
+                let part = parts.get(&record.partition);
                 let is_in = part.is_some_and(|part| part.end.is_none_or(|end| record.offset < end));
                 if is_in && self.window.has(record.timestamp) && !self.print(&record)? {
                     break;
@@ -210,7 +214,7 @@ impl<'a> Run<'a> {
             if is_idle {
                 self.check_patience()?;
             }
-            self.drop_finished(&mut consumer, &mut parts)?;
+            self.drop_finished(&mut consumer, &mut parts, polled)?;
             let may_end = if self.args.follow {
                 self.window.is_over()
             } else {
@@ -224,23 +228,19 @@ impl<'a> Run<'a> {
     }
 
     /// Records that will be printed, where that is known.
-    fn total(&self, parts: &[Part]) -> Option<u64> {
+    fn total(&self, parts: &Parts) -> Option<u64> {
         if self.window.is_narrow() {
             return None;
         }
         let mut sum: u64 = 0;
-        for part in parts {
+        for part in parts.values() {
             sum += u64::try_from(part.end? - part.start).unwrap_or(0);
         }
         Some(self.left.map_or(sum, |left| left.min(sum)))
     }
 
     /// The partitions that are asked for, each with its first offset and its end.
-    fn parts(
-        &mut self,
-        admin: &mut Admin,
-        offsets: &[PartitionOffsets],
-    ) -> Result<Vec<Part>, Stop> {
+    fn parts(&mut self, admin: &mut Admin, offsets: &[PartitionOffsets]) -> Result<Parts, Stop> {
         let args = self.args;
         for (flag, offset) in [("--from", args.from), ("--to", args.to)] {
             if let (Some(OffsetSpec::Offset(offset)), None) = (offset, self.partition)
@@ -263,13 +263,16 @@ impl<'a> Run<'a> {
             2.. if self.partition.is_none() => self.asked(|| admin.offline_partitions(topic))?,
             _ => Vec::new(),
         };
-        let mut parts = Vec::new();
+        let mut parts = Parts::new();
         for ends in offsets {
             if self.partition.is_some_and(|only| only != ends.partition) {
                 continue;
             }
             if offline.contains(&ends.partition) {
-                parts.extend(self.offline_part(ends, from));
+                parts.extend(
+                    self.offline_part(ends, from)
+                        .map(|part| (ends.partition, part)),
+                );
                 continue;
             }
             let window = self.window;
@@ -285,11 +288,7 @@ impl<'a> Run<'a> {
                 Some(to) => Some(resolve(to)?),
             };
             let start = resolve(from)?;
-            parts.push(Part {
-                partition: ends.partition,
-                start,
-                end,
-            });
+            parts.insert(ends.partition, Part { start, end });
         }
         match self.partition {
             Some(partition) if parts.is_empty() => {
@@ -304,21 +303,23 @@ impl<'a> Run<'a> {
         &mut self,
         admin: &mut Admin,
         consumer: &mut Consumer,
-        parts: &mut Vec<Part>,
+        parts: &mut Parts,
     ) -> Result<(), Error> {
         if self.partition.is_some() || self.args.to.is_some() {
             return Ok(());
         }
         for ends in self.offsets_now(admin)? {
-            if parts.iter().any(|part| part.partition == ends.partition) {
+            if parts.contains_key(&ends.partition) {
                 continue;
             }
             consumer.assign(self.topic, &[ends.partition], OffsetSpec::Earliest)?;
-            parts.push(Part {
-                partition: ends.partition,
-                start: ends.earliest,
-                end: None,
-            });
+            parts.insert(
+                ends.partition,
+                Part {
+                    start: ends.earliest,
+                    end: None,
+                },
+            );
             if ends.latest > ends.earliest {
                 self.heard = Instant::now();
             }

@@ -8,7 +8,7 @@ use crate::api::OffsetSpec;
 use crate::client::{Admin, Consumer, Error, PartitionOffsets};
 
 use super::super::failure::Stop;
-use super::{PARTITIONS_POLL, Part, Run};
+use super::{PARTITIONS_POLL, Part, Parts, Run};
 
 impl Run<'_> {
     /// Where the partitions begin and end now. A broker that does not answer cannot hold up the end of --timeout.
@@ -31,36 +31,38 @@ impl Run<'_> {
             return None;
         }
         Some(Part {
-            partition: ends.partition,
             start: from.lower_bound(ends.earliest, ends.latest),
             end: None,
         })
     }
 
-    /// Stops reading the partitions that have reached their end, or went offline before it.
+    /// Stops reading the partitions that have reached their end, or went offline before it. After records of one partition, only that is checked.
     pub(super) fn drop_finished(
         &self,
         consumer: &mut Consumer,
-        parts: &mut Vec<Part>,
+        parts: &mut Parts,
+        polled: Option<u32>,
     ) -> Result<(), Error> {
-        let offline = consumer.offline();
+        let (checked, offline) = match polled {
+            Some(partition) => (partition..=partition, Vec::new()),
+            None => (0..=u32::MAX, consumer.offline()),
+        };
         let finished: Vec<_> = parts
-            .extract_if(.., |part| {
-                part.is_done(consumer.position(self.topic, part.partition))
-                    || part.end.is_some() && offline.contains(&part.partition)
+            .extract_if(checked, |partition, part| {
+                part.is_done(consumer.position(self.topic, *partition))
+                    || part.end.is_some() && offline.contains(partition)
             })
             .collect();
         finished
             .iter()
-            .try_for_each(|part| consumer.pause(self.topic, part.partition))
+            .try_for_each(|(partition, _)| consumer.pause(self.topic, *partition))
     }
 
     /// Reads partitions no further than they go now. One that was made anew, or lost its end in a power cut, may never reach the end it had.
-    pub(super) fn end_parts(&mut self, admin: &mut Admin, parts: &mut [Part]) -> Result<(), Stop> {
+    pub(super) fn end_parts(&mut self, admin: &mut Admin, parts: &mut Parts) -> Result<(), Stop> {
         let offsets = self.offsets_now(admin);
         for ends in self.or_again(offsets)?.unwrap_or_default() {
-            let is_it = |part: &&mut Part| part.partition == ends.partition;
-            if let Some(part) = parts.iter_mut().find(is_it) {
+            if let Some(part) = parts.get_mut(&ends.partition) {
                 let end = part.end.unwrap_or(ends.latest);
                 part.end = Some(end.min(ends.latest));
             }

@@ -10,7 +10,7 @@
 
 mod replies;
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -56,6 +56,16 @@ struct Slot {
 }
 
 impl Slot {
+    fn offset(&self) -> Option<i64> {
+        match self.position {
+            OffsetSpec::Offset(offset) => Some(offset),
+            OffsetSpec::Earliest
+            | OffsetSpec::Latest
+            | OffsetSpec::Last(_)
+            | OffsetSpec::Time(_) => None,
+        }
+    }
+
     fn is_fetchable(&self) -> bool {
         !self.is_paused
             && self
@@ -82,6 +92,8 @@ pub(super) struct Assigned {
     connection: Option<Connection>,
     admin: Admin,
     slots: Vec<Slot>,
+    /// The index in `slots` of each topic and partition.
+    indexes: HashMap<Arc<str>, HashMap<u32, usize>>,
     generation: u64,
     /// The slot whose turn is next; the first comes after the last.
     turn: usize,
@@ -104,6 +116,7 @@ impl Assigned {
             endpoint,
             options,
             slots: Vec::new(),
+            indexes: HashMap::new(),
             generation: 0,
             turn: 0,
             asked: VecDeque::new(),
@@ -140,10 +153,9 @@ impl Assigned {
 
     pub(super) fn assign(&mut self, topic: &str, partitions: &[u32], from: OffsetSpec) {
         let topic: Arc<str> = Arc::from(topic);
+        let indexes = self.indexes.entry(Arc::clone(&topic)).or_default();
         for &partition in partitions {
-            self.slots
-                .retain(|slot| slot.partition != partition || slot.topic != topic);
-            self.slots.push(Slot {
+            let slot = Slot {
                 topic: Arc::clone(&topic),
                 partition,
                 position: from,
@@ -151,7 +163,12 @@ impl Assigned {
                 is_idle: false,
                 takes_batches: true,
                 offline_at: None,
-            });
+            };
+            let index = *indexes.entry(partition).or_insert(self.slots.len());
+            match self.slots.get_mut(index) {
+                Some(old) => *old = slot,
+                None => self.slots.push(slot),
+            }
         }
         // What was asked for is of slots that may have moved.
         self.generation += 1;
@@ -159,6 +176,7 @@ impl Assigned {
 
     pub(super) fn unassign(&mut self) {
         self.slots.clear();
+        self.indexes.clear();
         self.turn = 0;
         self.generation += 1;
     }
@@ -167,11 +185,13 @@ impl Assigned {
         self.slots.iter().map(|slot| (&*slot.topic, slot.partition))
     }
 
+    fn index(&self, topic: &str, partition: u32) -> Option<usize> {
+        self.indexes.get(topic)?.get(&partition).copied()
+    }
+
     fn slot(&mut self, topic: &str, partition: u32) -> Result<&mut Slot, Error> {
-        let found = self
-            .slots
-            .iter_mut()
-            .find(|slot| slot.partition == partition && *slot.topic == *topic);
+        let index = self.index(topic, partition);
+        let found = index.and_then(|index| self.slots.get_mut(index));
         found.ok_or_else(|| {
             Error::Usage(format!(
                 "{topic}/{partition} is not assigned to this consumer: assign it first"
@@ -206,13 +226,12 @@ impl Assigned {
 
     /// Where the partitions are that were read from.
     pub(super) fn positions(&self) -> impl Iterator<Item = (&str, u32, i64)> {
-        self.slots.iter().filter_map(|slot| match slot.position {
-            OffsetSpec::Offset(offset) => Some((&*slot.topic, slot.partition, offset)),
-            OffsetSpec::Earliest
-            | OffsetSpec::Latest
-            | OffsetSpec::Last(_)
-            | OffsetSpec::Time(_) => None,
-        })
+        let slots = self.slots.iter();
+        slots.filter_map(|slot| Some((&*slot.topic, slot.partition, slot.offset()?)))
+    }
+
+    pub(super) fn position(&self, topic: &str, partition: u32) -> Option<i64> {
+        self.slots.get(self.index(topic, partition)?)?.offset()
     }
 
     pub(super) fn poll(&mut self, timeout: Duration) -> Result<Records, Error> {
@@ -337,12 +356,8 @@ impl Assigned {
 
     /// Sees which of the idle partitions have something.
     fn look_for_news(&mut self) -> Result<(), Error> {
-        let mut topics: Vec<Arc<str>> = Vec::new();
-        for slot in self.slots.iter().filter(|slot| !slot.is_paused) {
-            if !topics.contains(&slot.topic) {
-                topics.push(Arc::clone(&slot.topic));
-            }
-        }
+        let active = self.slots.iter().filter(|slot| !slot.is_paused);
+        let topics: HashSet<Arc<str>> = active.map(|slot| Arc::clone(&slot.topic)).collect();
         self.looked = Instant::now();
         for topic in topics {
             let offsets = match self.admin.offsets(&topic) {
@@ -350,13 +365,15 @@ impl Assigned {
                 Err(Error::Refused(_)) => Vec::new(),
                 result => result?,
             };
-            for slot in self.slots.iter_mut().filter(|slot| slot.topic == topic) {
-                let latest = offsets
-                    .iter()
-                    .find(|found| found.partition == slot.partition)
-                    .map(|found| OffsetSpec::Offset(found.latest));
-                // One that is gone is asked for too, and refused then.
-                slot.is_idle &= latest == Some(slot.position);
+            let latest: HashMap<u32, OffsetSpec> = offsets
+                .iter()
+                .map(|found| (found.partition, OffsetSpec::Offset(found.latest)))
+                .collect();
+            for (partition, &index) in self.indexes.get(&topic).into_iter().flatten() {
+                if let Some(slot) = self.slots.get_mut(index) {
+                    // One that is gone is asked for too, and refused then.
+                    slot.is_idle &= latest.get(partition) == Some(&slot.position);
+                }
             }
         }
         Ok(())

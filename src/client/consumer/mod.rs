@@ -309,11 +309,7 @@ impl Consumer {
     #[must_use]
     pub fn position(&self, topic: &str, partition: u32) -> Option<i64> {
         match &self.source {
-            Source::Assigned(chosen) => chosen
-                .assigned
-                .positions()
-                .find(|(name, number, _)| (*name, *number) == (topic, partition))
-                .map(|(_, _, offset)| offset),
+            Source::Assigned(chosen) => chosen.assigned.position(topic, partition),
             Source::Group(member) if member.topic() == topic => member.position(partition),
             Source::Group(_) => None,
         }
