@@ -106,20 +106,15 @@ fn end_seconds(value: Duration, out: &mut Vec<u8>) {
     drop(writeln!(out, " {}", value.as_secs_f64()));
 }
 
-/// Appends text with its backslashes and line ends escaped, in a label's value the quotes too. The form holds UTF-8 alone: a byte that is none becomes
-/// `\\x` and its hex digits.
+/// Appends text with its backslashes and line ends escaped, in a label's value the quotes too. Control characters and bytes that are not UTF-8 become
+/// `\\x` and their hex digits.
 fn escape(text: &[u8], is_value: bool, out: &mut Vec<u8>) {
-    for chunk in text.utf8_chunks() {
-        for &byte in chunk.valid().as_bytes() {
-            match byte {
-                b'\\' => out.extend_from_slice(b"\\\\"),
-                b'\n' => out.extend_from_slice(b"\\n"),
-                b'"' if is_value => out.extend_from_slice(b"\\\""),
-                byte => out.push(byte),
-            }
-        }
-        for byte in chunk.invalid() {
-            drop(write!(out, "\\\\x{byte:02x}"));
+    for &byte in crate::text::printable(text).iter() {
+        match byte {
+            b'\\' => out.extend_from_slice(b"\\\\"),
+            b'\n' => out.extend_from_slice(b"\\n"),
+            b'"' if is_value => out.extend_from_slice(b"\\\""),
+            byte => out.push(byte),
         }
     }
 }
@@ -139,11 +134,11 @@ mod tests {
         let labels: Labels<'_> = &[
             ("group", b"a\"} 1\nb 2\\"),
             ("topic", "größe".as_bytes()),
-            ("raw", b"\xffx"),
+            ("raw", b"\xffx\x1b\xc2\x9b"),
         ];
         assert_eq!(
             written(|out| number("lag", labels, -3_i64, out)),
-            "lag{group=\"a\\\"} 1\\nb 2\\\\\",topic=\"größe\",raw=\"\\\\xffx\"} -3\n"
+            "lag{group=\"a\\\"} 1\\nb 2\\\\\",topic=\"größe\",raw=\"\\\\xffx\\\\x1b\\\\xc2\\\\x9b\"} -3\n"
         );
         assert_eq!(
             written(|out| metric("lag", Kind::Gauge, "say \"a\"\nor \\b", out)),
