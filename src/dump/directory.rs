@@ -179,9 +179,14 @@ impl<'c, F: Fs> Check<'c, F> {
     }
 
     fn security(&mut self) -> Result<(), Error> {
-        // Only the directory's owner can read the file.
-        let Ok((text, is_marked)) = security::read(self.fs, self.root) else {
-            return Ok(());
+        let (text, is_marked) = match security::read(self.fs, self.root) {
+            Ok(stored) => stored,
+            Err(_) if self.fs.read_dir(&self.root.join(SECURITY)).is_ok() => {
+                let what = "it is a directory; restore the file, or no broker can start";
+                return self.found(None, SECURITY, What::File(what.to_owned()));
+            }
+            // Only the directory's owner can read the file.
+            Err(_) => return Ok(()),
         };
         match Policy::from_stored(text.as_deref(), is_marked) {
             Ok(_) => Ok(()),

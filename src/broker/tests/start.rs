@@ -297,7 +297,7 @@ fn a_start_needs_no_more_syncs_for_more_torn_ends() {
 
 #[test]
 fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
-    for has_recovery_point in [true, false] {
+    for (has_recovery_point, is_directory) in [(true, false), (false, false), (true, true)] {
         let mut rig = Rig::new(FsyncPolicy::Always);
         rig.create("t", 1, &[]);
         if has_recovery_point {
@@ -312,6 +312,9 @@ fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
         assert!(matches!(rig.handle(ALICE, &commit), Outcome::Commit(Ok(_))));
         rig.turn();
         rig.mem.remove_file(Path::new("/data/topics/t")).unwrap();
+        if is_directory {
+            rig.mem.create_dir(Path::new("/data/topics/t")).unwrap();
+        }
         rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
         for _ in 0..2 {
             rig = rig.killed();

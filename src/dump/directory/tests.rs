@@ -261,3 +261,13 @@ fn a_file_that_cannot_be_read_keeps_no_partition_from_being_checked() {
         }
     }
 }
+
+#[test]
+fn a_directory_in_place_of_the_security_file_is_a_finding() {
+    let fs = directory();
+    put(&fs, "broker.properties", b"format=3\n");
+    fs.create_dir(Path::new("/data/security")).unwrap();
+    let found = findings(&fs).unwrap();
+    assert_eq!(found.len(), 1, "{found:?}");
+    assert_eq!(found[0].0, "security");
+}

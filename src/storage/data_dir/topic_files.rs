@@ -86,7 +86,7 @@ impl<F: Fs> DataDir<F> {
                 }
                 None => loaded.strangers.push(dir.join(&entry.name)),
             }
-            listed.insert(entry.name);
+            listed.extend((!entry.is_dir).then_some(entry.name));
         }
         if !topics.is_empty() && self.checkpoints.has_no_recovery_point() {
             log::info!(
