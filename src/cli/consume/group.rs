@@ -32,6 +32,8 @@ struct Share<'a> {
     is_idle_told: bool,
     /// When the broker was asked last what is left.
     asked: Instant,
+    /// Partitions that had not reached their end at the last full check.
+    unfinished: Vec<u32>,
 }
 
 impl Share<'_> {
@@ -90,6 +92,7 @@ impl Run<'_> {
             printed: BTreeMap::new(),
             is_idle_told: false,
             asked: Instant::now(),
+            unfinished: Vec::new(),
         };
         let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
         let (topic, options) = (self.topic, share.options());
@@ -106,7 +109,9 @@ impl Run<'_> {
             self.print_share(records.as_ref(), &mut share)?;
             self.flush()?;
             self.commit(&mut consumer, &mut share)?;
-            self.tell_of_no_share(&mut share, &consumer, &mut admin);
+            if is_idle {
+                self.tell_of_no_share(&mut share, &consumer, &mut admin);
+            }
             if self.left == Some(0) {
                 let is_committed = self.is_committed(&mut share, &consumer, &mut admin);
                 if self.or_again(is_committed)?.unwrap_or(false) {
@@ -276,6 +281,16 @@ impl Run<'_> {
         if share.ends.is_none() || !consumer.is_placed() || !self.printed.is_empty() {
             return Ok(false);
         }
+        // One unfinished partition is enough to continue, so most polls check no other.
+        while let Some(&last) = share.unfinished.last()
+            && consumer.position(self.topic, last) >= Some(share.end_of(last))
+        {
+            share.unfinished.pop();
+        }
+        let is_busy = !is_idle && share.asked.elapsed() < POLL;
+        if is_busy && !share.unfinished.is_empty() {
+            return Ok(false);
+        }
         let held = consumer.assignment();
         let mut open = Vec::new();
         for (topic, partition) in &held {
@@ -284,12 +299,13 @@ impl Run<'_> {
                 open.push((*partition, position));
             }
         }
+        share.unfinished = open.iter().map(|(partition, _)| *partition).collect();
         if open.is_empty() {
             // Whoever has nothing may be given something in a moment.
             return Ok(is_idle || !held.is_empty());
         }
         // Records may come any moment, or never: another partition that is written to all the time says nothing about these.
-        if !is_idle && share.asked.elapsed() < POLL {
+        if is_busy {
             return Ok(false);
         }
         let is_through = self.is_nothing_left(share, &open, admin);
@@ -305,8 +321,9 @@ impl Run<'_> {
         admin: &mut Admin,
     ) -> Result<bool, Error> {
         let committed = admin.committed(share.name, self.topic)?;
+        let committed: BTreeMap<_, _> = committed.iter().map(|row| (row.partition, row)).collect();
         for &(partition, position) in open {
-            let row = committed.iter().find(|row| row.partition == partition);
+            let row = committed.get(&partition);
             let position = position.or_else(|| row.and_then(|row| row.offset));
             let from = match (position, share.start) {
                 (Some(position), _) => OffsetSpec::Offset(position),
