@@ -110,7 +110,7 @@ impl<F: Fs> Partition<F> {
     pub(super) fn health(&self) -> PartitionHealth {
         if self.log.is_read_only() && !self.log.is_offline() {
             PartitionHealth::ReadOnly
-        } else if self.log.is_damaged() {
+        } else if self.log.is_damaged() || self.log.has_damaged_metadata() {
             PartitionHealth::Damaged
         } else {
             PartitionHealth::Ok

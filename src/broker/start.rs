@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
@@ -123,14 +123,30 @@ impl<F: Fs> Broker<F> {
             made_in_turn: 0,
             stats: Stats::since(started),
         };
-        broker.stats.corrupt_records += u64::try_from(loaded.lost.len()).unwrap_or(u64::MAX);
         broker.open_all(&loaded.topics, StartFrom { is_clean }, clock)?;
         for (topic, error) in loaded.unserved {
             broker.leave_unserved(&topic, &error)?;
         }
         broker.unserved.extend(loaded.unread);
+        let lost: BTreeSet<_> = loaded
+            .lost
+            .iter()
+            .map(|(topic, number)| (topic.as_str(), *number))
+            .collect();
+        broker.mark_damaged(|topic, number| lost.contains(&(topic, number)));
         broker.after_open(is_clean, clock);
         Ok(broker)
+    }
+
+    /// Sets the health of partitions with a loss that their own files do not show.
+    fn mark_damaged(&mut self, has_lost: impl Fn(&str, u32) -> bool) {
+        for partition in self.partitions.iter_mut() {
+            if let Some(topic) = self.topics.get(partition.topic)
+                && has_lost(&topic.name, partition.number)
+            {
+                self.stats.corrupt_records += u64::from(partition.log.mark_damaged());
+            }
+        }
     }
 
     fn sync_opened(&mut self, now_ms: i64) {

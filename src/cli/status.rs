@@ -100,7 +100,9 @@ fn problems(
             let what = match partition.health {
                 PartitionHealth::Ok => continue,
                 PartitionHealth::ReadOnly => "is read-only; check the disk and restart the broker",
-                PartitionHealth::Damaged => "is damaged; run `mini-broker verify`",
+                PartitionHealth::Damaged => {
+                    "is damaged; see the broker's log and run `mini-broker verify`"
+                }
             };
             problems.push(format!("{name}/{} {what}", partition.partition));
         }

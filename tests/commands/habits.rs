@@ -127,6 +127,39 @@ fn status_fails_while_a_topic_is_offline() {
 }
 
 #[test]
+fn status_and_http_report_what_startup_found_lost_or_damaged() {
+    use std::fs;
+    let cases: [fn(&std::path::Path); 4] = [
+        |data| fs::remove_dir_all(data.join("t-0")).unwrap(),
+        |data| fs::remove_file(data.join(format!("t-0/{:020}.log", 0))).unwrap(),
+        |data| fs::write(data.join(format!("t-0/{:020}.replace", 0)), "x\nend\n").unwrap(),
+        |data| fs::write(data.join("topics/t"), "partitions=1\nretention.ms=x\n").unwrap(),
+    ];
+    let unreported = (0..).zip(cases).filter(|(_, damage)| {
+        let directory = tempfile::tempdir().unwrap();
+        let start = || {
+            Broker::builder()
+                .directory(directory.path())
+                .start()
+                .unwrap()
+        };
+        let broker = start();
+        run(&broker, &["shell", "PUT t x"]).good();
+        broker.stop().unwrap();
+        damage(directory.path());
+        let broker = start();
+        let status = run(&broker, &["status"]);
+        let get = |path| crate::transactions::get(&broker, path);
+        !(status.code == 1
+            && status.text().contains("problem   t/0 is damaged")
+            && get("/api/topics").contains(r#""health":"damaged""#)
+            && get("/metrics").contains(r#"_damaged{topic="t",partition="0"} 1"#))
+    });
+    let unreported: Vec<u8> = unreported.map(|(case, _)| case).collect();
+    assert!(unreported.is_empty(), "{unreported:?}");
+}
+
+#[test]
 fn commands_and_http_advise_no_verb_of_the_line_protocol() {
     use std::io::Write;
     let broker = Broker::start();

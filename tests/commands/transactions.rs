@@ -15,7 +15,7 @@ pub(super) fn tool(args: &[&str], path: &Path) -> (i32, String) {
     )
 }
 
-fn get(broker: &Broker, path: &str) -> String {
+pub(super) fn get(broker: &Broker, path: &str) -> String {
     let mut stream = TcpStream::connect(broker.addr()).unwrap();
     write!(stream, "GET {path} HTTP/1.0\r\n\r\n").unwrap();
     std::io::read_to_string(stream).unwrap()

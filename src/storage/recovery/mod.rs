@@ -183,8 +183,10 @@ impl<F: Fs> Opening<'_, F> {
         Ok(())
     }
 
-    fn create_first(&self, floor: i64) -> Result<Last<F>, Error> {
+    fn create_first(&mut self, floor: i64) -> Result<Last<F>, Error> {
         if floor > 0 {
+            self.report.damaged += 1;
+            self.health.is_damaged = true;
             log::error!(
                 "{} has no segment, but it held records up to offset {floor}; it continues there",
                 self.label()

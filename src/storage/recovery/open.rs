@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use crate::fs::{File, Fs, OpenMode};
 
-use super::{Health, OpenReport, Opening, StartFrom};
+use super::{Health, Obstacle, OpenReport, Opening, StartFrom};
 use crate::storage::context::LogContext;
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::log::Log;
@@ -98,6 +98,16 @@ impl<F: Fs> Log<F> {
         self.health.offline_cause.is_some()
     }
 
+    /// Records a loss that startup found outside the partition's files. Returns false if the log was damaged already.
+    pub(crate) fn mark_damaged(&mut self) -> bool {
+        !std::mem::replace(&mut self.health.is_damaged, true)
+    }
+
+    /// Whether a damaged topic file or `.replace` file suspends retention or compaction.
+    pub(crate) fn has_damaged_metadata(&self) -> bool {
+        self.config.keeps_all || self.health.obstacle == Some(Obstacle::StrangeManifest)
+    }
+
     /// Fails with the cause if the partition is offline.
     pub(crate) fn check_online(&self) -> Result<(), Error> {
         self.health.offline_cause.as_ref().map_or(Ok(()), |cause| {
@@ -180,6 +190,7 @@ impl<F: Fs> Log<F> {
             log.producers.await_refused(&self.producers, refused);
         }
         let has_lost = log.health.is_damaged;
+        log.health.is_damaged |= self.health.is_damaged;
         *self = log;
         Ok(has_lost)
     }
