@@ -37,6 +37,7 @@ mod journal;
 #[path = "../../../tests/harness/long.rs"]
 mod long;
 mod making;
+mod markers;
 mod members;
 mod owner;
 mod producers;

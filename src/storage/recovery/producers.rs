@@ -6,12 +6,14 @@
 #![forbid(unsafe_code)]
 
 use std::io;
-use std::ops::RangeInclusive;
+use std::ops::{ControlFlow, RangeInclusive};
 
 use crate::format::Layout;
 use crate::format::batch::BatchHead;
 use crate::fs::{Fs, OpenMode, may_be_transient, read_file};
+use crate::record::TxnOutcome;
 
+use super::txn_audit::{Loss, audit};
 use crate::storage::Error;
 use crate::storage::data_dir::append_times::last_append_by_file;
 use crate::storage::data_dir::remove_if_there;
@@ -20,7 +22,7 @@ use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
 use crate::storage::log::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX, Sequence};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file};
 use crate::storage::segment::lookup::View;
-use crate::storage::segment::walk::{Step, Walk};
+use crate::storage::segment::walk::{Step, Stretch, Walk};
 use crate::storage::segment::window::Window;
 
 impl<F: Fs> Log<F> {
@@ -139,7 +141,7 @@ impl<F: Fs> Log<F> {
         let bases: Vec<i64> = sealed.chain([self.active.base]).collect();
         let mut producers = std::mem::take(&mut self.producers);
         let mut result = Ok(());
-        let durable = self.marks.durable().offset;
+        let mut losses = None;
         let config = self.config;
         let mut sequences_from = snapshot_end.unwrap_or(self.active.base);
         for base in bases {
@@ -149,15 +151,21 @@ impl<F: Fs> Log<F> {
                 self.segments.append_times().get(base)
             };
             let appended_ms = appended_ms.or(Some(now_ms));
+            let mut damaged = Vec::new();
             let read = self.with_log_view(base, |log, view, window| {
-                each_batch(view, window, from, |head, batch| {
-                    if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
-                        producers.transactions.apply(event);
-                        producers.transactions.publish(durable);
-                        if !log.health.is_unwritable {
-                            producers.transactions.write_indexes(&log.context, &log.dir);
+                each_batch(view, window, from, |found| {
+                    let transactions = &mut producers.transactions;
+                    let (head, batch) = match found {
+                        Ok(batch) => batch,
+                        Err(bad) => {
+                            if !transactions.open().is_empty() {
+                                damaged.push(bad);
+                                log.restore_markers(transactions, base, &bad, &mut losses)?;
+                            }
+                            return Ok(ControlFlow::Continue(()));
                         }
-                    }
+                    };
+                    log.replay_batch(transactions, base, head, batch);
                     let seen_ms =
                         last_append_by_file(appended_ms, Some(head.max_timestamp), &config, now_ms)
                             .map_or(now_ms, |time| time.min(now_ms));
@@ -171,8 +179,12 @@ impl<F: Fs> Log<F> {
                         producers.note(&sequence, head.base_offset, head.max_timestamp, seen_ms);
                         producers.confirm();
                     }
+                    Ok(ControlFlow::Continue(()))
                 })
             });
+            for bad in damaged {
+                drop(self.damage(base, bad.position, bad.offset, bad.next_offset));
+            }
             match read {
                 Ok(bytes) => self.snapshots.bytes += bytes,
                 Err(error) => result = Err(error),
@@ -181,15 +193,68 @@ impl<F: Fs> Log<F> {
         self.producers = producers;
         result
     }
+
+    /// Applies a stored batch to `transactions`, as a batch of the segment `base`.
+    pub(super) fn replay_batch(
+        &self,
+        transactions: &mut Transactions,
+        base: i64,
+        head: &BatchHead,
+        batch: &[u8],
+    ) {
+        if let Some(event) = TxnEvent::of(head, batch, base, head.base_offset) {
+            transactions.apply(event);
+            transactions.publish(self.marks.durable().offset);
+            if !self.health.is_unwritable {
+                transactions.write_indexes(&self.context, &self.dir);
+            }
+        }
+    }
+
+    /// Applies the markers that `repair` would restore in a damaged range, and logs the transactions that it affects. The first call audits the
+    /// partition, and keeps the result in `losses`.
+    fn restore_markers(
+        &self,
+        transactions: &mut Transactions,
+        base: i64,
+        bad: &Stretch,
+        losses: &mut Option<Vec<Loss>>,
+    ) -> io::Result<()> {
+        if losses.is_none() {
+            *losses = Some(audit(&self.context.fs, &self.dir, self.marks.next(), true)?.losses);
+        }
+        let is_here = |loss: &&Loss| (bad.offset..bad.next_offset).contains(&loss.offset);
+        for loss in losses.iter().flatten().filter(is_here) {
+            let what = match loss.restore {
+                Some(TxnOutcome::Commit) => "lost its marker and counts as committed",
+                Some(TxnOutcome::Abort) => "lost its marker and counts as aborted",
+                None => {
+                    "may have lost records or its marker; without a marker it gets the producer's next outcome"
+                }
+            };
+            log::error!(
+                "{} is damaged at offset {}: the transaction of producer {} from offset {} {what}",
+                self.label(),
+                loss.offset,
+                loss.txn.producer.id,
+                loss.txn.first_offset
+            );
+            if let Some(marker) = loss.marker()
+                && let Ok(head) = BatchHead::parse(&marker)
+            {
+                self.replay_batch(transactions, base, &head, &marker);
+            }
+        }
+        Ok(())
+    }
 }
 
-/// Shows the heads of a segment's batches from an offset on. Damaged ones are passed over. Returns
-/// the bytes of these batches.
-fn each_batch<F: Fs>(
+/// Shows a segment's batches, and the damage that lost offsets, from an offset on until `show` breaks. Returns the bytes of these batches.
+pub(super) fn each_batch<F: Fs>(
     view: &View<'_, F>,
     window: &mut Window<'_>,
     from: i64,
-    mut show: impl FnMut(&BatchHead, &[u8]),
+    mut show: impl FnMut(Result<(&BatchHead, &[u8]), Stretch>) -> io::Result<ControlFlow<()>>,
 ) -> io::Result<u64> {
     let bounds = &view.bounds;
     if bounds.layout != Layout::V3 {
@@ -213,8 +278,10 @@ fn each_batch<F: Fs>(
             if let Ok(head) = BatchHead::parse(batch)
                 && head.base_offset >= from
             {
-                show(&head, batch);
                 bytes += u64::from(entry.length);
+                if show(Ok((&head, batch)))?.is_break() {
+                    break;
+                }
             }
             position += u64::from(entry.length);
             expected = entry.last_offset + 1;
@@ -222,7 +289,12 @@ fn each_batch<F: Fs>(
         }
         let mut walk = Walk::new(*bounds, position, expected);
         match walk.step(window, view.index)? {
-            Step::Damage(bad) => (position, expected) = (bad.next_position, bad.next_offset),
+            Step::Damage(bad) => {
+                (position, expected) = (bad.next_position, bad.next_offset);
+                if bad.next_offset > bad.offset.max(from) && show(Err(bad))?.is_break() {
+                    break;
+                }
+            }
             Step::Entry { .. } | Step::End => break,
         }
     }

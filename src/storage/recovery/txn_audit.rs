@@ -1,7 +1,7 @@
-//! Checks the transactions of a partition without opening its log, for `verify` and `repair`.
+//! Checks the transactions of a partition without opening its log, for `verify`, `repair` and a startup that finds damage.
 //!
 //! It compares the indexes with the abort markers, and finds the transactions that were open where offsets are lost. If such a transaction lost its
-//! marker, the producer's next marker would end it, perhaps with the other outcome. An index that covers the loss has the true one.
+//! marker, the producer's next marker would end it, perhaps with the other outcome. The remains of the marker, or an index that covers the loss, have the true one.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,6 +22,11 @@ use crate::storage::names::{
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::walk::{Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
+
+/// The size of a marker, and the positions of its CRC and of its base and max timestamps.
+const MARKER_BYTES: u64 = 78;
+const CRC: Range<usize> = 17..21;
+const TIMESTAMPS_AT: [usize; 2] = [27, 35];
 
 /// A transaction that lost a batch or its marker, or may have.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +106,25 @@ pub(crate) fn audit<F: Fs>(fs: &F, dir: &Path, end: i64, has_damage: bool) -> io
     Ok(scan.finish(end))
 }
 
+/// Finds the marker of a producer that has the same CRC as the damaged bytes, or the same bytes after the CRC. A header holds the timestamp twice, so
+/// only eight markers are possible.
+fn identify_marker(damaged: &[u8], producer: ProducerEpoch) -> Option<(BatchHead, TxnOutcome)> {
+    for at in TIMESTAMPS_AT {
+        let timestamp = i64::from_be_bytes(*damaged.get(at..)?.first_chunk()?);
+        for epoch in [producer.epoch, producer.epoch.saturating_add(1)] {
+            for outcome in [TxnOutcome::Abort, TxnOutcome::Commit] {
+                let intact = marker(ProducerEpoch { epoch, ..producer }, outcome, timestamp);
+                if damaged.get(CRC) == intact.get(CRC)
+                    || damaged.get(CRC.end..) == intact.get(CRC.end..)
+                {
+                    return Some((BatchHead::parse(&intact).ok()?, outcome));
+                }
+            }
+        }
+    }
+    None
+}
+
 impl Scan {
     fn load<F: Fs>(&mut self, fs: &F, dir: &Path, indexes: &[i64]) {
         let read = |base| read_file(fs, &segment_file(dir, base, TXN_INDEX), BATCH_BYTES_MAX).ok();
@@ -174,6 +198,16 @@ impl Scan {
                     }
                 }
                 Step::Damage(bad) => {
+                    if (self.floor..bad.next_offset).contains(&bad.offset)
+                        && bad.next_offset < i64::MAX
+                        && self.restore_marker(
+                            base,
+                            bad.offset,
+                            window.slice(bad.position, MARKER_BYTES)?,
+                        )
+                    {
+                        continue;
+                    }
                     // The header of a damaged batch is usually intact, and may be all there is of its transaction so far.
                     if let Ok(head) =
                         BatchHead::parse(window.slice(bad.position, HEAD_BYTES as u64)?)
@@ -197,6 +231,32 @@ impl Scan {
                 }
             }
         }
+    }
+
+    /// Ends the open transaction whose marker these damaged bytes were. Returns whether there is one.
+    fn restore_marker(&mut self, base: i64, offset: i64, damaged: &[u8]) -> bool {
+        let found = self.open.values().find_map(|scanned| {
+            let (head, outcome) = identify_marker(damaged, scanned.txn.producer)?;
+            Some((scanned.txn, head, outcome))
+        });
+        let Some((txn, head, outcome)) = found else {
+            return false;
+        };
+        self.skip_to(offset);
+        self.next_offset = offset + 1;
+        self.taken.insert(offset);
+        let head = BatchHead {
+            base_offset: offset,
+            ..head
+        };
+        self.batch(base, &head, Some(outcome));
+        self.found.losses.push(Loss {
+            txn,
+            offset,
+            restore: Some(outcome),
+            timestamp: head.max_timestamp,
+        });
+        true
     }
 
     /// The log continues at `offset`.
