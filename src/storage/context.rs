@@ -49,6 +49,8 @@ pub struct LogContext<F: Fs> {
     /// An upper bound of the idempotent producers in all logs. Logs add to it, and the broker recounts when it exceeds the limit.
     pub(crate) producers: Cell<usize>,
     pub(crate) producers_max: Cell<usize>,
+    /// Whether some log may have a transaction index to rebuild. Logs set it, and the broker clears it.
+    pub(crate) has_damaged_txn_index: Cell<bool>,
     /// Memory for reading a log file, kept from read to read.
     pub(super) read_buffer: RefCell<Vec<u8>>,
     ages: RefCell<Ages>,
@@ -84,6 +86,7 @@ impl<F: Fs> LogContext<F> {
             tails: TailCache::default(),
             producers: Cell::new(0),
             producers_max: Cell::new(PRODUCERS_MAX),
+            has_damaged_txn_index: Cell::new(false),
             read_buffer: RefCell::default(),
             ages: RefCell::default(),
             buffers: RefCell::default(),

@@ -115,10 +115,37 @@ impl<F: Fs> Log<F> {
             file => page.read(&file?)?,
         };
         bytes.ok_or_else(|| {
+            let remedy = if self.request_rebuild(base) {
+                "is being rebuilt"
+            } else {
+                "could not be rebuilt"
+            };
             io::Error::other(format!(
-                "{base:020}.{TXN_INDEX} is missing or damaged; restart the broker to rebuild it"
+                "{base:020}.{TXN_INDEX} is missing or damaged, and {remedy}"
             ))
         })
+    }
+
+    /// Returns false if a rebuild has failed already. One index is rebuilt at a time; a later read requests the next.
+    fn request_rebuild(&self, base: i64) -> bool {
+        let transactions = &self.producers.transactions;
+        if transactions
+            .indexes
+            .get(&base)
+            .is_none_or(|index| index.has_failed_rebuild)
+        {
+            return false;
+        }
+        transactions
+            .damaged_index
+            .update(|first| first.or(Some(base)));
+        self.context.has_damaged_txn_index.set(true);
+        true
+    }
+
+    /// Whether reads of committed records may fail until [`Log::rebuild_txn_index`] is done.
+    pub(crate) fn is_rebuilding_txn_index(&self) -> bool {
+        self.producers.transactions.damaged_index.get().is_some()
     }
 
     /// After recovery: removes the entries whose markers a crash took from the log.

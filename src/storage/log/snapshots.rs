@@ -73,6 +73,12 @@ impl Snapshots {
         self.bytes = 0;
     }
 
+    /// The index of a segment was rewritten, so the next snapshot is due now and must sync it.
+    pub(in crate::storage) fn note_rebuilt(&mut self, base: i64) {
+        self.bytes = self.bytes.max(INTERVAL_BYTES);
+        self.indexed = self.indexed.min(base);
+    }
+
     /// Whether the disk is busy with it. Takes the result where it is not.
     fn is_writing(&mut self) -> bool {
         let writing = self.writing.as_mut();
@@ -140,7 +146,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Has the producers written down, where the log is durable and it is time for it.
-    pub(super) fn store_producers(&mut self) {
+    pub(in crate::storage) fn store_producers(&mut self) {
         if self.snapshots.bytes >= INTERVAL_BYTES && !self.is_dirty() {
             self.take_producers_below(self.marks.next());
         }

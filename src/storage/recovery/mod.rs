@@ -15,6 +15,7 @@ pub mod repair;
 pub(super) mod scan;
 mod text_files;
 pub(crate) mod txn_audit;
+mod txn_rebuild;
 mod unwritable;
 mod upgrade;
 

@@ -8,6 +8,7 @@
 //! txn index 0 1240 2 77113      segment, its last transactional offset, entries, their CRC-32C
 //! ```
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 
@@ -76,6 +77,10 @@ pub(in crate::storage) struct Transactions {
     floor: i64,
     /// Segment, entry count and checksum of the index files that a parsed snapshot lists.
     unloaded: Vec<(i64, usize, u32)>,
+    /// The segment whose index a read found damaged, until its rebuild ends.
+    pub(in crate::storage) damaged_index: Cell<Option<i64>>,
+    /// The next offset of that rebuild, and what it has replayed.
+    pub(in crate::storage) rebuild: Option<(i64, Box<Transactions>)>,
 }
 
 impl Transactions {

@@ -93,15 +93,31 @@ pub(in crate::storage) struct TxnIndex {
     pub(super) crc: u32,
     /// The offset of the last transactional batch or marker in the segment.
     pub(super) last_offset: i64,
+    /// A replay from this offset sees the first batch of every transaction that was open at the first entry.
+    pub(in crate::storage) replay_from: i64,
+    /// The file is damaged, and a rebuild has failed.
+    pub(in crate::storage) has_failed_rebuild: bool,
 }
 
 impl TxnIndex {
     /// Returns whether it is time to write the buffer.
     pub(super) fn push(&mut self, entry: Aborted) -> bool {
+        if self.count == 0 {
+            self.replay_from = entry.first_offset.min(entry.stable_offset);
+        }
         self.crc = crc32c::crc32c_append(self.crc, &entry.encode());
         self.count += 1;
         self.buffer.push(entry);
         self.buffer.len().is_multiple_of(BUFFER_ENTRIES)
+    }
+
+    /// Replaces the pages with the entries of `rebuilt`, which end at the same marker.
+    pub(in crate::storage) fn replace_pages(&mut self, rebuilt: Self) {
+        let old = std::mem::replace(self, rebuilt);
+        self.last_offset = old.last_offset;
+        for entry in old.buffer {
+            self.push(entry);
+        }
     }
 
     /// The length of the complete file.
@@ -109,7 +125,8 @@ impl TxnIndex {
         (self.count * ENTRY_BYTES) as u64
     }
 
-    fn written_bytes(&self) -> u64 {
+    /// The length of the pages.
+    pub(in crate::storage) fn written_bytes(&self) -> u64 {
         self.pages
             .last()
             .map_or(0, |page| page.position + page.bytes as u64)
