@@ -345,6 +345,10 @@ impl<F: Fs> Broker<F> {
             is_urgent.then_some(Duration::ZERO),
             self.durability.next_deadline(),
             self.has_too_many_producers().then_some(Duration::ZERO),
+            self.context
+                .has_damaged_txn_index
+                .get()
+                .then_some(Duration::ZERO),
             self.removals.next_deadline(),
             self.waiters.next_deadline(),
             Some(self.retention.next_deadline()),

@@ -40,7 +40,7 @@ impl<F: Fs> Broker<F> {
                 Ok(Step::Give(event)) => return Resumed::Event(event),
                 Ok(Step::LookOn) => {}
                 Ok(Step::Wait) => break,
-                Err(_) if std::mem::take(&mut self.waiters.is_out_of_descriptors) => {
+                Err(_) if std::mem::take(&mut self.waiters.is_transient) => {
                     self.waiters.retry(connection, now.mono);
                     break;
                 }

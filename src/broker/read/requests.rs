@@ -18,8 +18,8 @@ use super::waiters::{Parked, Wait};
 use crate::broker::partition::Partition;
 use crate::broker::{Broker, Outcome, Resumed, errors};
 
-/// How long a request waits for a file descriptor before it is refused.
-const DESCRIPTOR_WAIT: Duration = Duration::from_secs(10);
+/// How long a request waits for a file descriptor, or for the rebuild of a transaction index, before it is refused.
+const RETRY_WAIT: Duration = Duration::from_secs(10);
 
 /// Ranges that a FETCH with `min_bytes` adds up at most.
 const MIN_BYTES_RANGES: usize = 64;
@@ -60,7 +60,12 @@ impl<F: Fs> Broker<F> {
         if let Error::Corrupt(_) = error {
             self.stats.corrupt_records += 1;
         }
-        self.waiters.is_out_of_descriptors = error.is_out_of_descriptors();
+        let is_rebuilding = self
+            .partitions
+            .get(key)
+            .is_some_and(|found| found.log.is_rebuilding_txn_index());
+        self.waiters.is_transient =
+            error.is_out_of_descriptors() || is_rebuilding && matches!(error, Error::Io { .. });
         let heard = self.last_heard;
         let must_tell = matches!(
             error,
@@ -68,7 +73,7 @@ impl<F: Fs> Broker<F> {
                 operation: "read",
                 ..
             }
-        ) && !self.waiters.is_out_of_descriptors
+        ) && !self.waiters.is_transient
             && (self.partitions.get_mut(key)).is_some_and(|found| found.warnings.is_due(heard));
         let (topic, number) = self.place(key);
         if must_tell {
@@ -167,7 +172,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<Outcome, ApiError> {
         let before = parked;
         let answer = self.try_answer(connection, &mut parked, wait.is_zero());
-        let waits_for_descriptor = answer.is_err() && self.waiters.is_out_of_descriptors;
+        let must_retry = answer.is_err() && self.waiters.is_transient;
         let wait = match answer {
             Ok(Some(part)) if parked.has_more_parts() => {
                 self.waiters.park(connection, Wait::Parked(parked), None);
@@ -176,14 +181,14 @@ impl<F: Fs> Broker<F> {
             }
             Ok(Some(response)) => return Ok(Outcome::Reply(response)),
             Ok(None) => wait,
-            Err(_) if waits_for_descriptor => wait.max(DESCRIPTOR_WAIT),
+            Err(_) if must_retry => wait.max(RETRY_WAIT),
             Err(error) => return Err(error),
         };
         let deadline = now.mono.saturating_add(wait);
         self.waiters
             .park(connection, Wait::Parked(parked), Some(deadline));
         self.continue_parked(connection, before, parked);
-        if waits_for_descriptor {
+        if must_retry {
             self.waiters.retry(connection, now.mono);
         }
         Ok(Outcome::Parked)
@@ -196,7 +201,7 @@ impl<F: Fs> Broker<F> {
         parked: &mut Parked,
         is_over: bool,
     ) -> Result<Option<Response>, ApiError> {
-        self.waiters.is_out_of_descriptors = false;
+        self.waiters.is_transient = false;
         let isolation = self.waiters.isolation(connection);
         match parked {
             Parked::Read { at, limits, crc } => {
@@ -330,7 +335,7 @@ impl<F: Fs> Broker<F> {
                 return Resumed::Event(TailEvent::Records { partition, records });
             }
             Ok(Some(response)) => response,
-            Err(_) if self.waiters.is_out_of_descriptors && !is_over => {
+            Err(_) if self.waiters.is_transient && !is_over => {
                 self.waiters.retry(connection, now.mono);
                 return Resumed::Waiting;
             }

@@ -213,7 +213,7 @@ impl<F: Fs> Broker<F> {
                 }
                 Err(error) => {
                     let error = self.explain_error(key, &error);
-                    if self.waiters.is_out_of_descriptors {
+                    if self.waiters.is_transient {
                         self.waiters.retry(connection, now.mono);
                         break;
                     }

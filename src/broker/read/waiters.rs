@@ -90,8 +90,8 @@ impl Waiter {
     }
 }
 
-/// How often a read that found no file descriptor is tried again.
-const DESCRIPTOR_RETRY: Duration = Duration::from_millis(20);
+/// How often a read with a transient error is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Partitions that all readers together may follow, at about 128 bytes each.
 const FOLLOWED_MAX: usize = 1_000_000;
@@ -116,10 +116,10 @@ pub(in crate::broker) struct Waiters {
     is_woken: HashSet<PartitionKey>,
     /// A partition whose waiters are being named, and the one last named.
     begun: Option<(PartitionKey, ConnectionId)>,
-    /// Whether the error that a reader was about to be told passes once a file descriptor is free.
-    pub(in crate::broker) is_out_of_descriptors: bool,
-    /// Connections whose read found no file descriptor, and when they try again.
-    without_descriptor: Vec<ConnectionId>,
+    /// Whether the last read error ends once a file descriptor is free or a transaction index is rebuilt.
+    pub(in crate::broker) is_transient: bool,
+    /// Connections whose read had such an error, and when they try again.
+    retrying: Vec<ConnectionId>,
     retry_at: Duration,
     /// Connections whose READ takes several parts. Only the first proceeds, so that unfinished responses cannot fill the memory.
     pub(super) long_reads: VecDeque<ConnectionId>,
@@ -305,12 +305,12 @@ impl Waiters {
         }
     }
 
-    /// A connection tries again a little later: its read found no file descriptor.
+    /// A connection tries again a little later: its read had a transient error.
     pub(in crate::broker) fn retry(&mut self, connection: ConnectionId, mono: Duration) {
-        if self.without_descriptor.is_empty() {
-            self.retry_at = mono + DESCRIPTOR_RETRY;
+        if self.retrying.is_empty() {
+            self.retry_at = mono + RETRY_INTERVAL;
         }
-        self.without_descriptor.push(connection);
+        self.retrying.push(connection);
     }
 
     /// A topic has more partitions, from these positions on: the tails of all its partitions, found by one that it had, follow them too.
@@ -373,7 +373,7 @@ impl Waiters {
     /// A connection that can go on or whose time is over.
     pub(in crate::broker) fn next_ready(&mut self, mono: Duration) -> Option<ConnectionId> {
         if self.retry_at <= mono {
-            for connection in std::mem::take(&mut self.without_descriptor) {
+            for connection in std::mem::take(&mut self.retrying) {
                 self.wake_one(connection);
             }
         }
@@ -427,7 +427,7 @@ impl Waiters {
     /// When [`Waiters::next_ready`] names somebody at the latest; zero for at once.
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
         if self.ready.is_empty() && self.woken.is_empty() && self.begun.is_none() {
-            let retry = (!self.without_descriptor.is_empty()).then_some(self.retry_at);
+            let retry = (!self.retrying.is_empty()).then_some(self.retry_at);
             let deadline = self.deadlines.first().map(|&(deadline, _)| deadline);
             deadline.into_iter().chain(retry).min()
         } else {

@@ -269,7 +269,14 @@ impl<F: Fs> Broker<F> {
     }
 
     fn fail_round(&mut self, key: PartitionKey, error: &Error, mono: Duration) {
-        self.note_uncleanable(key, error);
+        // A later round finds the index rebuilt.
+        if !self
+            .partitions
+            .get(key)
+            .is_some_and(|found| found.log.is_rebuilding_txn_index())
+        {
+            self.note_uncleanable(key, error);
+        }
         self.rest(mono);
     }
 

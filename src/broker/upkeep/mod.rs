@@ -79,6 +79,7 @@ impl<F: Fs> Broker<F> {
         }
         self.journal_slice(started);
         self.evict_producers();
+        self.rebuild_slice();
         self.making_slice(clock.now());
         self.deletion_slice(clock);
         if self.removals.is_due() {

@@ -1,13 +1,29 @@
-//! Keeps the idempotent producers of all partitions within their limit.
+//! Keeps the idempotent producers of all partitions within their limit, and rebuilds damaged transaction indexes.
 
 use std::cmp::Reverse;
 
 use crate::broker::Broker;
 use crate::fs::Fs;
+use crate::work::{self, Budget};
 
 impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn has_too_many_producers(&self) -> bool {
         self.context.producers.get() > self.context.producers_max.get()
+    }
+
+    /// Continues the rebuild of one transaction index.
+    pub(super) fn rebuild_slice(&mut self) {
+        if !self.context.has_damaged_txn_index.get() {
+            return;
+        }
+        match self
+            .partitions
+            .iter_mut()
+            .find(|found| found.log.is_rebuilding_txn_index())
+        {
+            Some(found) => found.log.rebuild_txn_index(Budget::new(work::PHASE / 4)),
+            None => self.context.has_damaged_txn_index.set(false),
+        }
     }
 
     /// Evicts from the partitions with the most producers, so that a client that leaks producer ids does not cost others their deduplication.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::*;
-use crate::fs::{File, OpenMode};
+use crate::fs::{File, OpenMode, read_file};
 
 /// A client whose transaction has a record in 20 partitions, on a server that writes two markers in a turn.
 fn wide_transaction(files: &MemFs) -> (Rig, Client) {
@@ -83,9 +83,13 @@ fn a_start_removes_index_entries_whose_markers_were_lost() {
 }
 
 fn values(rig: &mut Rig, mut from: i64) -> Vec<usize> {
-    let mut values = Vec::new();
+    let (mut values, reader) = (Vec::new(), rig.connect(""));
     loop {
-        let text = rig.lines(format!("READ t {from} max=1000 as=value\n"));
+        rig.send(&reader, format!("READ t {from} max=1000 as=value\n"));
+        rig.settle();
+        rig.pass_seconds(1);
+        let text = reader.text();
+        assert!(text.starts_with("OK"), "{text}");
         values.extend(
             text.lines()
                 .skip(1)
@@ -100,7 +104,7 @@ fn values(rig: &mut Rig, mut from: i64) -> Vec<usize> {
 }
 
 #[test]
-fn aborts_are_read_from_their_files_and_a_damaged_file_exposes_none() {
+fn aborts_are_read_from_their_files_and_a_damaged_file_is_rebuilt() {
     let files = MemFs::new();
     let mut rig = Rig::on(files.clone(), Settings::new("/data"));
     rig.lines("CREATE t record.version=3 segment.bytes=4000\n");
@@ -126,20 +130,109 @@ fn aborts_are_read_from_their_files_and_a_damaged_file_exposes_none() {
         assert_eq!(values(rig, -15), committed[5..]);
     };
     check(&mut rig);
-    let index = Path::new("/data/t-0/00000000000000000000.txnindex");
-    files
-        .open(index, OpenMode::Write)
-        .unwrap()
-        .write_all_at(&[0; 8], 2)
-        .unwrap();
-    let reader = rig.connect("READ t 0\n");
-    rig.settle();
-    let text = reader.text();
-    assert!(text.starts_with("ERR STORAGE"), "{text}");
+    let names = files.read_dir(Path::new("/data/t-0")).unwrap();
+    let indexes = names
+        .iter()
+        .map(|entry| Path::new("/data/t-0").join(&entry.name));
+    let indexes: Vec<_> = indexes
+        .filter(|path| path.extension().is_some_and(|suffix| suffix == "txnindex"))
+        .collect();
+    assert!(indexes.len() > 2);
+    let damage = |index| {
+        files
+            .open(index, OpenMode::Write)
+            .unwrap()
+            .write_all_at(&[0; 8], 2)
+            .unwrap()
+    };
+    for index in &indexes {
+        let intact = read_file(&files, index, 1 << 20).unwrap();
+        damage(index);
+        check(&mut rig);
+        files.remove_file(index).unwrap();
+        check(&mut rig);
+        assert!(
+            read_file(&files, index, 1 << 20)
+                .unwrap()
+                .starts_with(&intact)
+        );
+    }
+    damage(&indexes[0]);
     // The first start rebuilds the indexes, and the second loads them.
     for _ in 0..2 {
         rig.server.shut_down().unwrap();
         rig = Rig::on(files.clone(), Settings::new("/data"));
         check(&mut rig);
     }
+}
+
+const FIRST_INDEX: &str = "/data/t-0/00000000000000000000.txnindex";
+
+#[test]
+fn a_rebuild_takes_short_turns_and_keeps_the_aborts_that_arrive_meanwhile() {
+    let files = MemFs::new();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    let puts = format!("PUT t {}\n", "9".repeat(50_000)).repeat(10);
+    let large = format!("TXN BEGIN\n{puts}TXN ABORT\n");
+    rig.lines("TXN BEGIN\nPUT t 9\nTXN ABORT\nPUT t 1\n");
+    for _ in 0..25 {
+        rig.lines(&large);
+    }
+    rig.lines("PUT t 2\n");
+    files.remove_file(Path::new(FIRST_INDEX)).unwrap();
+    let reader = rig.connect("READ t 0 max=1 as=value\n");
+    rig.turn();
+    let writer = rig.connect("TXN BEGIN\nPUT t 9\nTXN ABORT\n".repeat(3) + "PUT t 3\n");
+    rig.settle_in_short_turns(1);
+    rig.pass_seconds(1);
+    assert!(reader.text().ends_with("\n1\n"));
+    assert!(!writer.text().contains("ERR"));
+    assert_eq!(values(&mut rig, 0), [1, 2, 3]);
+}
+
+#[test]
+fn a_rebuild_that_finds_a_damaged_marker_exposes_no_aborted_record() {
+    let files = MemFs::new();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    rig.lines("TXN BEGIN\nPUT t 9\nTXN ABORT\n".repeat(4));
+    files.remove_file(Path::new(FIRST_INDEX)).unwrap();
+    let log = files.open(
+        &Path::new(FIRST_INDEX).with_extension("log"),
+        OpenMode::Write,
+    );
+    // The first marker is at positions 69 to 146.
+    log.unwrap().write_all_at(b"damage", 140).unwrap();
+    let reader = rig.connect("READ t 0\n");
+    rig.pass_seconds(2);
+    let text = reader.text();
+    assert!(text.starts_with("ERR STORAGE"), "{text}");
+}
+
+#[test]
+fn a_rebuild_fails_if_a_segment_with_an_aborted_transaction_is_missing() {
+    let files = MemFs::new();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    rig.lines("CREATE t record.version=3 segment.bytes=4000\n");
+    let (first, second) = (
+        rig.connect("TXN BEGIN\nPUT t 9\n"),
+        rig.connect("TXN BEGIN\n"),
+    );
+    let filler = format!("PUT t {}\n", "1".repeat(3000));
+    rig.lines(&filler);
+    rig.lines(&filler);
+    rig.send(&second, "PUT t 9\n");
+    rig.settle();
+    rig.lines(&filler);
+    rig.send(&first, "TXN ABORT\n");
+    rig.send(&second, "TXN ABORT\n");
+    rig.settle();
+    rig.server.shut_down().unwrap();
+    let file = |base: i64, suffix| Path::new("/data/t-0").join(format!("{base:020}.{suffix}"));
+    files.remove_file(&file(2, "log")).unwrap();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    files.remove_file(&file(4, "txnindex")).unwrap();
+    let reader = rig.connect("READ t 0\n");
+    rig.pass_seconds(2);
+    let text = reader.text();
+    assert!(text.contains("could not be rebuilt"), "{text}");
 }
