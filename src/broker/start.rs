@@ -12,6 +12,7 @@ use crate::api::PartitionKey;
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
+use crate::storage::journal::Replayed;
 use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
 
 use super::configs::{Config, Defaults, InForce, Overrides};
@@ -86,9 +87,8 @@ impl<F: Fs> Broker<F> {
         }
 
         let checkpoints = Rc::clone(data_dir.checkpoints());
-        let context = LogContext::new(fs.clone(), settings.fsync, checkpoints);
-        let kept = context.replay_journal(&settings.data_dir).map_err(words)?;
-        let journal = Journaling::new(kept.is_some());
+        let context = Rc::new(LogContext::new(fs.clone(), settings.fsync, checkpoints));
+        let replayed = context.replay_journal(&settings.data_dir).map_err(words)?;
         context.note_time(clock.now());
         context.sync_at_once(is_synced);
         context.upgrade(&settings.data_dir, &loaded);
@@ -99,7 +99,7 @@ impl<F: Fs> Broker<F> {
             security,
             settings,
             data_dir,
-            context: Rc::new(context),
+            context: Rc::clone(&context),
             defaults: defaults_by_source.merged(),
             defaults_by_source,
             topics: Topics::default(),
@@ -109,7 +109,7 @@ impl<F: Fs> Broker<F> {
             turn: 0,
             last_heard: Duration::ZERO,
             durability: Durability::default(),
-            journal,
+            journal: Journaling::new(replayed.kept.is_some()),
             waiters: Waiters::default(),
             response_memory: super::ResponseMemory::default(),
             groups: Groups::new(started.mono),
@@ -128,21 +128,21 @@ impl<F: Fs> Broker<F> {
             broker.leave_unserved(&topic, &error)?;
         }
         broker.unserved.extend(loaded.unread);
-        let lost: BTreeSet<_> = loaded
-            .lost
-            .iter()
-            .map(|(topic, number)| (topic.as_str(), *number))
-            .collect();
-        broker.mark_damaged(|topic, number| lost.contains(&(topic, number)));
+        broker.mark_damaged(&loaded.lost, replayed);
         broker.after_open(is_clean, clock);
         Ok(broker)
     }
 
     /// Sets the health of partitions with a loss that their own files do not show.
-    fn mark_damaged(&mut self, has_lost: impl Fn(&str, u32) -> bool) {
+    fn mark_damaged(&mut self, without_dir: &[(String, u32)], replayed: &Replayed) {
+        let without_dir: BTreeSet<_> = without_dir
+            .iter()
+            .map(|(topic, number)| (topic.as_str(), *number))
+            .collect();
         for partition in self.partitions.iter_mut() {
             if let Some(topic) = self.topics.get(partition.topic)
-                && has_lost(&topic.name, partition.number)
+                && (without_dir.contains(&(&*topic.name, partition.number))
+                    || replayed.may_have_lost(&topic.name, partition.number))
             {
                 self.stats.corrupt_records += u64::from(partition.log.mark_damaged());
             }

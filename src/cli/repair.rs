@@ -257,7 +257,9 @@ fn plans<F: Fs>(
 
 /// What would be done.
 fn look(root: &Path, by_hand: &[String], report: &mut String) -> Result<ExitCode, Error> {
-    note_journal(root)?;
+    if note_journal(root)? {
+        let _ = writeln!(report, "{}", journal::DAMAGED);
+    }
     let plans = plans(&DiskFs, root, &Checkpoints::load(DiskFs, root), false)?;
     for (place, _, plan) in &plans {
         describe(place, plan, "would be", report);
@@ -277,7 +279,11 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
     let mut data_dir = DataDir::lock(DiskFs, root)?;
     let is_clean = data_dir.begin()?;
     let checkpoints = Rc::clone(data_dir.checkpoints());
-    if let Some(failures) = journal::recover(&DiskFs, root, &checkpoints)? {
+    let replayed = journal::recover(&DiskFs, root, &checkpoints)?;
+    if replayed.after_damage.is_some() {
+        let _ = writeln!(report.text, "{}", journal::DAMAGED);
+    }
+    if let Some(failures) = replayed.kept {
         let cause = failures
             .values()
             .next()

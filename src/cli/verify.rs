@@ -13,7 +13,7 @@ use crate::dump::directory::{self, Totals};
 use crate::dump::print::{self, Style};
 use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Checkpoints, TopicFile};
-use crate::storage::journal::Contents;
+use crate::storage::journal::{Contents, DAMAGED};
 
 use super::Failure;
 use super::dump::{finish, pause};
@@ -46,15 +46,20 @@ Examples:
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
     Defaults::load(&DiskFs, &args.dir, Overrides::default()).map_err(Failure::Failed)?;
-    note_journal(&args.dir).map_err(|error| Failure::Failed(error.to_string()))?;
+    let has_damaged_journal =
+        note_journal(&args.dir).map_err(|error| Failure::Failed(error.to_string()))?;
+    if has_damaged_journal {
+        // The exit code reports it too, so a closed stderr is no error.
+        let _ = writeln!(std::io::stderr(), "{DAMAGED}");
+    }
     let mut out = BufWriter::new(super::stdio::stdout());
-    let mut damaged = 0;
+    let mut damaged = u64::from(has_damaged_journal);
     let result = check(args, &mut out, &mut damaged);
     finish(result, || damaged)
 }
 
-/// Says on stderr if the segments lack records that the journal has. That is not damage.
-pub(super) fn note_journal(root: &Path) -> Result<(), crate::storage::Error> {
+/// Says on stderr if the segments lack records that the journal has. That is not damage. Returns whether the journal is damaged.
+pub(super) fn note_journal(root: &Path) -> Result<bool, crate::storage::Error> {
     let (journal, checkpoints) = (
         Contents::read(&DiskFs, root)?,
         Checkpoints::load(DiskFs, root),
@@ -71,7 +76,8 @@ pub(super) fn note_journal(root: &Path) -> Result<(), crate::storage::Error> {
             crate::api::counted(count as u64, "partition")
         );
     }
-    Ok(())
+    // A running broker can overtake one read, which then looks like damage.
+    Ok(journal.has_synced_damage() && Contents::read(&DiskFs, root)?.has_synced_damage())
 }
 
 fn check(args: &Args, out: &mut impl Write, damaged: &mut u64) -> Result<(), Error> {
@@ -80,13 +86,16 @@ fn check(args: &Args, out: &mut impl Write, damaged: &mut u64) -> Result<(), Err
         payload: false,
     };
     let mut line = Vec::new();
-    let totals = directory::check(&DiskFs, &args.dir, &config_faults, &pause, &mut |finding| {
-        // Also counted here, because a closed stdout ends the check early.
-        *damaged += 1;
-        line.clear();
-        print::finding(style, finding, &mut line);
-        out.write_all(&line).map_err(Error::Write)
-    })?;
+    let in_journal = *damaged;
+    let mut totals =
+        directory::check(&DiskFs, &args.dir, &config_faults, &pause, &mut |finding| {
+            // Also counted here, because a closed stdout ends the check early.
+            *damaged += 1;
+            line.clear();
+            print::finding(style, finding, &mut line);
+            out.write_all(&line).map_err(Error::Write)
+        })?;
+    totals.damaged += in_journal;
     *damaged = totals.damaged;
     if !args.json {
         let line = summary(&args.dir, &totals);

@@ -14,7 +14,7 @@ use crate::fs::Fs;
 
 use super::ages::Ages;
 use super::data_dir::Checkpoints;
-use super::journal::{self, Failures};
+use super::journal::{self, Replayed};
 use super::segment::open_files::{OpenFiles, Spare};
 use super::segment::records::UNPACKED_KEPT_MAX;
 use super::segment::sealed::Handles;
@@ -69,7 +69,7 @@ pub struct LogContext<F: Fs> {
     new_dirs: RefCell<Option<Vec<PathBuf>>>,
     syncs_at_once: Cell<bool>,
     /// The result of replaying the journal.
-    replayed: OnceCell<Option<Failures>>,
+    replayed: OnceCell<Replayed>,
 }
 
 impl<F: Fs> LogContext<F> {
@@ -109,12 +109,12 @@ impl<F: Fs> LogContext<F> {
     }
 
     /// Runs [`journal::recover`] once, before the first log is opened.
-    pub(crate) fn replay_journal(&self, root: &Path) -> Result<Option<&Failures>, Error> {
-        if let Some(kept) = self.replayed.get() {
-            return Ok(kept.as_ref());
+    pub(crate) fn replay_journal(&self, root: &Path) -> Result<&Replayed, Error> {
+        if let Some(replayed) = self.replayed.get() {
+            return Ok(replayed);
         }
-        let kept = journal::recover(&self.fs, root, &self.checkpoints)?;
-        Ok(self.replayed.get_or_init(|| kept).as_ref())
+        let replayed = journal::recover(&self.fs, root, &self.checkpoints)?;
+        Ok(self.replayed.get_or_init(|| replayed))
     }
 
     pub(super) fn syncs_at_once(&self) -> bool {

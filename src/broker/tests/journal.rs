@@ -174,6 +174,65 @@ fn offsets_after_a_damaged_entry_are_not_reused() {
     assert_eq!(recovered.values("a/1"), ["x", "y"]);
 }
 
+/// Starts after a power cut, with bytes of `journal.0` overwritten.
+fn crashed_with_damage(rig: &Rig, position: u64, bytes: &[u8]) -> Rig {
+    let mem = rig.mem.crash(&mut |_| 0);
+    let file = mem.open(
+        &rig.settings.data_dir.join("journal.0"),
+        crate::fs::OpenMode::Write,
+    );
+    crate::fs::File::write_all_at(&file.unwrap(), bytes, position).unwrap();
+    Rig::start(mem, rig.settings.clone()).unwrap()
+}
+
+fn damaged_partitions(rig: &Rig) -> Vec<String> {
+    let damaged = rig
+        .broker
+        .partitions
+        .keys_of(|found| found.log.is_damaged());
+    let places = damaged.into_iter().map(|key| rig.broker.place(key));
+    places
+        .map(|(topic, number)| format!("{topic}/{number}"))
+        .collect()
+}
+
+#[test]
+fn a_damaged_first_salt_loses_no_record() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    put_all(&mut rig, "y");
+    let mut recovered = crashed_with_damage(&rig, 2, b"bad");
+    for target in ["a/0", "a/1", "a/2"] {
+        assert_eq!(recovered.values(target), ["x", "y"]);
+    }
+    assert!(damaged_partitions(&recovered).is_empty());
+}
+
+#[test]
+fn entries_after_a_destroyed_start_are_found_by_the_salt_of_the_other_file() {
+    let mut rig = rig_with_journal(&[]);
+    for value in ["v", "w"] {
+        put_all(&mut rig, value);
+        rig.later(INTERVAL);
+    }
+    put_all(&mut rig, "x");
+    for byte in [0, 0x55] {
+        let mut recovered = crashed_with_damage(&rig, 0, &[byte; 50]);
+        assert_eq!(recovered.values("a/1"), ["v", "w", "x"]);
+    }
+}
+
+#[test]
+fn damage_before_a_later_commit_is_reported_for_partitions_without_a_later_entry() {
+    let mut rig = rig_with_journal(&[]);
+    put_all(&mut rig, "x");
+    // This could be one torn commit, of which nothing was acknowledged.
+    assert!(damaged_partitions(&crashed_with_damage(&rig, 70, b"damage")).is_empty());
+    rig.put("a/1", "y");
+    let recovered = crashed_with_damage(&rig, 70, b"damage");
+    assert_eq!(damaged_partitions(&recovered), ["a/0", "start/0"]);
+}
+
 #[test]
 fn an_impossible_recovery_point_does_not_prevent_the_replay() {
     let mut rig = rig_with_journal(&[]);

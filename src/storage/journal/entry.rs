@@ -65,18 +65,55 @@ impl<'a> Entry<'a> {
     }
 }
 
-/// The entries of the latest pass over a file, with `None` for each stretch of other bytes.
-pub(super) fn entries(mut file: &[u8]) -> impl Iterator<Item = Option<Entry<'_>>> {
-    let salt = file
-        .first_chunk()
-        .copied()
-        .filter(|salt| *salt != Salt::default());
+/// The salt of the latest pass over a file, given the other file. It is the first bytes, unless those are damaged.
+pub(super) fn find_salt(file: &[u8], other: &[u8]) -> Option<Salt> {
+    let first = |bytes: &[u8]| {
+        bytes
+            .first_chunk()
+            .copied()
+            .filter(|salt| *salt != Salt::default())
+    };
+    let own = first(file);
+    // The salt grows by one with each pass, and the passes alternate between the files.
+    let candidates = match first(other).map(u64::from_be_bytes) {
+        Some(other) => {
+            [other.wrapping_add(1), other.wrapping_sub(1)].map(|salt| Some(salt.to_be_bytes()))
+        }
+        // This is the first pass, so only zeros or its second entry can follow its first.
+        None => [first_entry(file).and_then(|(_, rest)| first(rest)), None],
+    };
+    if own.is_some() && candidates.contains(&own) {
+        return own;
+    }
+    let is_used = |salt: &Salt| {
+        entries(file, Some(*salt))
+            .skip(1)
+            .any(|entry| entry.is_some())
+    };
+    own.into_iter()
+        .chain(candidates.into_iter().flatten())
+        .find(is_used)
+        .or(own)
+}
+
+/// The first entry needs no salt: nothing else can be at its position.
+fn first_entry(file: &[u8]) -> Option<(Entry<'_>, &[u8])> {
+    checked_entry(file.get(size_of::<Salt>()..)?)
+}
+
+/// The entries of the pass with this salt, with `None` for each stretch of other bytes.
+pub(super) fn entries(
+    mut file: &[u8],
+    salt: Option<Salt>,
+) -> impl Iterator<Item = Option<Entry<'_>>> {
+    let mut first = first_entry(file);
     std::iter::from_fn(move || {
-        let salt = salt?;
-        if let Some((entry, rest)) = file.strip_prefix(&salt).and_then(checked_entry) {
+        let next = || checked_entry(file.strip_prefix(&salt?)?);
+        if let Some((entry, rest)) = first.take().or_else(next) {
             file = rest;
             return Some(Some(entry));
         }
+        let salt = salt?;
         // The length may be damaged too. Clients do not know the salt, so their records cannot imitate an entry.
         let rest = file.get(1..)?;
         file = rest.get(memchr::memmem::find(rest, &salt)?..)?;
@@ -114,6 +151,12 @@ mod tests {
         data: b"data",
     };
 
+    /// The entries of a file, if the other file has the pass before its last one.
+    fn intact(file: &[u8]) -> Vec<Entry<'_>> {
+        let other = (u64::from_be_bytes([7; 8]) - 1).to_be_bytes();
+        entries(file, find_salt(file, &other)).flatten().collect()
+    }
+
     #[test]
     fn torn_damaged_and_stale_entries_are_not_read() {
         let mut file = Vec::new();
@@ -123,16 +166,13 @@ mod tests {
         let len = file.len() / 3;
         assert_eq!(len, OVERHEAD_MAX - 248 + ENTRY.data.len());
         for end in 0..=file.len() {
-            assert_eq!(
-                entries(&file[..end]).flatten().collect::<Vec<_>>(),
-                vec![ENTRY; (end / len).min(2)]
-            );
+            assert_eq!(intact(&file[..end]), vec![ENTRY; (end / len).min(2)]);
         }
         for at in 0..2 * len {
             let mut damaged = file.clone();
             damaged[at] ^= 0x40;
-            let found: Vec<_> = entries(&damaged).flatten().collect();
-            assert_eq!(found, [ENTRY], "byte {at}");
+            let count = if at < size_of::<Salt>() { 2 } else { 1 };
+            assert_eq!(intact(&damaged), vec![ENTRY; count], "byte {at}");
         }
     }
 }

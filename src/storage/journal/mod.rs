@@ -12,4 +12,4 @@ mod replay;
 
 pub(super) use entry::Entry;
 pub(crate) use files::{FILE_BYTES, Journal, create, remove};
-pub(crate) use replay::{Contents, Failures, REMEDY, recover};
+pub(crate) use replay::{Contents, DAMAGED, REMEDY, Replayed, recover};

@@ -1,6 +1,6 @@
 //! Copies the journal's entries back into their segments.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -12,22 +12,45 @@ use crate::storage::data_dir::{
 };
 use crate::storage::names::{FileKind, file_kind, segment_file};
 
-use super::entry::{Entry, entries};
+use super::entry::{Entry, Salt, entries, find_salt};
 use super::files::{FILE_BYTES, remove};
 
 /// The partitions that may lack acknowledged records because their replay failed, with the cause.
-pub(crate) type Failures = BTreeMap<(String, u32), String>;
+type Failures = BTreeMap<(String, u32), String>;
 
 /// What to do about a journal that cannot be replayed.
 pub(crate) const REMEDY: &str =
     "fix that, or move journal.0 and journal.1 away to accept the loss of the newest records";
+
+/// The report of damage that a torn commit cannot explain.
+pub(crate) const DAMAGED: &str = "the journal is damaged; after a power cut, partitions may have lost their newest records, and assign those offsets again";
+
+/// Partitions by topic name and number.
+type Partitions = BTreeSet<(String, u32)>;
+
+/// The result of [`recover`].
+#[derive(Debug, Default)]
+pub(crate) struct Replayed {
+    /// `Some` if the journal has to stay.
+    pub(crate) kept: Option<Failures>,
+    /// If synced entries are damaged, the partitions that have an entry after them. Their own logs show what they lost.
+    pub(crate) after_damage: Option<Partitions>,
+}
+
+impl Replayed {
+    /// Whether the last entries of a partition may have been among the damaged ones.
+    pub(crate) fn may_have_lost(&self, topic: &str, partition: u32) -> bool {
+        let after = self.after_damage.as_ref();
+        after.is_some_and(|after| !after.contains(&(topic.to_owned(), partition)))
+    }
+}
 
 /// The journal's files, read into memory.
 #[derive(Debug)]
 pub(crate) struct Contents<'a, F: Fs> {
     fs: &'a F,
     root: &'a Path,
-    files: Vec<Vec<u8>>,
+    files: Vec<(Vec<u8>, Option<Salt>)>,
     /// Whether an intact entry follows a damaged one.
     has_damage: bool,
 }
@@ -41,15 +64,19 @@ pub(crate) struct Redo<'a, F: Fs> {
     entries: Vec<Entry<'a>>,
 }
 
-/// Replays and removes the journal of a locked directory whose logs are not open. Returns `Some` if the journal has to stay.
+/// Replays and removes the journal of a locked directory whose logs are not open.
 pub(crate) fn recover<F: Fs>(
     fs: &F,
     root: &Path,
     checkpoints: &Checkpoints<F>,
-) -> Result<Option<Failures>, Error> {
+) -> Result<Replayed, Error> {
     let contents = Contents::read(fs, root)?;
     if contents.files.is_empty() {
-        return Ok(None);
+        return Ok(Replayed::default());
+    }
+    let after_damage = contents.after_synced_damage();
+    if after_damage.is_some() {
+        log::error!("{DAMAGED}");
     }
     let mut kept: Option<Failures> = None;
     for redo in contents.partitions(checkpoints) {
@@ -82,7 +109,7 @@ pub(crate) fn recover<F: Fs>(
         log::warn!("the journal stays until the next startup: {error}");
         kept = Some(Failures::new());
     }
-    Ok(kept)
+    Ok(Replayed { kept, after_damage })
 }
 
 impl<'a, F: Fs> Contents<'a, F> {
@@ -97,8 +124,11 @@ impl<'a, F: Fs> Contents<'a, F> {
                 read.map_err(|error| io::Error::new(error.kind(), format!("{error}; {REMEDY}")));
             files.extend(read.map_err(Error::io("read", &path))?);
         }
-        let has_damage = files.iter().any(|file| {
-            entries(file)
+        let bytes = |number: usize| files.get(number).map_or(&[][..], Vec::as_slice);
+        let salts = [find_salt(bytes(0), bytes(1)), find_salt(bytes(1), bytes(0))];
+        let files: Vec<_> = files.into_iter().zip(salts).collect();
+        let has_damage = files.iter().any(|(file, salt)| {
+            entries(file, *salt)
                 .skip_while(Option::is_some)
                 .any(|entry| entry.is_some())
         });
@@ -110,13 +140,44 @@ impl<'a, F: Fs> Contents<'a, F> {
         })
     }
 
+    /// Whether there is damage that a torn commit cannot explain.
+    #[cfg(feature = "cli")]
+    pub(crate) fn has_synced_damage(&self) -> bool {
+        self.after_synced_damage().is_some()
+    }
+
+    /// The partitions with an entry after the last such damage. A commit has one entry for each of its partitions, so two entries of a partition
+    /// prove that everything before the first was synced.
+    fn after_synced_damage(&self) -> Option<Partitions> {
+        let damaged = self.files.iter().filter(|_| self.has_damage);
+        let after = damaged.filter_map(|(file, salt)| {
+            let (mut after, mut is_synced) = (Partitions::new(), false);
+            for entry in entries(file, *salt).collect::<Vec<_>>().into_iter().rev() {
+                match entry {
+                    Some(entry) => {
+                        is_synced |= !after.insert((entry.topic.to_owned(), entry.partition));
+                    }
+                    None if is_synced => return Some(after),
+                    None => {}
+                }
+            }
+            None
+        });
+        after.reduce(|one, other| &one & &other)
+    }
+
     /// The partitions that have entries above their recovery point.
     pub(crate) fn partitions(
         &self,
         checkpoints: &Checkpoints<F>,
     ) -> impl Iterator<Item = Redo<'_, F>> {
         let mut partitions: BTreeMap<(&str, u32), Vec<Entry<'_>>> = BTreeMap::new();
-        for entry in self.files.iter().flat_map(|file| entries(file)).flatten() {
+        for entry in self
+            .files
+            .iter()
+            .flat_map(|(file, salt)| entries(file, *salt))
+            .flatten()
+        {
             // A recovery point outside the entry's segment proves nothing: the file may be damaged.
             let synced = entry.end_offset..=entry.base.saturating_add(i32::MAX.into());
             let point = checkpoints.recovery_point(entry.topic, entry.partition);

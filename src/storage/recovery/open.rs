@@ -39,7 +39,7 @@ impl<F: Fs> Log<F> {
     ) -> Result<(Self, OpenReport), Error> {
         let dir = data_dir.join(format!("{topic}-{partition}"));
         // A log that lacks journaled records would assign their offsets again.
-        if let Some(failures) = context.replay_journal(data_dir)?
+        if let Some(failures) = &context.replay_journal(data_dir)?.kept
             && let Some(cause) = failures.get(&(topic.to_owned(), partition))
             && !context.checkpoints.is_read_only()
         {
