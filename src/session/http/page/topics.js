@@ -52,6 +52,7 @@ function overview(broker, disk, signal) {
     const { info, rates } = broker;
     figures.draw(rates);
     put(details, [info.data_dir, info.stats && `${size(info.stats.disk_free_bytes)} free`, `fsync ${info.fsync}`, info.stats && many(info.stats.connections, 'connection'),
+      info.stats?.offline_topics > 0 && `${many(info.stats.offline_topics, 'topic')} could not be opened`,
       `mini-broker ${info.version}, up for ${span(info.uptime_ms)}`].filter(Boolean).join(' · '));
   }
   broker.addEventListener('news', update, { signal });
