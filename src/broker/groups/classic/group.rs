@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -11,54 +11,12 @@ use crate::api::{
     JoinedMember, MemberAnswer, Membership,
 };
 
+use super::members::{Member, Members, Parked};
 use super::record::Stored;
 use crate::broker::groups::events;
 
 /// Answers to parked requests.
 pub(super) type Answers = Vec<(ConnectionId, MemberAnswer)>;
-
-/// A request of a member that is not answered yet.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Parked {
-    Join(ConnectionId),
-    Sync(ConnectionId),
-}
-
-/// A member.
-#[derive(Debug)]
-pub(super) struct Member {
-    /// The order in which members came: the first leads.
-    pub(super) number: u64,
-    pub(super) instance: Option<Rc<str>>,
-    pub(super) client: Rc<str>,
-    pub(super) host: Rc<str>,
-    pub(super) session: Duration,
-    pub(super) rebalance: Duration,
-    /// Ways to share that it knows, the best first, each with its metadata.
-    pub(super) protocols: Vec<(Rc<str>, Rc<[u8]>)>,
-    pub(super) assignment: Rc<[u8]>,
-    /// It is taken out at that time, unless it is heard of or a request of its is parked.
-    pub(super) expires: Duration,
-    pub(super) parked: Option<Parked>,
-    /// Whether no generation had it yet.
-    pub(super) is_new: bool,
-}
-
-impl Member {
-    pub(super) fn renew(&mut self, mono: Duration) {
-        self.expires = mono.saturating_add(self.session);
-    }
-
-    fn is_joining(&self) -> bool {
-        matches!(self.parked, Some(Parked::Join(_)))
-    }
-
-    /// What it said with a protocol.
-    fn metadata(&self, protocol: &str) -> Rc<[u8]> {
-        let said = self.protocols.iter().find(|(name, _)| **name == *protocol);
-        said.map_or_else(|| Rc::from([]), |(_, metadata)| Rc::clone(metadata))
-    }
-}
 
 /// A group.
 #[derive(Debug)]
@@ -69,11 +27,7 @@ pub(super) struct Group {
     pub(super) kind: Rc<str>,
     pub(super) protocol: Rc<str>,
     pub(super) leader: Rc<str>,
-    pub(super) members: BTreeMap<Rc<str>, Member>,
-    /// The instance id and member id of each static member.
-    instances: BTreeSet<(Rc<str>, Rc<str>)>,
-    /// Ids that were given out and that nobody joined with yet, each until a time.
-    pub(super) pending: BTreeMap<Rc<str>, Duration>,
+    pub(super) members: Members,
     /// While members join or the leader assigns: those who do not answer until then are left out.
     pub(super) joining_until: Option<Duration>,
     /// The first rebalance of an empty group waits for more members until then.
@@ -87,6 +41,8 @@ pub(super) struct Group {
     pub(super) empty_since: Duration,
     /// The member ids of the last assignment, by topic and partition.
     pub(super) owners: BTreeMap<Rc<str>, BTreeMap<u32, Rc<str>>>,
+    /// The memory of `owners`.
+    pub(super) owners_bytes: usize,
     pub(super) stored: Stored,
 }
 
@@ -98,9 +54,7 @@ impl Group {
             kind: kind.into(),
             protocol: "".into(),
             leader: "".into(),
-            members: BTreeMap::new(),
-            instances: BTreeSet::new(),
-            pending: BTreeMap::new(),
+            members: Members::default(),
             joining_until: None,
             delayed_until: None,
             scheduled: None,
@@ -109,47 +63,23 @@ impl Group {
             name: name.into(),
             empty_since: mono,
             owners: BTreeMap::new(),
+            owners_bytes: 0,
             stored: Stored::default(),
         }
     }
 
     /// Whether nobody is in it or about to be.
     pub(super) fn is_idle(&self) -> bool {
-        self.members.is_empty() && self.pending.is_empty()
-    }
-
-    /// The member with that instance name.
-    pub(super) fn of_instance(&self, instance: &str) -> Option<Rc<str>> {
-        let (found, id) = self
-            .instances
-            .range((Rc::from(instance), Rc::from(""))..)
-            .next()?;
-        (**found == *instance).then(|| Rc::clone(id))
-    }
-
-    pub(super) fn insert(&mut self, id: Rc<str>, member: Member) {
-        self.instances
-            .extend(member.instance.clone().zip(Some(Rc::clone(&id))));
-        self.members.insert(id, member);
-    }
-
-    pub(super) fn take(&mut self, id: &str) -> Option<Member> {
-        let (id, member) = self.members.remove_entry(id)?;
-        if let Some(instance) = &member.instance {
-            self.instances.remove(&(Rc::clone(instance), id));
-        }
-        Some(member)
+        self.members.is_empty() && self.members.pending_count() == 0
     }
 
     /// The id of a member that is named by its id, by its instance, or by both.
     pub(super) fn resolve(&self, id: &str, instance: Option<&str>) -> Result<Rc<str>, GroupFault> {
         let Some(instance) = instance else {
-            let found = self.members.get_key_value(id);
-            return found
-                .map(|(id, _)| Rc::clone(id))
-                .ok_or(GroupFault::UnknownMember);
+            return self.members.id(id).ok_or(GroupFault::UnknownMember);
         };
         let found = self
+            .members
             .of_instance(instance)
             .ok_or(GroupFault::UnknownMember)?;
         if id.is_empty() || *found == *id {
@@ -159,8 +89,12 @@ impl Group {
         }
     }
 
-    /// The member that says so of itself, if it belongs to this generation.
-    pub(super) fn check(&mut self, membership: &Membership<'_>) -> Result<&mut Member, GroupFault> {
+    /// Renews the session of the sender of a request, if it is a member of this generation. Returns its id.
+    pub(super) fn renew(
+        &mut self,
+        membership: &Membership<'_>,
+        mono: Duration,
+    ) -> Result<Rc<str>, GroupFault> {
         let id = self.resolve(membership.member, membership.instance)?;
         if membership.member.is_empty() {
             // The instance id belongs to a member, and the sender does not have its id.
@@ -169,7 +103,8 @@ impl Group {
         if membership.generation != self.generation {
             return Err(GroupFault::IllegalGeneration);
         }
-        self.members.get_mut(&id).ok_or(GroupFault::UnknownMember)
+        self.members.update(&id, |member| member.renew(mono));
+        Ok(id)
     }
 
     /// Whether a client of that kind with these protocols can be a member.
@@ -180,30 +115,15 @@ impl Group {
         if self.members.is_empty() {
             return true;
         }
-        let common = self.common_protocols();
-        *self.kind == *kind && protocols.iter().any(|(name, _)| common.contains(name))
-    }
-
-    /// The protocols that all members know.
-    fn common_protocols(&self) -> BTreeSet<&str> {
-        // How many members know it, up to the first that does not.
-        let mut known: BTreeMap<&str, usize> = BTreeMap::new();
-        for (before, member) in self.members.values().enumerate() {
-            for (name, _) in &member.protocols {
-                let count = known.entry(name).or_default();
-                if *count == before {
-                    *count += 1;
-                }
-            }
-        }
-        let all = self.members.len();
-        let common = known.into_iter().filter(|(_, count)| *count == all);
-        common.map(|(name, _)| name).collect()
+        *self.kind == *kind
+            && protocols
+                .iter()
+                .any(|(name, _)| self.members.all_support(name))
     }
 
     /// Takes a member out; a request of its that is parked is answered.
     pub(super) fn remove(&mut self, id: &str, reason: &str, answers: &mut Answers) {
-        let Some(member) = self.take(id) else {
+        let Some(member) = self.members.take(id) else {
             return;
         };
         events::left(self.name.as_bytes(), id, reason);
@@ -212,34 +132,38 @@ impl Group {
 
     /// Nobody waits for the answer to a parked request any more. A member that was
     /// joining is taken out, or the others would wait for it until its session ends: true.
-    pub(super) fn unpark(&mut self, connection: ConnectionId, mono: Duration) -> bool {
+    pub(super) fn unpark(
+        &mut self,
+        id: &Rc<str>,
+        connection: ConnectionId,
+        mono: Duration,
+    ) -> bool {
         let is_its =
             |parked| matches!(parked, Parked::Join(at) | Parked::Sync(at) if at == connection);
-        let mut members = self.members.iter_mut();
-        let Some((id, member)) = members.find(|(_, member)| member.parked.is_some_and(is_its))
-        else {
+        let member = self.members.get(id);
+        let Some(member) = member.filter(|member| member.parked.is_some_and(is_its)) else {
             return false;
         };
-        let is_joining = matches!(member.parked, Some(Parked::Join(_)));
-        if member.is_new || is_joining && member.instance.is_none() {
-            let id = Rc::clone(id);
-            self.take(&id);
+        if member.is_new || member.is_joining() && member.instance.is_none() {
+            self.members.take(id);
             events::left(
                 self.name.as_bytes(),
-                &id,
+                id,
                 "its connection closed while it was joining",
             );
             return true;
         }
-        member.parked = None;
-        member.renew(mono);
+        self.members.update(id, |member| {
+            member.parked = None;
+            member.renew(mono);
+        });
         false
     }
 
     /// Everybody is to join again.
     pub(super) fn begin_joining(&mut self, reason: &str, mono: Duration, answers: &mut Answers) {
         events::rebalancing(self.name.as_bytes(), self.members.len(), reason);
-        for (id, member) in &mut self.members {
+        self.members.update_all(|id, member| {
             if self.state == GroupState::Assigning {
                 // This generation ends without assignments.
                 member.assignment = Rc::from([]);
@@ -248,13 +172,13 @@ impl Group {
                 refuse(id, member.parked.take(), GroupFault::Rebalancing, answers);
                 member.renew(mono);
             }
-        }
+        });
         self.state = GroupState::Joining;
         self.joining_until = Some(mono.saturating_add(self.longest_rebalance()));
     }
 
     fn longest_rebalance(&self) -> Duration {
-        let times = self.members.values().map(|member| member.rebalance);
+        let times = self.members.iter().map(|(_, member)| member.rebalance);
         times.max().unwrap_or_default()
     }
 
@@ -268,30 +192,26 @@ impl Group {
         if self.state != GroupState::Joining {
             return;
         }
-        let have_all = self.pending.is_empty() && self.members.values().all(Member::is_joining);
+        let have_all = self.members.have_all_joined();
         self.delayed_until
             .take_if(|until| *until <= mono || is_over || self.members.is_empty());
         if self.delayed_until.is_some() || !have_all && !is_over {
             return;
         }
         // One with an instance name keeps its place until its session is over.
-        self.members.retain(|id, member| {
-            let stays = member.is_joining() || member.instance.is_some();
-            if !stays {
-                events::left(
-                    self.name.as_bytes(),
-                    id,
-                    "it did not rejoin within the rebalance timeout",
-                );
-            }
-            stays
-        });
+        let is_late = |member: &Member| !member.is_joining() && member.instance.is_none();
+        for id in self.members.ids(is_late) {
+            self.members.take(&id);
+            let reason = "it did not rejoin within the rebalance timeout";
+            events::left(self.name.as_bytes(), &id, reason);
+        }
         if self.members.is_empty() {
             self.state = GroupState::Empty;
             self.generation = self.generation.checked_add(1).unwrap_or(1);
             (self.protocol, self.leader) = ("".into(), "".into());
             self.empty_since = mono;
             self.owners.clear();
+            self.owners_bytes = 0;
             self.joining_until = None;
             return;
         }
@@ -313,27 +233,24 @@ impl Group {
         self.generation = self.generation.checked_add(1).unwrap_or(1);
         self.protocol = self.choose_protocol();
         self.state = GroupState::Assigning;
-        let ids: Vec<Rc<str>> = self.members.keys().cloned().collect();
-        for id in ids {
+        for id in self.members.ids(Member::is_joining) {
             let joined = self.joined(&id);
-            if let Some(member) = self.members.get_mut(&id)
-                && let Some(Parked::Join(connection)) = member.parked
-            {
-                member.parked = None;
+            self.members.update(&id, |member| {
+                if let Some(Parked::Join(connection)) = member.parked.take() {
+                    answers.push((connection, MemberAnswer::Joined(Ok(joined))));
+                }
                 member.is_new = false;
                 member.renew(mono);
-                answers.push((connection, MemberAnswer::Joined(Ok(joined))));
-            }
+            });
         }
     }
 
     /// The protocol that most members like best among those that all know.
     pub(super) fn choose_protocol(&self) -> Rc<str> {
-        let common = self.common_protocols();
         let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        for member in self.members.values() {
+        for (_, member) in self.members.iter() {
             let mut names = member.protocols.iter().map(|(name, _)| &**name);
-            if let Some(name) = names.find(|name| common.contains(name)) {
+            if let Some(name) = names.find(|name| self.members.all_support(name)) {
                 *votes.entry(name).or_default() += 1;
             }
         }
@@ -369,14 +286,12 @@ impl Group {
     /// Takes out who was not heard of; returns whether somebody was. While the leader assigns, that includes those who have not asked for
     /// their share in time.
     pub(super) fn expire(&mut self, mono: Duration, answers: &mut Answers) -> bool {
-        self.pending.retain(|_, until| *until > mono);
+        let mut lost = self.members.expired(mono);
+        lost.retain(|id| !self.members.remove_pending(id));
         let is_late = self.state == GroupState::Assigning
             && self.joining_until.is_some_and(|until| until <= mono);
-        let is_lost =
-            |member: &Member| member.parked.is_none() && (is_late || member.expires <= mono);
-        let lost = self.members.iter().filter(|(_, member)| is_lost(member));
-        let lost: Vec<Rc<str>> = lost.map(|(id, _)| Rc::clone(id)).collect();
         let reason = if is_late {
+            lost = self.members.ids(|member| member.parked.is_none());
             "it did not sync within the rebalance timeout"
         } else {
             "its session timed out"
@@ -389,19 +304,12 @@ impl Group {
 
     /// When [`Group::expire`] or [`Group::complete_joining`] has something to do at the latest.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
-        let members = self.members.values();
-        let sessions = members
-            .filter(|member| member.parked.is_none())
-            .map(|member| member.expires);
         let phase = match self.state {
             GroupState::Joining | GroupState::Assigning => self.joining_until,
             GroupState::Empty | GroupState::Stable | GroupState::Dead => None,
         };
-        sessions
-            .chain(self.pending.values().copied())
-            .chain(phase)
-            .chain(self.delayed_until)
-            .min()
+        let deadlines = [self.members.next_deadline(), phase, self.delayed_until];
+        deadlines.into_iter().flatten().min()
     }
 
     pub(super) fn describe(&self) -> GroupDescription {

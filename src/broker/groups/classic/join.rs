@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use crate::api::{ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined};
 
-use super::group::{Group, Member, Parked, refuse};
+use super::group::{Group, refuse};
+use super::members::{Member, Parked};
 use super::{Classic, MEMBERS_MAX, SESSION_MAX, SESSION_MIN};
 use crate::broker::groups::{NAME_BYTES_MAX, events};
 
@@ -33,11 +34,7 @@ impl Classic {
         };
         self.schedule(join.group);
         match result {
-            Ok(Some(joined)) => Some(Ok(joined)),
-            Ok(None) => {
-                self.parked.insert(connection, join.group.into());
-                None
-            }
+            Ok(joined) => joined.map(Ok),
             Err((fault, id)) => Some(Err(JoinRefusal {
                 fault,
                 member: id.unwrap_or_else(|| join.member.into()),
@@ -71,7 +68,7 @@ impl Classic {
         let (id, next) = if join.member.is_empty() {
             let static_id = join
                 .instance
-                .and_then(|instance| group.of_instance(instance));
+                .and_then(|instance| group.members.of_instance(instance));
             if let Some(before) = static_id {
                 let skip = group.replace(&before, &new_id, join, mono, &mut self.answers);
                 if let Some(joined) = skip {
@@ -82,14 +79,14 @@ impl Classic {
                 return Err(refused(GroupFault::Full));
             } else if join.asks_for_id && join.instance.is_none() {
                 let until = mono.saturating_add(join.session);
-                group.pending.insert(Rc::clone(&new_id), until);
+                group.members.add_pending(Rc::clone(&new_id), until);
                 return Err((GroupFault::IdRequired, Some(new_id)));
             } else {
                 group.delay(mono.saturating_add(self.initial_delay));
                 group.add(&new_id, self.ids, join, mono, &mut self.answers);
                 (new_id, Next::Park)
             }
-        } else if group.pending.remove(join.member).is_some() {
+        } else if group.members.remove_pending(join.member) {
             let id: Rc<str> = join.member.into();
             group.delay(mono.saturating_add(self.initial_delay));
             group.add(&id, self.ids, join, mono, &mut self.answers);
@@ -102,11 +99,12 @@ impl Classic {
         match next {
             Next::Tell => Ok(Some(group.joined(&id))),
             Next::Park => {
-                if let Some(member) = group.members.get_mut(&id) {
+                group.members.update(&id, |member| {
                     // A client that lost its connection may ask again before the first one is seen to be gone.
                     let earlier = member.parked.replace(Parked::Join(connection));
                     refuse(&id, earlier, GroupFault::UnknownMember, &mut self.answers);
-                }
+                });
+                self.parked.insert(connection, (Rc::clone(&group.name), id));
                 group.complete_joining(false, mono, &mut self.answers);
                 Ok(None)
             }
@@ -167,7 +165,7 @@ impl Group {
             is_new: true,
         };
         member.update(join, mono);
-        self.insert(Rc::clone(id), member);
+        self.members.insert(Rc::clone(id), member);
         events::joined(self.name.as_bytes(), id, join.host);
         if self.state != GroupState::Joining {
             self.begin_joining("a member joined", mono, answers);
@@ -183,11 +181,12 @@ impl Group {
         answers: &mut super::group::Answers,
     ) -> Next {
         let is_leader = *id == self.leader;
-        let Some(member) = self.members.get_mut(id) else {
+        let Some(mut member) = self.members.take(id) else {
             return Next::Park;
         };
         let is_same = member.says(join);
         member.update(join, mono);
+        self.members.insert(Rc::clone(id), member);
         match self.state {
             GroupState::Stable if is_same && !is_leader => return Next::Tell,
             GroupState::Assigning if is_same => return Next::Tell,
@@ -208,22 +207,26 @@ impl Group {
         mono: Duration,
         answers: &mut super::group::Answers,
     ) -> Option<Joined> {
-        let mut member = self.take(before)?;
+        let mut member = self.members.take(before)?;
         refuse(before, member.parked.take(), GroupFault::Fenced, answers);
+        let names = member.protocols.iter().map(|(name, _)| &**name);
+        let votes_as_before = names.eq(join.protocols.iter().map(|(name, _)| *name));
+        self.rename_owner(&member.assignment, before, id);
         member.update(join, mono);
-        self.insert(Rc::clone(id), member);
+        self.members.insert(Rc::clone(id), member);
         events::left(
             self.name.as_bytes(),
             before,
             "a new member has its instance id",
         );
         events::joined(self.name.as_bytes(), id, join.host);
-        self.index_owners();
         let was_leader = self.leader == *before;
         if was_leader {
             self.leader = Rc::clone(id);
         }
-        if self.state == GroupState::Stable && self.choose_protocol() == self.protocol {
+        if self.state == GroupState::Stable
+            && (votes_as_before || self.choose_protocol() == self.protocol)
+        {
             let mut joined = self.joined(id);
             if was_leader {
                 joined.skip_assignment = join.knows_skip;

@@ -2,63 +2,35 @@
 
 use super::Classic;
 use super::consumer_protocol::for_each_assigned;
-use super::group::{Group, Member};
+use super::group::Group;
+use super::members::{Member, join_bytes};
 use crate::api::{GroupFault, Join};
 use crate::broker::groups::{MEMBERSHIP_BYTES_MAX, events};
 
 /// Estimated overhead of a group, mostly the first nodes of its trees.
 const GROUP_BYTES: usize = 3500;
-/// Estimated overhead of a member or an assigned topic.
+/// Estimated overhead of the index of members, unless the group is idle.
+const INDEX_BYTES: usize = 700;
+/// Estimated overhead of an assigned topic.
 const STRUCT_BYTES: usize = 384;
-/// Estimated overhead of a protocol or an assigned partition.
+/// Estimated overhead of an assigned partition.
 const ENTRY_BYTES: usize = 64;
-
-impl Member {
-    /// The memory for what the member sent with its join.
-    fn join_bytes(&self) -> usize {
-        let protocols = self
-            .protocols
-            .iter()
-            .map(|(name, metadata)| (&**name, &**metadata));
-        join_bytes(&self.client, self.instance.as_deref(), protocols)
-    }
-}
-
-fn join_bytes<'a>(
-    client: &str,
-    instance: Option<&str>,
-    protocols: impl Iterator<Item = (&'a str, &'a [u8])>,
-) -> usize {
-    let protocols = protocols.map(|(name, metadata)| ENTRY_BYTES + name.len() + metadata.len());
-    STRUCT_BYTES + client.len() + instance.map_or(0, str::len) + protocols.sum::<usize>()
-}
 
 impl Group {
     pub(super) fn bytes(&self) -> usize {
-        let ids = self
-            .members
-            .keys()
-            .chain(self.pending.keys())
-            .map(|id| id.len());
-        let members: usize = self
-            .members
-            .values()
-            .map(Member::join_bytes)
-            .chain(ids)
-            .sum();
-        GROUP_BYTES + self.name.len() + 2 * self.kind.len() + members + self.assignment_bytes()
+        let index = if self.is_idle() { 0 } else { INDEX_BYTES };
+        let members = index + self.members.join_bytes() + self.assignment_bytes();
+        GROUP_BYTES + self.name.len() + 2 * self.kind.len() + members
     }
 
     fn assignment_bytes(&self) -> usize {
-        let index = self
-            .owners
-            .values()
-            .map(|owners| STRUCT_BYTES + owners.len() * ENTRY_BYTES);
-        self.members
-            .values()
-            .map(|member| member.assignment.len())
-            .chain(index)
-            .sum()
+        self.members.assignment_bytes() + self.owners_bytes
+    }
+
+    pub(super) fn count_owners(&mut self) {
+        let topics = self.owners.values();
+        let topics = topics.map(|owners| STRUCT_BYTES + owners.len() * ENTRY_BYTES);
+        self.owners_bytes = topics.sum();
     }
 }
 

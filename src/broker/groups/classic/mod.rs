@@ -14,6 +14,7 @@ pub(in crate::broker) mod consumer_protocol;
 mod group;
 mod join;
 mod limits;
+mod members;
 mod record;
 mod shown;
 pub(in crate::broker) mod stored;
@@ -49,8 +50,8 @@ pub(in crate::broker) struct Classic {
     deadlines: BTreeSet<(Duration, Rc<str>)>,
     /// Answers to parked requests.
     answers: Vec<(ConnectionId, MemberAnswer)>,
-    /// Where the parked request of a connection waits.
-    parked: BTreeMap<ConnectionId, Rc<str>>,
+    /// The group and member of each connection's parked request.
+    parked: BTreeMap<ConnectionId, (Rc<str>, Rc<str>)>,
     /// Makes ids of members differ from those before a restart.
     seed: i64,
     /// How many ids were given out.
@@ -110,8 +111,7 @@ impl Classic {
             .groups
             .get_mut(membership.group)
             .ok_or(GroupFault::UnknownMember)?;
-        let member = group.check(membership)?;
-        member.renew(mono);
+        group.renew(membership, mono)?;
         match group.state {
             GroupState::Joining => Err(GroupFault::Rebalancing),
             GroupState::Assigning | GroupState::Stable => Ok(()),
@@ -135,7 +135,7 @@ impl Classic {
         if membership.generation < 0 && group.members.is_empty() {
             return Ok(());
         }
-        group.check(membership)?.renew(mono);
+        group.renew(membership, mono)?;
         match group.state {
             GroupState::Assigning => Err(GroupFault::Rebalancing),
             _ => Ok(()),
@@ -155,7 +155,7 @@ impl Classic {
                 .groups
                 .get_mut(group)
                 .ok_or(GroupFault::UnknownMember)?;
-            if group.pending.remove(id).is_none() {
+            if !group.members.remove_pending(id) {
                 let id = group.resolve(id, instance)?;
                 group.remove(&id, "it sent LeaveGroup", &mut self.answers);
                 has_left = true;
@@ -169,13 +169,13 @@ impl Classic {
 
     /// The connection is closed: a request of its that is parked has nobody to answer to.
     pub(in crate::broker) fn forget(&mut self, connection: ConnectionId, mono: Duration) {
-        let Some(name) = self.parked.remove(&connection) else {
+        let Some((name, id)) = self.parked.remove(&connection) else {
             return;
         };
         let Some(group) = self.groups.get_mut(&name) else {
             return;
         };
-        let has_left = group.unpark(connection, mono);
+        let has_left = group.unpark(&id, connection, mono);
         self.go_on(&name, has_left, mono);
     }
 
@@ -238,9 +238,7 @@ impl Classic {
         };
         group.scheduled = due;
         // An id that was given out costs as much as a member.
-        let count = group.members.len() + group.pending.len();
-        // Each change of a group visits all its members.
-        crate::work::charge(count * crate::work::ITEM);
+        let count = group.members.len() + group.members.pending_count();
         self.members += count;
         self.members -= std::mem::replace(&mut group.counted, count);
         let bytes = group.bytes();

@@ -24,10 +24,8 @@ impl Group {
     /// Rebuilds `owners` from the members' assignments.
     pub(super) fn index_owners(&mut self) {
         self.owners.clear();
-        if *self.kind != *CONSUMER {
-            return;
-        }
-        for (id, member) in &self.members {
+        let is_consumer = *self.kind == *CONSUMER;
+        for (id, member) in self.members.iter().filter(|_| is_consumer) {
             for_each_assigned(&member.assignment, |topic, number| {
                 self.owners
                     .entry(topic.into())
@@ -35,6 +33,19 @@ impl Group {
                     .insert(number, Rc::clone(id));
             });
         }
+        self.count_owners();
+    }
+
+    /// Updates `owners` for a static member that has a new id.
+    pub(super) fn rename_owner(&mut self, assignment: &[u8], old: &Rc<str>, new: &Rc<str>) {
+        for_each_assigned(assignment, |topic, number| {
+            let owners = self.owners.get_mut(topic);
+            if let Some(owner) = owners.and_then(|owners| owners.get_mut(&number))
+                && owner == old
+            {
+                *owner = Rc::clone(new);
+            }
+        });
     }
 }
 
@@ -78,7 +89,11 @@ impl<'a> GroupView<'a> for &'a Group {
             return None;
         }
         let mut topics = BTreeSet::new();
-        for (_, metadata) in self.members.values().flat_map(|member| &member.protocols) {
+        for (_, metadata) in self
+            .members
+            .iter()
+            .flat_map(|(_, member)| &member.protocols)
+        {
             topics.extend(subscribed(metadata)?);
         }
         Some(topics)

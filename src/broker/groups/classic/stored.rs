@@ -6,7 +6,8 @@ use std::time::Duration;
 use base64::prelude::{BASE64_STANDARD, Engine};
 
 use super::Classic;
-use super::group::{Group, Member};
+use super::group::Group;
+use super::members::Member;
 use super::record::{GroupRecord, MemberRecord};
 use crate::api::GroupState;
 use crate::broker::groups::metadata::{Changes, Replayed};
@@ -57,30 +58,23 @@ impl MemberRecord {
 impl Group {
     /// Adds what changed since the last call to `changes`.
     pub(super) fn store(&mut self, changes: &mut Changes) {
+        let mut changed = self.members.take_changed();
         if self.generation == 0 {
             return;
         }
         let stable = self.state == GroupState::Stable;
         let is_reassigned = stable && !self.stored.record.stable;
-        let established = self.members.iter().filter(|(_, member)| !member.is_new);
-        // Most requests of a rebalance change no member, and comparing the sorted ids needs no lookups.
-        if is_reassigned
-            || !established
-                .clone()
-                .map(|(id, _)| id)
-                .eq(&self.stored.members)
-        {
-            self.stored.members.retain(|id| {
-                let is_member = self.members.contains_key(id);
-                if !is_member {
-                    changes.delete(&[MEMBER_TAG, &self.name, id]);
+        if is_reassigned {
+            changed.extend(self.members.ids(|member| !member.is_new));
+        }
+        for id in changed {
+            let key = [MEMBER_TAG, &self.name, &id];
+            if let Some(member) = self.members.get(&id) {
+                if self.stored.members.insert(Rc::clone(&id)) || is_reassigned {
+                    changes.put(&key, &MemberRecord::of(member));
                 }
-                is_member
-            });
-            for (id, member) in established {
-                if self.stored.members.insert(Rc::clone(id)) || is_reassigned {
-                    changes.put(&[MEMBER_TAG, &self.name, id], &MemberRecord::of(member));
-                }
+            } else if self.stored.members.remove(&id) {
+                changes.delete(&key);
             }
         }
         let record = GroupRecord {
@@ -118,9 +112,11 @@ impl Classic {
             group.leader = record.leader.as_str().into();
             for (id, member) in members {
                 let id: Rc<str> = id.into();
-                group.stored.members.insert(Rc::clone(&id));
                 if let Some(member) = member.into_member(mono) {
-                    group.insert(id, member);
+                    group.stored.members.insert(Rc::clone(&id));
+                    group.members.insert(id, member);
+                } else {
+                    self.changes.delete(&[MEMBER_TAG, &name, &id]);
                 }
             }
             if record.stable && record.members == group.members.len() {
@@ -146,7 +142,9 @@ impl Classic {
             .get_mut(name)
             .filter(|group| group.members.is_empty())
         {
-            group.pending.clear();
+            for id in group.members.expired(Duration::MAX) {
+                group.members.remove_pending(&id);
+            }
             self.schedule(name);
         }
     }
@@ -166,7 +164,7 @@ impl Classic {
     /// Removes all members of a group.
     pub(in crate::broker) fn evict(&mut self, name: &str, reason: &str, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
-            while let Some(id) = group.members.keys().next().cloned() {
+            for id in group.members.ids(|_| true) {
                 group.remove(&id, reason, &mut self.answers);
             }
             self.go_on(name, true, mono);

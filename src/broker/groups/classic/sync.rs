@@ -9,7 +9,8 @@ use std::time::Duration;
 use crate::api::{ConnectionId, GroupFault, GroupState, MemberAnswer, Membership};
 
 use super::Classic;
-use super::group::{Parked, refuse};
+use super::group::refuse;
+use super::members::Parked;
 
 impl Classic {
     /// A member asks for its share; the leader says what everybody gets. `None`: the answer comes through [`Classic::take_answers`].
@@ -28,11 +29,10 @@ impl Classic {
         let Some(group) = self.groups.get_mut(membership.group) else {
             return Some(Err(GroupFault::UnknownMember));
         };
-        let member = match group.check(membership) {
-            Ok(member) => member,
+        let id = match group.renew(membership, mono) {
+            Ok(id) => id,
             Err(fault) => return Some(Err(fault)),
         };
-        member.renew(mono);
         let is_other = |said: Option<&str>, known: &str| said.is_some_and(|said| said != known);
         if is_other(kind, &group.kind) || is_other(protocol, &group.protocol) {
             return Some(Err(GroupFault::InconsistentProtocol));
@@ -47,20 +47,15 @@ impl Classic {
             }
             GroupState::Assigning => {}
         }
-        if let Some(member) = group.members.get_mut(membership.member) {
-            refuse(
-                membership.member,
-                member.parked,
-                GroupFault::Rebalancing,
-                &mut self.answers,
-            );
-            member.parked = Some(Parked::Sync(connection));
-        }
-        self.parked.insert(connection, membership.group.into());
+        group.members.update(&id, |member| {
+            let earlier = member.parked.replace(Parked::Sync(connection));
+            refuse(&id, earlier, GroupFault::Rebalancing, &mut self.answers);
+        });
+        self.parked.insert(connection, (Rc::clone(&group.name), id));
         if *group.leader == *membership.member {
             let shares: HashMap<&str, &[u8]> = assignments.iter().copied().collect();
-            for (id, member) in &mut group.members {
-                let share = shares.get(&**id).copied();
+            group.members.update_all(|id, member| {
+                let share = shares.get(id).copied();
                 member.assignment = share.unwrap_or_default().into();
                 if let Some(Parked::Sync(connection)) = member.parked {
                     member.parked = None;
@@ -69,7 +64,7 @@ impl Classic {
                     self.answers
                         .push((connection, MemberAnswer::Synced(Ok(share))));
                 }
-            }
+            });
             group.state = GroupState::Stable;
             group.joining_until = None;
             group.index_owners();

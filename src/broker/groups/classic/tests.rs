@@ -8,6 +8,7 @@
 
 use super::*;
 use crate::api::{Join, JoinRefusal, Joined};
+use crate::work::Budget;
 
 const SESSION: Duration = Duration::from_secs(10);
 const REBALANCE: Duration = Duration::from_mins(1);
@@ -377,5 +378,152 @@ fn each_new_member_extends_the_initial_delay_up_to_the_rebalance_timeout() {
             2,
             "later rebalances do not wait"
         );
+    }
+}
+
+/// The work of each step in the life of a group of `size` members, each with one partition.
+fn work_of_steps(size: u64, is_static: bool) -> Vec<(&'static str, usize)> {
+    let mut rig = Rig::new();
+    rig.classic.initial_delay = SESSION;
+    let names: Vec<String> = (0..size).map(|number| format!("i{number}")).collect();
+    let request = |number: u64, member| Join {
+        instance: is_static.then_some(&*names[usize::try_from(number).unwrap()]),
+        asks_for_id: true,
+        ..join(member, RANGE)
+    };
+    let join_anew = |rig: &mut Rig, number| {
+        if let Some(Err(refusal)) = rig.join(number, &request(number, "")) {
+            let again = join(&refusal.member, RANGE);
+            assert_eq!(rig.join(number, &again), None);
+        }
+    };
+    let (mut steps, mut budget) = (Vec::new(), Budget::new(0));
+    let mut note = |step| {
+        steps.push((step, budget.used()));
+        budget = budget.renewed();
+    };
+    (0..size).for_each(|number| join_anew(&mut rig, number));
+    rig.pass(SESSION);
+    let joined = rig.joined();
+    note("join");
+    for number in 1..size {
+        rig.sync(number, &joined[&number], &[]);
+    }
+    let assignments: Vec<_> = (0..)
+        .zip(joined.values())
+        .map(|(partition, joined): (u32, _)| {
+            let topic = b"\0\0\0\0\0\x01\0\x01t\0\0\0\x01";
+            (
+                &*joined.member,
+                [&topic[..], &partition.to_be_bytes()].concat(),
+            )
+        })
+        .collect();
+    let shares: Vec<_> = assignments
+        .iter()
+        .map(|(id, bytes)| (*id, &bytes[..]))
+        .collect();
+    rig.sync(0, &joined[&0], &shares);
+    assert_eq!(rig.answers().len(), joined.len());
+    note("sync");
+    for number in 0..size {
+        rig.now += Duration::from_millis(1);
+        join_anew(&mut rig, number);
+    }
+    note("restart");
+    if is_static {
+        assert_eq!(rig.state(), GroupState::Stable);
+        let view = rig.classic.view("g").unwrap();
+        assert!(view.owner(("t", [0; 16]), 1).is_some());
+    }
+    for number in 0..size {
+        rig.classic.forget(ConnectionId(number), rig.now);
+    }
+    while let Some(due) = rig.classic.next_deadline() {
+        rig.pass(due - rig.now);
+    }
+    assert!(!rig.classic.has_members("g"));
+    note("disconnect and expire");
+    steps
+}
+
+#[test]
+fn ten_times_the_members_cost_ten_times_the_work() {
+    for is_static in [false, true] {
+        let [small, large] = [30, 300].map(|size| work_of_steps(size, is_static));
+        for ((step, small), (_, large)) in small.into_iter().zip(large) {
+            assert!(large <= 11 * small, "{step}: {small}, then {large}");
+        }
+    }
+}
+
+#[test]
+fn a_static_member_that_returns_with_another_preference_causes_a_rebalance() {
+    let mut rig = Rig::new();
+    let instance = |first, second| Join {
+        instance: Some("i"),
+        ..join("", &[(first, b""), (second, b"")])
+    };
+    assert_eq!(rig.join(1, &instance("x", "y")), None);
+    let first = rig.joined().remove(&1).unwrap();
+    rig.sync(1, &first, &[]);
+    rig.answers();
+    assert_eq!(rig.join(2, &instance("y", "x")), None);
+    assert_eq!(&*rig.joined()[&2].protocol, "y");
+}
+
+/// Sends one request of a kind that `action` chooses, in the name of a member that `pick` chooses.
+fn act(rig: &mut Rig, connection: u64, action: u8, pick: usize) {
+    let group = rig.classic.groups.get("g");
+    let ids = group.map_or(Vec::new(), |group| group.members.ids(|_| true));
+    let id = ids.get(pick % ids.len().max(1)).map_or("", |id| id);
+    let sender = Membership {
+        group: "g",
+        member: id,
+        instance: None,
+        generation: group.map_or(0, |group| group.generation),
+    };
+    let protocols: [(&str, &[u8]); 3] = [("range", b"r"), ("other", b""), ("range", b"")];
+    let mut request = join("", &protocols[..=pick % 3]);
+    match action {
+        0 => request.instance = ["a", "b"].get(pick % 4).copied(),
+        1 => request.asks_for_id = true,
+        2..=4 => request.member = id,
+        5 | 6 => {
+            let to = ConnectionId(connection);
+            rig.classic
+                .sync(to, &sender, (None, None), &[(id, b"all")], rig.now);
+        }
+        7 => drop(rig.classic.heartbeat(&sender, rig.now)),
+        8 => drop(rig.classic.leave("g", &[(id, None)], rig.now)),
+        9 => rig.classic.forget(
+            ConnectionId(connection.saturating_sub(pick as u64 % 4)),
+            rig.now,
+        ),
+        _ => rig.pass(SESSION / 3),
+    }
+    if action <= 4
+        && let Some(Err(refusal)) = rig.join(connection, &request)
+        && pick < 9
+    {
+        rig.join(connection, &join(&refusal.member, RANGE));
+    }
+    rig.answers();
+}
+
+proptest::proptest! {
+    #[test]
+    fn the_index_and_the_stored_members_follow_any_requests(
+        actions in proptest::collection::vec((0..12u8, 0..12usize), 0..80)
+    ) {
+        let mut rig = Rig::new();
+        for (connection, (action, pick)) in (0..).zip(actions) {
+            act(&mut rig, connection, action, pick);
+            if let Some(group) = rig.classic.groups.get("g") {
+                group.members.assert_indexed();
+                let established = group.members.ids(|member| !member.is_new);
+                assert!(group.stored.members.iter().eq(&established));
+            }
+        }
     }
 }
