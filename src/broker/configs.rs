@@ -158,6 +158,15 @@ impl Overrides {
         &self.unread
     }
 
+    /// The bytes of the values that are not numbers: the lists of throttled replicas.
+    pub(super) fn text_bytes(&self) -> usize {
+        let values = self.values.values().map(|value| match value {
+            Value::Text(text) => text.len(),
+            Value::Number(_) => 0,
+        });
+        values.sum()
+    }
+
     /// Whether release 0.2.0 would take a topic file with these for damaged.
     pub(super) fn needs_format_3(&self) -> bool {
         let is_new = |entry: &Entry| entry.config.is_none() && self.values.contains_key(entry.name);

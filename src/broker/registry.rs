@@ -29,6 +29,7 @@ pub(super) struct Topic {
     pub(super) uuid: TopicUuid,
     /// Whether its file has the id of another topic, and not `uuid`.
     pub(super) has_duplicate_id: bool,
+    /// Changed only by [`Topics::set_overrides`].
     pub(super) overrides: Overrides,
     /// Keys of its partitions, by number.
     pub(super) partitions: Vec<PartitionKey>,
@@ -77,6 +78,8 @@ pub(super) struct Topics {
     version: u64,
     /// The topic last appended to: a producer mostly stays with one.
     last: Option<TopicId>,
+    /// The sum of [`Overrides::text_bytes`].
+    text_bytes: usize,
 }
 
 impl Topics {
@@ -156,8 +159,24 @@ impl Topics {
         self.get(id)
     }
 
+    pub(super) fn text_bytes(&self) -> usize {
+        self.text_bytes
+    }
+
+    pub(super) fn set_overrides(
+        &mut self,
+        id: TopicId,
+        overrides: Overrides,
+    ) -> Option<&mut Topic> {
+        let topic = self.slots.get_mut(id.0)?;
+        self.text_bytes = self.text_bytes - topic.overrides.text_bytes() + overrides.text_bytes();
+        topic.overrides = overrides;
+        Some(topic)
+    }
+
     pub(super) fn insert(&mut self, topic: Topic) -> TopicId {
         let (name, uuid) = (topic.name.as_bytes().into(), topic.uuid);
+        self.text_bytes += topic.overrides.text_bytes();
         let id = TopicId(self.slots.insert(topic));
         self.by_name.insert(name, id);
         self.raise_version();
@@ -169,6 +188,7 @@ impl Topics {
         let topic = self.slots.try_remove(id.0)?;
         self.by_name.remove(topic.name.as_bytes());
         self.by_uuid.remove(&topic.uuid);
+        self.text_bytes -= topic.overrides.text_bytes();
         self.raise_version();
         if self.last == Some(id) {
             self.last = None;

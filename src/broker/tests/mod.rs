@@ -44,6 +44,7 @@ mod producers;
 mod read_only;
 mod readers;
 mod recovery;
+mod replica_lists;
 mod retention;
 mod share;
 mod slow_disk;

@@ -28,7 +28,7 @@ impl<F: Fs> Broker<F> {
         self.complete_making(name, now);
         let (id, topic) = self.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
-        self.in_force(Some(&overrides)).check()?;
+        self.check_overrides(&topic.overrides, &overrides)?;
         self.allow_settings(&overrides)?;
         let count = topic.partition_count();
         let old = topic_file((&topic.name, topic.uuid), count, &topic.overrides);
@@ -122,11 +122,10 @@ impl<F: Fs> Broker<F> {
         let (config, flush) = (in_force.log_config(), FlushRule::new(in_force));
         let max_age_ms = in_force.max_age_ms();
         let flush_due = flush.after.map(|after| now.mono.saturating_add(after));
-        let Some(topic) = self.topics.get_mut(id) else {
+        let Some(topic) = self.topics.set_overrides(id, overrides) else {
             return;
         };
-        (topic.overrides, topic.flush) = (overrides, flush);
-        topic.max_age_ms = max_age_ms;
+        (topic.flush, topic.max_age_ms) = (flush, max_age_ms);
         if config.cleanup.compacts() {
             self.cleaner.wake(now.mono);
         }

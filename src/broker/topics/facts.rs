@@ -142,7 +142,7 @@ impl<F: Fs> Broker<F> {
             return Err(ApiError::new(ErrorCode::TopicExists, words));
         }
         let overrides = Overrides::of_topic(configs.iter().copied())?;
-        self.in_force(Some(&overrides)).check()?;
+        self.check_overrides(&Overrides::default(), &overrides)?;
         let partitions = partitions.unwrap_or_else(|| self.partitions_of_new_topic());
         self.check_limits(name, partitions, Growth::Topic)
     }
@@ -166,6 +166,6 @@ impl<F: Fs> Broker<F> {
         check_own_name(name)?;
         let (_, topic) = self.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
-        self.in_force(Some(&overrides)).check()
+        self.check_overrides(&topic.overrides, &overrides)
     }
 }

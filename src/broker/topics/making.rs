@@ -45,6 +45,15 @@ impl<F: Fs> Making<F> {
         self.file.partitions.saturating_sub(self.had())
     }
 
+    /// [`Overrides::text_bytes`], unless the registry counts them already.
+    pub(super) fn text_bytes(&self) -> usize {
+        if self.before.is_some() {
+            0
+        } else {
+            self.overrides.text_bytes()
+        }
+    }
+
     fn had(&self) -> u32 {
         self.before.as_ref().map_or(0, |(_, old)| old.partitions)
     }

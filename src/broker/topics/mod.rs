@@ -8,8 +8,8 @@ pub(super) mod lifecycle;
 pub(super) mod making;
 
 use crate::api::{
-    ApiError, ConfigSource, Now, PartitionHealth, Payload, Response, Target, TopicInfo,
-    TopicSummary, Traffic,
+    ApiError, ConfigSource, ErrorCode, Now, PartitionHealth, Payload, Response, Target, TopicInfo,
+    TopicSummary, Traffic, counted,
 };
 use crate::fs::Fs;
 use crate::storage::data_dir::FORMAT_3;
@@ -19,6 +19,10 @@ use super::partition::Partition;
 use super::registry::{Topic, TopicId, check_own_name};
 use super::write::append::ensure_spare;
 use super::{Broker, errors};
+use making::Making;
+
+/// The lists of throttled replicas of all topics together, in bytes. Those of a reassignment of 20,000 partitions take about 2 MiB.
+pub(super) const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 impl<F: Fs> Broker<F> {
     /// The topic of an append that is not the one of the append before: made where it is missing, and then remembered.
@@ -73,6 +77,30 @@ impl<F: Fs> Broker<F> {
         }
         self.look_at_owner(now)?;
         ensure_spare(&self.data_dir)
+    }
+
+    /// Whether a topic's overrides may change from `old` to `new`. Lists that do not grow are accepted even above their limit.
+    fn check_overrides(&self, old: &Overrides, new: &Overrides) -> Result<(), ApiError> {
+        self.in_force(Some(new)).check()?;
+        let more = new.text_bytes().saturating_sub(old.text_bytes());
+        if more == 0 {
+            return Ok(());
+        }
+        let pending: usize = self.making.iter().map(Making::text_bytes).sum();
+        let left = TEXT_BYTES_MAX.saturating_sub(self.topics.text_bytes() + pending);
+        if more <= left {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            ErrorCode::InvalidConfig,
+            format!(
+                "the lists of throttled replicas would grow by {}, but all topics share {} MiB for them, with {} left; \
+                 omit them, since they have no effect, or delete leader.replication.throttled.replicas and follower.replication.throttled.replicas from other topics",
+                counted(more, "byte"),
+                TEXT_BYTES_MAX >> 20,
+                counted(left, "byte")
+            ),
+        ))
     }
 
     /// Raises the directory's format if a topic file with these overrides needs it.
