@@ -11,6 +11,7 @@
 #![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ffi::OsString;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
@@ -116,7 +117,8 @@ pub(in crate::broker) struct Deletions<F: Fs> {
     /// Files that have a name until a time.
     doomed: BTreeMap<Term, Doomed<F>>,
     /// Maps each file name to its deletion. A segment that is compacted twice leaves the same name twice; the later deletion owns it.
-    owners: BTreeMap<PathBuf, Term>,
+    /// The keys compare as bytes: a `PathBuf` is parsed into components for every comparison.
+    owners: BTreeMap<OsString, Term>,
     serial: u64,
 }
 
@@ -166,7 +168,7 @@ impl<F: Fs> Deletions<F> {
         self.serial += 1;
         let term = (due, self.serial);
         for path in &paths {
-            self.owners.insert(path.clone(), term);
+            self.owners.insert(path.into(), term);
         }
         let lent = Rc::new(lent);
         self.doomed.insert(term, Doomed { paths, lent });
@@ -175,7 +177,7 @@ impl<F: Fs> Deletions<F> {
     /// Other files are about to get these names: those that have them lose them now.
     pub(in crate::broker) fn free_names(&mut self, fs: &F, paths: &[PathBuf]) {
         for path in paths {
-            let term = self.owners.remove(path);
+            let term = self.owners.remove(path.as_os_str());
             if let Some(doomed) = term.and_then(|term| self.doomed.get(&term)) {
                 let lent = Rc::clone(&doomed.lent);
                 self.remove(fs, path, &lent);
@@ -185,12 +187,14 @@ impl<F: Fs> Deletions<F> {
 
     /// Somebody else removes what is in that directory. Returns the files in it that a reader may still send from.
     pub(in crate::broker) fn forget(&mut self, directory: &Path) -> Vec<Weak<F::File>> {
-        let inside = self
-            .owners
-            .range(directory.to_owned()..)
-            .map(|(path, _)| path);
-        let inside: Vec<PathBuf> = inside
-            .take_while(|path| path.starts_with(directory))
+        // With its final separator, so that `t-1` does not match `t-10`.
+        let prefix = directory.join("").into_os_string();
+        let inside = self.owners.range(prefix.clone()..).map(|(path, _)| path);
+        let inside: Vec<OsString> = inside
+            .take_while(|path| {
+                path.as_encoded_bytes()
+                    .starts_with(prefix.as_encoded_bytes())
+            })
             .cloned()
             .collect();
         let forgotten = inside
@@ -326,8 +330,8 @@ impl<F: Fs> Deletions<F> {
         };
         let (term, doomed) = entry.remove_entry();
         for path in &doomed.paths {
-            if self.owners.get(path) == Some(&term) {
-                self.owners.remove(path);
+            if self.owners.get(path.as_os_str()) == Some(&term) {
+                self.owners.remove(path.as_os_str());
                 self.remove(fs, path, &doomed.lent);
             }
         }
@@ -371,6 +375,19 @@ mod tests {
     use crate::fs::mem::MemFs;
 
     const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn forgetting_a_directory_keeps_the_files_of_those_with_longer_names() {
+        let mut deletions = Deletions::<MemFs>::new();
+        for directory in ["/t-1", "/t-1-0", "/t-10"] {
+            let path = Path::new(directory).join("0.log.deleted");
+            deletions.doom(vec![path], Vec::new(), SECOND);
+        }
+        deletions.forget(Path::new("/t-1"));
+        let left = ["/t-1-0/0.log.deleted", "/t-10/0.log.deleted"];
+        assert!(deletions.owners.keys().eq(left));
+        assert_eq!(deletions.waiting(), 2);
+    }
 
     #[test]
     fn a_name_that_is_left_twice_is_that_of_the_second_file() {
