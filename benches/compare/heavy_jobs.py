@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from http.client import HTTPConnection
+from pathlib import Path
 from struct import pack, unpack
 from typing import BinaryIO
 
@@ -407,9 +408,18 @@ def topics(n: int) -> dict[str, Job]:
 
 
 def deletions(n: int) -> dict[str, Job]:
+    def wait_for_segments(broker: Broker) -> None:
+        """Segments go one by one after the response, and the broker looks idle whenever one of them waits for the disk."""
+        for i in range(n):
+            deadline = time.monotonic() + 60
+            while Path(broker.data_dir, f"wide-{i}", f"{0:020}.log").exists():
+                if time.monotonic() > deadline:
+                    raise ValueError(f"partition {i} still has its first segment")
+                time.sleep(0.01)
+
     return {
         "TRIM, partitions": lines(f"TRIM wide/{i} 1" for i in range(n)),
-        "DeleteRecords": kafka(21, 0, wide(n, pack(">q", -1)) + TIMEOUT, pack(">iq", n - 1, 4) + NO_ERROR),
+        "DeleteRecords": steps(kafka(21, 0, wide(n, pack(">q", -1)) + TIMEOUT, pack(">iq", n - 1, 4) + NO_ERROR), wait_for_segments),
         # CREATE waits until the files of the deleted topic are gone.
         "DELETE and CREATE, partitions": lines(["DELETE wide", "CREATE wide"]),
         "DeleteTopics": kafka(20, 1, each(n) + TIMEOUT, text(f"t{n - 1}") + NO_ERROR),
