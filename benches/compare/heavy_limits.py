@@ -4,7 +4,7 @@ from struct import pack
 
 from heavy_jobs import (
     NO_ERROR, NULL_ARRAY, NULL_TEXT, TIMEOUT, Job, array, command, compact, compact_array, disconnect, each, follow, get, kafka, last_partition, lines, steps,
-    success, text, wide,
+    members, success, text, wide,
 )
 
 
@@ -78,15 +78,21 @@ def groups(size: int) -> dict[str, Job]:
     }
 
 
+def classic(size: int) -> dict[str, Job]:
+    """19,000 members in one classic group, each on its own connection."""
+    jobs = members(19 * size)
+    return {name: jobs[name] for name in ["JoinGroup, members", "LeaveGroup, members"]}
+
+
 def queues(size: int) -> dict[str, Job]:
     """110,000 partitions of share groups, and 200 members in one."""
     n, names = 2 * size, [f"t{i}" for i in range(55)]
-    members = [b"\0" + compact("t0") + compact(f"m{i}") + bytes(5) + b"\2" + compact("wide") + b"\0" for i in range(200)]
+    heartbeats = [b"\0" + compact("t0") + compact(f"m{i}") + bytes(5) + b"\2" + compact("wide") + b"\0" for i in range(200)]
     return {
         "TAKE": lines([f"CREATE wide partitions={n}", *(f"TAKE {name} wide" for name in names)]),
         "LAG, QUEUE, HTTP": steps(lines(["LAG", "QUEUE t0"]), get("/api/groups", "/metrics")),
         "DescribeShareGroupOffsets": kafka(90, 1, b"\0" + compact_array(compact(name) + b"\0\0" for name in names) + b"\0", pack(">i", n - 1)),
-        "ShareGroupHeartbeat": kafka(76, 1, members, success(5)),
+        "ShareGroupHeartbeat": kafka(76, 1, heartbeats, success(5)),
         "ShareGroupDescribe": kafka(77, 1, b"\0\2" + compact("t0") + b"\0\0", compact("m0")),
         "HTTP, members": get("/api/groups/t0"),
         "DeleteGroups": kafka(42, 0, each(30), text("t29") + NO_ERROR),
@@ -131,4 +137,4 @@ def acls(size: int) -> dict[str, Job]:
 
 
 # Each has a broker of its own.
-LIMITS = {section.__name__: section for section in [partitions, topics, groups, queues, transactions, segments, acls]}
+LIMITS = {section.__name__: section for section in [partitions, topics, groups, classic, queues, transactions, segments, acls]}
