@@ -297,3 +297,16 @@ fn the_journal_waits_for_a_file_that_is_missing_at_one_startup() {
         assert_eq!(recovered.values("a/0"), ["x"], "{name}");
     }
 }
+
+#[test]
+fn a_foreign_file_in_the_directory_of_a_deleted_topic_does_not_stop_the_replay() {
+    let mut rig = rig_with_journal(&[]);
+    rig.mem.create_dir(Path::new("/data/a-0/notes")).unwrap();
+    put_all(&mut rig, "old");
+    rig.reply(&Request::Delete(b"a"));
+    rig.settle();
+    let mut recovered = rig.killed();
+    assert!(!has_journal(&recovered));
+    recovered.create("a", 3, &[]);
+    assert_eq!(recovered.put("a/0", "new"), (0, 0));
+}

@@ -275,8 +275,11 @@ impl<F: Fs> Redo<'_, F> {
     /// `None` if the topic is deleted.
     fn topic_id(&self) -> io::Result<Option<TopicUuid>> {
         let Contents { fs, root, .. } = self.contents;
-        // A deletion removes the topic's file last.
-        if !fs.exists(&root.join(TOPICS).join(self.topic))? && fs.exists(&self.dir())? {
+        // A deletion removes the topic's file last, and leaves a directory only for files that are not the broker's.
+        if !fs.exists(&root.join(TOPICS).join(self.topic))?
+            && fs.exists(&self.dir())?
+            && self.last_base()?.is_some()
+        {
             return Err(io::Error::other(format!(
                 "topics/{} is missing",
                 self.topic
@@ -291,6 +294,17 @@ impl<F: Fs> Redo<'_, F> {
             .join(partition_dir_name(self.topic, self.partition))
     }
 
+    fn last_base(&self) -> io::Result<Option<i64>> {
+        let files = self.contents.fs.read_dir(&self.dir())?;
+        let bases = files
+            .iter()
+            .filter_map(|found| match file_kind(found.name.to_str()?) {
+                FileKind::Log(base) => Some(base),
+                _ => None,
+            });
+        Ok(bases.max())
+    }
+
     /// The last segment and its entries. Earlier segments were synced when they were sealed, and compaction may have rewritten them.
     fn open(
         &self,
@@ -301,15 +315,8 @@ impl<F: Fs> Redo<'_, F> {
         if self.entries.iter().all(|entry| entry.topic_id != topic_id) {
             return Ok(None);
         }
-        let names = fs.read_dir(&dir)?;
-        let bases = names
-            .iter()
-            .filter_map(|found| match file_kind(found.name.to_str()?) {
-                FileKind::Log(base) => Some(base),
-                _ => None,
-            });
-        let base = bases
-            .max()
+        let base = self
+            .last_base()?
             .ok_or_else(|| io::Error::other("the directory has no segment"))?;
         let file = fs.open(&segment_file(&dir, base, "log"), mode)?;
         let mut len = file.len()?;
