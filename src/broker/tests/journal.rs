@@ -310,3 +310,15 @@ fn a_foreign_file_in_the_directory_of_a_deleted_topic_does_not_stop_the_replay()
     recovered.create("a", 3, &[]);
     assert_eq!(recovered.put("a/0", "new"), (0, 0));
 }
+
+#[test]
+fn a_torn_first_commit_over_an_earlier_pass_is_not_damage() {
+    let mut rig = rig_with_journal(&[]);
+    for _ in 0..5 {
+        put_all(&mut rig, "x");
+    }
+    rig.later(INTERVAL);
+    put_all(&mut rig, "y");
+    // `journal.0` is next to be overwritten.
+    assert!(damaged_partitions(&crashed_with_damage(&rig, 200, &[7; 100])).is_empty());
+}

@@ -149,7 +149,13 @@ impl<'a, F: Fs> Contents<'a, F> {
     /// The partitions with an entry after the last such damage. A commit has one entry for each of its partitions, so two entries of a partition
     /// prove that everything before the first was synced.
     fn after_synced_damage(&self) -> Option<Partitions> {
-        let damaged = self.files.iter().filter(|_| self.has_damage);
+        // The file of the earlier pass may hold pages of a torn commit that was to overwrite it.
+        let is_earlier = |salt: &Option<Salt>| {
+            let next = salt.map(|salt| u64::from_be_bytes(salt).wrapping_add(1).to_be_bytes());
+            next.is_some() && self.files.iter().any(|(_, other)| *other == next)
+        };
+        let files = self.files.iter();
+        let damaged = files.filter(|(_, salt)| self.has_damage && !is_earlier(salt));
         let after = damaged.filter_map(|(file, salt)| {
             let (mut after, mut is_synced) = (Partitions::new(), false);
             for entry in entries(file, *salt).collect::<Vec<_>>().into_iter().rev() {
