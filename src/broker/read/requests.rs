@@ -60,10 +60,12 @@ impl<F: Fs> Broker<F> {
         if let Error::Corrupt(_) = error {
             self.stats.corrupt_records += 1;
         }
-        let is_rebuilding = self
-            .partitions
-            .get(key)
-            .is_some_and(|found| found.log.is_rebuilding_txn_index());
+        // A broker that may not write does no background work.
+        let is_rebuilding = !self.ownership.is_refused()
+            && self
+                .partitions
+                .get(key)
+                .is_some_and(|found| found.log.is_rebuilding_txn_index());
         self.waiters.is_transient =
             error.is_out_of_descriptors() || is_rebuilding && matches!(error, Error::Io { .. });
         let heard = self.last_heard;

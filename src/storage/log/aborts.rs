@@ -126,13 +126,14 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// Returns false if a rebuild has failed already. One index is rebuilt at a time; a later read requests the next.
+    /// Returns false on a read-only disk, or if a rebuild has failed already. One index is rebuilt at a time; a later read requests the next.
     fn request_rebuild(&self, base: i64) -> bool {
         let transactions = &self.producers.transactions;
-        if transactions
-            .indexes
-            .get(&base)
-            .is_none_or(|index| index.has_failed_rebuild)
+        if self.health.is_unwritable
+            || transactions
+                .indexes
+                .get(&base)
+                .is_none_or(|index| index.has_failed_rebuild)
         {
             return false;
         }

@@ -143,7 +143,7 @@ fn aborts_are_read_from_their_files_and_a_damaged_file_is_rebuilt() {
             .open(index, OpenMode::Write)
             .unwrap()
             .write_all_at(&[0; 8], 2)
-            .unwrap()
+            .unwrap();
     };
     for index in &indexes {
         let intact = read_file(&files, index, 1 << 20).unwrap();
@@ -188,6 +188,21 @@ fn a_rebuild_takes_short_turns_and_keeps_the_aborts_that_arrive_meanwhile() {
     assert!(reader.text().ends_with("\n1\n"));
     assert!(!writer.text().contains("ERR"));
     assert_eq!(values(&mut rig, 0), [1, 2, 3]);
+}
+
+#[test]
+fn readers_do_not_wait_for_a_rebuild_in_a_lost_directory() {
+    let files = MemFs::new();
+    let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+    rig.lines("TXN BEGIN\nPUT t 9\nTXN ABORT\n".repeat(4));
+    files.remove_file(Path::new(FIRST_INDEX)).unwrap();
+    let lock = files.open(Path::new("/data/LOCK"), OpenMode::Write);
+    lock.unwrap().write_all_at(b"another process", 0).unwrap();
+    rig.pass_seconds(2);
+    let reader = rig.connect("TAIL t 0\n");
+    rig.pass_seconds(2);
+    let text = reader.text();
+    assert!(text.contains("ERR STORAGE"), "{text}");
 }
 
 #[test]
