@@ -165,6 +165,9 @@ fn hide_file(sim: &Sim) {
     files.rename(&path, Path::new(HIDDEN)).unwrap();
     if has_suffix(&path, "log") {
         files.create_dir(&path).unwrap();
+    } else {
+        // SYNC does not cover a topic that has no file and no recovery point yet.
+        sim.allow_loss();
     }
     files.sync_dir(path.parent().unwrap()).unwrap();
     files.sync_dir(Path::new("/")).unwrap();

@@ -324,3 +324,14 @@ fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
         }
     }
 }
+
+#[test]
+fn a_stray_copy_of_a_partition_does_not_fail_sync() {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    rig.mem.create_dir(Path::new("/data/copy-0")).unwrap();
+    let log = Path::new("/data/copy-0/00000000000000000007.log");
+    rig.mem.open(log, crate::fs::OpenMode::CreateNew).unwrap();
+    rig = rig.restarted();
+    assert_eq!(rig.stat("offline_topics"), 1);
+    assert!(matches!(rig.sync(), Response::Done));
+}

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::api::{ApiError, PartitionKey, Run, Verdict};
 use crate::clock::Clock;
 use crate::fs::Fs;
+use crate::storage::data_dir::TOPICS;
 use crate::storage::{Error, FsyncPolicy};
 
 use crate::broker::partition::Failure;
@@ -232,7 +233,15 @@ impl<F: Fs> Broker<F> {
         }
         // A log that could not be opened may hold acknowledged records that were never synced.
         let is_weak = self.settings.fsync != FsyncPolicy::Always;
-        if is_weak && let Some((name, reason)) = self.unserved.first_key_value() {
+        // Without a file and a recovery point, it is more likely a stray copy of a partition.
+        let is_stray = |name: &str| {
+            let file = self.settings.data_dir.join(TOPICS).join(name);
+            self.context.checkpoints.recovery_point(name, 0).is_none()
+                && matches!(self.context.fs.exists(&file), Ok(false))
+        };
+        if is_weak
+            && let Some((name, reason)) = self.unserved.iter().find(|(name, _)| !is_stray(name))
+        {
             return Err(errors::unserved_topic(name, reason));
         }
         let mut partitions = self.partitions.iter();
