@@ -262,15 +262,11 @@ impl<F: Fs> Log<F> {
         let path = segment_file(&self.dir, first, "log.cleaned");
         let output =
             Output::create(&self.context.fs, &path, first).map_err(Error::io("create", &path))?;
-        let is_first_merge =
-            sources.len() > 1 && !std::mem::replace(&mut cleaning.has_merged, true);
+        let is_merge = sources.len() > 1;
         let mut merge = Merge::new(sources, output);
-        if is_first_merge {
-            // Without the append time of a later source, the merged segment would get the age of an earlier one.
-            // One rewrite covers the round, whose segments are all sealed.
-            self.segments.fill_append_times(now_ms);
-            merge.stores_append_times = true;
-        }
+        // Without the append time of a later source, a crash would give the merged segment the age of an earlier one.
+        // One rewrite covers the round, whose segments are all sealed.
+        merge.stores_append_times = is_merge && !std::mem::replace(&mut cleaning.has_merged, true);
         cleaning.pass = Pass::Merge(Box::new(merge));
         Ok(CleanProgress::More)
     }

@@ -125,15 +125,6 @@ impl<T> Segments<T> {
         &self.append_times
     }
 
-    /// Gives this append time to the segments whose time was lost in a crash.
-    pub(in crate::storage) fn fill_append_times(&mut self, now_ms: i64) {
-        for &base in self.by_base.keys() {
-            if self.append_times.get(base).is_none() {
-                self.append_times.insert(base, now_ms);
-            }
-        }
-    }
-
     /// Segments beside which a .torn file stands.
     pub(in crate::storage) fn torn(&self) -> &BTreeSet<i64> {
         &self.torn

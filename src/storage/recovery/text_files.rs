@@ -116,8 +116,10 @@ impl<F: Fs> Opening<'_, F> {
     /// between a roll and its line.
     pub(super) fn append_times(&self, logs: &BTreeMap<i64, u64>) -> AppendTimes {
         let mut times = AppendTimes::read(&self.context.fs, &self.dir, logs);
-        for (&base, &last_append_ms) in &self.appended_ms {
-            if times.get(base).is_none() {
+        // Every sealed segment gets a time: a merge would otherwise take that of an older neighbour.
+        let active = logs.keys().next_back().copied();
+        for (&base, &last_append_ms) in self.appended_ms.iter().chain(&self.written_ms) {
+            if times.get(base).is_none() && Some(base) < active {
                 times.insert(base, last_append_ms);
             }
         }
