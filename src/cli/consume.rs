@@ -211,10 +211,10 @@ impl<'a> Run<'a> {
                 self.or_again(added)?;
                 counted = Instant::now();
             }
-            if is_idle {
+            self.drop_finished(&mut consumer, &mut parts, polled)?;
+            if is_idle && !parts.is_empty() {
                 self.check_patience()?;
             }
-            self.drop_finished(&mut consumer, &mut parts, polled)?;
             let may_end = if self.args.follow {
                 self.window.is_over()
             } else {
