@@ -249,7 +249,7 @@ impl<F: Fs> Log<F> {
     }
 }
 
-/// Shows a segment's batches, and the damage that lost offsets, from an offset on until `show` breaks. Returns the bytes of these batches.
+/// Calls `show` for a segment's batches, and for damage that lost offsets, from an offset until it breaks. Returns the bytes of these batches.
 pub(super) fn each_batch<F: Fs>(
     view: &View<'_, F>,
     window: &mut Window<'_>,

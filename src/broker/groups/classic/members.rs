@@ -22,20 +22,20 @@ pub(super) enum Parked {
 /// A member.
 #[derive(Debug)]
 pub(super) struct Member {
-    /// The order in which members came: the first leads.
+    /// The order of joining; the first member is the leader.
     pub(super) number: u64,
     pub(super) instance: Option<Rc<str>>,
     pub(super) client: Rc<str>,
     pub(super) host: Rc<str>,
     pub(super) session: Duration,
     pub(super) rebalance: Duration,
-    /// Ways to share that it knows, the best first, each with its metadata.
+    /// Its protocols in order of preference, each with its metadata.
     pub(super) protocols: Vec<(Rc<str>, Rc<[u8]>)>,
     pub(super) assignment: Rc<[u8]>,
-    /// It is taken out at that time, unless it is heard of or a request of its is parked.
+    /// When it is removed, unless it sends a heartbeat or has a parked request.
     pub(super) expires: Duration,
     pub(super) parked: Option<Parked>,
-    /// Whether no generation had it yet.
+    /// Whether it has not been part of a generation yet.
     pub(super) is_new: bool,
 }
 
@@ -48,7 +48,7 @@ impl Member {
         matches!(self.parked, Some(Parked::Join(_)))
     }
 
-    /// What it said with a protocol.
+    /// Its metadata for a protocol.
     pub(super) fn metadata(&self, protocol: &str) -> Rc<[u8]> {
         let said = self.protocols.iter().find(|(name, _)| **name == *protocol);
         said.map_or_else(|| Rc::from([]), |(_, metadata)| Rc::clone(metadata))
