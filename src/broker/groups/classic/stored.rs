@@ -58,16 +58,16 @@ impl MemberRecord {
 impl Group {
     /// Adds what changed since the last call to `changes`.
     pub(super) fn store(&mut self, changes: &mut Changes) {
-        let mut changed = self.members.take_changed();
+        let mut ids = self.members.take_changed();
         if self.generation == 0 {
             return;
         }
         let stable = self.state == GroupState::Stable;
         let is_reassigned = stable && !self.stored.record.stable;
         if is_reassigned {
-            changed.extend(self.members.ids(|member| !member.is_new));
+            ids.extend(self.members.ids(|member| !member.is_new));
         }
-        for id in changed {
+        for id in ids {
             let key = [MEMBER_TAG, &self.name, &id];
             if let Some(member) = self.members.get(&id) {
                 if self.stored.members.insert(Rc::clone(&id)) || is_reassigned {
