@@ -126,6 +126,9 @@ impl Transactions {
             );
         }
         self.update(id, now, |txn| {
+            if !txn.is_ongoing() {
+                txn.started_ms = now.wall_ms;
+            }
             txn.decide(outcome);
             if is_v2 {
                 txn.bump_epoch();

@@ -1,9 +1,10 @@
-//! The limits on transaction state.
+//! Transaction state and its limits.
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
 use super::limits::{ENTRY_BYTES, ID_BYTES_MAX, MEMORY_MAX, RECORD_BYTES_MAX};
 use super::*;
+use crate::api::TxnProducer;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::record::ProducerEpoch;
 
@@ -31,6 +32,23 @@ fn with_ids(count: usize) -> Transactions {
 fn abort(all: &mut Transactions, id: &str) {
     all.abort(id, "", Now::default());
     all.settle(&id.into());
+}
+
+#[test]
+fn an_abort_without_an_open_transaction_sets_the_start_time() {
+    let mut all = with_ids(1);
+    let sender = TxnProducer {
+        id: "0",
+        producer: ProducerEpoch { id: 1, epoch: 0 },
+        is_v2: true,
+    };
+    let now = Now {
+        wall_ms: 7,
+        ..Now::default()
+    };
+    all.end(sender, TxnOutcome::Abort, ConnectionId(1), now)
+        .unwrap();
+    assert_eq!(all.describe("0").unwrap().started_ms, 7);
 }
 
 #[test]

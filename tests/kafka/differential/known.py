@@ -200,9 +200,6 @@ KNOWN = {
             r"^AddPartitionsToTxn .*=\[\]|^Produce 1[23] .*-> (INVALID_REQUIRED_ACKS|INVALID_RECORD|CORRUPT_MESSAGE|INVALID_TIMESTAMP)",
         ),
     ],
-    "Abort without an open transaction": [
-        Known(rf"{TRANSACTION}TransactionStartTimeMs: set / unset", r"^EndTxn 5 .*Committed=False"),
-    ],
     "Partition of a transaction that gets no record": [
         Known(END_OFFSET, r"^(EndTxn|InitProducerId) .*NONE$", r"AddPartitionsToTxn .*'%(topic)s'.*NONE$|Produce 1[23] .*%(topic)s.*-> (?!NONE)", numbers=one_more),
     ],
