@@ -146,6 +146,14 @@ fn a_description_omits_a_deleted_topic_before_the_next_heartbeat() {
 }
 
 #[test]
+fn a_leave_and_an_unseen_topic_change_share_one_epoch() {
+    let rig = &mut revoking();
+    rig.reply(&Request::Delete(b"t"));
+    send(rig, plain("a", Heartbeat::LEAVE)).unwrap();
+    assert_eq!(send(rig, plain("b", 3)), Ok((4, None)));
+}
+
+#[test]
 fn the_brokers_heartbeat_interval_is_the_default_of_its_groups() {
     let rig = &mut Rig::with(Settings {
         configs: vec![("group.consumer.heartbeat.interval.ms".into(), "5000".into())],

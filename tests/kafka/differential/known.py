@@ -167,13 +167,6 @@ KNOWN = {
         Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"ServerAssignor='", earlier=r"ConsumerGroupHeartbeat"),
         Known(r"ConsumerGroupHeartbeat\.MemberEpoch: \d+ / \d+", r"SubscribedTopicNames=\[\]"),
     ],
-    "A member leaves just after a subscribed topic changed": [
-        Known(
-            r"(then )?ConsumerGroup\S+Epoch: \d+ / \d+",
-            earlier=r"(CreatePartitions|CreateTopics|DeleteTopics) .*\n((?!ConsumerGroupHeartbeat.*NONE$).*\n)*ConsumerGroupHeartbeat .*MemberEpoch=-1",
-            numbers=lambda kafka, ours: ours == kafka + 1,
-        ),
-    ],
     "Assignment epoch of an empty group": [
         Known(EMPTY_EPOCH),
     ],

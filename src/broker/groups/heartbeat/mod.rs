@@ -75,15 +75,19 @@ impl HeartbeatGroups {
             interval: Duration::ZERO,
             assignment: None,
         };
+        let has_room = shared.bytes < MEMBERSHIP_BYTES_MAX;
         match request.epoch {
-            Heartbeat::LEAVE => group.remove(key, "it sent its last heartbeat", shared, mono),
+            Heartbeat::LEAVE => {
+                // As in Kafka, a topic change that the group has not seen yet shares the epoch of the leave.
+                if has_room && group.resolved.is_some() {
+                    group.resolve_topics(None, catalog, mono);
+                }
+                group.remove(key, "it sent its last heartbeat", shared, mono);
+            }
             Heartbeat::LEAVE_STATIC => group.suspend(key),
             _ => {
                 let is_resubscribed = group.update(key, request);
-                if is_resubscribed
-                    || shared.bytes < MEMBERSHIP_BYTES_MAX
-                    || group.resolved.is_none()
-                {
+                if is_resubscribed || has_room || group.resolved.is_none() {
                     group.resolve_topics(is_resubscribed.then_some(key), catalog, mono);
                 }
                 if group.is_share {
