@@ -146,6 +146,25 @@ fn a_description_omits_a_deleted_topic_before_the_next_heartbeat() {
 }
 
 #[test]
+fn a_topic_that_is_only_being_revoked_is_not_subscribed() {
+    let rig = &mut with_topic();
+    send(rig, first("a")).unwrap();
+    let subscribed = |rig: &Rig| {
+        rig.broker
+            .group_view(b"g")?
+            .subscribed()
+            .map(|all| all.len())
+    };
+    assert_eq!(subscribed(rig), Some(1));
+    let unsubscribe = Heartbeat {
+        topics: Some(&[]),
+        ..plain("a", 2)
+    };
+    assert_eq!(send(rig, unsubscribe), Ok((2, Some(vec![]))));
+    assert_eq!(subscribed(rig), Some(0));
+}
+
+#[test]
 fn a_leave_and_an_unseen_topic_change_share_one_epoch() {
     let rig = &mut revoking();
     rig.reply(&Request::Delete(b"t"));

@@ -102,7 +102,14 @@ impl<'a> GroupView<'a> for &'a Group {
             .members
             .values()
             .flat_map(|member| &member.profile.topics);
-        Some(named.map(String::as_str).chain(self.topics()).collect())
+        // Until the first heartbeat after startup, only the assignments tell what a regex matches.
+        let resolved = self.resolved.map(|_| self.ownership.topics());
+        let matched = self
+            .topics
+            .iter()
+            .filter(|(id, _)| resolved.as_ref().is_none_or(|ids| ids.contains(*id)))
+            .map(|(_, name)| &**name);
+        Some(named.map(String::as_str).chain(matched).collect())
     }
 
     fn owner(&self, (_, topic): (&str, TopicUuid), partition: u32) -> Option<String> {
