@@ -39,6 +39,8 @@ KAFKA_SETTINGS = {
     "share.coordinator.state.topic.replication.factor": 1,
     "transaction.state.log.num.partitions": 1,
 }
+# At its default level, Kafka logs all its settings after each change of one. The line that says it has started is still needed.
+KAFKA_LOG_LEVELS = ["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Dorg.slf4j.simpleLogger.log.kafka.server.KafkaRaftServer=info"]
 # Every second request of an episode is from one of these families, so that requests build on each other.
 FAMILIES = [
     r"(Join|Sync|Leave)Group|Heartbeat|Offset(Commit|Fetch|Delete)|DeleteGroups",
@@ -60,7 +62,7 @@ def run():
     assert not undocumented, f"docs/kafka.md lacks the rows {undocumented}"
     ours, protected, sasl_address = broker.Broker(), broker.Broker(), f"127.0.0.1:{programs.free_port()}"
     failed = []
-    with tempfile.TemporaryDirectory() as directory, cluster.Kafka(directory, KAFKA_SETTINGS, sasl_address) as kafka, ours, protected:
+    with tempfile.TemporaryDirectory() as directory, quiet_kafka(directory, sasl_address) as kafka, ours, protected:
         sides = Side(kafka.address), Side(ours.address)
         admins = security.add_admins(sides[0], sasl_address, protected)
 
@@ -81,6 +83,12 @@ def run():
             print(f"differential: SEED={seed} {'FAILED' if found else 'passed'}: {summary(done)}", *found, sep="\n", flush=True)
             failed += [str(seed)] * bool(found)
     assert not failed, f"differences with SEED={','.join(failed)}, printed above as Kafka / mini-broker"
+
+
+def quiet_kafka(directory, sasl_address):
+    kafka = cluster.Kafka(directory, KAFKA_SETTINGS, sasl_address)
+    kafka.command[1:1] = KAFKA_LOG_LEVELS
+    return kafka
 
 
 def advertised(side):
