@@ -4,6 +4,7 @@ A run is a series of episodes. The APIs and versions are those of our ApiVersion
 for that many fresh ones (1). ROUNDS is how often each version is sent at least (3).
 """
 
+import collections
 import os
 import random
 import re
@@ -61,7 +62,7 @@ def run():
     undocumented = [row for row in KNOWN if f"\n| {row} |" not in page]
     assert not undocumented, f"docs/kafka.md lacks the rows {undocumented}"
     ours, protected, sasl_address = broker.Broker(), broker.Broker(), f"127.0.0.1:{programs.free_port()}"
-    failed = []
+    failed, endings = [], collections.Counter()
     with tempfile.TemporaryDirectory() as directory, quiet_kafka(directory, sasl_address) as kafka, ours, protected:
         sides = Side(kafka.address), Side(ours.address)
         admins = security.add_admins(sides[0], sasl_address, protected)
@@ -82,6 +83,9 @@ def run():
             found = unknown([difference for episode in done for difference in episode.differences])
             print(f"differential: SEED={seed} {'FAILED' if found else 'passed'}: {summary(done)}", *found, sep="\n", flush=True)
             failed += [str(seed)] * bool(found)
+            endings.update(episode.ended_by and (episode.ended_by.row() or "not listed") for episode in done)
+    print(f"differential: {len(seeds) - len(failed)} of {len(seeds)} seeds passed; of {endings.total()} episodes, {endings.total() - endings[None]} ended early:")
+    print(*(f"{count:5}  {row}" for row, count in endings.most_common() if row), sep="\n", flush=True)
     assert not failed, f"differences with SEED={','.join(failed)}, printed above as Kafka / mini-broker"
 
 

@@ -1,7 +1,7 @@
 """A short sequence of requests on topics, groups and producers of its own.
 
 After each request that may change something, the state of both brokers is compared too. A difference is thus attributed to the request that caused it,
-and the episode ends before it has consequences.
+and the episode ends before it has consequences, unless it is harmless or has a remedy.
 """
 
 import re
@@ -15,6 +15,7 @@ STEPS = 15
 # Kafka stores some share state after the response, and no request shows when. A difference counts if it outlasts these pauses.
 PAUSES = (0, 0.02, 0.1, 0.5, 2)
 READ_ONLY = re.compile(r".*Describe|List|Fetch|OffsetF|Find|ApiVersions|Elect|Sasl")
+BROKER_WIDE = re.compile(r"\w*AlterConfigs .*ResourceType=4|AlterClientQuotas")
 # Differences between responses that imply different states.
 DIVERGED = re.compile(r"Connection|\bNONE\b|Offset:|Epoch:|^Produce|^Txn|^Join|^Share(Fetch|Ack)")
 
@@ -25,8 +26,17 @@ class Difference:
     request: str
     history: list
 
+    def row(self):
+        """The row of docs/kafka.md that lists it, if any does."""
+        return next((row for row, patterns in KNOWN.items() if any(known.matches(self) for known in patterns)), None)
+
+    def remedy(self):
+        """A function of `remedies` and its arguments, if there is one."""
+        known = next((known for row in KNOWN.values() for known in row if known.remedy and known.matches(self)), None)
+        return known and (known.remedy, *re.fullmatch(known.line, self.line).groupdict().values())
+
     def is_intended(self):
-        return any(known.matches(self) for row in KNOWN.values() for known in row)
+        return self.row() is not None
 
     def __str__(self):
         return "\n    ".join([self.line, f"request: {self.request}", *(f"earlier: {step}" for step in reversed(self.history))])
@@ -37,9 +47,15 @@ class Episode:
         self.sides, self.versions, self.random = sides, versions, random
         self.prefix = f"episode{random.randrange(10**9)}-"
         self.history, self.differences, self.sent = [], [], []
-        self.has_diverged = False
+        # The difference after which the brokers have different states.
+        self.ended_by = None
+        self.last_call = None
         # The last responses to each of `state_requests`, and Kafka's in normalized form.
         self.compared, self.state = {}, {}
+
+    @property
+    def has_diverged(self):
+        return self.ended_by is not None
 
     def play(self, focus, deck):
         """Sends the APIs of `focus` in turn with versions from the deck."""
@@ -60,6 +76,8 @@ class Episode:
     def clean_up(self):
         for side in self.sides:
             side.clean_up(self.prefix)
+            if any(BROKER_WIDE.match(step) for step in self.history):
+                side.reset_settings()
         self.sides[0].settle()
 
     def prepare(self, focus):
@@ -104,8 +122,8 @@ class Episode:
             self.step("ShareAcknowledge", 1, {**member, "ShareSessionEpoch": -1})
         self.step("ShareGroupHeartbeat", 1, {**member, "MemberEpoch": -1})
 
-    def produce_request(self, topic, batch):
-        data = {"Name": self.prefix + topic, "PartitionData": [{"Records": batch}]}
+    def produce_request(self, topic, batch, partition=0):
+        data = {"Name": self.prefix + topic, "PartitionData": [{"Index": partition, "Records": batch}]}
         return {"TransactionalId": batch.producer, "Acks": -1, "TimeoutMs": 30_000, "TopicData": [data]}
 
     def begin_transaction(self):
@@ -116,8 +134,22 @@ class Episode:
             self.exchange("AddPartitionsToTxn", 3, {**request, "V3AndBelowTopics": [{"Name": self.prefix + "plain", "Partitions": [0]}]})
         self.exchange("Produce", version, self.produce_request("plain", generate.Batch(self.prefix + "txn", sequence=0, attributes=16)))
 
+    def fill_transaction(self):
+        """Writes to each partition of the open transaction that has no record of it yet."""
+        kafka, name = self.sides[0], self.prefix + "txn"
+        (transaction,) = kafka.call("DescribeTransactions", 0, {"TransactionalIds": [name]})["TransactionStates"]
+        topics = [{"Name": topic["Topic"], "PartitionIndexes": topic["Partitions"]} for topic in transaction["Topics"] if topic["Topic"].startswith(self.prefix)]
+        for topic in kafka.call("DescribeProducers", 0, {"Topics": topics})["Topics"]:
+            for partition in topic["Partitions"]:
+                own = [one for one in partition["ActiveProducers"] if all(one[field] == transaction[field] for field in ("ProducerId", "ProducerEpoch"))]
+                if not own or own[0]["CurrentTxnStartOffset"] < 0:
+                    batch = generate.Batch(name, own[0]["LastSequence"] + 1 if own else 0, attributes=16)
+                    self.step("Produce", 11, self.produce_request(topic["Name"].removeprefix(self.prefix), batch, partition["PartitionIndex"]))
+
     def before_restart(self):
         """Brings about a state that both brokers promise to keep. Ours does not keep the members of share groups."""
+        if self.state.get("DescribeGroups", {}).get("Groups", {}).get("[classic]", {}).get("GroupState") == "CompletingRebalance":
+            self.send_random("SyncGroup", 3, odd=0)
         for group in self.state.get("ShareGroupDescribe", {}).get("Groups", {}).values():
             if group["ErrorCode"] == "NONE":
                 self.leave_share_group(group["GroupId"])
@@ -129,7 +161,13 @@ class Episode:
             self.send_random(api, self.versions[api][-1], odd=0)
 
     def send_random(self, api, version, odd=generate.ODD, sides=None):
-        self.step(api, version, generate.Generator(self.random, self.prefix, api, version, odd).request(), sides)
+        request = generate.Generator(self.random, self.prefix, api, version, odd).request()
+        # Mostly as a real producer would. The other cases are listed differences, which end the episode.
+        if api in ("EndTxn", "InitProducerId") and self.random.random() < 0.9:
+            self.fill_transaction()
+        if api == "TxnOffsetCommit" and version < 5 and self.random.random() < 0.85:
+            self.step("AddOffsetsToTxn", 3, {name: request[name] for name in ("TransactionalId", "ProducerId", "ProducerEpoch", "GroupId")}, sides)
+        self.step(api, version, request, sides)
 
     def step(self, api, version, request, sides=None):
         """Compares the responses and the resulting states. Returns Kafka's response, or nothing after the episode has ended."""
@@ -142,6 +180,7 @@ class Episode:
 
     def exchange(self, api, version, request, sides=None):
         sides = sides or self.sides
+        self.last_call = sides, api, version, request
         if api in ("AlterShareGroupOffsets", "DeleteShareGroupOffsets", "DeleteGroups"):
             for side in sides:
                 share.end_idle_sessions(side, request.get("GroupsNames", [request.get("GroupId")]))
@@ -180,15 +219,32 @@ class Episode:
         step = self.describe(api, version, request, kafka)
         lines = [*lines, *compare.differences(kafka, ours, api)]
         self.sent.append((api, version, step.endswith("-> NONE")))
-        self.differences += [Difference(line, step, self.history.copy()) for line in lines]
+        found = [Difference(line, step, self.history.copy()) for line in lines]
+        self.differences += found
         if not READ_ONLY.match(api):
             self.history.append(step)
+            if api.endswith(("OffsetCommit", "JoinGroup")):
+                self.sides[0].show_new_groups()
             self.sides[0].settle()
-            self.has_diverged |= any(DIVERGED.search(line) and not HARMLESS.fullmatch(line) for line in lines)
+            self.remedy([one for one in found if DIVERGED.search(one.line) and not HARMLESS.fullmatch(one.line)])
         return kafka
+
+    def remedy(self, differences, tried=()):
+        """Ends the episode unless each difference has a remedy that has not failed before."""
+        self.ended_by = self.ended_by or next((one for one in differences if not one.remedy() or one.line in tried), None)
+        for function, *arguments in dict.fromkeys(one.remedy() for one in differences if not self.has_diverged):
+            function(self, *arguments)
 
     def compare_states(self):
         """The lines of these differences start with `then`."""
+        *history, cause = self.history
+        tried = set()
+        while not self.has_diverged and (found := self.state_differences(cause, history)):
+            self.remedy(found, tried)
+            tried.update(one.line for one in found)
+
+    def state_differences(self, cause, history):
+        """Returns the first ones that are not harmless."""
         # Version 3 of ListOffsets has no leader epoch, which differs after a restart.
         calls = [(api, 3 if api == "ListOffsets" else min(9, self.versions[api][-1]), request) for api, request in self.state_requests().items()]
         for side in self.sides:
@@ -202,15 +258,15 @@ class Episode:
                 if pause:
                     time.sleep(pause)
                     responses = [side.call(api, version, request) for side in self.sides]
-                self.compared[api] = responses
                 self.state[api], ours = self.normalize(responses)
-                found = [Difference(line, self.history[-1], self.history[:-1]) for line in compare.differences(self.state[api], ours, f"then {api}")]
+                found = [Difference(line, cause, history) for line in compare.differences(self.state[api], ours, f"then {api}")]
                 if all(difference.is_intended() for difference in found):
                     break
             self.differences += found
-            if not all(HARMLESS.fullmatch(difference.line) for difference in found):
-                self.has_diverged = True
-                return
+            if serious := [difference for difference in found if not HARMLESS.fullmatch(difference.line)]:
+                return serious
+            self.compared[api] = responses
+        return []
 
     def state_requests(self):
         groups = [self.prefix + name for name in ("classic", "consumer", "share", "simple", "missing")]

@@ -243,6 +243,8 @@ class Generator:
         self.transaction = self.pick(
             [prefix + "txn"] + [None] * 2 * (api in ("Produce", "InitProducerId")),
             [prefix + "missing"],
+            # Kafka stores a batch of an unknown transactional id, which ends the episode.
+            0.25 if api == "Produce" else 1,
         )
         self.resource = self.pick([2, 2, 2, 4, 32], [])
         self.setting = None
@@ -263,7 +265,9 @@ class Generator:
             if self.api == "CreateTopics"
             else ["plain", "plain", "compact"]
         )
-        return self.prefix + self.pick(usual, ["plain", "new", "missing", "bad name"])
+        # Kafka fails on a share request with an unknown topic id, which ends the episode.
+        weight = 0.2 if self.api in ("ShareFetch", "ShareAcknowledge") else 1
+        return self.prefix + self.pick(usual, ["plain", "new", "missing", "bad name"], weight)
 
     def structure(self, definition):
         value = {

@@ -5,12 +5,15 @@ import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from . import remedies
+
 
 @dataclass
 class Known:
     """Patterns for a whole line of `compare.differences`, for a part of its request, and for the start of an earlier request.
 
     `cause` is for the start of this request or an earlier one. `%(name)s` stands for a named group of `line`. `numbers` tests Kafka's value and ours.
+    `remedy` is a function of `remedies`.
     """
 
     line: str
@@ -18,6 +21,7 @@ class Known:
     earlier: str = ""
     cause: str = ""
     numbers: Callable | None = None
+    remedy: Callable | None = None
 
     def matches(self, difference):
         if not (line := re.fullmatch(self.line, difference.line, re.DOTALL)):
@@ -35,10 +39,12 @@ def one_more(kafka, ours):
     return kafka == ours + 1
 
 
-NO_GROUP = r"then DescribeGroups\S+ErrorCode: NONE / GROUP_ID_NOT_FOUND"
+NO_GROUP = r"then DescribeGroups\.Groups\[(?P<group>\w+)\]\.ErrorCode: NONE / GROUP_ID_NOT_FOUND"
+NO_SHARE_GROUP = NO_GROUP.replace("DescribeGroups", "ShareGroupDescribe")
 TRANSACTION = r"then DescribeTransactions\.TransactionStates\[\w+\]\."
 END_OFFSET = r"then ListOffsets\.Topics\[(?P<topic>\w+)\]\S+\.Offset: \d+ / \d+"
 ENDED = r"(EndTxn|InitProducerId) . TransactionalId='.*NONE$"
+NOT_ADDED = "INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
 BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
 GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
 SHARE_OFFSETS = r"(then )?DescribeShareGroupOffsets\.Groups\[(?P<group>\w+)\]\.Topics\[(?P<topic>\w+)( set)?\]"
@@ -74,7 +80,11 @@ FAULTS = {
 # Differences in state that change no other response, so that an episode can continue.
 SHARE_EPOCH = r"(then )?ShareGroup\S+Epoch: [1-9]\d* / [1-9]\d*"
 EMPTY_EPOCH = r"(then )?(Consumer|Share)GroupDescribe\S+AssignmentEpochWhileEmpty: \d+ / \d+"
-HARMLESS = re.compile(rf"{SHARE_EPOCH}|{EMPTY_EPOCH}|{SHARE_OFFSETS}\S*(: absent / (present|NONE)|\.Lag: \d+ / \d+|\.StartOffset: \d+ / [1-9]\d*)")
+HARMLESS_STATES = [SHARE_EPOCH, EMPTY_EPOCH, rf"{SHARE_OFFSETS}\S*(: absent / (present|NONE)|\.Lag: \d+ / \d+|\.StartOffset: \d+ / [1-9]\d*|\.LeaderEpoch: \d / 0)"]
+# Differences between responses after which only the comparison of states decides.
+REFUSAL = r"(?!NONE|MEMBER_ID_REQUIRED)[A-Z_]+"
+HARMLESS_RESPONSES = [rf"(?!then ).*ErrorCode: {REFUSAL} / {REFUSAL}", r"Metadata\..*", r"Produce\S+LogAppendTimeMs: .*", r"ShareAcknowledge\.Responses\[\w+\]: absent / present"]
+HARMLESS = re.compile("|".join(HARMLESS_STATES + HARMLESS_RESPONSES))
 
 KNOWN = {
     "APIs and features": [
@@ -136,16 +146,20 @@ KNOWN = {
         Known(r"SaslHandshake\.ErrorCode: ILLEGAL_SASL_STATE / (NONE|UNSUPPORTED_SASL_MECHANISM)"),
     ],
     "Group without members or offsets": [
-        Known(NO_GROUP, r"^(DeleteTopics|OffsetDelete|TxnOffsetCommit) |-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)"),
         Known(
-            r"(then DescribeGroups|DeleteGroups|OffsetDelete)\S+: NONE / GROUP_ID_NOT_FOUND",
-            earlier=r".*-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)",
+            NO_GROUP,
+            r"^(DeleteTopics|OffsetDelete|TxnOffsetCommit) |-> (OFFSET_METADATA_TOO_LARGE|INCONSISTENT_GROUP_PROTOCOL)",
+            remedy=remedies.give_group_an_offset,
         ),
-        Known(r"then ShareGroupDescribe\S+ErrorCode: NONE / GROUP_ID_NOT_FOUND", r"^(DeleteTopics|DeleteShareGroupOffsets|AlterShareGroupOffsets)"),
-        Known(NO_GROUP, r"^(LeaveGroup|restart)", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED"),
+        Known(NO_GROUP, r"^(LeaveGroup|restart)", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED", remedy=remedies.give_group_an_offset),
+        Known(NO_SHARE_GROUP, r"^(DeleteTopics|DeleteShareGroupOffsets|AlterShareGroupOffsets)", remedy=remedies.delete_group_in_kafka),
     ],
     "New partitions": [
-        Known(r"then OffsetFetch\S+Partitions\[[1-3]\]: absent / NONE", r"^CreatePartitions"),
+        Known(
+            r"then OffsetFetch\.Groups\[(?P<group>\w+)\]\.Topics\[(?P<topic>\w+)\]\.Partitions\[(?P<partition>[1-3])\]: absent / NONE",
+            r"^CreatePartitions",
+            remedy=remedies.commit_new_partition,
+        ),
     ],
     "[Consumer protocol](groups.md#the-consumer-protocol)": [
         Known(rf"{BROKER_SETTING}\[group\.consumer\.heartbeat\.interval\.ms\].*\.Value: 5000 / 500"),
@@ -181,7 +195,7 @@ KNOWN = {
     ],
     "`TxnOffsetCommit`": [
         Known(
-            r"TxnOffsetCommit\S+: \w+ / (INVALID_TXN_STATE|TRANSACTION_ABORTABLE)",
+            rf"TxnOffsetCommit\S+: \w+ / ({NOT_ADDED})",
             r"^TxnOffsetCommit [0-4]",
             earlier=r"AddOffsetsToTxn .*NONE$|TxnOffsetCommit 5",
         ),
@@ -197,7 +211,12 @@ KNOWN = {
         Known(END_OFFSET, r"^(EndTxn|InitProducerId) .*NONE$", r"AddPartitionsToTxn .*'%(topic)s'.*NONE$|Produce 1[23] .*%(topic)s.*-> (?!NONE)", numbers=one_more),
     ],
     "`InitProducerId` during a transaction": [
-        Known(r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*", earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5", numbers=one_more),
+        Known(
+            r"InitProducerId\.ProducerEpoch: [1-9]\d* / [1-9]\d*",
+            earlier=r"Add\w+ToTxn|Produce 1[23]|TxnOffsetCommit 5",
+            numbers=one_more,
+            remedy=remedies.repeat_on_ours,
+        ),
         Known(END_OFFSET, r"^InitProducerId (.*-> PRODUCER_FENCED|3 .*-> INVALID_PRODUCER_EPOCH)", numbers=one_more),
     ],
     "Commit with a generation to a group that is deleted or never had members": [
@@ -222,7 +241,7 @@ KNOWN = {
     "Broker settings": [
         Known(rf"{BROKER_SETTING}\[(?!log\.retention\.bytes)[\w.-]+\]: present / absent"),
         Known(rf"{BROKER_SETTING}\[(log\.dirs|listeners|advertised\.listeners)\].*Value: .*"),
-        Known(r"\w*AlterConfigs\.Responses\[4 0?\]\.ErrorCode: NONE / INVALID_REQUEST", r"'(colour|num\.partitions)'"),
+        Known(r"\w*AlterConfigs\.Responses\[4 0?\]\.ErrorCode: NONE / INVALID_REQUEST", r"'(colour|num\.partitions)'", remedy=remedies.reset_settings),
         Known(r"ListConfigResources\.ConfigResources\[8 0\]: present / absent"),
         Known(rf"{BROKER_SETTING}\[(broker\.id|node\.id|log\.dirs)\]\.(ConfigSource: 4 / 5|Synonyms.*)"),
         Known(rf"{BROKER_SETTING}\[log\.cleaner\.(backoff\.ms|dedupe\.buffer\.size)\]\.ReadOnly: False / True"),
@@ -230,13 +249,13 @@ KNOWN = {
         Known(rf"{BROKER_SETTING}\[sasl\.enabled\.mechanisms\].*(Value: GSSAPI / .*|ReadOnly: False / True)"),
     ],
     "Quotas": [
-        Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"request_percentage"),
+        Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"request_percentage", remedy=remedies.reset_settings),
         Known(r"DescribeClientQuotas\.ErrorCode: UNSUPPORTED_VERSION / INVALID_REQUEST", r"EntityType='other'"),
-        Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"'colour' \S+ Remove=True"),
+        Known(r"AlterClientQuotas\S+: NONE / INVALID_REQUEST", r"'colour' \S+ Remove=True", remedy=remedies.reset_settings),
     ],
     "`min.insync.replicas`": [
         Known(r".*Configs\[min\.insync\.replicas\]\.(ConfigSource: 3 / 5|Synonyms\[\S+ 3\]: present / absent)"),
-        Known(r"AlterConfigs\.Responses\[4 \]\.ErrorCode: INVALID_CONFIG / (NONE|INVALID_REQUEST)"),
+        Known(r"AlterConfigs\.Responses\[4 \]\.ErrorCode: INVALID_CONFIG / (NONE|INVALID_REQUEST)", remedy=remedies.reset_settings),
     ],
     "Descriptions of settings": [
         Known(r"DescribeConfigs.*\.Documentation: .* / None"),
@@ -271,7 +290,7 @@ KNOWN = {
         Known(rf"{SHARE_OFFSETS}\S+(StartOffset: |Lag: -)(?P<offset>[12]) / 0", r"^AlterShareGroupOffsets .*(PartitionIndex=1|'(new|missing)' \S+) StartOffset=%(offset)s"),
         Known(r"ShareGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
         Known(
-            r"then ShareGroupDescribe\.Groups\[(?P<group>\w+)\]\.ErrorCode: NONE / GROUP_ID_NOT_FOUND",
+            NO_SHARE_GROUP,
             r"^restart",
             # The group has no offsets.
             r"\A(?![\s\S]*^ShareFetch . GroupId='%(group)s'.*NONE$)|Delete(ShareGroupOffsets|Groups) .*'%(group)s'.*NONE$",

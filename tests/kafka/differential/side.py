@@ -90,6 +90,10 @@ class Side:
             self.call("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": 32, "ResourceName": "episode0-barrier", "Configs": configs}]})
             self.metadata_offset = self.await_metadata()
 
+    def show_new_groups(self):
+        """A refused request can leave an empty group in Kafka's memory. It becomes visible with the coordinator's next write, whichever that is."""
+        self.call("OffsetCommit", 2, {"GroupId": "episode0-barrier", "Topics": [{"Name": "__consumer_offsets", "Partitions": [{}]}]})
+
     def await_metadata(self):
         """Returns the last offset of Kafka's metadata log, once its broker has begun to apply it."""
         quorum = self.call("DescribeQuorum", 0, {"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})
@@ -107,11 +111,14 @@ class Side:
             self.call(api, 0, {}, attempts=600)
 
     def clean_up(self, prefix):
-        """Deletes the topics of an episode, and the broker settings that it may have changed."""
+        """Deletes the topics of an episode."""
         self.disconnect()
         names = [topic["Name"] for topic in self.call("Metadata", 1, {"Topics": None})["Topics"]]
         self.call("DeleteTopics", 5, {"TopicNames": [name for name in names if name.startswith(prefix)], "TimeoutMs": 30_000})
-        for setting in ("log.retention.bytes", "colour"):
+
+    def reset_settings(self):
+        """Deletes the broker settings and quotas that an episode may have set."""
+        for setting in (*generate.SETTINGS[4], "colour"):
             configs = [{"Name": setting, "ConfigOperation": 1}]
             self.call("IncrementalAlterConfigs", 1, {"Resources": [{"ResourceType": 4, "ResourceName": name, "Configs": configs} for name in ("", "0")]})
         for entry in self.call("DescribeClientQuotas", 1, {})["Entries"]:
