@@ -44,6 +44,8 @@ NO_SHARE_GROUP = NO_GROUP.replace("DescribeGroups", "ShareGroupDescribe")
 TRANSACTION = r"then DescribeTransactions\.TransactionStates\[\w+\]\."
 END_OFFSET = r"then ListOffsets\.Topics\[(?P<topic>\w+)\]\S+\.Offset: \d+ / \d+"
 ENDED = r"(EndTxn|InitProducerId) . TransactionalId='.*NONE$"
+PRODUCED = r"Produce\.Responses\[(?P<topic>\w+)\]\S+ErrorCode: "
+TO_TOPIC = r".*%(topic)s[^]]*producer='txn'"
 NOT_ADDED = "INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
 BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
 GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
@@ -60,7 +62,7 @@ NOT_FETCHED = (
 CLUSTER_ACL = r"CreateAcls .*'kafka-cluster'[^,]* PermissionType=3"
 TRIMMED = r"DeleteRecords .*'%(topic)s'"
 # Errors that a request gets for the broker's state, whatever else is wrong with it.
-STATE_ERRORS = "UNKNOWN_TOPIC_OR_PARTITION|UNKNOWN_TOPIC_ID|TOPIC_ALREADY_EXISTS|INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
+STATE_ERRORS = "UNKNOWN_TOPIC_OR_PARTITION|UNKNOWN_TOPIC_ID|TOPIC_ALREADY_EXISTS|INVALID_TXN_STATE|TRANSACTION_ABORTABLE|OUT_OF_ORDER_SEQUENCE_NUMBER"
 # Other errors, and the value in a request that deserves them.
 FAULTS = {
     "CORRUPT_MESSAGE": "flaw='(checksum|cut)'",
@@ -130,6 +132,7 @@ KNOWN = {
     ],
     "Topic that the user may not describe": [
         Known(r"AlterShareGroupOffsets\S+TopicId: \w+ / unset", r"-> TOPIC_AUTHORIZATION_FAILED"),
+        Known(r"DeleteTopics\.Responses\[\w+\]\.TopicId: \w+ / unset", earlier=r"CreateAcls .*'kafka-cluster'[^,]* Operation=[26] PermissionType=3"),
         Known(r"DescribeLogDirs\S+Topics\[\w+\]: present / absent", earlier=CLUSTER_ACL),
         Known(r"ListConfigResources\.ConfigResources\[(2|32) \w+\]: present / absent", earlier=CLUSTER_ACL),
         Known(r"ElectLeaders\S+: ELECTION_NOT_NEEDED / UNKNOWN_TOPIC_OR_PARTITION", earlier=CLUSTER_ACL),
@@ -192,6 +195,16 @@ KNOWN = {
     ],
     "Transactional batch without a producer id": [
         Known(r"Produce\S+: NONE / INVALID_PRODUCER_ID_MAPPING", r"producer='missing'"),
+    ],
+    "First batch of a transaction in a partition": [
+        Known(rf"{PRODUCED}NONE / OUT_OF_ORDER_SEQUENCE_NUMBER", r"^Produce 1[23] .*producer='txn', sequence=[1-9]", rf"Produce (\d|1[01]) {TO_TOPIC}.*-> .*({NOT_ADDED})"),
+        Known(rf"{PRODUCED}OUT_OF_ORDER_SEQUENCE_NUMBER / NONE", r"producer='txn', sequence=[1-9]", rf"Produce {TO_TOPIC}.*-> (?!NONE|OUT_OF_ORDER)"),
+        # The lower sequence was that of a duplicate from an earlier transaction.
+        Known(
+            rf"{PRODUCED}OUT_OF_ORDER_SEQUENCE_NUMBER / NONE",
+            r"producer='txn', sequence=[246]",
+            rf"Produce {TO_TOPIC}, (sequence=\d).*NONE$[\s\S]*^{ENDED}[\s\S]*^Produce {TO_TOPIC}, \1.*NONE$",
+        ),
     ],
     "`TxnOffsetCommit`": [
         Known(
@@ -280,7 +293,7 @@ KNOWN = {
         Known(r"(CreateTopics|AlterConfigs).*: (NONE|INVALID_REQUEST) / INVALID_CONFIG", r"Configs=\[(Name='[\w.]+') [^]]*\1"),
     ],
     "Coordinator epoch in `DescribeProducers`": [
-        Known(r"DescribeProducers\S+CoordinatorEpoch: \d / -1", earlier=ENDED),
+        Known(r"DescribeProducers\S+CoordinatorEpoch: \d+ / -1", earlier=ENDED),
     ],
     "`Metadata` with both ids and names": [
         Known(r"Metadata\.Topics\[[\w ]+\]\+?: absent / \w+", r"^Metadata 1[23] (?=.*TopicId=<)(?=.*TopicId='0)"),
@@ -304,13 +317,15 @@ KNOWN = {
         Known(rf"{SHARE_OFFSETS}\S+Lag: \d+ / \d+", cause=MARKER_FETCHED, numbers=one_more),
     ],
     "Request that Kafka fails on": [
-        # A fetch from a topic in which the group has no offsets, and to which no member has subscribed.
+        # A fetch from a topic in which the group has no offsets, and to which no member has subscribed; or from a partition that is newer than the last heartbeat.
         Known(
             r"ShareFetch\.Responses\[(?P<topic>\w+)\](\S*: present / absent|\S+ErrorCode: UNKNOWN_SERVER_ERROR / NONE)",
             r"^ShareFetch .*-> .*UNKNOWN_SERVER_ERROR",
-            r"(\A|DeleteShareGroupOffsets .*'%(topic)s'.*NONE$|DeleteGroups .*'share'.*NONE$)(?![\s\S]*^ShareGroupHeartbeat . GroupId='share'.*'%(topic)s'.*NONE$)",
+            r"(\A|(DeleteShareGroupOffsets|CreatePartitions) .*'%(topic)s'.*NONE$|DeleteGroups .*'share'.*NONE$)(?![\s\S]*^ShareGroupHeartbeat . GroupId='share'.*'%(topic)s'.*NONE$)",
         ),
         Known(r"ShareFetch\.Responses\S+ErrorCode: UNKNOWN_SERVER_ERROR / UNKNOWN_TOPIC_OR_PARTITION"),
+        # The id is that of a consumer group.
+        Known(r"ShareFetch\.Responses\S+ErrorCode: UNKNOWN_SERVER_ERROR / INVALID_REQUEST", cause=r"ConsumerGroupHeartbeat . (GroupId='\w+').*NONE$[\s\S]*^ShareFetch . \1 .*\Z"),
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", earlier=r"DeleteTopics"),
         Known(r"Share(Fetch|Acknowledge)\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"TopicId=<(new|missing|bad name)>"),
         Known(r"JoinGroup\.ErrorCode: UNKNOWN_SERVER_ERROR / NONE", r"GroupInstanceId='instance'", earlier=r"JoinGroup .*MEMBER_ID_REQUIRED"),
