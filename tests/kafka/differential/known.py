@@ -46,6 +46,7 @@ END_OFFSET = r"then ListOffsets\.Topics\[(?P<topic>\w+)\]\S+\.Offset: \d+ / \d+"
 ENDED = r"(EndTxn|InitProducerId) . TransactionalId='.*NONE$"
 PRODUCED = r"Produce\.Responses\[(?P<topic>\w+)\]\S+ErrorCode: "
 TO_TOPIC = r".*%(topic)s[^]]*producer='txn'"
+COMMITTED = r".*%(topic)s[^]]*PartitionIndex=%(partition)s .*NONE$"
 NOT_ADDED = "INVALID_TXN_STATE|TRANSACTION_ABORTABLE"
 BROKER_SETTING = r"DescribeConfigs\.Results\[4 0?\]\.Configs"
 GROUP_SETTING = r"DescribeConfigs\.Results\[32 \w+\]\.Configs"
@@ -212,7 +213,20 @@ KNOWN = {
             r"^TxnOffsetCommit [0-4]",
             earlier=r"AddOffsetsToTxn .*NONE$|TxnOffsetCommit 5",
         ),
-        Known(rf"{TRANSACTION}(TransactionState: \w+ / Ongoing|TransactionStartTimeMs: unset / set)", r"^TxnOffsetCommit 5 .*(=\[\]|-> UNKNOWN_TOPIC)"),
+        Known(rf"{TRANSACTION}(TransactionState: \w+ / Ongoing|TransactionStartTimeMs: unset / set)", r"^TxnOffsetCommit 5 .*(=\[\]|-> UNKNOWN_TOPIC|-> TOPIC_AUTHORIZATION_FAILED)"),
+    ],
+    "Stable `OffsetFetch` after a plain commit replaced a transaction's offset": [
+        Known(
+            r"OffsetFetch\.(Groups\[\w+\]\.)?Topics\[(?P<topic>\w+)\]\.Partitions\[(?P<partition>\d)\]\.ErrorCode: UNSTABLE_OFFSET_COMMIT / NONE",
+            cause=rf"TxnOffsetCommit .*(GroupId='\w+'){COMMITTED}[\s\S]*^OffsetCommit .*\1{COMMITTED}(\n(?!TxnOffsetCommit .*\1{COMMITTED}).*)*\nOffsetFetch .*\1.*\Z",
+        ),
+    ],
+    "`OffsetFetch` with a member id and epoch -1 from an empty consumer group": [
+        Known(
+            r"OffsetFetch\.Groups\[(?P<group>\w+)\]\.ErrorCode: UNKNOWN_MEMBER_ID / NONE",
+            r"MemberEpoch=(-1|<\w+>)",
+            r"(ConsumerGroupHeartbeat . GroupId='%(group)s' .*MemberEpoch=-1|LeaveGroup . GroupId='%(group)s') .*NONE$(?![\s\S]*^ConsumerGroupHeartbeat . GroupId='%(group)s' .*NONE$)",
+        ),
     ],
     "`AddPartitionsToTxn` without partitions, malformed transactional Produce": [
         Known(
