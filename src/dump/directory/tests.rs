@@ -268,6 +268,6 @@ fn a_directory_in_place_of_the_security_file_is_a_finding() {
     put(&fs, "broker.properties", b"format=3\n");
     fs.create_dir(Path::new("/data/security")).unwrap();
     let found = findings(&fs).unwrap();
-    assert_eq!(found.len(), 1, "{found:?}");
-    assert_eq!(found[0].0, "security");
+    let files: Vec<_> = found.iter().map(|(file, _)| file).collect();
+    assert_eq!(files, ["security"]);
 }

@@ -440,7 +440,7 @@ fn work_of_steps(size: u64, is_static: bool) -> Vec<(&'static str, usize)> {
         rig.classic.forget(ConnectionId(number), rig.now);
     }
     while let Some(due) = rig.classic.next_deadline() {
-        rig.pass(due - rig.now);
+        rig.pass(due.saturating_sub(rig.now));
     }
     assert!(!rig.classic.has_members("g"));
     note("disconnect and expire");
