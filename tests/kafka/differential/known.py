@@ -113,6 +113,10 @@ KNOWN = {
     "Request with several faults": [
         *(Known(rf".*ErrorCode: (({STATE_ERRORS}) / ({codes})|({codes}) / ({STATE_ERRORS}))", fault) for codes, fault in FAULTS.items()),
         Known(r"Produce\S+: TRANSACTIONAL_ID_AUTHORIZATION_FAILED / UNKNOWN_TOPIC_ID", r"^Produce 13", r"DeleteTopics .*NONE$"),
+        Known(
+            r"DeleteTopics\.Responses\[(?P<topic>\w+)\]\.ErrorCode: UNKNOWN_TOPIC_OR_PARTITION / TOPIC_AUTHORIZATION_FAILED",
+            earlier=r"DeleteTopics .*%(topic)s.*NONE$",
+        ),
         Known(r"OffsetCommit\S+: GROUP_AUTHORIZATION_FAILED / UNKNOWN_TOPIC_ID", r"^OffsetCommit 10"),
         Known(r"Produce\S+: MESSAGE_TOO_LARGE / INVALID_RECORD", FAULTS["INVALID_RECORD"], r".*'max\.message\.bytes'"),
         Known(r"ListOffsets\S+: TOPIC_AUTHORIZATION_FAILED / UNSUPPORTED_VERSION", r"^ListOffsets [1-6] .*Timestamp=-3"),
