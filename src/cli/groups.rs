@@ -312,31 +312,30 @@ impl Reset {
                 moves.extend(self.plan(&mut admin, &topic, None, &mut skipped)?);
             }
         }
-        let positions = moves.iter().filter(|_| !self.dry_run);
-        let positions: Vec<_> = positions
-            .map(|step| (step.topic.clone(), step.partition, step.to))
-            .collect();
-        let mut refused: BTreeMap<_, _> = admin
-            .commit_all(&self.group, &positions)
-            .map_err(failure)?
-            .into_iter()
-            .map(|((topic, partition, _), error)| ((topic.as_str(), *partition), error))
-            .collect();
         let mut rows = Rows::new(self.json);
-        for step in &moves {
-            if !refused.contains_key(&(step.topic.as_str(), step.partition)) {
-                rows.row(&[
-                    ("topic", step.topic.as_str().into()),
-                    ("partition", step.partition.into()),
-                    ("from", Cell::of(step.from)),
-                    ("to", step.to.into()),
-                ]);
+        for Move {
+            topic,
+            partition,
+            from,
+            to,
+        } in moves
+        {
+            if !self.dry_run
+                && let Err(error) =
+                    admin.commit(&self.group, &topic, partition, OffsetSpec::Offset(to))
+            {
+                // Those before it are moved.
+                rows.print()?;
+                return Err(failure(error));
             }
+            rows.row(&[
+                ("topic", topic.as_str().into()),
+                ("partition", partition.into()),
+                ("from", Cell::of(from)),
+                ("to", to.into()),
+            ]);
         }
         rows.print()?;
-        if let Some((_, error)) = refused.pop_first() {
-            return Err(failure(error));
-        }
         skipped.into_iter().reduce(Failure::and).map_or(Ok(()), Err)
     }
 

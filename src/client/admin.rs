@@ -340,7 +340,7 @@ impl Admin {
     }
 
     /// Commits the next offsets of many partitions; returns those that were refused, and why.
-    pub(crate) fn commit_all<'a>(
+    pub(super) fn commit_all<'a>(
         &mut self,
         group: &str,
         positions: &'a [Position],
