@@ -58,14 +58,7 @@ impl Session {
                     }
                 }
                 Decoded::Request { request, used } => {
-                    let goes_on = if self.codec.is_consuming() {
-                        matches!(request, Request::Ack { .. })
-                    } else {
-                        matches!(request, Request::Commit { .. })
-                            && !self.in_transaction
-                            && self.follows_commit(turn)
-                    };
-                    if self.undecided > 0 && !goes_on {
+                    if self.undecided > 0 && !self.shares_flush(&request, turn) {
                         // It stays in the input, and is decoded again after the flush.
                         self.state = State::BeforeRequest;
                         break;
@@ -99,6 +92,17 @@ impl Session {
             }
         }
         done
+    }
+
+    /// Whether a request can be executed before the flush of the session's earlier ones.
+    fn shares_flush<F: Fs>(&self, request: &Request<'_>, turn: &Turn<'_, F>) -> bool {
+        if self.codec.is_consuming() {
+            matches!(request, Request::Ack { .. })
+        } else {
+            matches!(request, Request::Commit { .. })
+                && !self.in_transaction
+                && self.follows_commit(turn)
+        }
     }
 
     /// Sends the reply that the codec has for a line, after the responses to earlier appends.
