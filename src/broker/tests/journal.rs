@@ -322,3 +322,17 @@ fn a_torn_first_commit_over_an_earlier_pass_is_not_damage() {
     // `journal.0` is next to be overwritten.
     assert!(damaged_partitions(&crashed_with_damage(&rig, 200, &[7; 100])).is_empty());
 }
+
+#[test]
+fn a_failed_background_sync_counts_even_if_another_sync_has_overtaken_it() {
+    let mut rig = rig_with_journal(&[]);
+    rig.put("a/0", "journaled");
+    let (key, _) = rig.broker.find_partition(target_of("a/0")).unwrap();
+    let (_, target) = rig.broker.partitions.get(key).unwrap().log.sync_target();
+    rig.put("a/0", &"x".repeat(50_000));
+    let log = &mut rig.broker.partitions.get_mut(key).unwrap().log;
+    assert_eq!(log.recovery_point(), 2);
+    let failure = Err(std::io::ErrorKind::StorageFull.into());
+    assert!(log.finish_background_sync(target, failure).is_err());
+    assert!(log.is_read_only());
+}

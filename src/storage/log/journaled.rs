@@ -117,7 +117,9 @@ impl<F: Fs> Log<F> {
         target: SyncTarget,
         result: io::Result<()>,
     ) -> Result<(), Error> {
-        if target.log != self.id || target.end.offset <= self.recovery_point() {
+        // Even if another sync has overtaken it, a failure may have dropped later writes to the same file.
+        let may_have_lost = result.is_err() && target.end.base == self.active.base;
+        if target.log != self.id || target.end.offset <= self.recovery_point() && !may_have_lost {
             return Ok(());
         }
         // A failed write that this log has already seen is not reported to a new descriptor.
