@@ -192,6 +192,8 @@ impl HiddenFile {
         } else {
             files.remove_dir(&self.path).is_ok()
                 && files.exists(&self.topic_file).unwrap()
+                // The last step of a deletion writes this.
+                && !content(files, &self.topic_file).ends_with(b"partitions=0\n")
                 && topic_id(files, &self.topic_file).is_none_or(|id| Some(id) == self.id)
         };
         if is_needed {

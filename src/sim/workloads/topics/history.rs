@@ -150,6 +150,13 @@ impl History {
                 .any(|rule| rule != Rule::Compaction)
     }
 
+    /// The same for any producer of the topic, whose retry of a deleted batch is then out of sequence.
+    pub(super) fn may_have_lost_producers(&self) -> bool {
+        let full_start = self.sim.disk.borrow().last_full_start;
+        (1..self.sim.starts.get()).contains(&full_start)
+            && self.rules.iter().any(|(rule, _)| *rule != Rule::Compaction)
+    }
+
     /// A reader at `position` got this record next, in response to a request sent in step `requested`.
     pub(super) fn read(
         &mut self,
