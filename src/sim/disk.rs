@@ -54,6 +54,8 @@ pub(super) struct Disk {
     pub(super) has_failed_to_write: bool,
     /// That happened during the start.
     pub(super) is_recovery_unsynced: bool,
+    /// The last start that had a fault, and may have left a log unopened; 0 for none.
+    pub(super) last_faulty_start: u32,
     pub(super) losses: Vec<Loss>,
     /// Writes acknowledged before this step are durable.
     durable_before: Step,

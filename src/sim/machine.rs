@@ -134,7 +134,9 @@ impl Machine {
                 self.deadline = sim.time();
                 let is_unsynced = sim.disk.borrow().has_failed_to_write;
                 sim.disk.borrow_mut().is_recovery_unsynced = is_unsynced;
-                if !sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
+                if sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
+                    sim.disk.borrow_mut().last_faulty_start = sim.starts.get();
+                } else {
                     sim.mark_recovered();
                 }
             }
@@ -207,6 +209,8 @@ impl Machine {
         sim.trace(format_args!("STOP {result:?}"));
         if sim.up.get() {
             match result {
+                // Shutdown does not sync a log that is offline.
+                Ok(()) if sim.disk.borrow().last_faulty_start == sim.starts.get() => {}
                 Ok(()) => sim.mark_durable(sim.step() + 1),
                 Err(error) => assert!(sim.disk_has_failed(), "shutdown failed: {error}"),
             }
