@@ -152,8 +152,8 @@ impl History {
 
     /// The same for any producer of the topic, whose retry of a deleted batch is then out of sequence.
     pub(super) fn may_have_lost_producers(&self) -> bool {
-        let full_start = self.sim.disk.borrow().last_full_start;
-        (1..self.sim.starts.get()).contains(&full_start)
+        self.sim.disk.borrow().last_full_start > 0
+            && self.sim.starts.get() > 1
             && self.rules.iter().any(|(rule, _)| *rule != Rule::Compaction)
     }
 
