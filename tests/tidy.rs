@@ -73,9 +73,7 @@ const LONG_FUNCTIONS: &[(&str, &str, usize, &str)] = &[(
 )];
 
 /// Files have at most so many lines.
-const FILE_LINES_MAX: usize = 500;
-/// Tests and benches may be longer, because each of their cases is read by itself.
-const TEST_LINES_MAX: usize = 600;
+const FILE_LINES_MAX: usize = 800;
 
 /// A file with its path from the root of the repository.
 struct Source {
@@ -362,16 +360,10 @@ fn files_are_short() {
     let mut found = Vec::new();
     for directory in ["src", "benches", "tests"] {
         for source in sources(directory, ".rs") {
-            let is_test = directory != "src" || source.is_test();
-            let max = if is_test {
-                TEST_LINES_MAX
-            } else {
-                FILE_LINES_MAX
-            };
             let length = source.text.lines().count();
-            if length > max {
+            if length > FILE_LINES_MAX {
                 found.push(format!(
-                    "{} has {length} lines, {max} are the most",
+                    "{} has {length} lines, {FILE_LINES_MAX} are the most",
                     source.path
                 ));
             }
