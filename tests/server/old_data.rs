@@ -1,5 +1,6 @@
 //! Data directories of released versions open whole.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -34,6 +35,7 @@ fn ask(data: &Path, lines: &str) -> String {
     let broker = Broker::builder()
         .directory(data)
         .config("retention.ms", "-1")
+        .config("offsets.retention.minutes", "2000000000")
         .start()
         .unwrap();
     let mut stream = TcpStream::connect(broker.addr()).unwrap();
@@ -177,4 +179,58 @@ fn format_3_opens_whole_after_a_power_cut_with_or_without_a_repair() {
         );
         assert_eq!(stderr_of(&["verify"]), "");
     }
+}
+
+/// A copy of a directory that 1d36c5a wrote; see `make.py` there.
+fn copy_of_0_3_0(name: &str) -> (tempfile::TempDir, std::path::PathBuf) {
+    let fixtures = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/0.3.0");
+    let directory = tempfile::tempdir().unwrap();
+    let data = directory.path().join("data");
+    copy(&Path::new(fixtures).join(name), &data);
+    (directory, data)
+}
+
+/// The last field of each row.
+fn values(output: &str) -> Vec<&str> {
+    let rows = output.lines().filter_map(|line| line.rsplit_once('\t'));
+    rows.map(|(_, value)| value).collect()
+}
+
+#[test]
+fn release_0_3_0_keeps_its_journal_transactions_queues_and_users() {
+    for end in ["stopped", "killed"] {
+        let (_directory, data) = copy_of_0_3_0(end);
+        let as_root = |lines| ask(&data, &format!("AUTH root password of root\n{lines}"));
+        // The second start reads what the first one wrote.
+        for _ in 0..2 {
+            let wide = as_root("READ wide/0 earliest\nREAD wide/1 earliest");
+            assert_eq!(values(&wide), ["old", "left", "old", "right"], "{end}");
+            let committed = as_root("COMMITTED readers jobs/0");
+            assert!(committed.contains("\n0\t1\t"), "{end}: {committed}");
+            let ann = ask(
+                &data,
+                "AUTH ann password of ann\nREAD jobs earliest\nREAD wide/0 earliest",
+            );
+            assert_eq!(values(&ann), ["done", "waiting"], "{end}");
+            assert!(ann.contains("ERR NOT_AUTHORIZED"), "{end}: {ann}");
+        }
+        let all = as_root("READ jobs earliest isolation=uncommitted");
+        assert_eq!(values(&all), ["aborted", "done", "waiting", "open"]);
+        assert_eq!(values(&as_root("TAKE workers jobs max=9")), ["waiting"]);
+        assert!(ask(&data, "TOPICS").starts_with("ERR AUTH_REQUIRED"));
+    }
+}
+
+#[test]
+fn a_compacted_topic_that_0_3_0_left_with_a_torn_write_opens_whole() {
+    let (_directory, data) = copy_of_0_3_0("torn");
+    let output = ask(&data, "READ users earliest");
+    let rows = output.lines().filter_map(|line| {
+        let (rest, value) = line.rsplit_once('\t')?;
+        Some((rest.rsplit_once('\t')?.1, value))
+    });
+    let mut table: BTreeMap<_, _> = rows.collect();
+    table.retain(|_, value| *value != "\\N");
+    let filler = "y".repeat(950);
+    assert_eq!(table, [("bob", "kept"), ("filler", &filler)].into());
 }
