@@ -1,19 +1,26 @@
-//! mini-broker: a single-node log broker.
+//! A client for mini-broker, a single-node log broker, and a real broker that runs inside your tests.
 //!
-//! The library is everything but `main`. Read it from the inside out:
+//! - [`client`] produces, consumes and administers over blocking sockets, without an async runtime.
+//! - [`testing`] starts a broker in milliseconds on a free port. Kafka clients can connect to it too.
 //!
-//! 1. [`record`]: the values; [`mod@format`]: their bytes on disk; [`addr`]: where a broker is reached.
-//! 2. [`fs`]: the file seam, with a real, an in-memory and a failing implementation.
-//! 3. [`storage`]: the log engine: segments, sparse indexes, recovery.
-//! 4. [`api`]: the vocabulary that protocols and the broker share.
-//! 5. [`broker`]: topics, durability, waiting readers.
-//! 6. [`protocol`]: codecs from bytes to requests and back; [`outbox`]: what is owed to a peer.
-//! 7. [`net`]: the event loop at the edge, and [`clock`], the only place that reads the time.
-//! 8. [`client`]: the other end of a connection, for programs; [`testing`]: a broker for their tests.
+//! ```
+//! use mini_broker::client::{Message, Producer};
 //!
-//! An arrow between modules only points down this list; `tests/tidy.rs` checks it.
+//! let broker = mini_broker::testing::Broker::start();
+//! let producer = Producer::connect(broker.addr())?;
+//! let stored = producer.send(&Message::to("orders").value("shoes"))?.wait()?;
+//! assert_eq!(stored.offset, 0);
+//! # Ok::<(), mini_broker::client::Error>(())
+//! ```
 //!
-//! The feature `client` has [`client`], `broker` has [`testing`] and everything below it, `tls` adds TLS to the client, and `cli`, the default, has all.
+//! | Feature | Provides |
+//! |---|---|
+//! | `client` | [`client`] |
+//! | `tls` | TLS for the client |
+//! | `broker` | [`testing`] |
+//! | `cli` (default) | all of these, and the program `mini-broker` |
+
+// The hidden modules are the program's own parts. Their released items stay public: see tests/api.
 
 #![deny(unsafe_code)]
 #![cfg_attr(
@@ -31,58 +38,75 @@ compile_error!(
 );
 
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod addr;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod api;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 mod auth;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod broker;
 #[cfg(all(target_os = "linux", feature = "cli"))]
+#[doc(hidden)]
 pub mod cli;
 #[cfg(all(target_os = "linux", feature = "client"))]
 pub mod client;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod clock;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 mod compat;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod config;
 #[cfg(all(target_os = "linux", feature = "cli"))]
+#[doc(hidden)]
 pub mod dump;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 mod entropy;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod format;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod fs;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod json;
 #[cfg(all(target_os = "linux", feature = "cli"))]
 mod mirror;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod murmur2;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod net;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod outbox;
 #[cfg(target_os = "linux")]
 mod properties;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod protocol;
 #[cfg(target_os = "linux")]
+#[doc(hidden)]
 pub mod record;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 mod session;
 #[cfg(all(target_os = "linux", feature = "broker", test))]
 mod sim;
 #[cfg(all(target_os = "linux", feature = "broker"))]
+#[doc(hidden)]
 pub mod storage;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 #[expect(
     unsafe_code,
     reason = "the one module that talks to the kernel in its own words"
 )]
+#[doc(hidden)]
 pub mod sys;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 pub mod testing;

@@ -21,7 +21,8 @@ use crate::fs::disk::DiskFs;
 use crate::fs::mem::MemFs;
 use crate::net::{self, EventLoop, Limits};
 use crate::protocol::line;
-use crate::storage::FsyncPolicy;
+#[doc(inline)]
+pub use crate::storage::FsyncPolicy;
 
 /// The descriptors that the loop believes the process may have: what the test has itself is its own business.
 const DESCRIPTORS: u64 = 10_000;

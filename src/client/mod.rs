@@ -29,10 +29,14 @@ mod producer;
 pub(crate) mod wire;
 mod words;
 
+#[doc(inline)]
+pub use crate::addr::Address;
+#[doc(inline)]
 pub use crate::api::{
     ConfigSource, ErrorCode, OffsetSpec, PartitionHealth, PartitionInfo, StartAt, TimeSpec,
     TopicInfo,
 };
+#[doc(inline)]
 pub use crate::record::Isolation;
 pub use admin::{Admin, Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
 #[cfg(feature = "cli")]
