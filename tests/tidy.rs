@@ -85,8 +85,8 @@ impl Source {
     /// The top module that it belongs to; empty for lib.rs and main.rs.
     fn module(&self) -> &str {
         let inside = self.path.strip_prefix("src/").unwrap_or(&self.path);
-        // The released Kafka codec is a module of `protocol`.
-        if inside.starts_with("compat/kafka/") {
+        // The released codecs are modules of `protocol`.
+        if inside.starts_with("compat/kafka/") || inside.starts_with("compat/line/") {
             return "protocol";
         }
         let first = inside.split('/').next().unwrap_or_default();

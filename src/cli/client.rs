@@ -7,9 +7,8 @@ use std::time::Duration;
 use crate::api::counted;
 use crate::client::Endpoint;
 use crate::client::wire::Connection;
-use crate::protocol::line::extension::find_verb;
 use crate::protocol::line::payload_bytes;
-use crate::protocol::line::verbs::{self, Kind, Shape};
+use crate::protocol::line::table::{self, Shape};
 
 use super::failure::Failure;
 
@@ -36,8 +35,8 @@ fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// The verb that a line begins with, where it is one.
-pub(super) fn verb(line: &[u8]) -> Option<Kind> {
-    verbs::find(words(line).next()?).ok().map(|verb| verb.kind)
+pub(super) fn verb(line: &[u8]) -> Option<&'static str> {
+    table::find(words(line).next()?).ok().map(|verb| verb.name)
 }
 
 /// Whether a line may contain a password, which the shell's history must not keep.
@@ -137,7 +136,7 @@ pub(super) fn rest_of(line: &[u8], first: &[u8]) -> Rest {
     }
     let shape = words(line)
         .next()
-        .and_then(|verb| find_verb(verb).ok())
+        .and_then(|verb| table::find(verb).ok())
         .map(|verb| verb.shape);
     let are_values = words(line).any(|word| word == b"as=value");
     match shape {
@@ -163,6 +162,8 @@ mod tests {
             ("READ a 0 as=value\r", "OK 2 5 9 17", Rest::Bytes(17)),
             ("FETCH a 0", "OK 4096 0 9 9", Rest::Bytes(4096)),
             ("HELP\r", "OK 21", Rest::Lines(21)),
+            ("TXN LIST", "OK 2", Rest::Lines(2)),
+            ("TXN BEGIN", "OK", Rest::Lines(0)),
             ("TAIL a", "OK 7", Rest::Stream { are_values: false }),
             ("TAIL a/* as=value", "OK", Rest::Stream { are_values: true }),
             ("READ a 0", "ERR UNKNOWN_TOPIC no topic 'a'", Rest::Lines(0)),

@@ -16,8 +16,7 @@ use crate::api::{counted, escape};
 use crate::client::Endpoint;
 use crate::client::wire::Connection;
 use crate::protocol::http::{First, first_line};
-use crate::protocol::line::extension::find_verb;
-use crate::protocol::line::verbs::{self, Kind};
+use crate::protocol::line::table::{self, VerbSpec};
 
 use super::client::{Payload, Rest, connect, has_password, held_back, is_idle, rest_of, verb};
 use super::failure::{Failure, Stop, with_cli_advice};
@@ -92,8 +91,8 @@ fn check_quotes(commands: &[OsString]) -> Result<(), Failure> {
     let [first, second, ..] = commands else {
         return Ok(());
     };
-    let needs_words = |verb: &verbs::Verb| verb.usage.contains(" <");
-    if find_verb(first.as_bytes()).is_ok_and(needs_words) && verb(second.as_bytes()).is_none() {
+    let needs_words = |verb: &VerbSpec| verb.usage.contains(" <");
+    if table::find(first.as_bytes()).is_ok_and(needs_words) && verb(second.as_bytes()).is_none() {
         return Err(Failure::Usage(
             "each argument is a whole command: quote it, as in `mini-broker shell 'READ orders 0'`"
                 .to_owned(),
@@ -331,7 +330,7 @@ impl<W: Write> Shell<W> {
                     self.print(&line)?;
                 }
             }
-            Rest::Bytes(bytes) => self.bytes(bytes, verb(line) == Some(Kind::Fetch))?,
+            Rest::Bytes(bytes) => self.bytes(bytes, verb(line) == Some("FETCH"))?,
             Rest::Stream { are_values } => {
                 self.out.flush().map_err(Stop::stdout)?;
                 let Self {
@@ -341,7 +340,7 @@ impl<W: Write> Shell<W> {
                     ..
                 } = self;
                 let takes = match verb(line) {
-                    Some(Kind::Consume) => Takes::Requests,
+                    Some("CONSUME") => Takes::Requests,
                     Some(_) | None => Takes::Nothing,
                 };
                 let stream = Stream::new(client, are_values, out);
@@ -353,7 +352,7 @@ impl<W: Write> Shell<W> {
             }
         }
         self.out.flush().map_err(Stop::stdout)?;
-        Ok(if verb(line) == Some(Kind::Quit) {
+        Ok(if verb(line) == Some("QUIT") {
             Next::End
         } else {
             Next::Line

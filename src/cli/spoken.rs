@@ -7,7 +7,6 @@ use std::io::{self, Read};
 
 use memchr::memchr;
 
-use crate::protocol::line::verbs::Kind;
 use crate::text::without_mark;
 
 use super::client::{Payload, is_idle, verb};
@@ -135,7 +134,7 @@ impl Spoken<'_> {
                 continue;
             }
             let is_meant = self.takes == Takes::Requests
-                || matches!(verb(&argument.line), Some(Kind::Stop | Kind::Quit));
+                || matches!(verb(&argument.line), Some("STOP" | "QUIT"));
             if !is_meant {
                 if let Some(lines) = &mut self.arguments {
                     lines.push_front(argument);
@@ -192,9 +191,9 @@ impl Spoken<'_> {
         }
         let is_empty = line.iter().all(|byte| matches!(byte, b' ' | b'\r'));
         match (verb(&line), self.takes) {
-            (Some(Kind::Quit), _) => Some(Said::Quit),
+            (Some("QUIT"), _) => Some(Said::Quit),
             (None, _) if is_empty => is_typed.then_some(Said::Stop(None)),
-            (Some(Kind::Stop), _) | (None, Takes::Nothing) => Some(Said::Stop(None)),
+            (Some("STOP"), _) | (None, Takes::Nothing) => Some(Said::Stop(None)),
             (Some(_), Takes::Nothing) => Some(Said::Stop(Some(line))),
             (Some(_) | None, Takes::Requests) if is_idle(&line) => None,
             (Some(_) | None, Takes::Requests) => {

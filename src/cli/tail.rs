@@ -16,7 +16,6 @@ use signal_hook::consts::SIGINT;
 use signal_hook::{flag, low_level};
 
 use crate::client::wire::Connection;
-use crate::protocol::line::verbs::Kind;
 
 use super::client::verb;
 use super::failure::{Failure, Stop};
@@ -231,7 +230,7 @@ impl<'s> Stream<'s> {
         self.client.send(&[line, b"\n"].concat())?;
         self.set_nonblocking(true)?;
         self.owed += 1;
-        self.pongs += usize::from(verb(line) == Some(Kind::Ping));
+        self.pongs += usize::from(verb(line) == Some("PING"));
         Ok(())
     }
 

@@ -11,7 +11,6 @@ use std::rc::Rc;
 use crate::api::{ConnectionId, Now, PartitionKey, TailEvent};
 use crate::broker::{Broker, Resumed};
 use crate::fs::Fs;
-use crate::protocol::Codec;
 use crate::work;
 
 use super::connection::{Connection, Stage};

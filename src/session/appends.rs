@@ -5,7 +5,6 @@
 use crate::api::{Asked, ConnectionId, Payload, RequestError, Run, Target};
 use crate::broker::Ticket;
 use crate::fs::Fs;
-use crate::protocol::Codec;
 use crate::protocol::line::LineCodec;
 
 use super::{REPLY_BYTES_MAX, Session, Turn};

@@ -28,7 +28,6 @@ use crate::broker::{ConsumeId, Gate, Identity};
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::Codec;
 use crate::protocol::line::LineCodec;
 use crate::protocol::line::parts::ReadParts;
 use crate::work::Budget;
@@ -326,15 +325,13 @@ impl Session {
             self.abort_if_lost(run, gate);
         }
         match append {
-            Append::Run(run) => self
-                .codec
-                .encode_run(run, gate.verdict(run), &mut self.outbox),
+            Append::Run(run) => LineCodec::write_run(run, gate.verdict(run), &mut self.outbox),
             Append::Refused(error) | Append::Commit(Err(error)) => {
                 LineCodec::write_error(error, &mut self.outbox);
             }
             Append::Commit(Ok(ticket)) => {
                 let result = gate.commit_error(*ticket).map_or(Ok(ticket.answer), Err);
-                self.codec.encode_commit(result, &mut self.outbox);
+                LineCodec::write_commit(result, &mut self.outbox);
             }
             Append::ProducePart => {
                 if let Protocol::Kafka(Some(client)) = &mut self.protocol

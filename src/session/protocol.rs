@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use crate::api::{ApiError, Now};
 use crate::broker::Gate;
 use crate::fs::Fs;
-use crate::protocol::Codec;
 use crate::protocol::http::{First, Refusal, Status, first_line};
 use crate::session::{http, kafka};
 

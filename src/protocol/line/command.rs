@@ -1,17 +1,79 @@
 //! What to do for a line: ask the broker, or answer at once.
 #![forbid(unsafe_code)]
 
+use std::borrow::Cow;
+
+use crate::api::share::{Ack, Receipt, Take};
 use crate::api::{ApiError, Request};
 
-use super::forms::Remember;
+use super::forms::{Form, Remember};
 use super::lexer::Args;
 use super::replies::Own;
+
+/// Every request of the line protocol that the codec does not answer itself.
+#[derive(Debug)]
+pub(crate) enum LineRequest<'a> {
+    /// One of the requests that the library's `Broker::handle` also takes.
+    Api(Request<'a>),
+    /// A STOP while nothing runs.
+    Stop,
+    /// LAG or GROUPS.
+    Groups {
+        with_lag: bool,
+    },
+    /// LAG with a group.
+    GroupLag(Cow<'a, [u8]>),
+    Take(TakeRequest<'a>),
+    /// ACCEPT, RELEASE, REJECT or RENEW.
+    Acknowledge(Vec<Receipt>, Ack<'a>),
+    /// A queue and the changes to its configs.
+    Queue(String, Vec<(&'a str, &'a str)>),
+    Txn(TxnRequest),
+    Auth {
+        user: &'a [u8],
+        password: &'a [u8],
+    },
+    Security(&'a str),
+}
+
+/// A `TAKE` line.
+#[derive(Debug)]
+pub(crate) struct TakeRequest<'a> {
+    pub(super) queue: String,
+    /// Without the queue, whose unescaped name is not a part of the line.
+    pub(super) options: Take<'a>,
+    pub(crate) form: Form,
+}
+
+impl TakeRequest<'_> {
+    pub(crate) fn take(&self) -> Take<'_> {
+        Take {
+            queue: &self.queue,
+            ..self.options
+        }
+    }
+}
+
+/// A `TXN` line.
+#[derive(Debug)]
+pub(crate) enum TxnRequest {
+    /// A timeout of `i64::MAX` stands for the broker's maximum.
+    Begin {
+        id: Option<String>,
+        timeout_ms: Option<i64>,
+    },
+    Commit,
+    Abort {
+        id: Option<String>,
+    },
+    List,
+}
 
 /// What to do for a line without a payload.
 #[derive(Debug)]
 pub(super) enum Command<'a> {
-    /// The broker answers the request.
-    Broker(Request<'a>, Remember),
+    /// The session executes the request.
+    Request(LineRequest<'a>, Remember),
     /// The codec answers by itself.
     Own(Own, Then),
 }
@@ -26,7 +88,16 @@ pub(super) enum Then {
 }
 
 pub(super) fn broker(request: Request<'_>) -> Command<'_> {
-    Command::Broker(request, Remember::default())
+    Command::Request(LineRequest::Api(request), Remember::default())
+}
+
+pub(super) fn request(request: LineRequest<'_>) -> Command<'_> {
+    Command::Request(request, Remember::default())
+}
+
+/// A request for the broker whose response has a format or an isolation level.
+pub(super) fn reading(request: Request<'_>, remember: Remember) -> Command<'_> {
+    Command::Request(LineRequest::Api(request), remember)
 }
 
 pub(super) fn own<'a>(own: Own) -> Command<'a> {

@@ -6,7 +6,7 @@
 
 use crate::api::{ApiError, ErrorCode, Target, quoted};
 
-use super::verbs::Verb;
+use super::table::VerbSpec;
 
 /// A [`ErrorCode::BadArgument`] with those words.
 #[cold]
@@ -145,7 +145,7 @@ type Pair<'a> = (&'a [u8], &'a [u8]);
 /// The fields of a line after its verb, taken in the order that the verb's entry in the table names.
 #[derive(Debug)]
 pub(super) struct Args<'a> {
-    verb: &'static Verb,
+    verb: &'static VerbSpec,
     rest: &'a [u8],
     /// A bit for each of the verb's options that came.
     seen: u32,
@@ -153,12 +153,21 @@ pub(super) struct Args<'a> {
 
 impl<'a> Args<'a> {
     /// The fields in `rest`.
-    pub(super) fn new(verb: &'static Verb, rest: &'a [u8]) -> Self {
+    pub(super) fn new(verb: &'static VerbSpec, rest: &'a [u8]) -> Self {
         Self {
             verb,
             rest,
             seen: 0,
         }
+    }
+
+    pub(super) fn usage(&self) -> &'static str {
+        self.verb.usage
+    }
+
+    /// Whether no field is left.
+    pub(super) fn is_empty(&self) -> bool {
+        self.rest.trim_ascii().is_empty()
     }
 
     /// The rest of the line, unchanged.

@@ -5,24 +5,26 @@
 //! copied and, while the line is right, nothing is allocated. A payload that is refused by its line alone is
 //! read past as it comes and never buffered.
 //!
-//! In reading order: `verbs` (the table), `lexer` (fields and options), `offsets`, `parse` and `group_verbs` (lines to requests), `command`, `payload` (counted
+//! In reading order: `table` (the verbs and their parsers), `lexer` (fields and options), `offsets`, `command`, `payload` (counted
 //! requests), `fast` (the plainest of them), `forms` (records), `replies`, `runs` (the many OKs of a pipelined
 //! producer), `streaming` (lines while a TAIL or a CONSUME runs).
 #![forbid(unsafe_code)]
 
 mod command;
-pub(crate) mod extension;
 mod fast;
 mod forms;
-mod group_verbs;
 mod lexer;
 pub mod offsets;
-mod parse;
 pub(crate) mod parts;
 mod payload;
 mod replies;
 mod runs;
 mod streaming;
+pub(crate) mod table;
+
+#[path = "../../compat/line/codec.rs"]
+mod released_codec;
+#[path = "../../compat/line/verbs.rs"]
 pub mod verbs;
 
 pub use payload::payload_bytes;
@@ -30,20 +32,21 @@ pub use payload::payload_bytes;
 use memchr::memchr;
 
 use crate::api::{
-    ApiError, CommitAnswer, ErrorCode, Request, Response, Run, TailEvent, Verdict, counted,
+    ApiError, CommitAnswer, ErrorCode, Request, RequestError, Response, Run, TailEvent, Verdict,
+    counted,
 };
 use crate::outbox::Outbox;
 use crate::record::{Isolation, PAYLOAD_BYTES_DEFAULT, PlainRecord};
 
 use self::command::{Command, Then};
+pub(crate) use self::command::{LineRequest, TakeRequest, TxnRequest};
 pub use self::forms::Form;
 use self::forms::Remember;
 pub(crate) use self::forms::isolation;
-use self::lexer::{check_clean, next_field};
+use self::lexer::{Args, check_clean, next_field};
 use self::payload::{Head, framing};
 use self::replies::Own;
-use self::verbs::{Kind, Verb};
-use super::{Codec, Decoded};
+use self::table::{CountedVerb, Syntax};
 
 /// The longest line in bytes, without its LF and one CR before that.
 pub const LINE_BYTES_MAX: usize = 65_536;
@@ -79,6 +82,21 @@ impl Limits {
             .saturating_add(3)
             .saturating_add(payload)
     }
+}
+
+/// What is at the front of the input. `used` is its length in bytes.
+#[derive(Debug)]
+pub(crate) enum Parsed<'a> {
+    /// Only a part of a request.
+    NeedMore,
+    Request {
+        request: LineRequest<'a>,
+        used: usize,
+    },
+    /// Bytes without a response: an empty line, a comment, a part of a refused payload.
+    Skip { used: usize },
+    /// The codec has the response: call [`LineCodec::encode_own`] after all earlier responses, and before parsing more.
+    Reply { used: usize },
 }
 
 /// The codec of one connection.
@@ -165,7 +183,7 @@ impl LineCodec {
     }
 
     #[inline]
-    fn line<'a>(&mut self, input: &'a [u8]) -> Decoded<'a> {
+    fn line<'a>(&mut self, input: &'a [u8]) -> Parsed<'a> {
         let Some(lf) = memchr(b'\n', input.get(self.scanned..).unwrap_or_default()) else {
             return self.no_line_yet(input);
         };
@@ -190,21 +208,21 @@ impl LineCodec {
 
     /// The request of a whole line, the LF of which is at `end`.
     #[inline]
-    fn request<'a>(&mut self, line: &'a [u8], input: &'a [u8], end: usize) -> Decoded<'a> {
+    fn request<'a>(&mut self, line: &'a [u8], input: &'a [u8], end: usize) -> Parsed<'a> {
         let used = end + 1;
         let mut rest = line;
         let Some(word) = next_field(&mut rest) else {
             self.consume();
-            return Decoded::Skip { used };
+            return Parsed::Skip { used };
         };
         match word {
-            b"PRODUCE" => self.counted(Kind::Produce, rest, input, end),
-            b"BATCH" => self.counted(Kind::Batch, rest, input, end),
+            b"PRODUCE" => self.counted(CountedVerb::Produce, rest, input, end),
+            b"BATCH" => self.counted(CountedVerb::Batch, rest, input, end),
             b"PUT" => {
                 self.consume();
-                match parse::put(rest) {
-                    Ok((target, payload)) => Decoded::Request {
-                        request: Request::Append(target, payload),
+                match table::parse::put(rest) {
+                    Ok((target, payload)) => Parsed::Request {
+                        request: LineRequest::Api(Request::Append(target, payload)),
                         used,
                     },
                     Err(error) => self.reply(Own::Error(error), used),
@@ -212,30 +230,27 @@ impl LineCodec {
             }
             [b'#', ..] => {
                 self.consume();
-                Decoded::Skip { used }
+                Parsed::Skip { used }
             }
-            _ => match check_clean(word).and_then(|()| verbs::find(word)) {
-                Ok(verb) if matches!(verb.kind, Kind::Produce | Kind::Batch) => {
-                    self.counted(verb.kind, rest, input, end)
-                }
-                Ok(verb) => self.plain(verb, rest, used),
-                Err(error) => {
-                    self.consume();
-                    self.reply(Own::Error(error), used)
-                }
+            _ => match check_clean(word).and_then(|()| table::find(word)) {
+                Ok(verb) => match verb.syntax {
+                    Syntax::Counted(kind) => self.counted(kind, rest, input, end),
+                    Syntax::Line(parse) => self.plain(parse(Args::new(verb, rest)), used),
+                },
+                Err(error) => self.plain(Err(table::auth::without_password(line, error)), used),
             },
         }
     }
 
     /// A verb that has nothing behind its line.
-    fn plain<'a>(&mut self, verb: &'static Verb, rest: &'a [u8], used: usize) -> Decoded<'a> {
+    fn plain<'a>(&mut self, command: Result<Command<'a>, ApiError>, used: usize) -> Parsed<'a> {
         self.consume();
-        match parse::command(verb, rest) {
-            Ok(Command::Broker(request, remember)) => {
+        match command {
+            Ok(Command::Request(request, remember)) => {
                 if !self.is_consuming {
                     self.remember = remember;
                 }
-                Decoded::Request { request, used }
+                Parsed::Request { request, used }
             }
             Ok(Command::Own(own, then)) => {
                 if then == Then::Close {
@@ -251,11 +266,11 @@ impl LineCodec {
     #[inline]
     fn counted<'a>(
         &mut self,
-        kind: Kind,
+        kind: CountedVerb,
         rest: &'a [u8],
         input: &'a [u8],
         end: usize,
-    ) -> Decoded<'a> {
+    ) -> Parsed<'a> {
         let used = end + 1;
         let counted = match payload::head(kind, rest, &self.limits) {
             Head::Good(counted) => counted,
@@ -265,7 +280,7 @@ impl LineCodec {
                     left,
                     error: Some(Box::new(error)),
                 };
-                return Decoded::Skip { used };
+                return Parsed::Skip { used };
             }
             Head::Broken(error) => return self.close_with(Own::Error(error), input),
         };
@@ -274,7 +289,7 @@ impl LineCodec {
             // The line is known to end there, so the next call finds its LF with one look.
             self.scanned = end;
             self.needed = used + counted.bytes + 1;
-            return Decoded::NeedMore;
+            return Parsed::NeedMore;
         };
         if terminator != b'\n' {
             return self.close_with(Own::Error(no_lf(counted.bytes as u64)), input);
@@ -283,8 +298,8 @@ impl LineCodec {
             Ok(payload) => {
                 self.consume();
                 let used = used + counted.bytes + 1;
-                Decoded::Request {
-                    request: Request::Append(counted.target, payload),
+                Parsed::Request {
+                    request: LineRequest::Api(Request::Append(counted.target, payload)),
                     used,
                 }
             }
@@ -299,7 +314,7 @@ impl LineCodec {
     }
 
     #[cold]
-    fn first<'a>(&mut self, input: &'a [u8]) -> Decoded<'a> {
+    fn first<'a>(&mut self, input: &'a [u8]) -> Parsed<'a> {
         match input.first() {
             Some(&byte)
                 if (byte < b' ' && !matches!(byte, b'\n' | b'\r' | b'\t')) || byte > 0x7f =>
@@ -315,16 +330,16 @@ impl LineCodec {
     }
 
     #[cold]
-    fn discard<'a>(&mut self, input: &'a [u8]) -> Decoded<'a> {
+    fn discard<'a>(&mut self, input: &'a [u8]) -> Parsed<'a> {
         let Mode::Discard { left, error } = &mut self.mode else {
-            return Decoded::NeedMore;
+            return Parsed::NeedMore;
         };
         if *left > 0 {
             let used = usize::try_from(*left)
                 .unwrap_or(usize::MAX)
                 .min(input.len());
             *left -= used as u64;
-            return Decoded::Skip { used };
+            return Parsed::Skip { used };
         }
         if input.first() != Some(&b'\n') {
             return self.close_with(Own::Error(no_lf_refused()), input);
@@ -337,12 +352,12 @@ impl LineCodec {
         };
         match error {
             Some(error) => self.reply(Own::Error(*error), 1),
-            None => Decoded::Skip { used: 1 },
+            None => Parsed::Skip { used: 1 },
         }
     }
 
     #[cold]
-    fn no_line_yet<'a>(&mut self, input: &'a [u8]) -> Decoded<'a> {
+    fn no_line_yet<'a>(&mut self, input: &'a [u8]) -> Parsed<'a> {
         let max = self.limits.line_bytes_max;
         // One byte more may be the CR that does not count.
         if input.len() > max + 1 || input.get(max).is_some_and(|&byte| byte != b'\r') {
@@ -350,11 +365,11 @@ impl LineCodec {
         }
         self.scanned = input.len();
         self.needed = input.len() + 1;
-        Decoded::NeedMore
+        Parsed::NeedMore
     }
 
     #[cold]
-    fn line_too_long<'a>(&mut self, input: &'a [u8]) -> Decoded<'a> {
+    fn line_too_long<'a>(&mut self, input: &'a [u8]) -> Parsed<'a> {
         let error = ApiError::new(
             ErrorCode::LineTooLong,
             format!(
@@ -366,34 +381,38 @@ impl LineCodec {
     }
 
     #[inline]
-    fn reply<'a>(&mut self, own: Own, used: usize) -> Decoded<'a> {
+    fn reply<'a>(&mut self, own: Own, used: usize) -> Parsed<'a> {
         self.own = own;
-        Decoded::Reply { used }
+        Parsed::Reply { used }
     }
 
     /// Refuses everything from here on.
     #[cold]
-    fn close_with<'a>(&mut self, own: Own, input: &'a [u8]) -> Decoded<'a> {
+    fn close_with<'a>(&mut self, own: Own, input: &'a [u8]) -> Parsed<'a> {
         self.consume();
         self.mode = Mode::Closing;
         self.reply(own, input.len())
     }
 }
 
-impl Codec for LineCodec {
+impl LineCodec {
+    /// Parses the front of the input. A request that is not consumed is parsed again in the same way.
     #[inline]
-    fn decode<'a>(&mut self, input: &'a [u8]) -> Decoded<'a> {
+    pub(crate) fn parse<'a>(&mut self, input: &'a [u8]) -> Parsed<'a> {
         self.named = 0;
         if input.len() < self.needed {
-            return Decoded::NeedMore;
+            return Parsed::NeedMore;
         }
         match self.mode {
             // A front that was looked at before is not looked at from its start again.
             Mode::Lines if self.scanned == 0 => {
                 if let Some(append) = fast::append(input, &self.limits) {
                     self.named = append.named;
-                    return Decoded::Request {
-                        request: Request::Append(append.target, append.record.into()),
+                    return Parsed::Request {
+                        request: LineRequest::Api(Request::Append(
+                            append.target,
+                            append.record.into(),
+                        )),
                         used: append.used,
                     };
                 }
@@ -402,43 +421,65 @@ impl Codec for LineCodec {
             Mode::Lines | Mode::Tail | Mode::Consume { .. } => self.line(input),
             Mode::First => self.first(input),
             Mode::Discard { .. } => self.discard(input),
-            Mode::Stopping(_) => Decoded::NeedMore,
-            Mode::Closing => Decoded::Skip { used: input.len() },
+            Mode::Stopping(_) => Parsed::NeedMore,
+            Mode::Closing => Parsed::Skip { used: input.len() },
         }
     }
 
+    /// The next append, if it has the same verb and target as the one at the front of `before`.
     #[inline]
-    fn again<'a>(&self, before: &[u8], input: &'a [u8]) -> Option<(PlainRecord<'a>, usize)> {
+    pub(crate) fn again<'a>(
+        &self,
+        before: &[u8],
+        input: &'a [u8],
+    ) -> Option<(PlainRecord<'a>, usize)> {
         if self.named == 0 {
             return None;
         }
         fast::again(input, before.get(..self.named)?, &self.limits)
     }
 
-    fn own_is_error(&self) -> bool {
+    pub(crate) fn own_is_error(&self) -> bool {
         matches!(self.own, Own::Error(_))
     }
 
-    fn encode_own(&mut self, out: &mut Outbox) {
+    pub(crate) fn encode_own(&mut self, out: &mut Outbox) {
         std::mem::take(&mut self.own).write(out.tail_mut());
     }
 
-    fn encode_run(&mut self, run: &Run, verdict: &Verdict, out: &mut Outbox) {
+    pub(crate) fn write_run(run: &Run, verdict: &Verdict, out: &mut Outbox) {
         runs::write(run, verdict, out.tail_mut());
     }
 
-    fn encode_refused(&mut self, error: &ApiError, out: &mut Outbox) {
-        replies::write_error(error, out.tail_mut());
+    /// Writes an `ERR` line. A running CONSUME continues.
+    pub(crate) fn write_error(error: &RequestError, out: &mut Outbox) {
+        replies::write_error_line(error.code.word(), &error.message, out.tail_mut());
     }
 
-    fn encode_commit(&mut self, result: Result<CommitAnswer, &ApiError>, out: &mut Outbox) {
+    /// Writes an `ERR` line that also ends a running TAIL or CONSUME.
+    pub(crate) fn encode_error(&mut self, error: &RequestError, out: &mut Outbox) {
+        Self::write_error(error, out);
+        self.stopped(false);
+    }
+
+    /// `isolation=` of the last request, or of the running CONSUME.
+    pub(crate) fn isolation(&self) -> Isolation {
+        self.remember.isolation
+    }
+
+    /// The size of the request at the front of the input, if its line has announced a payload.
+    pub(crate) fn declared_bytes(&self) -> Option<usize> {
+        (self.needed > self.scanned + 1).then_some(self.needed)
+    }
+
+    pub(crate) fn write_commit(result: Result<CommitAnswer, &ApiError>, out: &mut Outbox) {
         match result {
             Ok(answer) => replies::write_commit(answer, out.tail_mut()),
             Err(error) => replies::write_error(error, out.tail_mut()),
         }
     }
 
-    fn encode(&mut self, response: &Response, out: &mut Outbox) {
+    pub(crate) fn encode(&mut self, response: &Response, out: &mut Outbox) {
         replies::write_response(response, &self.remember, out);
         match response {
             Response::Tailing(_) => self.mode = Mode::Tail,
@@ -450,11 +491,11 @@ impl Codec for LineCodec {
         }
     }
 
-    fn encode_tail(&self, event: &TailEvent, out: &mut Vec<u8>) {
+    pub(crate) fn encode_tail(&self, event: &TailEvent, out: &mut Vec<u8>) {
         replies::write_event(event, &self.remember, out);
     }
 
-    fn tail_form(&self) -> Option<u8> {
+    pub(crate) fn tail_form(&self) -> Option<u8> {
         let form = match self.remember.form {
             Form::Tsv => 0,
             Form::Json => 1,
@@ -465,16 +506,16 @@ impl Codec for LineCodec {
         runs.then_some(form + 6 * u8::from(sees_all) + 3 * u8::from(self.remember.with_partition))
     }
 
-    fn is_consuming(&self) -> bool {
+    pub(crate) fn is_consuming(&self) -> bool {
         self.is_consuming
     }
 
-    fn encode_rejection(&mut self, error: &ApiError, out: &mut Outbox) {
+    pub(crate) fn encode_rejection(&mut self, error: &ApiError, out: &mut Outbox) {
         replies::write_error(error, out.tail_mut());
         self.mode = Mode::Closing;
     }
 
-    fn is_closing(&self) -> bool {
+    pub(crate) fn is_closing(&self) -> bool {
         matches!(self.mode, Mode::Closing) && matches!(self.own, Own::Nothing)
     }
 }

@@ -9,7 +9,7 @@ use crate::format::check_headers;
 
 use super::Limits;
 use super::lexer::{Args, bad, is_batch_version, next_field, number, plain, target};
-use super::verbs::{self, Kind, of};
+use super::table::{self, BATCH, CountedVerb, PRODUCE, Syntax};
 
 /// The largest length that a line may name.
 const LENGTH_MAX: u64 = i32::MAX as u64;
@@ -113,8 +113,8 @@ fn checked_headers(block: &[u8]) -> Result<&[u8], ApiError> {
 
 /// Reads the line of a PRODUCE or BATCH, `rest` being what follows the verb.
 #[inline]
-pub(super) fn head<'a>(kind: Kind, rest: &'a [u8], limits: &Limits) -> Head<'a> {
-    if kind == Kind::Batch {
+pub(super) fn head<'a>(kind: CountedVerb, rest: &'a [u8], limits: &Limits) -> Head<'a> {
+    if kind == CountedVerb::Batch {
         batch(rest, limits)
     } else {
         produce(rest, limits)
@@ -122,7 +122,7 @@ pub(super) fn head<'a>(kind: Kind, rest: &'a [u8], limits: &Limits) -> Head<'a> 
 }
 
 /// How many payload bytes follow a line, where that can be told.
-pub(super) fn announced(kind: Kind, rest: &[u8], limits: &Limits) -> Option<u64> {
+pub(super) fn announced(kind: CountedVerb, rest: &[u8], limits: &Limits) -> Option<u64> {
     match head(kind, rest, limits) {
         Head::Good(counted) => Some(counted.bytes as u64),
         Head::Refused(bytes, _) => Some(bytes),
@@ -139,7 +139,7 @@ fn produce<'a>(rest: &'a [u8], limits: &Limits) -> Head<'a> {
     ) else {
         return Head::Broken(framing(format!(
             "a length is missing; usage: {}",
-            of(Kind::Produce).usage
+            PRODUCE.usage
         )));
     };
     let (key, value) = match (length("key", key), length("value", value)) {
@@ -187,7 +187,7 @@ fn batch<'a>(rest: &'a [u8], limits: &Limits) -> Head<'a> {
     ) else {
         return Head::Broken(framing(format!(
             "a length is missing; usage: {}",
-            of(Kind::Batch).usage
+            BATCH.usage
         )));
     };
     let bytes = match length("payload", bytes) {
@@ -208,7 +208,7 @@ fn batch<'a>(rest: &'a [u8], limits: &Limits) -> Head<'a> {
 
 /// The option of a BATCH: whether its payload is a record batch.
 fn is_encoded(fields: &[u8]) -> Result<bool, ApiError> {
-    let mut args = Args::new(of(Kind::Batch), fields);
+    let mut args = Args::new(&BATCH, fields);
     let mut is_encoded = false;
     while let Some((_, value)) = args.option()? {
         is_encoded = is_batch_version(value)?;
@@ -244,7 +244,7 @@ fn finish<'a>(to: &'a [u8], bytes: u64, max: usize, what: &str, shape: Shape) ->
 /// `FRAMING` where the length of the headers cannot be told.
 fn options(fields: &[u8]) -> Result<(u64, Result<Option<i64>, ApiError>), ApiError> {
     let headers = headers_length(fields)?;
-    let mut args = Args::new(of(Kind::Produce), fields);
+    let mut args = Args::new(&PRODUCE, fields);
     let mut timestamp = None;
     loop {
         match args.option() {
@@ -313,11 +313,11 @@ fn signed(field: &[u8]) -> Option<i64> {
 #[must_use]
 pub fn payload_bytes(line: &[u8]) -> Option<u64> {
     let mut rest = line;
-    let verb = next_field(&mut rest).and_then(|word| verbs::find(word).ok())?;
-    if !matches!(verb.kind, Kind::Produce | Kind::Batch) {
+    let verb = next_field(&mut rest).and_then(|word| table::find(word).ok())?;
+    let Syntax::Counted(kind) = verb.syntax else {
         return None;
-    }
-    announced(verb.kind, rest, &Limits::new(usize::MAX))
+    };
+    announced(kind, rest, &Limits::new(usize::MAX))
 }
 
 /// A [`ErrorCode::Framing`] with those words, and what follows from it.

@@ -2,34 +2,31 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{Request, quoted};
-use crate::protocol::Decoded;
 
-use super::lexer::{bad, next_field};
+use super::lexer::{Args, bad, next_field};
 use super::payload::{self, Head};
 use super::replies::Own;
-use super::verbs::{self, Kind};
-use super::{AfterStop, LineCodec, Mode, parse};
+use super::table::{self, Syntax};
+use super::{AfterStop, LineCodec, LineRequest, Mode, Parsed};
 
 impl LineCodec {
     /// A line while a tail runs.
     #[cold]
-    pub(super) fn stop<'a>(&mut self, line: &'a [u8], used: usize) -> Decoded<'a> {
+    pub(super) fn stop<'a>(&mut self, line: &'a [u8], used: usize) -> Parsed<'a> {
         self.consume();
         let mut rest = line;
         let Some(word) = next_field(&mut rest) else {
-            return Decoded::Skip { used };
+            return Parsed::Skip { used };
         };
-        let after = match verbs::find(word).map(|verb| verb.kind) {
-            Ok(Kind::Quit) => AfterStop::Close,
-            Ok(kind @ (Kind::Produce | Kind::Batch)) => {
-                payload::announced(kind, rest, &self.limits)
-                    .map_or(AfterStop::Lines, AfterStop::Discard)
-            }
+        let after = match table::find(word).map(|verb| (verb.name, verb.syntax)) {
+            Ok(("QUIT", _)) => AfterStop::Close,
+            Ok((_, Syntax::Counted(kind))) => payload::announced(kind, rest, &self.limits)
+                .map_or(AfterStop::Lines, AfterStop::Discard),
             Ok(_) | Err(_) => AfterStop::Lines,
         };
         self.mode = Mode::Stopping(after);
-        Decoded::Request {
-            request: Request::Stop,
+        Parsed::Request {
+            request: LineRequest::Api(Request::Stop),
             used,
         }
     }
@@ -40,35 +37,38 @@ impl LineCodec {
         line: &'a [u8],
         input: &'a [u8],
         used: usize,
-    ) -> Decoded<'a> {
+    ) -> Parsed<'a> {
         self.consume();
         let mut rest = line;
         let word = next_field(&mut rest).filter(|word| !word.starts_with(b"#"));
         let Some(word) = word else {
-            return Decoded::Skip { used };
+            return Parsed::Skip { used };
         };
         let refused = bad(format!(
             "'{}' is not allowed during a CONSUME, which accepts ACK, STOP, PING and QUIT; STOP ends it",
             quoted(word)
         ));
-        let Ok(verb) = verbs::find(word) else {
-            return self.reply(Own::Error(refused), used);
+        let Ok(verb) = table::find(word) else {
+            return self.reply(
+                Own::Error(table::auth::without_password(line, refused)),
+                used,
+            );
         };
-        match verb.kind {
-            Kind::Ack | Kind::Ping => self.plain(verb, rest, used),
-            Kind::Stop | Kind::Quit => match parse::command(verb, rest) {
+        match (verb.name, verb.syntax) {
+            ("ACK" | "PING", Syntax::Line(parse)) => self.plain(parse(Args::new(verb, rest)), used),
+            ("STOP" | "QUIT", Syntax::Line(parse)) => match parse(Args::new(verb, rest)) {
                 Ok(_) => {
-                    let closes = verb.kind == Kind::Quit;
+                    let closes = verb.name == "QUIT";
                     self.mode = Mode::Consume { closes };
-                    Decoded::Request {
-                        request: Request::Stop,
+                    Parsed::Request {
+                        request: LineRequest::Api(Request::Stop),
                         used,
                     }
                 }
                 Err(error) => self.reply(Own::Error(error), used),
             },
-            Kind::Produce | Kind::Batch => {
-                let left = match payload::head(verb.kind, rest, &self.limits) {
+            (_, Syntax::Counted(kind)) => {
+                let left = match payload::head(kind, rest, &self.limits) {
                     Head::Good(counted) => counted.bytes as u64,
                     Head::Refused(left, _) => left,
                     Head::Broken(error) => return self.close_with(Own::Error(error), input),
@@ -77,7 +77,7 @@ impl LineCodec {
                     left,
                     error: Some(Box::new(refused)),
                 };
-                Decoded::Skip { used }
+                Parsed::Skip { used }
             }
             _ => self.reply(Own::Error(refused), used),
         }

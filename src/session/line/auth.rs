@@ -5,23 +5,10 @@ use std::task::Poll;
 use crate::api::{ErrorCode, RequestError};
 use crate::auth::text::parse_changes;
 use crate::fs::Fs;
-use crate::protocol::line::extension::SessionRequest;
-use crate::protocol::line::verbs::{self, Kind};
+use crate::protocol::line::table;
 use crate::session::{Session, Turn};
 
 impl Session {
-    /// The request of a line that the codec must not answer itself. Where TLS is missing, HELP and VERSION get the refusal of a STOP.
-    pub(super) fn session_request<'a, F: Fs>(
-        &mut self,
-        line: &'a [u8],
-        turn: &mut Turn<'_, F>,
-    ) -> Option<SessionRequest<'a>> {
-        if turn.gate.caller(&self.identity).lacks_tls() && is_informational(line) {
-            return Some(SessionRequest::Stop);
-        }
-        self.codec.session_request(line)
-    }
-
     /// Pauses the session while the password is verified; the line is then decoded again.
     pub(super) fn auth<F: Fs>(
         &mut self,
@@ -71,13 +58,13 @@ impl Session {
 }
 
 /// Whether the line is a HELP or VERSION, which the codec answers itself.
-fn is_informational(line: &[u8]) -> bool {
+pub(super) fn is_informational(line: &[u8]) -> bool {
     let word = line
         .trim_ascii()
         .split(u8::is_ascii_whitespace)
         .next()
         .unwrap_or_default();
-    verbs::find(word).is_ok_and(|verb| matches!(verb.kind, Kind::Help | Kind::Version))
+    table::find(word).is_ok_and(|verb| matches!(verb.name, "HELP" | "VERSION"))
 }
 
 /// What the log may show of a refused line. If it may be a mistyped login, that is only its first letters.

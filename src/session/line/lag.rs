@@ -3,7 +3,7 @@
 use crate::api::RequestError;
 use crate::broker::TopicLags;
 use crate::fs::Fs;
-use crate::protocol::line::extension::lag::write_group;
+use crate::protocol::line::table::lag::write_group;
 use crate::session::listing::Listing;
 use crate::session::{Session, Turn};
 

@@ -13,10 +13,7 @@ use crate::api::{Asked, Consume, Payload, Request, RequestError, Response, TailF
 use crate::auth::quota::Direction;
 use crate::broker::Outcome;
 use crate::fs::Fs;
-use crate::protocol::line::LineCodec;
-use crate::protocol::line::extension::SessionRequest;
-use crate::protocol::line::extension::transactions::TxnRequest;
-use crate::protocol::{Codec, Decoded};
+use crate::protocol::line::{LineCodec, LineRequest, Parsed, TxnRequest};
 use crate::record::Records;
 use crate::work;
 
@@ -41,10 +38,13 @@ impl Session {
                 break;
             }
             work::charge(work::ITEM * 4);
-            match self.codec.decode(pending) {
-                Decoded::Request { request, .. } if self.awaits_topic(&request, turn) => break,
-                Decoded::Request {
-                    request: Request::Append(target, payload),
+            match self.codec.parse(pending) {
+                Parsed::Request {
+                    request: LineRequest::Api(request),
+                    ..
+                } if self.awaits_topic(&request, turn) => break,
+                Parsed::Request {
+                    request: LineRequest::Api(Request::Append(target, payload)),
                     used,
                 } => {
                     self.acquaintance.understood();
@@ -57,35 +57,34 @@ impl Session {
                         turn.gate.take_unpacked_bytes();
                     }
                 }
-                Decoded::Request { request, used } => {
+                Parsed::Request { request, used } => {
                     if self.undecided > 0 && !self.shares_flush(&request, turn) {
                         // It stays in the input, and is decoded again after the flush.
                         self.state = State::BeforeRequest;
                         break;
                     }
-                    if !self.ask_within_budgets(&request, turn) {
+                    if !self.execute_within_budgets(&request, turn) {
                         break;
                     }
                     done += used;
                 }
-                Decoded::Skip { used } => done += used,
-                Decoded::Reply { used } => {
+                Parsed::Skip { used } => done += used,
+                Parsed::Reply { used } => {
                     let line = pending.get(..used).unwrap_or_default();
-                    match self.session_request(line, turn) {
-                        None => self.codec_reply(line, turn),
-                        Some(request) if self.awaits_flush(&request, turn) => {
-                            self.state = State::BeforeRequest;
-                            break;
-                        }
-                        Some(request) => {
-                            if !self.execute_within_budgets(&request, turn) {
-                                break;
-                            }
-                        }
+                    if !turn.gate.caller(&self.identity).lacks_tls()
+                        || !auth::is_informational(line)
+                    {
+                        self.codec_reply(line, turn);
+                    } else if self.undecided > 0 {
+                        self.state = State::BeforeRequest;
+                        break;
+                    } else {
+                        // Where TLS is missing, HELP and VERSION get the refusal of a STOP.
+                        self.execute(&LineRequest::Stop, turn);
                     }
                     done += used;
                 }
-                Decoded::NeedMore => {
+                Parsed::NeedMore => {
                     self.is_starved = true;
                     break;
                 }
@@ -94,14 +93,16 @@ impl Session {
         done
     }
 
-    /// Whether a request can be executed before the flush of the session's earlier ones.
-    fn shares_flush<F: Fs>(&self, request: &Request<'_>, turn: &Turn<'_, F>) -> bool {
-        if self.codec.is_consuming() {
-            matches!(request, Request::Ack { .. })
-        } else {
-            matches!(request, Request::Commit { .. })
-                && !self.in_transaction
-                && self.follows_commit(turn)
+    /// Whether a request can be executed before the flush of the session's earlier ones. Pipelined commits and acknowledgements share a sync,
+    /// but wait for earlier appends, which may be the results of their records.
+    fn shares_flush<F: Fs>(&self, request: &LineRequest<'_>, turn: &Turn<'_, F>) -> bool {
+        match request {
+            LineRequest::Api(Request::Ack { .. }) => self.codec.is_consuming(),
+            LineRequest::Api(Request::Commit { .. }) => {
+                !self.in_transaction && self.follows_commit(turn)
+            }
+            LineRequest::Acknowledge(..) => self.follows_commit(turn),
+            _ => false,
         }
     }
 
@@ -123,21 +124,10 @@ impl Session {
         }
     }
 
-    /// As [`Self::ask`]. Returns false if a listing is unfinished or must wait for memory.
-    fn ask_within_budgets<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
-        if matches!(request, Request::Groups) {
-            return self.execute_within_budgets(&SessionRequest::Groups { with_lag: false }, turn);
-        }
-        self.acquaintance.understood();
-        let start = self.outbox.tail_mut().len();
-        self.ask(request, turn);
-        !(is_listing(request) && self.defer_if_too_large(start))
-    }
-
     /// As [`Self::execute`]. Also returns false if a listing must wait for memory.
     fn execute_within_budgets<F: Fs>(
         &mut self,
-        request: &SessionRequest<'_>,
+        request: &LineRequest<'_>,
         turn: &mut Turn<'_, F>,
     ) -> bool {
         let start = self.outbox.tail_mut().len();
@@ -152,62 +142,69 @@ impl Session {
         }
         let is_listing = matches!(
             request,
-            SessionRequest::Groups { .. }
-                | SessionRequest::GroupLag(_)
-                | SessionRequest::Security("")
-                | SessionRequest::Txn(TxnRequest::List)
-        ) || matches!(request, SessionRequest::Queue(_, changes) if changes.is_empty());
+            LineRequest::Groups { .. }
+                | LineRequest::GroupLag(_)
+                | LineRequest::Security("")
+                | LineRequest::Txn(TxnRequest::List)
+        ) || matches!(request, LineRequest::Queue(_, changes) if changes.is_empty());
         if is_listing {
             self.charge_output(before);
         }
+        let is_listing = is_listing
+            || matches!(request, LineRequest::Api(request) if is_broker_listing(request));
         is_done && !(is_listing && self.defer_if_too_large(start))
     }
 
-    /// Executes a session verb. Its handler writes the `OK` response to the outbox, or parks the session. Returns false if the handler waits for the flush
+    /// Executes a request. Its handler writes the `OK` response to the outbox, or parks the session. Returns false if the handler waits for the flush
     /// or a password check, or is unfinished, and needs the line again.
-    fn execute<F: Fs>(&mut self, request: &SessionRequest<'_>, turn: &mut Turn<'_, F>) -> bool {
+    fn execute<F: Fs>(&mut self, request: &LineRequest<'_>, turn: &mut Turn<'_, F>) -> bool {
         self.acquaintance.understood();
-        self.reading = None;
+        if !self.codec.is_consuming() {
+            self.reading = None;
+        }
         let listing = self.listing.take();
         let admitted = match request {
-            SessionRequest::Auth { .. } => turn.gate.caller(&self.identity).check_tls(),
+            LineRequest::Api(_) => Ok(()),
+            LineRequest::Auth { .. } => turn.gate.caller(&self.identity).check_tls(),
             _ => turn.gate.caller(&self.identity).check_admitted(),
         };
         let start = self.outbox.tail_mut().len();
         let result = match *request {
+            LineRequest::Api(ref request) => {
+                self.ask(request, turn);
+                return true;
+            }
             // Even its errors are sent after the flush, in order.
-            SessionRequest::Acknowledge(ref receipts, ack) => {
+            LineRequest::Acknowledge(ref receipts, ack) => {
                 self.acknowledge(receipts, ack, turn);
                 return true;
             }
             _ if admitted.is_err() => admitted,
-            SessionRequest::Take(ref request) => match self.take(request, &mut turn.gate) {
+            LineRequest::Take(ref request) => match self.take(request, &mut turn.gate) {
                 Ok(()) => return true,
                 error => error,
             },
-            SessionRequest::Queue(ref queue, ref changes) => {
+            LineRequest::Queue(ref queue, ref changes) => {
                 self.queue(queue, changes, &mut turn.gate)
             }
-            SessionRequest::Security(changes) => self.security(changes, turn),
-            SessionRequest::Stop => {
+            LineRequest::Security(changes) => self.security(changes, turn),
+            LineRequest::Stop => {
                 self.write_line("OK");
                 Ok(())
             }
-            SessionRequest::Groups { with_lag } => {
+            LineRequest::Groups { with_lag } => {
                 self.list_groups(listing.unwrap_or_default(), with_lag, turn);
                 Ok(())
             }
-            SessionRequest::GroupLag(ref group) => self.group_lag(group, turn),
-            SessionRequest::Txn(ref request) => self.transaction(request, turn),
-            SessionRequest::Auth { user, password } => self.auth(user, password, turn),
+            LineRequest::GroupLag(ref group) => self.group_lag(group, turn),
+            LineRequest::Txn(ref request) => self.transaction(request, turn),
+            LineRequest::Auth { user, password } => self.auth(user, password, turn),
         };
         let is_pending = self.state == State::BeforeRequest
             || self.listing.is_some()
-            || matches!(
-                request,
-                SessionRequest::Queue(..) | SessionRequest::Groups { .. }
-            ) && self.defer_if_too_large(start)
-            || self.is_paused && matches!(request, SessionRequest::Auth { .. });
+            || matches!(request, LineRequest::Queue(..) | LineRequest::Groups { .. })
+                && self.defer_if_too_large(start)
+            || self.is_paused && matches!(request, LineRequest::Auth { .. });
         turn.gate
             .count_answers(Asked::LineOther, u32::from(!is_pending));
         if let Err(error) = result {
@@ -359,7 +356,7 @@ impl Session {
 }
 
 /// Whether a request changes nothing, and its response grows with the broker's contents. The broker itself holds back reads of records.
-fn is_listing(request: &Request<'_>) -> bool {
+fn is_broker_listing(request: &Request<'_>) -> bool {
     matches!(
         request,
         Request::Topics

@@ -5,9 +5,8 @@ use crate::api::{Asked, ErrorCode, RequestError};
 use crate::broker::Gate;
 use crate::broker::configs::Source;
 use crate::fs::Fs;
-use crate::protocol::line::Form;
-use crate::protocol::line::extension::SessionRequest;
-use crate::protocol::line::extension::queue::{TakeRequest, write_jobs, write_queue};
+use crate::protocol::line::table::queue::{write_jobs, write_queue};
+use crate::protocol::line::{Form, TakeRequest};
 use crate::session::login::Reading;
 use crate::session::{Session, State, Turn};
 
@@ -59,17 +58,6 @@ impl Session {
         write_jobs(jobs, form, self.outbox.tail_mut());
         self.charge_output(before);
         self.after_response();
-    }
-
-    /// Whether a request must wait for the flush. Pipelined acknowledgements share a sync, but wait for earlier appends, which may be
-    /// the results of their jobs.
-    pub(super) fn awaits_flush<F: Fs>(
-        &self,
-        request: &SessionRequest<'_>,
-        turn: &Turn<'_, F>,
-    ) -> bool {
-        let joins = matches!(request, SessionRequest::Acknowledge(..)) && self.follows_commit(turn);
-        self.undecided > 0 && !joins
     }
 
     pub(super) fn acknowledge<F: Fs>(

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::{PASSWORD, basic, scenario};
 use crate::fs::{File, Fs, OpenMode, read_file};
-use crate::protocol::line::extension::all_verbs;
+use crate::protocol::line::table::TABLE;
 use crate::protocol::wire::tests::Samples;
 use crate::protocol::wire::{APIS, Api, Call, ErrorCode, Request};
 use crate::sim::batch::{self, Message};
@@ -215,7 +215,7 @@ fn comparable(responses: &str) -> Vec<&str> {
 
 #[test]
 fn every_verb_and_path_has_a_row() {
-    for verb in all_verbs() {
+    for verb in TABLE {
         assert!(
             requests().any(|(_, request)| request.split(' ').next() == Some(verb.name)),
             "{}",

@@ -6,10 +6,10 @@ use std::time::Duration;
 use crate::api::share::Receipt;
 use crate::api::{AckMode, ApiError, Consume, INFLIGHT_MAX, Request, StartAt, quoted};
 
-use super::command::{Command, alone, broker};
-use super::forms::{Form, Remember, form, isolation};
-use super::lexer::{Args, bad, number, target};
-use super::offsets;
+use crate::protocol::line::command::{Command, alone, broker, reading};
+use crate::protocol::line::forms::{Form, Remember, form, isolation};
+use crate::protocol::line::lexer::{Args, bad, number, target};
+use crate::protocol::line::offsets;
 
 /// `max_inflight=` of CONSUME where it is left out.
 const MAX_INFLIGHT_DEFAULT: u64 = 1000;
@@ -54,7 +54,7 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         max_inflight,
         ack_wait,
     };
-    Ok(Command::Broker(Request::Consume(consume), remember))
+    Ok(reading(Request::Consume(consume), remember))
 }
 
 pub(super) fn start(value: &[u8]) -> Result<StartAt, ApiError> {

@@ -8,13 +8,12 @@ use crate::api::{
     ApiError, CrcMode, ErrorCode, OffsetSpec, Payload, Portion, Request, TailFrom, Target, quoted,
 };
 
-use super::command::{Command, Then, alone, broker, own};
-use super::forms::{Remember, form, isolation};
-use super::group_verbs;
-use super::lexer::{Args, bad, is_batch_version, next_field, number, target};
-use super::offsets;
-use super::replies::{Own, listing};
-use super::verbs::{self, Kind, Verb, of};
+use super::PUT;
+use crate::protocol::line::command::{Command, alone, broker, own, reading};
+use crate::protocol::line::forms::{Remember, form, isolation};
+use crate::protocol::line::lexer::{Args, bad, is_batch_version, next_field, number, target};
+use crate::protocol::line::offsets;
+use crate::protocol::line::replies::{Own, listing};
 
 /// `max=` of READ where it is left out, records.
 const READ_MAX_DEFAULT: u64 = 100;
@@ -28,13 +27,13 @@ const FETCH_MIN_BYTES_DEFAULT: u64 = 1;
 /// # Errors
 /// `BAD_ARGUMENT` where there is no space behind the target, or the target is none.
 #[inline]
-pub(super) fn put(rest: &[u8]) -> Result<(Target<'_>, Payload<'_>), ApiError> {
+pub(in crate::protocol::line) fn put(rest: &[u8]) -> Result<(Target<'_>, Payload<'_>), ApiError> {
     let mut tail = rest;
     let field = next_field(&mut tail);
     let (Some(field), Some((_, value))) = (field, tail.split_first()) else {
         return Err(bad(format!(
             "there is no value; usage: {} (an empty value has the space before it)",
-            of(Kind::Put).usage
+            PUT.usage
         )));
     };
     let (to, key) = match field.iter().position(|&byte| byte == b':') {
@@ -59,58 +58,12 @@ pub(super) fn put(rest: &[u8]) -> Result<(Target<'_>, Payload<'_>), ApiError> {
     ))
 }
 
-/// Reads a line of any verb but PUT, PRODUCE and BATCH, `rest` being what follows the verb.
-///
-/// # Errors
-/// `BAD_ARGUMENT`, with the value and what would be right.
-pub(super) fn command<'a>(verb: &'static Verb, rest: &'a [u8]) -> Result<Command<'a>, ApiError> {
-    let args = Args::new(verb, rest);
-    match verb.kind {
-        Kind::Put => {
-            let (target, payload) = put(rest)?;
-            Ok(broker(Request::Append(target, payload)))
-        }
-        Kind::Produce | Kind::Batch => {
-            // They come with a payload and another way; a line alone cannot be one.
-            Err(bad(format!(
-                "the payload is missing; usage: {}",
-                verb.usage
-            )))
-        }
-        Kind::Read => read(args),
-        Kind::Fetch => fetch(args),
-        Kind::Tail => tail(args),
-        Kind::Consume => group_verbs::consume(args),
-        Kind::Ack => group_verbs::ack(args),
-        Kind::Commit => group_verbs::commit(args),
-        Kind::Committed => group_verbs::committed(args),
-        Kind::Groups => alone(args, broker(Request::Groups)),
-        Kind::Forget => group_verbs::forget(args),
-        Kind::Offsets => offsets(args),
-        Kind::Segments => one_target(args, Request::Segments),
-        Kind::At => at(args),
-        Kind::Explain => explain(args),
-        Kind::Create => create(args),
-        Kind::Alter => alter(args),
-        Kind::Partitions => partitions(args),
-        Kind::Trim => trim(args),
-        Kind::Delete => one_topic(args, Request::Delete),
-        Kind::Describe => one_topic(args, Request::Describe),
-        Kind::Topics => alone(args, broker(Request::Topics)),
-        Kind::Sync => alone(args, broker(Request::Sync)),
-        Kind::Stats => alone(args, broker(Request::Stats)),
-        Kind::Help => help(args),
-        Kind::Stop => alone(args, own(Own::Static("OK\n"))),
-        Kind::Ping => alone(args, own(Own::Static("OK PONG\n"))),
-        Kind::Version => {
-            let version = concat!("OK mini-broker ", env!("CARGO_PKG_VERSION"), "\n");
-            alone(args, own(Own::Static(version)))
-        }
-        Kind::Quit => alone(args, Command::Own(Own::Static("OK\n"), Then::Close)),
-    }
+pub(super) fn put_line(args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let (target, payload) = put(args.rest())?;
+    Ok(broker(Request::Append(target, payload)))
 }
 
-fn one_target<'a>(
+pub(super) fn one_target<'a>(
     mut args: Args<'a>,
     request: impl FnOnce(Target<'a>) -> Request<'a>,
 ) -> Result<Command<'a>, ApiError> {
@@ -118,7 +71,7 @@ fn one_target<'a>(
     alone(args, broker(request(target)))
 }
 
-fn one_topic<'a>(
+pub(super) fn one_topic<'a>(
     mut args: Args<'a>,
     request: impl FnOnce(&'a [u8]) -> Request<'a>,
 ) -> Result<Command<'a>, ApiError> {
@@ -126,7 +79,7 @@ fn one_topic<'a>(
     alone(args, broker(request(topic)))
 }
 
-fn read(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn read(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let from = offsets::offset(args.required("the offset")?)?;
     let mut remember = Remember::default();
@@ -140,7 +93,7 @@ fn read(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             _ => crc = crc_mode(value)?,
         }
     }
-    Ok(Command::Broker(
+    Ok(reading(
         Request::Read {
             target,
             from,
@@ -152,7 +105,7 @@ fn read(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     ))
 }
 
-fn fetch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn fetch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let from = offsets::offset(args.required("the offset")?)?;
     let (mut max_bytes, mut min_bytes) = (FETCH_MAX_BYTES_DEFAULT, FETCH_MIN_BYTES_DEFAULT);
@@ -167,7 +120,7 @@ fn fetch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             _ => wait = milliseconds(value)?,
         }
     }
-    Ok(Command::Broker(
+    Ok(reading(
         Request::Fetch {
             target,
             from,
@@ -182,7 +135,7 @@ fn fetch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     ))
 }
 
-fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let to = args.required("the topic")?;
     let all = to.strip_suffix(b"/*");
     let from = match args.optional()? {
@@ -211,16 +164,16 @@ fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         Some(topic) => TailFrom::All(topic, from),
         None => TailFrom::One(target(to)?, from),
     };
-    Ok(Command::Broker(Request::Tail(from), remember))
+    Ok(reading(Request::Tail(from), remember))
 }
 
-fn at(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn at(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let time = offsets::time(args.required("the time")?)?;
     with_isolation(args, Request::At(target, time))
 }
 
-fn offsets(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn offsets(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     with_isolation(args, Request::Offsets(target))
 }
@@ -231,10 +184,10 @@ fn with_isolation<'a>(mut args: Args<'a>, request: Request<'a>) -> Result<Comman
     while let Some((_, value)) = args.option()? {
         remember.isolation = isolation(value)?;
     }
-    Ok(Command::Broker(request, remember))
+    Ok(reading(request, remember))
 }
 
-fn explain(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn explain(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let offset = offsets::offset(args.required("the offset")?)?;
     let asked = match offset {
@@ -244,7 +197,7 @@ fn explain(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         }
     };
     args.end()?;
-    Ok(Command::Broker(
+    Ok(reading(
         Request::Explain(target, offset),
         Remember {
             asked,
@@ -253,7 +206,7 @@ fn explain(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     ))
 }
 
-fn create(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn create(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let topic = args.required("the topic")?;
     let mut partitions = None;
     let mut configs = Vec::new();
@@ -273,7 +226,7 @@ fn create(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     }))
 }
 
-fn alter(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn alter(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let topic = args.required("the topic")?;
     let mut configs = Vec::new();
     let mut names = HashSet::new();
@@ -282,10 +235,7 @@ fn alter(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         configs.push(config(name, value)?);
     }
     if configs.is_empty() {
-        return Err(bad(format!(
-            "no change is given; usage: {}",
-            of(Kind::Alter).usage
-        )));
+        return Err(bad(format!("no change is given; usage: {}", args.usage())));
     }
     Ok(broker(Request::Alter { topic, configs }))
 }
@@ -316,22 +266,25 @@ fn config<'a>(name: &'a [u8], value: &'a [u8]) -> Result<(&'a str, &'a str), Api
     })
 }
 
-fn partitions(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn partitions(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let topic = args.required("the topic")?;
     let count = number("partitions", args.required("how many")?, 1)?;
     alone(args, broker(Request::Partitions(topic, count)))
 }
 
-fn trim(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn trim(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let offset = number("the offset", args.required("the offset")?, 0)?;
     alone(args, broker(Request::Trim(target, offset)))
 }
 
-fn help(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+pub(super) fn help(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let lines = match args.optional()? {
-        None => verbs::help_all(),
-        Some(word) => verbs::help(super::extension::find_verb(word)?),
+        None => super::help_all(),
+        Some(word) => {
+            let verb = super::find(word)?;
+            super::help(verb.usage, verb.reply, verb.about)
+        }
     };
     args.end()?;
     Ok(own(Own::Text(listing(&lines))))

@@ -1,42 +1,11 @@
 //! `TXN`.
 
-use super::{DEFAULTS, SessionRequest, SessionVerb, find_verb};
 use crate::api::word::{escape, unescape};
 use crate::api::{ApiError, TxnDescription, quoted};
+use crate::protocol::line::command::{Command, LineRequest, TxnRequest, request};
 use crate::protocol::line::lexer::{Args, bad, next_field, number};
-use crate::protocol::line::verbs::Verb;
 
-/// A `TXN` line.
-#[derive(Debug)]
-pub(crate) enum TxnRequest {
-    /// A timeout of `i64::MAX` stands for the broker's maximum.
-    Begin {
-        id: Option<String>,
-        timeout_ms: Option<i64>,
-    },
-    Commit,
-    Abort {
-        id: Option<String>,
-    },
-    List,
-}
-
-pub(super) const TXN: SessionVerb = SessionVerb {
-    verb: Verb {
-        name: "TXN",
-        usage: "TXN BEGIN [id=<name>] [timeout=<ms>|max], TXN COMMIT, TXN ABORT [id=<name>], or TXN LIST",
-        reply: "OK; to LIST: OK <n>, then n lines: id, age, timeout, partitions",
-        options: &["id", "timeout"],
-        about: &[
-            "The PUT, PRODUCE, BATCH and COMMIT lines between TXN BEGIN and TXN COMMIT take effect together or not at all.",
-            "A refused write, the timeout (60000 ms), a closed connection or another BEGIN with the same id aborts the transaction.",
-        ],
-        ..DEFAULTS
-    },
-    parse,
-};
-
-fn parse(mut args: Args<'_>) -> Result<SessionRequest<'_>, ApiError> {
+pub(super) fn txn(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let action = args
         .required("BEGIN, COMMIT, ABORT or LIST")?
         .to_ascii_uppercase();
@@ -50,12 +19,12 @@ fn parse(mut args: Args<'_>) -> Result<SessionRequest<'_>, ApiError> {
                 return Err(bad(format!(
                     "TXN {} has no option '{name}'; usage: {}",
                     quoted(&action),
-                    TXN.verb.usage
+                    args.usage()
                 )));
             }
         }
     }
-    Ok(SessionRequest::Txn(match action.as_slice() {
+    Ok(request(LineRequest::Txn(match action.as_slice() {
         b"BEGIN" => TxnRequest::Begin { id, timeout_ms },
         b"COMMIT" => TxnRequest::Commit,
         b"ABORT" => TxnRequest::Abort { id },
@@ -66,7 +35,7 @@ fn parse(mut args: Args<'_>) -> Result<SessionRequest<'_>, ApiError> {
                 quoted(&action)
             )));
         }
-    }))
+    })))
 }
 
 fn parse_id(value: &[u8]) -> Result<String, ApiError> {
@@ -82,7 +51,7 @@ fn parse_id(value: &[u8]) -> Result<String, ApiError> {
 /// Whether a line that the codec refused may have been meant as a write of an open transaction, or as the start of one.
 pub(crate) fn breaks_transaction(line: &[u8], is_open: bool) -> bool {
     let mut rest = line.trim_ascii_end();
-    let verb = next_field(&mut rest).and_then(|word| find_verb(word).ok());
+    let verb = next_field(&mut rest).and_then(|word| super::find(word).ok());
     match verb.map(|verb| verb.name) {
         Some("TXN") => {
             is_open

@@ -1,0 +1,43 @@
+//! The verbs of logins and permissions.
+
+use crate::api::ApiError;
+
+use super::AUTH;
+use crate::protocol::line::command::{Command, LineRequest, request};
+use crate::protocol::line::lexer::{Args, bad, next_field};
+
+/// The error quotes no field, since any of them may be a password.
+pub(super) fn auth(args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let mut rest = args.rest();
+    match (next_field(&mut rest), rest.get(1..)) {
+        (Some(user), Some(password)) => Ok(request(LineRequest::Auth { user, password })),
+        _ => Err(usage_error()),
+    }
+}
+
+fn usage_error() -> ApiError {
+    bad(format!(
+        "the user or the password is missing; usage: {}",
+        AUTH.usage
+    ))
+}
+
+/// Replaces an error that quotes the first word of a line, if that word may include a password.
+pub(in crate::protocol::line) fn without_password(line: &[u8], error: ApiError) -> ApiError {
+    if has_wrong_separator(line) {
+        usage_error()
+    } else {
+        error
+    }
+}
+
+/// Whether a line is an AUTH with tabs or the like, whose first word therefore includes the password.
+fn has_wrong_separator(line: &[u8]) -> bool {
+    matches!(line.trim_ascii_start().split_at_checked(4), Some((verb, [next, ..])) if verb.eq_ignore_ascii_case(b"AUTH") && *next != b' ' && !next.is_ascii_alphanumeric())
+}
+
+pub(super) fn security(args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    std::str::from_utf8(args.rest())
+        .map(|changes| request(LineRequest::Security(changes)))
+        .map_err(|_| bad("the changes are not UTF-8"))
+}

@@ -1,0 +1,32 @@
+//! LAG: every group with its type, state and total lag, or the topics of one group.
+
+use crate::api::word::group_name;
+use crate::api::{ApiError, GroupSummary, escape};
+use crate::protocol::line::command::{Command, LineRequest, alone, request};
+use crate::protocol::line::lexer::Args;
+
+pub(super) fn lag(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    if args.is_empty() {
+        return Ok(request(LineRequest::Groups { with_lag: true }));
+    }
+    let group = group_name(args.required("the group")?)?;
+    alone(args, request(LineRequest::GroupLag(group)))
+}
+
+/// Writes a line of LAG, or without `lag` of GROUPS.
+pub(crate) fn write_group(
+    id: &[u8],
+    group: &GroupSummary<'_>,
+    topics: usize,
+    lag: Option<u64>,
+    out: &mut Vec<u8>,
+) {
+    escape(id, out);
+    out.extend_from_slice(format!("\t{}\t{topics}", group.members).as_bytes());
+    if let Some(lag) = lag {
+        out.extend_from_slice(
+            format!("\t{}\t{}\t{lag}", group.kind.name(), group.state_name()).as_bytes(),
+        );
+    }
+    out.push(b'\n');
+}

@@ -1,0 +1,550 @@
+//! The table of verbs. Parsing, `HELP` and the shell's reading of responses all come from it.
+//!
+//! A new verb needs a row at the end, its parser and a variant of [`LineRequest`].
+#![forbid(unsafe_code)]
+
+pub(super) mod auth;
+mod groups;
+pub(crate) mod lag;
+pub(super) mod parse;
+pub(crate) mod queue;
+pub(crate) mod transactions;
+
+use crate::api::{ApiError, ErrorCode, Request, quoted};
+
+use super::command::{Command, LineRequest, Then, alone, broker, own, request};
+use super::lexer::Args;
+use super::replies::Own;
+
+const VERSION_RESPONSE: &str = concat!("OK mini-broker ", env!("CARGO_PKG_VERSION"), "\n");
+
+/// What follows the first line of a reply that begins with OK: what a client has to know to read it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shape {
+    /// Nothing.
+    Line,
+    /// As many lines as its first number says; none after a bare `OK`.
+    Lines,
+    /// The same, but with `as=value` as many bytes as its fourth number says.
+    Records,
+    /// As many bytes as its first number says.
+    Bytes,
+    /// Lines, until the client sends one.
+    Stream,
+}
+
+/// How the rest of a request is parsed.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Syntax {
+    /// The request is one line.
+    Line(fn(Args<'_>) -> Result<Command<'_>, ApiError>),
+    /// The line announces a payload, which follows it.
+    Counted(CountedVerb),
+}
+
+/// The verbs with a payload.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CountedVerb {
+    Produce,
+    Batch,
+}
+
+/// One row of the table.
+#[derive(Debug)]
+pub(crate) struct VerbSpec {
+    /// In capitals.
+    pub(crate) name: &'static str,
+    pub(crate) usage: &'static str,
+    /// The response on success, as `HELP` shows it.
+    pub(super) reply: &'static str,
+    pub(crate) shape: Shape,
+    /// The names of its fixed options; at most 32.
+    pub(super) options: &'static [&'static str],
+    /// The lines of its description.
+    pub(super) about: &'static [&'static str],
+    pub(super) syntax: Syntax,
+}
+
+const PUT: VerbSpec = VerbSpec {
+    name: "PUT",
+    usage: "PUT <topic>[/<partition>][:<key>] <value to the end of the line>",
+    reply: "OK <partition> <offset>",
+    shape: Shape::Line,
+    options: &[],
+    about: &[
+        "Appends one record. The value is everything after the single space that follows the target, unchanged.",
+        "A colon starts the key; without a colon the record has no key.",
+    ],
+    syntax: Syntax::Line(parse::put_line),
+};
+
+pub(super) const PRODUCE: VerbSpec = VerbSpec {
+    name: "PRODUCE",
+    usage: "PRODUCE <topic>[/<partition>] <key bytes> <value bytes> [ts=<ms>] [headers=<bytes>]",
+    reply: "OK <partition> <offset>",
+    shape: Shape::Line,
+    options: &["ts", "headers"],
+    about: &[
+        "Appends one record of any bytes: key, value and headers follow the line with exactly these lengths, then an LF.",
+        "A length of -1 means null.",
+    ],
+    syntax: Syntax::Counted(CountedVerb::Produce),
+};
+
+pub(super) const BATCH: VerbSpec = VerbSpec {
+    name: "BATCH",
+    usage: "BATCH <topic>[/<partition>] <count> <bytes> [version=3]",
+    reply: "OK <partition> <first offset> <last offset>",
+    shape: Shape::Line,
+    options: &["version"],
+    about: &[
+        "Appends <count> records, all or none. The line is followed by <bytes> bytes and an LF; for each record",
+        "keyLen i32, key, valueLen i32, value, big-endian, -1 for null. version=3: they are one record batch.",
+    ],
+    syntax: Syntax::Counted(CountedVerb::Batch),
+};
+
+const AUTH: VerbSpec = VerbSpec {
+    name: "AUTH",
+    usage: "AUTH <user> <password to the end of the line>",
+    reply: "OK <user>",
+    shape: Shape::Line,
+    options: &[],
+    about: &["Logs in. A failed login closes the connection."],
+    syntax: Syntax::Line(auth::auth),
+};
+
+/// Every verb, in the order of `HELP`.
+pub(crate) const TABLE: &[VerbSpec] = &[
+    PUT,
+    PRODUCE,
+    BATCH,
+    VerbSpec {
+        name: "READ",
+        usage: "READ <topic>[/<partition>] <offset> [max=<n>] [wait=<ms>] [as=tsv|json|value] [crc=check|skip] [isolation=uncommitted]",
+        reply: "OK <n> <next offset> <high watermark>, then n lines",
+        shape: Shape::Records,
+        options: &["max", "wait", "as", "crc", "isolation"],
+        about: &[
+            "Reads records. tsv: offset, timestamp, key, value, separated by tabs; json: one object per line;",
+            "value: OK has a fourth number, the bytes that follow: each value unchanged, and an LF.",
+        ],
+        syntax: Syntax::Line(parse::read),
+    },
+    VerbSpec {
+        name: "FETCH",
+        usage: "FETCH <topic>[/<partition>] <offset> [max_bytes=<n>] [min_bytes=<n>] [wait=<ms>] [version=3] [isolation=uncommitted]",
+        reply: "OK <bytes> <first offset> <next offset> <high watermark>, then that many bytes",
+        shape: Shape::Bytes,
+        options: &["max_bytes", "min_bytes", "wait", "version", "isolation"],
+        about: &[
+            "Reads records in the stored format, sent from the file by the kernel; at least one record, if there is one.",
+            "version=3: record batches come as they are stored, and the first one may begin before the offset.",
+        ],
+        syntax: Syntax::Line(parse::fetch),
+    },
+    VerbSpec {
+        name: "TAIL",
+        usage: "TAIL <topic>[/<partition>] [<offset>] [as=tsv|json|value] [isolation=uncommitted], or TAIL <topic>/* [<offset>] [as=...]",
+        reply: "OK <offset> (OK for all partitions), then a line for each record as it arrives",
+        shape: Shape::Stream,
+        options: &["as", "isolation"],
+        about: &[
+            "Follows a partition, or all partitions of a topic, from latest if no offset is given, until you send a line (STOP).",
+            "For all partitions, the offset is earliest, latest, -<n> or @<time>, and each line begins with the partition.",
+        ],
+        syntax: Syntax::Line(parse::tail),
+    },
+    VerbSpec {
+        name: "STOP",
+        usage: "STOP",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Ends a TAIL or CONSUME; no record follows its OK."],
+        syntax: Syntax::Line(|args| alone(args, request(LineRequest::Stop))),
+    },
+    VerbSpec {
+        name: "CONSUME",
+        usage: "CONSUME <group> <topic> [from=earliest|latest] [ack=manual|auto] [max_inflight=<n>] [as=tsv|json|value] [ack_wait=<ms>] [isolation=uncommitted]",
+        reply: "OK, then a line for each record as it arrives, and lines that begin with # for events",
+        shape: Shape::Stream,
+        options: &["from", "ack", "max_inflight", "as", "ack_wait", "isolation"],
+        about: &[
+            "Shares a topic with the other consumers of the group, until STOP. ACK commits records;",
+            "records without an ACK are delivered again. ack=auto needs no ACK; as=value needs ack=auto.",
+            "# assigned <partitions>: your partitions. # inflight <n>: no more records until you send an ACK.",
+            "# reset <partition> <from> <to>: the records between were deleted. # corrupt <partition> <offset> <next>: damage.",
+        ],
+        syntax: Syntax::Line(groups::consume),
+    },
+    VerbSpec {
+        name: "ACK",
+        usage: "ACK <partition> <offset>",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &[
+            "During a CONSUME: commits all records of the partition up to and including this offset.",
+        ],
+        syntax: Syntax::Line(groups::ack),
+    },
+    VerbSpec {
+        name: "COMMIT",
+        usage: "COMMIT <group> <topic>[/<partition>] <next offset>",
+        reply: "OK, or OK held if a consumer has the partition: its next ACK overwrites this",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Sets the offset at which a group resumes in a partition; it may move backwards."],
+        syntax: Syntax::Line(groups::commit),
+    },
+    VerbSpec {
+        name: "COMMITTED",
+        usage: "COMMITTED <group> <topic>[/<partition>]",
+        reply: "OK <n>, then n lines: partition, committed offset or -1, latest, lag, owner or -",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Committed offsets, lag and owners of the partitions of a topic."],
+        syntax: Syntax::Line(groups::committed),
+    },
+    VerbSpec {
+        name: "GROUPS",
+        usage: "GROUPS",
+        reply: "OK <n>, then n lines: group, members, topics",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Lists all groups."],
+        syntax: Syntax::Line(|args| alone(args, request(LineRequest::Groups { with_lag: false }))),
+    },
+    VerbSpec {
+        name: "FORGET",
+        usage: "FORGET <group>",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Deletes a group without consumers, with all its committed offsets."],
+        syntax: Syntax::Line(groups::forget),
+    },
+    VerbSpec {
+        name: "OFFSETS",
+        usage: "OFFSETS <topic>[/<partition>] [isolation=uncommitted]",
+        reply: "OK <n>, then n lines: partition, earliest, latest",
+        shape: Shape::Lines,
+        options: &["isolation"],
+        about: &[
+            "The earliest offset of each partition, and the latest: the offset of the next record.",
+        ],
+        syntax: Syntax::Line(parse::offsets),
+    },
+    VerbSpec {
+        name: "AT",
+        usage: "AT <topic>[/<partition>] <ms | RFC 3339 time | -<n>s|m|h|d> [isolation=uncommitted]",
+        reply: "OK <offset> <timestamp>, or OK -1 -1 if there is none",
+        shape: Shape::Line,
+        options: &["isolation"],
+        about: &["Finds the first record at or after this time."],
+        syntax: Syntax::Line(parse::at),
+    },
+    VerbSpec {
+        name: "EXPLAIN",
+        usage: "EXPLAIN <topic>[/<partition>] <offset>",
+        reply: "OK <n>, then n lines",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Shows how the broker finds this offset: segment, index entry, scan, record."],
+        syntax: Syntax::Line(parse::explain),
+    },
+    VerbSpec {
+        name: "CREATE",
+        usage: "CREATE <topic> [partitions=<n>] [<config>=<value> ...]",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &["partitions"],
+        about: &["Creates a topic. Settings have Kafka's names; DESCRIBE lists them."],
+        syntax: Syntax::Line(parse::create),
+    },
+    VerbSpec {
+        name: "DELETE",
+        usage: "DELETE <topic>",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Deletes a topic and all its records."],
+        syntax: Syntax::Line(|args| parse::one_topic(args, Request::Delete)),
+    },
+    VerbSpec {
+        name: "ALTER",
+        usage: "ALTER <topic> <config>=<value> ...",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &[
+            "Changes settings of a topic immediately and permanently; the value default restores the broker's value.",
+        ],
+        syntax: Syntax::Line(parse::alter),
+    },
+    VerbSpec {
+        name: "PARTITIONS",
+        usage: "PARTITIONS <topic> <n>",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Raises the number of partitions of a topic to <n>; it cannot shrink."],
+        syntax: Syntax::Line(parse::partitions),
+    },
+    VerbSpec {
+        name: "TRIM",
+        usage: "TRIM <topic>[/<partition>] <offset>",
+        reply: "OK <earliest> <latest>",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Deletes the records below this offset, which must be a plain number."],
+        syntax: Syntax::Line(parse::trim),
+    },
+    VerbSpec {
+        name: "TOPICS",
+        usage: "TOPICS",
+        reply: "OK <n>, then n lines: topic, partitions, records stored, bytes",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Lists all topics."],
+        syntax: Syntax::Line(|args| alone(args, broker(Request::Topics))),
+    },
+    VerbSpec {
+        name: "DESCRIBE",
+        usage: "DESCRIBE <topic>",
+        reply: "OK <n>, then n lines",
+        shape: Shape::Lines,
+        options: &[],
+        about: &[
+            "Lines: config, name, value, topic|broker|default.",
+            "Lines: partition, number, earliest, latest, bytes, segments, ok|read_only|damaged.",
+        ],
+        syntax: Syntax::Line(|args| parse::one_topic(args, Request::Describe)),
+    },
+    VerbSpec {
+        name: "SEGMENTS",
+        usage: "SEGMENTS <topic>[/<partition>]",
+        reply: "OK <n>, then n lines: base offset, bytes, records, index entries, first timestamp, last timestamp",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Lists the segment files of a partition; - means no timestamp."],
+        syntax: Syntax::Line(|args| parse::one_target(args, Request::Segments)),
+    },
+    VerbSpec {
+        name: "SYNC",
+        usage: "SYNC",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Replies when all records appended so far are on disk."],
+        syntax: Syntax::Line(|args| alone(args, broker(Request::Sync))),
+    },
+    VerbSpec {
+        name: "STATS",
+        usage: "STATS",
+        reply: "OK <n>, then n lines: name, value",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Lists counters since startup, and gauges."],
+        syntax: Syntax::Line(|args| alone(args, broker(Request::Stats))),
+    },
+    VerbSpec {
+        name: "HELP",
+        usage: "HELP [<verb>]",
+        reply: "OK <n>, then n lines",
+        shape: Shape::Lines,
+        options: &[],
+        about: &["Lists all verbs, or explains one."],
+        syntax: Syntax::Line(parse::help),
+    },
+    VerbSpec {
+        name: "VERSION",
+        usage: "VERSION",
+        reply: "OK mini-broker <version>",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Shows the version of the broker."],
+        syntax: Syntax::Line(|args| alone(args, own(Own::Static(VERSION_RESPONSE)))),
+    },
+    VerbSpec {
+        name: "PING",
+        usage: "PING",
+        reply: "OK PONG",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Checks that the broker responds."],
+        syntax: Syntax::Line(|args| alone(args, own(Own::Static("OK PONG\n")))),
+    },
+    VerbSpec {
+        name: "QUIT",
+        usage: "QUIT",
+        reply: "OK, and the connection is closed",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Closes the connection after all earlier requests are answered."],
+        syntax: Syntax::Line(|args| alone(args, Command::Own(Own::Static("OK\n"), Then::Close))),
+    },
+    VerbSpec {
+        name: "LAG",
+        usage: "LAG [<group>]",
+        reply: "OK <n>, then n lines: group, members, topics, type, state, lag",
+        shape: Shape::Lines,
+        options: &[],
+        about: &[
+            "Lists all groups with their total lag.",
+            "With a group, each line has one of its topics and the lag there.",
+        ],
+        syntax: Syntax::Line(lag::lag),
+    },
+    VerbSpec {
+        name: "TAKE",
+        usage: "TAKE <queue> <topic> [max=1] [wait=<ms>] [lock=<ms>] [from=earliest|latest] [on_close=keep|release] [as=tsv|json]",
+        reply: "OK <n>, then n lines: receipt, delivery, partition, offset, timestamp, key, value",
+        shape: Shape::Lines,
+        options: &["max", "wait", "lock", "from", "on_close", "as"],
+        about: &[
+            "Locks records for one worker of a queue. ACCEPT, RELEASE, REJECT and RENEW take their receipts, on any connection.",
+            "A record is delivered again when its lock expires (30000 ms by default). The first TAKE creates the queue.",
+        ],
+        syntax: Syntax::Line(queue::take),
+    },
+    VerbSpec {
+        name: "ACCEPT",
+        usage: "ACCEPT <receipt> ...",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &["Finishes taken records, all or none: the queue does not deliver them again."],
+        syntax: Syntax::Line(queue::accept),
+    },
+    VerbSpec {
+        name: "RELEASE",
+        usage: "RELEASE <receipt> [delay=<ms>] [count=yes|no]",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &["delay", "count"],
+        about: &[
+            "Returns a taken record to its queue. After its last delivery (the 5th by default) it is given up, as by REJECT.",
+            "With count=no this delivery does not count: for a job that was not attempted.",
+        ],
+        syntax: Syntax::Line(queue::release),
+    },
+    VerbSpec {
+        name: "REJECT",
+        usage: "REJECT <receipt> [<reason to the end of the line>]",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &[],
+        about: &[
+            "Gives up a taken record. If the queue has a dead-letter topic, the record is copied there with the reason.",
+        ],
+        syntax: Syntax::Line(queue::reject),
+    },
+    VerbSpec {
+        name: "RENEW",
+        usage: "RENEW <receipt> [lock=<ms>]",
+        reply: "OK",
+        shape: Shape::Line,
+        options: &["lock"],
+        about: &["Restarts the lock of a taken record. The receipt stays valid."],
+        syntax: Syntax::Line(queue::renew),
+    },
+    VerbSpec {
+        name: "QUEUE",
+        usage: "QUEUE <queue> [<config>=<value> ...]",
+        reply: "OK <n>, then n lines: config, name, value, source; or partition, topic, number, ready, locked, delayed, failed",
+        shape: Shape::Lines,
+        options: &[],
+        about: &[
+            "Changes and shows the configs of a queue, and counts its unfinished records. The value default resets a config.",
+        ],
+        syntax: Syntax::Line(queue::queue),
+    },
+    VerbSpec {
+        name: "TXN",
+        usage: "TXN BEGIN [id=<name>] [timeout=<ms>|max], TXN COMMIT, TXN ABORT [id=<name>], or TXN LIST",
+        reply: "OK; to LIST: OK <n>, then n lines: id, age, timeout, partitions",
+        shape: Shape::Lines,
+        options: &["id", "timeout"],
+        about: &[
+            "The PUT, PRODUCE, BATCH and COMMIT lines between TXN BEGIN and TXN COMMIT take effect together or not at all.",
+            "A refused write, the timeout (60000 ms), a closed connection or another BEGIN with the same id aborts the transaction.",
+        ],
+        syntax: Syntax::Line(transactions::txn),
+    },
+    AUTH,
+    VerbSpec {
+        name: "SECURITY",
+        usage: "SECURITY [<change> ...]",
+        reply: "OK <n>, then n lines",
+        shape: Shape::Lines,
+        options: &[],
+        about: &[
+            "Lists users and ACLs, or makes all of the changes or none. `mini-broker users` and `acls` send it.",
+        ],
+        syntax: Syntax::Line(auth::security),
+    },
+];
+
+/// The row of a verb, whatever its case.
+pub(crate) fn find(word: &[u8]) -> Result<&'static VerbSpec, ApiError> {
+    TABLE
+        .iter()
+        .find(|verb| verb.name.as_bytes().eq_ignore_ascii_case(word))
+        .ok_or_else(|| unknown_verb(word))
+}
+
+#[cold]
+pub(super) fn unknown_verb(word: &[u8]) -> ApiError {
+    ApiError::new(
+        ErrorCode::UnknownVerb,
+        format!("there is no verb '{}'; HELP lists all verbs", quoted(word)),
+    )
+}
+
+/// The lines of `HELP`.
+#[must_use]
+pub fn help_all() -> Vec<String> {
+    TABLE.iter().map(|verb| verb.usage.to_owned()).collect()
+}
+
+/// The lines of `HELP` for one verb.
+pub(super) fn help(usage: &str, reply: &str, about: &[&str]) -> Vec<String> {
+    let mut lines = vec![usage.to_owned(), format!("  -> {reply}")];
+    lines.extend(about.iter().map(|line| format!("  {line}")));
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_verb_has_one_row_whose_usage_begins_with_its_name() {
+        for verb in TABLE {
+            let rows = TABLE.iter().filter(|other| other.name == verb.name);
+            assert_eq!(rows.count(), 1, "{}", verb.name);
+            assert_eq!(verb.usage.split(' ').next(), Some(verb.name));
+            assert!(verb.options.len() <= 32);
+        }
+    }
+
+    #[test]
+    fn a_verb_whose_response_has_rows_says_so_in_its_shape() {
+        for verb in TABLE.iter().filter(|verb| verb.reply.contains("n lines")) {
+            assert_ne!(verb.shape, Shape::Line, "{}", verb.name);
+        }
+    }
+
+    #[test]
+    fn verbs_are_found_in_any_case() {
+        assert_eq!(find(b"pInG").map(|verb| verb.name), Ok("PING"));
+        for word in ["COMMITS", "PIN", "PINGG", ""] {
+            assert_eq!(
+                find(word.as_bytes()).map_err(|e| e.code).err(),
+                Some(ErrorCode::UnknownVerb)
+            );
+        }
+    }
+}

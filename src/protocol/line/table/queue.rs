@@ -1,0 +1,185 @@
+//! The verbs of work queues.
+
+use std::time::Duration;
+
+use super::groups::start;
+use crate::api::share::{Ack, Jobs, LOCK_MS, Receipt, ShareProgress, Take};
+use crate::api::word::group_name;
+use crate::api::{ApiError, quoted};
+use crate::json;
+use crate::protocol::line::Form;
+use crate::protocol::line::command::{Command, LineRequest, TakeRequest, alone, request};
+use crate::protocol::line::lexer::{Args, bad, number, plain, target};
+
+pub(super) fn accept(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let mut receipts = first_receipt(&mut args)?;
+    while let Some(word) = args.optional()? {
+        receipts.push(receipt(word)?);
+    }
+    alone(args, acknowledge(receipts, Ack::Accept))
+}
+
+pub(super) fn release(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let receipts = first_receipt(&mut args)?;
+    let (mut delay, mut counts) = (Duration::ZERO, true);
+    while let Some(option) = args.option()? {
+        match option {
+            ("delay", value) => delay = duration("delay", value, 0)?,
+            (_, value @ (b"yes" | b"no")) => counts = value == b"yes",
+            (_, value) => {
+                return Err(bad(format!("count '{}' is not yes or no", quoted(value))));
+            }
+        }
+    }
+    let ack = if counts {
+        Ack::Release { delay }
+    } else {
+        Ack::Postpone { delay }
+    };
+    Ok(acknowledge(receipts, ack))
+}
+
+pub(super) fn reject(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let receipts = first_receipt(&mut args)?;
+    let reason = args.rest().trim_ascii();
+    Ok(acknowledge(receipts, Ack::Reject { reason }))
+}
+
+pub(super) fn renew(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let receipts = first_receipt(&mut args)?;
+    let lock = args
+        .option()?
+        .map(|(name, value)| duration(name, value, *LOCK_MS.start()))
+        .transpose()?;
+    args.end()?;
+    Ok(acknowledge(receipts, Ack::Renew { lock }))
+}
+
+pub(super) fn queue(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let (queue, mut changes) = (queue_name(&mut args)?, Vec::new());
+    while let Some((name, value)) = args.pair()? {
+        changes.push((text("config", name)?, text("value", value)?));
+    }
+    Ok(request(LineRequest::Queue(queue, changes)))
+}
+
+pub(super) fn take(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let queue = queue_name(&mut args)?;
+    let target = target(args.required("the topic")?)?;
+    if target.partition.is_some() {
+        return Err(bad(format!(
+            "a queue reads all partitions of {}; omit the partition",
+            quoted(target.topic)
+        )));
+    }
+    let mut form = Form::Tsv;
+    let mut options = Take {
+        queue: "",
+        topic: target.topic,
+        max: 1,
+        wait: Duration::ZERO,
+        lock: None,
+        from: None,
+        release_on_close: false,
+    };
+    while let Some((name, value)) = args.option()? {
+        match (name, value) {
+            ("max", _) => options.max = number(name, value, 1)?,
+            ("wait", _) => options.wait = Duration::from_millis(number(name, value, 0)?),
+            ("lock", _) => options.lock = Some(duration(name, value, *LOCK_MS.start())?),
+            ("from", _) => options.from = Some(start(value)?),
+            ("on_close", b"keep") | ("as", b"tsv") => {}
+            ("on_close", b"release") => options.release_on_close = true,
+            ("on_close", _) => {
+                return Err(bad(format!(
+                    "on_close '{}' is not keep or release",
+                    quoted(value)
+                )));
+            }
+            (_, b"json") => form = Form::Json,
+            _ => return Err(bad(format!("as '{}' is not tsv or json", quoted(value)))),
+        }
+    }
+    Ok(request(LineRequest::Take(TakeRequest {
+        queue,
+        options,
+        form,
+    })))
+}
+
+fn acknowledge(receipts: Vec<Receipt>, ack: Ack<'_>) -> Command<'_> {
+    request(LineRequest::Acknowledge(receipts, ack))
+}
+
+fn text<'a>(what: &str, bytes: &'a [u8]) -> Result<&'a str, ApiError> {
+    str::from_utf8(bytes).map_err(|_| bad(format!("{what} '{}' is not UTF-8", quoted(bytes))))
+}
+
+fn queue_name(args: &mut Args<'_>) -> Result<String, ApiError> {
+    text("queue name", &group_name(args.required("the queue")?)?).map(str::to_owned)
+}
+
+fn receipt(word: &[u8]) -> Result<Receipt, ApiError> {
+    Receipt::parse(word).ok_or_else(|| {
+        bad(format!(
+            "'{}' is not a receipt; use the first field of a record from TAKE",
+            quoted(word)
+        ))
+    })
+}
+
+fn first_receipt(args: &mut Args<'_>) -> Result<Vec<Receipt>, ApiError> {
+    Ok(vec![receipt(args.required("the receipt")?)?])
+}
+
+fn duration(name: &str, value: &[u8], min: u32) -> Result<Duration, ApiError> {
+    let max = *LOCK_MS.end();
+    plain(value)
+        .filter(|ms| (u64::from(min)..=u64::from(max)).contains(ms))
+        .map(Duration::from_millis)
+        .ok_or_else(|| {
+            bad(format!(
+                "{name} '{}' is not a number of milliseconds from {min} to {max}",
+                quoted(value)
+            ))
+        })
+}
+
+/// Writes the response to `TAKE`.
+pub(crate) fn write_jobs(jobs: &Jobs, form: Form, out: &mut Vec<u8>) {
+    out.extend_from_slice(format!("OK {}\n", jobs.deliveries.len()).as_bytes());
+    for (delivery, stored) in jobs.deliveries.iter().zip(jobs.records.iter()) {
+        let (receipt, count) = (delivery.receipt, delivery.count);
+        if form == Form::Json {
+            out.extend_from_slice(
+                format!(r#"{{"receipt":"{receipt}","delivery":{count},"#).as_bytes(),
+            );
+            json::record_members(delivery.partition, &stored, out);
+            out.extend_from_slice(b"}\n");
+        } else {
+            out.extend_from_slice(format!("{receipt}\t{count}\t").as_bytes());
+            form.line(delivery.partition, true, &stored, out);
+        }
+    }
+}
+
+/// Writes the response to `QUEUE`. A config is its name, its value, and whether it is set for this queue.
+pub(crate) fn write_queue(
+    configs: &[(&str, &str, bool)],
+    partitions: &[(&str, u32, ShareProgress)],
+    out: &mut Vec<u8>,
+) {
+    out.extend_from_slice(format!("OK {}\n", configs.len() + partitions.len()).as_bytes());
+    for &(name, value, is_set) in configs {
+        let source = if is_set { "queue" } else { "default" };
+        out.extend_from_slice(format!("config\t{name}\t{value}\t{source}\n").as_bytes());
+    }
+    for (topic, number, progress) in partitions {
+        out.extend_from_slice(format!("partition\t{topic}\t{number}").as_bytes());
+        for (_, count) in progress.by_state() {
+            out.push(b'\t');
+            json::integer(count, out);
+        }
+        out.push(b'\n');
+    }
+}
