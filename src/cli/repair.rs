@@ -201,7 +201,6 @@ fn keep_common(plan: &mut PartitionPlan, other: &PartitionPlan) {
         .retain(|segment| segment.indexes_are_wrong || !segment.damaged.is_empty());
     plan.overlaps.retain(|found| other.overlaps.contains(found));
     plan.gaps.retain(|found| other.gaps.contains(found));
-    plan.torn.retain(|found| other.torn.contains(found));
     plan.directories
         .retain(|found| other.directories.contains(found));
     plan.strange.retain(|found| other.strange.contains(found));
@@ -389,12 +388,6 @@ fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {
             out,
             "{place} {base:020}.log: {} no longer exist: {was} skipped",
             offsets(*from, *next)
-        );
-    }
-    for (_, name) in &plan.torn {
-        let _ = writeln!(
-            out,
-            "{place} {name}: {was} renamed to .damaged, and its offsets skipped"
         );
     }
     if let Some(base) = plan.goes_on_at {

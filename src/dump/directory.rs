@@ -14,8 +14,8 @@ use crate::auth::Policy;
 use crate::fs::{DirEntry, Fs};
 use crate::storage::data_dir::{
     FORMAT_3, Found, Offsets, PropertiesFault, SECURITY, TopicFault, TopicFile, is_topic_name,
-    may_have_gaps, parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint,
-    read_text, security,
+    parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint, read_text,
+    security,
 };
 use crate::storage::names::{FileKind, file_kind};
 
@@ -367,10 +367,6 @@ impl<'c, F: Fs> Check<'c, F> {
 /// What the other files of a partition's directory tell.
 #[derive(Debug, Default)]
 struct Marks {
-    /// Segments that a `.torn` file stands beside.
-    torn: BTreeSet<i64>,
-    /// Whether compaction was here.
-    was_cleaned: bool,
     /// When each `.log` was last written to, by the file system's clock.
     written_ms: BTreeMap<i64, i64>,
     /// The newest timestamp of each segment, and that time.
@@ -388,16 +384,9 @@ impl Marks {
     fn of<F: Fs>(fs: &F, dir: &Path) -> Result<Self, Error> {
         let mut marks = Self::default();
         for entry in fs.read_dir(dir).map_err(Error::read(dir))? {
-            match file_kind(&entry.name.to_string_lossy()) {
-                FileKind::Torn(base) => {
-                    marks.torn.insert(base);
-                }
-                FileKind::Cleaned => marks.was_cleaned = may_have_gaps(fs, dir),
-                FileKind::Log(base) => {
-                    let written_ms = entry.modified_ms;
-                    marks.written_ms.extend(written_ms.map(|ms| (base, ms)));
-                }
-                _ => {}
+            if let FileKind::Log(base) = file_kind(&entry.name.to_string_lossy()) {
+                let written_ms = entry.modified_ms;
+                marks.written_ms.extend(written_ms.map(|ms| (base, ms)));
             }
         }
         Ok(marks)

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use crate::dump::transactions::index_faults;
 use crate::fs::Fs;
-use crate::storage::data_dir::{append_time_faults, cleaned_end, partition_dir_name};
+use crate::storage::data_dir::{Cleaned, append_time_faults, partition_dir_name};
 use crate::storage::names::{
     APPEND_TIMES, NOT_A_SEGMENT, PRODUCERS, replaces_segment, segment_file,
 };
@@ -44,11 +44,11 @@ impl<F: Fs> Check<'_, F> {
         let recovery_point = self.if_possible((topic, partition), recovery_point, &bases)?;
         self.producers(topic, partition, &dir)?;
         let mut marks = Marks::of(self.fs, &dir)?;
-        let mut may_have_gaps = marks.was_cleaned || self.may_have_gaps(topic);
+        // Read before the logs: a broker may be compacting.
+        let cleaned = Cleaned::read(self.fs, &dir);
+        let mut may_have_gaps = cleaned.is_there() || self.may_have_gaps(topic);
         let mut lost = Vec::new();
         let mut log_end = recovery_point.unwrap_or(0);
-        // Read before the logs: a broker may be compacting.
-        let cleaned_end = cleaned_end(self.fs, &dir);
         for (number, &base) in bases.iter().enumerate() {
             let upper = bases.get(number + 1).copied();
             let path = segment_file(&dir, base, "log");
@@ -73,11 +73,12 @@ impl<F: Fs> Check<'_, F> {
                     position: summary.bytes,
                     next_offset,
                 };
-                lost.push((base, upper.is_none() || marks.torn.contains(&base), what));
+                let is_sure = upper.is_none() || cleaned.is_lost(base, summary.bytes);
+                lost.push((base, is_sure, what));
             }
         }
-        self.text_files((topic, partition), (&dir, &marks), cleaned_end, log_end)?;
-        lost.retain(|(_, is_sure, _)| *is_sure || !may_have_gaps);
+        self.text_files((topic, partition), (&dir, &marks), cleaned.end(), log_end)?;
+        lost.retain(|(base, is_sure, _)| *is_sure || !may_have_gaps && !cleaned.is_short(*base));
         for (base, _, what) in lost {
             self.found(
                 Some((topic, Some(partition))),

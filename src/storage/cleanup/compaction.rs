@@ -77,14 +77,11 @@ impl<F: Fs> Log<F> {
             self.label(),
             dirtiness.bytes
         );
-        // A segment that keeps its torn end is not rewritten, and may hold what a later tombstone deletes.
-        let first_kept = self.segments.torn().first().copied().unwrap_or(i64::MAX);
         let tombstones_end = self
             .cleaned
             .tombstones_end(self.config.delete_retention_ms, |time, kept_ms| {
                 self.context.age_ms(time, now_ms, kept_ms)
-            })
-            .min(first_kept);
+            });
         // No more keys than records, and no more records than offsets.
         let offsets = until.saturating_sub(dirty).unsigned_abs();
         let records = if self.has_batches(base, until)? {
@@ -243,16 +240,9 @@ impl<F: Fs> Log<F> {
         if from == NO_MORE {
             return Ok(CleanProgress::Aborted);
         }
-        let mut bases = self
-            .segments
-            .range(from..cleaning.keys.end)
-            .map(|(base, _)| *base);
-        // A segment with a .torn file beside it keeps its end: by that, readers learn of the loss.
-        let torn = self.segments.torn();
-        let Some(first) = bases.find(|base| !torn.contains(base)) else {
+        let Some((&first, _)) = self.segments.range(from..cleaning.keys.end).next() else {
             let retention_ms = self.config.delete_retention_ms;
-            self.cleaned
-                .note(cleaning.keys.end, now_ms, retention_ms, torn);
+            self.cleaned.note(cleaning.keys.end, now_ms, retention_ms);
             let (dir, text) = (self.dir.clone(), self.cleaned.text());
             let fs = &self.context.fs;
             cleaning.pass = Pass::Note(fs.spawn(move |fs| write_marker(fs, &dir, 0, &text)));
@@ -317,17 +307,16 @@ impl<F: Fs> Log<F> {
         let mut bytes = 0;
         let rows_max = u64::from(self.config.segment_index_bytes) / 12;
         // Until the round is noted, what the file `cleaned` says of a short segment's length could fit a merged one.
-        let is_short = self.cleaned.is_short(first);
+        let is_torn = self.cleaned.has_torn_end(first);
         for (base, size) in candidates {
             bytes += size;
             let upper = self.next_base(base).unwrap_or(self.active.base);
             let rows = bytes / u64::from(self.config.index_interval_bytes.max(1)) + 2;
-            let fits = !is_short
+            let fits = !is_torn
                 && bytes <= u64::from(self.config.segment_bytes)
                 && i32::try_from(upper - 1 - first).is_ok()
                 && rows < rows_max
-                && !self.segments.torn().contains(&base)
-                && !self.cleaned.is_short(base)
+                && !self.cleaned.has_torn_end(base)
                 && (size == 0 || self.layout_of(base)? == layout);
             if !sources.is_empty() && !fits {
                 break;

@@ -21,7 +21,8 @@ pub struct Dirtiness {
 impl<F: Fs> Log<F> {
     /// The end of the part that may be cleaned now. Not cleaned are the active segment, records that readers cannot see yet, records that a
     /// power cut may take (the records they replace would be gone for nothing), and everything from the first dirty segment on that holds a
-    /// record younger than `min.compaction.lag.ms`.
+    /// record younger than `min.compaction.lag.ms`. Like other damage, a loss of synced records stops compaction until a repair: afterwards
+    /// readers could not tell it from compacted records.
     pub(in crate::storage) fn uncleanable(
         &mut self,
         dirty: i64,
@@ -33,9 +34,11 @@ impl<F: Fs> Log<F> {
             .range(self.floor_base(dirty)..)
             .map(|(b, _)| *b)
             .collect();
+        let first_lost = self.cleaned.lost().next().unwrap_or(i64::MAX);
+        let stable = self.last_stable_offset().min(self.marks.durable().offset);
         for base in bases {
             let end = self.next_base(base).unwrap_or(self.active.base);
-            if end > self.last_stable_offset().min(self.marks.durable().offset) {
+            if end > stable.min(first_lost) {
                 return Ok(base);
             }
             if self.config.min_compaction_lag_ms > 0 {

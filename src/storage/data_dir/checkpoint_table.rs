@@ -27,6 +27,8 @@ pub(super) struct Table {
     pub(super) appendable: Option<(u64, u64)>,
     /// Whether it was loaded with appended changes, the last of which may not be durable.
     pub(super) is_unconfirmed: bool,
+    /// Whether the file existed and was valid at startup.
+    pub(super) was_loaded: bool,
     /// Why the file could not be read, if it may be intact.
     pub(super) read_error: Option<std::io::Error>,
 }
@@ -104,10 +106,13 @@ pub fn read_checkpoint<F: Fs>(fs: &F, path: &Path) -> Result<Offsets, String> {
 
 fn read_table<F: Fs>(fs: &F, path: &Path) -> io::Result<Table> {
     let bytes = match read_file(fs, path, TEXT_BYTES_MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Table::default()),
         bytes => bytes?,
     };
-    let mut table = Table::default();
+    let mut table = Table {
+        was_loaded: true,
+        ..Table::default()
+    };
     if bytes.is_empty() {
         return Ok(table);
     }

@@ -104,6 +104,11 @@ impl<F: Fs> Checkpoints<F> {
         self.recovery.borrow().get(topic, partition)
     }
 
+    /// Whether startup found a valid recovery-point. A partition without a line in it is new.
+    pub(in crate::storage) fn has_loaded_recovery_points(&self) -> bool {
+        self.recovery.borrow().was_loaded
+    }
+
     /// Whether no partition has a recovery point.
     pub(super) fn has_no_recovery_point(&self) -> bool {
         self.recovery.borrow().offsets.is_empty()

@@ -4,9 +4,9 @@
 //! dirty 4711             records from this offset on were not looked at yet
 //! round 1200 1767225600  a round that ended below offset 1200, at that time (ms)
 //! round 4711 1767312000
-//! kept 800               rounds passed over the segment with this base, because a .torn file stood beside it
 //! records 0 1187         the segment with base 0 holds so many records: offsets do not tell any more
 //! short 0 70000 81920    of the 81920 bytes of that segment the first 70000 are records: a power cut took its end, which was not synced
+//! lost 800 4096          synced records are missing after the segment with this base, while it has this length
 //! ```
 //!
 //! Without a line `dirty`, nothing was compacted or repaired: offsets are then missing only where a segment is short.
@@ -15,8 +15,8 @@
 //! each other closely are noted as one, the later: its tombstones stay a little longer, and the file stays short. It may be lost: then
 //! everything is dirty again, and tombstones stay longer.
 //!
-//! What a kept segment holds, later tombstones may hide. When its .torn file is gone, after a repair or by hand, everything from it on is
-//! dirty again: otherwise those tombstones would go, and what they hid come back.
+//! Releases up to 0.3.0 skipped a segment that had a `.torn` file, and wrote `kept <base>`. Everything from such a segment on is dirty again:
+//! otherwise later tombstones would expire, and the values that they delete would reappear.
 
 #![forbid(unsafe_code)]
 
@@ -27,6 +27,7 @@ use std::path::Path;
 use crate::fs::{Fs, read_file};
 
 use super::checkpoints::Checkpoints;
+use super::remove_if_there;
 use crate::storage::Error;
 use crate::storage::names::CLEANED;
 
@@ -56,24 +57,27 @@ pub fn may_have_gaps<F: Fs>(fs: &F, dir: &Path) -> bool {
     Cleaned::read(fs, dir).is_there()
 }
 
-#[derive(Debug, Default)]
-pub(in crate::storage) struct Cleaned {
+/// The contents of the file.
+#[derive(Debug, Default, Clone, PartialEq, Eq)]
+pub(crate) struct Cleaned {
     /// Whether the file is there: then offsets may be missing.
     is_there: bool,
     dirty: i64,
     /// Ends and times rise.
     rounds: Vec<Round>,
-    /// Bases of segments that were passed over.
+    /// Bases of segments that an earlier release skipped.
     kept: BTreeSet<i64>,
     /// Records of segments that rounds went through, by base. After a crash in a round some may lag behind, until the next.
     records: BTreeMap<i64, u64>,
     /// Segments that lack their end: how much of their `.log` is good, and how long it is.
     short: BTreeMap<i64, (u64, u64)>,
+    /// Segments after which synced records are missing, with the length of their `.log`. A restored file has another length.
+    lost: BTreeMap<i64, u64>,
 }
 
 impl Cleaned {
     /// Reads the file. Of one that cannot be read or makes no sense, only that it is there counts.
-    pub(in crate::storage) fn read<F: Fs>(fs: &F, dir: &Path) -> Self {
+    pub(crate) fn read<F: Fs>(fs: &F, dir: &Path) -> Self {
         let text = match read_file(fs, &dir.join(CLEANED), FILE_BYTES_MAX) {
             Ok(text) => text,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Self::default(),
@@ -106,6 +110,9 @@ impl Cleaned {
                     let length = words.next()?.parse().ok()?;
                     cleaned.short.insert(base, (good.parse().ok()?, length));
                 }
+                ("lost", base, Some(length)) => {
+                    cleaned.lost.insert(base, length.parse().ok()?);
+                }
                 ("kept", base, None) => {
                     cleaned.kept.insert(base);
                 }
@@ -121,7 +128,7 @@ impl Cleaned {
                 _ => return None,
             }
         }
-        cleaned.is_there |= cleaned.short.is_empty();
+        cleaned.is_there |= !cleaned.has_gap_lines();
         cleaned
             .rounds
             .is_sorted_by_key(|round| round.end)
@@ -129,7 +136,7 @@ impl Cleaned {
     }
 
     /// Whether records were removed here, by compaction or by a repair: a missing offset is then no loss.
-    pub(in crate::storage) fn is_there(&self) -> bool {
+    pub(crate) fn is_there(&self) -> bool {
         self.is_there
     }
 
@@ -160,24 +167,58 @@ impl Cleaned {
     /// The segment is gone.
     pub(in crate::storage) fn forget(&mut self, base: i64) {
         self.records.remove(&base);
-        self.kept.remove(&base);
+        self.lost.remove(&base);
         self.short.remove(&base);
     }
 
-    /// The segment lacks its end: of the `length` bytes of its `.log` the first `good` are records, `records` of them. Returns whether that is news.
+    /// The segment lacks its end: of the `length` bytes of its `.log` the first `good` are records, `records` of them.
     pub(in crate::storage) fn note_short(
         &mut self,
         base: i64,
         (good, length): (u64, u64),
         records: u64,
-    ) -> bool {
+    ) {
         self.records.insert(base, records);
-        self.short.insert(base, (good, length)) != Some((good, length))
+        self.short.insert(base, (good, length));
     }
 
     /// Whether offsets are missing at the end of a segment because a power cut took them.
-    pub(in crate::storage) fn is_short(&self, base: i64) -> bool {
+    pub(crate) fn is_short(&self, base: i64) -> bool {
         self.short.contains_key(&base)
+    }
+
+    /// Whether the `.log` of a short segment still has bytes after its records.
+    pub(in crate::storage) fn has_torn_end(&self, base: i64) -> bool {
+        self.short.get(&base).is_some_and(|(good, of)| good < of)
+    }
+
+    /// Records that all `length` bytes of a short segment are records now.
+    pub(in crate::storage) fn note_truncated(&mut self, base: i64, length: u64) {
+        self.short.insert(base, (length, length));
+    }
+
+    /// Records that synced offsets are missing after a segment of `length` bytes.
+    pub(in crate::storage) fn note_lost(&mut self, base: i64, length: u64) {
+        self.lost.insert(base, length);
+    }
+
+    /// Whether synced offsets are missing after a segment of `length` bytes.
+    pub(crate) fn is_lost(&self, base: i64, length: u64) -> bool {
+        self.lost.get(&base) == Some(&length)
+    }
+
+    /// The bases of the segments after which synced offsets are missing, in order.
+    pub(in crate::storage) fn lost(&self) -> impl Iterator<Item = i64> {
+        self.lost.keys().copied()
+    }
+
+    /// Accepts all losses, for a repair. Returns whether there were any.
+    pub(in crate::storage) fn accept_losses(&mut self) -> bool {
+        !std::mem::take(&mut self.lost).is_empty()
+    }
+
+    fn has_gap_lines(&self) -> bool {
+        !self.short.is_empty() || !self.lost.is_empty()
     }
 
     /// How much of a segment's `.log`, which has so many bytes, is records and not what a power cut left. Compaction writes a shorter file of that name.
@@ -216,36 +257,25 @@ impl Cleaned {
         is_good
     }
 
-    fn end(&self) -> i64 {
+    /// One past the highest compacted offset.
+    pub(crate) fn end(&self) -> i64 {
         let last_round = self.rounds.last().map_or(0, |round| round.end);
         self.dirty.max(last_round)
     }
 
-    /// Compares the segments that rounds passed over with those that exist and have a .torn file now. Where the file is gone, its segment is
-    /// dirty again, with all behind; where the segment is gone too, it hides nothing.
-    pub(in crate::storage) fn release(
-        &mut self,
-        torn: &BTreeSet<i64>,
-        exists: impl Fn(i64) -> bool,
-    ) {
-        self.kept.retain(|base| exists(*base));
-        let Some(first) = self.kept.difference(torn).next().copied() else {
-            return;
-        };
-        self.dirty = self.dirty.min(first);
-        self.rounds.retain(|round| round.end <= first);
-        self.kept.retain(|base| torn.contains(base));
+    /// Drops the lines that do not apply to these sealed segments, given by base and length, and makes skipped segments dirty again.
+    pub(in crate::storage) fn reconcile(&mut self, sealed: &BTreeMap<i64, u64>) {
+        self.lost
+            .retain(|base, length| sealed.get(base) == Some(&*length));
+        let kept = std::mem::take(&mut self.kept);
+        if let Some(first) = kept.into_iter().find(|base| sealed.contains_key(base)) {
+            self.dirty = self.dirty.min(first);
+            self.rounds.retain(|round| round.end <= first);
+        }
     }
 
-    /// Notes a round that cleaned everything below `end` but the segments beside which a .torn file stands.
-    pub(in crate::storage) fn note(
-        &mut self,
-        end: i64,
-        now_ms: i64,
-        retention_ms: i64,
-        torn: &BTreeSet<i64>,
-    ) {
-        self.kept = torn.range(..end).copied().collect();
+    /// Notes a round that cleaned everything below `end`.
+    pub(in crate::storage) fn note(&mut self, end: i64, now_ms: i64, retention_ms: i64) {
         self.dirty = self.dirty.max(end);
         // Rounds whose tombstones may all go need one line together.
         let over = self.tombstones_end(retention_ms, |time, _| now_ms.saturating_sub(time));
@@ -297,7 +327,10 @@ impl Cleaned {
             .map(|(base, count)| format!("records {base} {count}\n"));
         let short = self.short.iter();
         let short = short.map(|(base, (good, of))| format!("short {base} {good} {of}\n"));
-        rounds.chain(kept).chain(records).chain(short).collect()
+        let lost = self.lost.iter();
+        let lost = lost.map(|(base, length)| format!("lost {base} {length}\n"));
+        let gaps = short.chain(lost);
+        rounds.chain(kept).chain(records).chain(gaps).collect()
     }
 
     /// The file was written by somebody else.
@@ -305,18 +338,21 @@ impl Cleaned {
         self.is_there = true;
     }
 
-    /// Replaces the file because of segments that lack their end: what is missing elsewhere is still a loss.
-    pub(in crate::storage) fn write_short<F: Fs>(
+    /// Stores what recovery changed. Unlike [`Self::write`], it does not declare that offsets may be missing anywhere.
+    pub(in crate::storage) fn write_recovered<F: Fs>(
         &self,
+        fs: &F,
         checkpoints: &Checkpoints<F>,
         dir: &Path,
     ) -> Result<(), Error> {
-        let text = if self.is_there {
-            self.text()
+        let path = dir.join(CLEANED);
+        if self.is_there {
+            checkpoints.replace_text(&path, &self.text())
+        } else if self.has_gap_lines() {
+            checkpoints.replace_text(&path, &self.lines())
         } else {
-            self.lines()
-        };
-        checkpoints.replace_text(&dir.join(CLEANED), &text)
+            remove_if_there(fs, &path).map(drop)
+        }
     }
 
     /// Replaces the file. Only then is it there, whatever was noted: records may be removed when it is.
@@ -358,13 +394,13 @@ mod tests {
     #[test]
     fn a_tombstone_may_go_a_while_after_the_first_round_behind_it() {
         let mut cleaned = Cleaned::default();
-        cleaned.note(100, 1000, 50, &BTreeSet::new());
-        cleaned.note(200, 1040, 50, &BTreeSet::new());
+        cleaned.note(100, 1000, 50);
+        cleaned.note(200, 1040, 50);
         assert_eq!(end(&cleaned, 1049, 50), 0);
         assert_eq!(end(&cleaned, 1050, 50), 100);
         assert_eq!(end(&cleaned, 1089, 50), 100);
         assert_eq!(end(&cleaned, 1090, 50), 200);
-        cleaned.note(300, 1095, 50, &BTreeSet::new());
+        cleaned.note(300, 1095, 50);
         assert_eq!(cleaned.rounds.len(), 2, "rounds that are over share a line");
         assert_eq!(end(&cleaned, 1100, 50), 200);
         assert_eq!(cleaned.dirty(), 300);
@@ -375,7 +411,7 @@ mod tests {
         let mut cleaned = Cleaned::default();
         let retention_ms = 256_000;
         for n in 0..100_000 {
-            cleaned.note(n, n * 10, retention_ms, &BTreeSet::new());
+            cleaned.note(n, n * 10, retention_ms);
             assert!(cleaned.rounds.len() <= 520, "{}", cleaned.rounds.len());
         }
         let now_ms = 99_999 * 10;
@@ -385,29 +421,24 @@ mod tests {
     }
 
     #[test]
-    fn what_was_kept_is_dirty_again_once_it_is_torn_no_more() {
-        let torn = BTreeSet::from([40, 500]);
-        let mut cleaned = Cleaned::default();
-        cleaned.note(30, 0, 1000, &torn);
-        cleaned.note(100, 10, 1000, &torn);
-        cleaned.release(&torn, |_| true);
-        assert_eq!((cleaned.dirty(), cleaned.rounds.len()), (100, 2));
-        let text = "dirty 100\nround 30 0\nround 100 10\nkept 40\n";
-        assert_eq!(
-            Cleaned::parse(text).map(|c| c.kept),
-            Some(cleaned.kept.clone())
-        );
-        cleaned.release(&BTreeSet::from([500]), |_| true);
-        assert_eq!((cleaned.dirty(), cleaned.rounds.len()), (40, 1));
-        cleaned.note(200, 20, 1000, &BTreeSet::new());
-        assert!(cleaned.kept.is_empty());
+    fn a_segment_that_an_earlier_release_skipped_is_dirty_again() {
+        let text = "dirty 100\nround 30 0\nround 100 10\nkept 20\nkept 40\n";
+        let mut cleaned = Cleaned::parse(text).unwrap_or_default();
+        cleaned.reconcile(&[(30, 1), (40, 1)].into());
+        assert_eq!(cleaned.text(), "dirty 40\nround 30 0\n");
+    }
+
+    #[test]
+    fn a_loss_applies_until_its_segment_is_restored_or_deleted() {
+        let mut cleaned = Cleaned::parse("lost 0 10\nlost 5 10\nlost 9 10\n").unwrap_or_default();
+        cleaned.reconcile(&[(5, 10), (9, 20)].into());
+        assert!(cleaned.lost().eq([5]) && !cleaned.is_there());
     }
 
     #[test]
     fn a_segment_without_its_end_is_no_word_about_others() {
         let mut cleaned = Cleaned::default();
-        assert!(cleaned.note_short(40, (70, 90), 3));
-        assert!(!cleaned.note_short(40, (70, 90), 3));
+        cleaned.note_short(40, (70, 90), 3);
         let lines = cleaned.lines();
         assert_eq!(lines, "records 40 3\nshort 40 70 90\n");
         let read = Cleaned::parse(&lines).unwrap_or_default();

@@ -44,6 +44,7 @@ pub use append_times::append_time_faults;
 pub use checkpoint_table::{Offsets, read_checkpoint};
 pub use checkpoints::Checkpoints;
 pub(super) use checkpoints::{remove_if_there, replace_whole};
+pub(crate) use cleaned::Cleaned;
 pub use cleaned::{cleaned_end, may_have_gaps};
 pub use deletion::{BIG_BYTES, Deletion, shortened};
 pub(crate) use parents::create_with_parents;

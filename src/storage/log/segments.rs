@@ -49,8 +49,6 @@ pub(in crate::storage) struct Segments<T> {
     /// Bytes of all .log files in it.
     bytes: u64,
     append_times: AppendTimes,
-    /// Segments beside which a .torn file stands; the active one may be among them.
-    torn: BTreeSet<i64>,
     /// Segments whose indexes were rebuilt since the start because they misled a lookup; the active one may be among them.
     mended: BTreeSet<i64>,
     in_use: InUse<T>,
@@ -61,13 +59,11 @@ impl<T> Segments<T> {
     pub(in crate::storage) fn new(
         logs: impl Iterator<Item = (i64, u64)>,
         append_times: AppendTimes,
-        torn: BTreeSet<i64>,
     ) -> Self {
         let mut segments = Self {
             by_base: BTreeMap::new(),
             bytes: 0,
             append_times,
-            torn,
             mended: BTreeSet::new(),
             in_use: InUse::default(),
         };
@@ -92,7 +88,6 @@ impl<T> Segments<T> {
     /// Takes a segment out, with everything that is remembered of it. [`Log::forget_segment`](super::Log::forget_segment) is the one caller.
     pub(super) fn forget(&mut self, base: i64) -> Forgotten<T> {
         let (bytes, last_append_ms) = self.reopen(base);
-        self.torn.remove(&base);
         self.mended.remove(&base);
         Forgotten {
             bytes,
@@ -123,11 +118,6 @@ impl<T> Segments<T> {
     /// When each segment was last appended to.
     pub(in crate::storage) fn append_times(&self) -> &AppendTimes {
         &self.append_times
-    }
-
-    /// Segments beside which a .torn file stands.
-    pub(in crate::storage) fn torn(&self) -> &BTreeSet<i64> {
-        &self.torn
     }
 
     /// Takes note that the indexes of a segment are rebuilt. Returns false where they were already.
@@ -168,14 +158,13 @@ impl<T> Deref for Segments<T> {
 mod tests {
     use super::*;
 
-    fn segments(torn: &[i64]) -> Segments<u8> {
-        let torn = torn.iter().copied().collect();
-        Segments::new([(0, 10), (5, 7)].into_iter(), AppendTimes::default(), torn)
+    fn segments() -> Segments<u8> {
+        Segments::new([(0, 10), (5, 7)].into_iter(), AppendTimes::default())
     }
 
     #[test]
     fn bytes_are_those_of_the_segments_that_are_there() {
-        let mut segments = segments(&[]);
+        let mut segments = segments();
         segments.insert(5, 3, 0);
         segments.insert(9, 1, 0);
         segments.forget(0);
@@ -187,7 +176,7 @@ mod tests {
 
     #[test]
     fn nothing_is_remembered_of_a_segment_that_is_forgotten() {
-        let mut segments = segments(&[0, 5]);
+        let mut segments = segments();
         segments.insert(0, 10, 77);
         assert!(segments.note_mended(0));
         let file = Rc::new(1);
@@ -196,7 +185,6 @@ mod tests {
         assert_eq!((forgotten.bytes, forgotten.last_append_ms), (10, Some(77)));
         assert_eq!(forgotten.in_use.len(), 1);
         assert_eq!(segments.append_times().get(0), None);
-        assert_eq!(segments.torn(), &BTreeSet::from([5]));
         assert!(
             segments.note_mended(0),
             "a new one of that name is mended anew"
@@ -205,12 +193,11 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_that_is_active_again_keeps_its_torn_end_and_its_readers() {
-        let mut segments = segments(&[5]);
+    fn a_segment_that_is_active_again_keeps_its_readers() {
+        let mut segments = segments();
         let file = Rc::new(1);
         segments.lend(5, &file);
         segments.reopen(5);
-        assert!(segments.torn().contains(&5));
         assert_eq!(segments.take_in_use().len(), 1);
     }
 }

@@ -5,12 +5,11 @@
 use std::io;
 use std::path::Path;
 
-use crate::api::counted;
-use crate::fs::{File, Fs};
+use crate::fs::Fs;
 
 use super::Log;
 use crate::storage::Error;
-use crate::storage::data_dir::torn::{copy, create_beside};
+use crate::storage::data_dir::torn::quarantine;
 use crate::storage::names::segment_file;
 
 /// Makes durable what a start has changed in these logs, and cuts their torn ends off. Each by itself would need several syncs; together they need two.
@@ -74,41 +73,12 @@ impl<F: Fs> Log<F> {
             Err(io::ErrorKind::StorageFull.into())
         } else {
             self.pending_cut = Some(cut.tried(now_ms));
-            self.copy_aside(cut.position, syncs)
+            let (fs, segment) = (&self.context.fs, (&*self.dir, self.active.base));
+            let log = self.active.log.get();
+            log.and_then(|log| quarantine(fs, &self.label(), segment, &log, cut.position, syncs))
         };
         let path = segment_file(&self.dir, self.active.base, "log");
         copied.map_err(Error::io("quarantine the torn write", &path))
-    }
-
-    fn copy_aside(&self, position: u64, syncs: bool) -> io::Result<()> {
-        let (fs, base) = (&self.context.fs, self.active.base);
-        let (path, file) = create_beside(fs, &self.dir, base, "torn")?;
-        let copied = self.active.log.get().and_then(|log| {
-            let bytes = copy(&*log, &file, position..u64::MAX)?;
-            if syncs {
-                file.sync_data()?;
-                fs.sync_dir(&self.dir)?;
-            }
-            Ok(bytes)
-        });
-        match copied {
-            // The empty file stands for missing records, which the start has named.
-            Ok(0) => Ok(()),
-            Ok(bytes) => {
-                log::warn!(
-                    "{}: cut {} at position {position} of {base:020}.log, kept in {}",
-                    self.label(),
-                    counted(bytes, "byte"),
-                    path.display()
-                );
-                Ok(())
-            }
-            Err(error) => {
-                drop(file);
-                fs.remove_file(&path)?;
-                Err(error)
-            }
-        }
     }
 
     /// Cuts off the torn end, whose copy is durable.

@@ -126,9 +126,7 @@ impl<F: Fs> Log<F> {
 
     /// Drops the aborts whose records retention or a durably completed compaction has removed.
     pub(in crate::storage) fn drop_obsolete_aborts(&mut self) {
-        // Compaction skips a segment with a torn end.
-        let skipped = self.segments.torn().first().copied().unwrap_or(i64::MAX);
-        let floor = self.cleaned.dirty().min(skipped).max(self.first_base());
+        let floor = self.cleaned.dirty().max(self.first_base());
         self.producers.transactions.raise_floor(floor);
     }
 }

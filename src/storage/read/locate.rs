@@ -72,11 +72,11 @@ impl<F: Fs> Log<F> {
         let may_have_gaps = self.config.cleanup.compacts()
             || self.cleaned.is_there()
             || self.cleaned.is_short(base);
-        self.segments.torn().contains(&base)
+        self.cleaned.lost().any(|lost| lost == base)
             || base != self.marks.published().base && !may_have_gaps
     }
 
-    /// Reports offsets between a segment's end and the next segment that were lost. A gap is a loss if a .torn file stands beside the segment, or if
+    /// Reports offsets between a segment's end and the next segment that were lost. A gap is a loss if startup recorded it as one, or if
     /// neither compaction nor repair can have made it.
     pub(in crate::storage) fn check_gap(
         &mut self,

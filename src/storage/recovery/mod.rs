@@ -8,6 +8,7 @@
 
 #[cfg(feature = "cli")]
 pub(crate) mod copy;
+mod gaps;
 mod log_end;
 mod open;
 mod producers;
@@ -21,7 +22,6 @@ mod upgrade;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -48,6 +48,7 @@ use super::segment::index_rows::SCAN_CHUNK_BYTES;
 use super::segment::sealed::SealedFiles;
 use super::segment::walk::{Bounds, Step, Walk};
 use super::segment::window::Window;
+use gaps::{Short, Unsure};
 use scan::{Scan, Scanned};
 pub(crate) use text_files::is_possible_recovery_point;
 
@@ -82,17 +83,6 @@ struct Last<F: Fs> {
     cut_end: i64,
 }
 
-/// A sealed segment that lacks its end.
-struct Short {
-    base: i64,
-    /// Bytes of its `.log` that are entries, and all.
-    bytes: (u64, u64),
-    /// The first offset that is missing, and the first behind them.
-    missing: Range<i64>,
-    /// Whether something else stands where they were.
-    is_damaged: bool,
-}
-
 /// An opening in progress.
 struct Opening<'o, F: Fs> {
     context: &'o LogContext<F>,
@@ -101,6 +91,7 @@ struct Opening<'o, F: Fs> {
     dir: PathBuf,
     config: LogConfig,
     recovery_point: i64,
+    unsure: Unsure,
     /// See [`LogContext::sync_at_once`].
     is_synced: bool,
     now_ms: i64,
@@ -310,6 +301,7 @@ impl<F: Fs> Opening<'_, F> {
             name: self.name(base, upper, size),
             recovery_point: self.recovery_point,
             is_last: upper == i64::MAX,
+            may_be_short: self.unsure != Unsure::Nothing,
             new_layout: self.config.record_version,
         };
         let scanned = scan.run(&file)?;
@@ -344,21 +336,7 @@ impl<F: Fs> Opening<'_, F> {
 
     fn recover_sealed(&mut self, base: i64, upper: i64, size: u64) -> io::Result<()> {
         let scanned = self.scan(base, upper, size)?;
-        // Damage that no entry follows.
-        let bad_end = scanned
-            .damaged
-            .last()
-            .filter(|bad| bad.next_offset == upper);
-        let (good, end) = bad_end.map_or((size, scanned.end), |bad| (bad.position, bad.offset));
-        // What was synced is missing for another reason.
-        if end < upper && end >= self.recovery_point {
-            self.short.push(Short {
-                base,
-                bytes: (good, size),
-                missing: end..upper,
-                is_damaged: bad_end.is_some(),
-            });
-        }
+        self.note_if_short(base..upper, size, &scanned);
         let last_append_ms = self.last_append(base, scanned.max_timestamp);
         self.appended_ms
             .extend(last_append_ms.map(|last_append_ms| (base, last_append_ms)));
@@ -430,25 +408,20 @@ impl<F: Fs> Opening<'_, F> {
     fn finish(
         mut self,
         context: &Rc<LogContext<F>>,
-        listing: Listing,
+        mut listing: Listing,
         last: Last<F>,
         floor: i64,
     ) -> Result<(Log<F>, OpenReport), Error> {
         let next_offset = self.next_offset(&last, floor);
         let log_start = self.believed_log_start(next_offset);
         let active_base = last.active.base;
-        // A `.torn` file may outlive its segment.
-        let mut torn = listing.torn;
-        torn.retain(|base| *base == active_base || listing.logs.contains_key(base));
-        torn.extend(last.cut.is_some().then_some(active_base));
-        let mut cleaned = self.believed_cleaned(next_offset);
-        cleaned.release(&torn, |base| listing.logs.contains_key(&base));
-        self.pass_over_short(&mut cleaned);
+        let gap = (next_offset > last.end).then_some(last.active.written.bytes);
+        let cleaned = self.record_gaps(&mut listing.logs, (active_base, gap), next_offset);
         let append_times = self.append_times(&listing.logs);
         let sealed = listing.logs.into_iter();
         let sealed = sealed.filter(|(base, _)| *base != active_base);
         let sealed = sealed.map(|(base, bytes)| (base, cleaned.good_bytes(base, bytes)));
-        let segments = Segments::new(sealed, append_times, torn);
+        let segments = Segments::new(sealed, append_times);
         let first_base = segments.keys().next().copied().unwrap_or(active_base);
         let end = Mark {
             offset: next_offset,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use crate::fs::{File, Fs, OpenMode};
 
-use super::{Health, Obstacle, OpenReport, Opening, StartFrom};
+use super::{Health, Obstacle, OpenReport, Opening, StartFrom, Unsure};
 use crate::storage::context::LogContext;
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::log::Log;
@@ -84,7 +84,7 @@ impl<F: Fs> Log<F> {
             ..Opening::new(context, (topic, partition), dir, config, 0)
         };
         let start = context.checkpoints.log_start(topic, partition);
-        let end = start.max(opening.believed_recovery_point(None));
+        let end = start.max(opening.believed_recovery_point(None).unwrap_or(0));
         let last = opening.stand_in(end).map_err(Error::io("open", data_dir))?;
         let (mut log, _) = opening.finish(context, Listing::default(), last, end)?;
         log.earliest = start;
@@ -180,7 +180,7 @@ impl<F: Fs> Log<F> {
         self.context.handles.forget_log(self.id);
         let name = (self.topic.as_str(), self.partition);
         let opening = Opening::new(&self.context, name, self.dir.clone(), self.config, now_ms);
-        let (mut log, _) = opening.run(&self.context, false, end)?;
+        let (mut log, report) = opening.run(&self.context, false, end)?;
         if log.health.is_read_only {
             return Err(log.refusal());
         }
@@ -189,10 +189,9 @@ impl<F: Fs> Log<F> {
             let refused = self.marks.durable().offset;
             log.producers.await_refused(&self.producers, refused);
         }
-        let has_lost = log.health.is_damaged;
         log.health.is_damaged |= self.health.is_damaged;
         *self = log;
-        Ok(has_lost)
+        Ok(report.damaged > 0)
     }
 }
 
@@ -211,6 +210,7 @@ impl<'o, F: Fs> Opening<'o, F> {
             dir,
             config,
             recovery_point: 0,
+            unsure: Unsure::Everything,
             is_synced: false,
             now_ms,
             written_ms: BTreeMap::new(),
@@ -233,7 +233,14 @@ impl<'o, F: Fs> Opening<'o, F> {
             .map_err(Error::io("read", &self.dir))?;
         self.written_ms = std::mem::take(&mut listing.written_ms);
         let last_base = listing.logs.last_key_value().map(|(base, _)| *base);
-        self.recovery_point = self.believed_recovery_point(last_base);
+        let point = self.believed_recovery_point(last_base);
+        self.recovery_point = point.unwrap_or(0);
+        if is_clean && self.recovery_point == 0 {
+            // Only the checkpoint is lost. A clean stop synced everything, so missing records are damage, not the work of a power cut.
+            self.unsure = Unsure::Nothing;
+        } else if end == 0 && point.is_some() && context.checkpoints.has_loaded_recovery_points() {
+            self.unsure = Unsure::AfterRecoveryPoint;
+        }
         let log_start = context.checkpoints.log_start(self.topic, self.partition);
         let floor = match last_base {
             Some(_) => self.recovery_point,
@@ -241,10 +248,6 @@ impl<'o, F: Fs> Opening<'o, F> {
         };
         let floor = floor.max(end);
         let last = self.open_segments(&listing, floor, is_clean)?;
-        if is_clean && self.recovery_point == 0 {
-            // Only the checkpoint is lost. A clean stop synced everything, so missing records are damage, not the work of a power cut.
-            self.short.clear();
-        }
         self.finish(context, listing, last, floor)
     }
 }

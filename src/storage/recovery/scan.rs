@@ -30,6 +30,8 @@ pub(in crate::storage) struct Scan<'s, F: Fs> {
     pub(in crate::storage) recovery_point: i64,
     /// Whether no segment follows: its end may be torn.
     pub(in crate::storage) is_last: bool,
+    /// Whether a sealed segment may have lost its unsynced end in a power cut.
+    pub(in crate::storage) may_be_short: bool,
     /// The layout of a segment that holds no entry.
     pub(in crate::storage) new_layout: Layout,
 }
@@ -40,7 +42,7 @@ pub(in crate::storage) struct Scanned {
     pub(in crate::storage) layout: Layout,
     /// One past the last good offset.
     pub(in crate::storage) end: i64,
-    /// Where the last segment's torn end begins.
+    /// Where the torn end begins.
     pub(in crate::storage) torn_from: Option<u64>,
     /// One past the highest good offset behind `torn_from`; 0 where there is none.
     pub(in crate::storage) cut_end: i64,
@@ -146,6 +148,12 @@ impl<F: Fs> Scan<'_, F> {
         Ok(Start::default())
     }
 
+    /// Whether a crash explains damage that reaches the end of the segment.
+    fn may_be_torn(&self, bad: &Stretch) -> bool {
+        let unsynced = self.recovery_point..self.name.upper;
+        self.is_last || self.may_be_short && unsynced.contains(&bad.offset)
+    }
+
     fn walk(
         &self,
         bounds: Bounds,
@@ -182,7 +190,9 @@ impl<F: Fs> Scan<'_, F> {
                         .note(base, position, &head, interval, is_kept);
                     scanned.end = head.last_offset + 1;
                 }
-                Step::Damage(bad) if self.is_last && bad.next_position >= window.limit() => {
+                Step::Damage(bad)
+                    if bad.next_position >= window.limit() && self.may_be_torn(&bad) =>
+                {
                     scanned.torn_from = Some(bad.position);
                     scanned.cut_end = good_end(&bounds, window, bad.position)?;
                     break;

@@ -22,20 +22,20 @@ pub(crate) fn is_possible_recovery_point(point: i64, last_base: Option<i64>) -> 
 }
 
 impl<F: Fs> Opening<'_, F> {
-    /// The recovery point, unless no record of the last segment can lie below it: 0 then, and everything is scanned.
-    pub(super) fn believed_recovery_point(&self, last_base: Option<i64>) -> i64 {
+    /// The recovery point, unless no record of the last segment can lie below it: everything is scanned then.
+    pub(super) fn believed_recovery_point(&self, last_base: Option<i64>) -> Option<i64> {
         let checkpoints = &self.context.checkpoints;
         let point = checkpoints.recovery_point(self.topic, self.partition);
         let point = point.unwrap_or(0);
         if is_possible_recovery_point(point, last_base) {
-            return point;
+            return Some(point);
         }
         log::error!(
             "{}: recovery-point says {point}, which is outside this log: all of it is checked",
             self.label()
         );
         checkpoints.forget_recovery_point(self.topic, self.partition);
-        0
+        None
     }
 
     /// The log start offset, unless the log ends below it: everything would be deleted for a wrong number.
@@ -67,30 +67,6 @@ impl<F: Fs> Opening<'_, F> {
             missing.end - 1,
             missing.end
         );
-    }
-
-    /// Has readers pass over what a power cut took from segments that were not synced.
-    pub(super) fn pass_over_short(&mut self, cleaned: &mut Cleaned) {
-        let may_have_gaps = self.config.cleanup.compacts() || cleaned.is_there();
-        let mut is_news = false;
-        for short in std::mem::take(&mut self.short) {
-            if may_have_gaps && !short.is_damaged {
-                continue;
-            }
-            let Range { start, end } = short.missing;
-            let records = start.abs_diff(short.base);
-            is_news |= cleaned.note_short(short.base, short.bytes, records);
-            self.report.damaged += u64::from(!short.is_damaged);
-            self.health.is_damaged = true;
-            log::error!(
-                "{}: offsets {start} to {} were not on disk when the power failed, and are lost; readers continue at {end}",
-                self.label(),
-                end - 1
-            );
-        }
-        if is_news && let Err(error) = cleaned.write_short(&self.context.checkpoints, &self.dir) {
-            log::warn!("the lost offsets could not be recorded: {error}");
-        }
     }
 
     /// How far compaction has come, unless that is further than the log.

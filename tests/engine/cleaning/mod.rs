@@ -4,6 +4,7 @@
 mod batches;
 mod retention;
 mod short;
+mod torn;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -252,53 +253,6 @@ fn after_enough_rounds_only_last_records_stay_and_tombstones_go() {
     }
     let count = log.segment_count();
     assert!(count <= 6, "small neighbours become one: {count} segments");
-}
-
-#[test]
-fn a_torn_segment_keeps_the_tombstones_behind_it_and_no_others() {
-    let fs = MemFs::new();
-    let mut log = open(&fs, compacted()).unwrap().log;
-    put(&mut log, 1, Some(b"below"), 0).unwrap();
-    put(&mut log, 1, None, 0).unwrap();
-    fill_other_key(&mut log);
-    let torn = log.log_end_offset();
-    put(&mut log, 2, Some(b"in the torn segment"), 0).unwrap();
-    fill_other_key(&mut log);
-    put(&mut log, 2, None, 0).unwrap();
-    fill_other_key(&mut log);
-    drop(log);
-    let fs = fs.kill();
-    let dir = Path::new("/data/t-0");
-    let names = fs.read_dir(dir).unwrap().into_iter();
-    let bases = names.filter_map(|entry| entry.name.to_str()?.strip_suffix(".log")?.parse().ok());
-    let holder = bases.filter(|base: &i64| *base <= torn).max().unwrap();
-    let path = dir.join(format!("{holder:020}.torn"));
-    fs.open(&path, OpenMode::CreateOrKeep).unwrap();
-    let mut log = open(&fs, compacted()).unwrap().log;
-    let tombstones = |log: &mut Log<MemFs>| -> Vec<u8> {
-        let all = all(log);
-        let tombstones = all.iter().filter(|(_, _, value)| value.is_none());
-        tombstones.map(|(_, key, _)| *key).collect()
-    };
-    clean(&mut log, 1 << 20, 0).unwrap();
-    assert_eq!(tombstones(&mut log), [1, 2], "they stay a while");
-    fill_other_key(&mut log);
-    clean(&mut log, 1 << 20, 1000).unwrap();
-    assert_eq!(tombstones(&mut log), [2], "it hides what is not rewritten");
-    assert!(all(&mut log).contains(&(torn, 2, Some(b"in the torn segment".to_vec()))));
-    // Once the file is gone, by a repair or by hand, what it kept is cleaned: nothing comes back.
-    drop(log);
-    let fs = fs.kill();
-    fs.remove_file(&path).unwrap();
-    let mut log = open(&fs, compacted()).unwrap().log;
-    for now_ms in [2000, 4000, 6000] {
-        fill_other_key(&mut log);
-        clean(&mut log, 1 << 20, now_ms).unwrap();
-        let all = all(&mut log);
-        let last = all.iter().rfind(|(_, key, _)| *key == 2);
-        assert!(last.is_none_or(|(_, _, value)| value.is_none()), "{all:?}");
-    }
-    assert_eq!(tombstones(&mut log), [0; 0], "and then the tombstone goes");
 }
 
 /// Enough of one key, so that a segment rolls and something is dirty.

@@ -13,6 +13,7 @@ use crate::world::{
     self, Faulty, Rec, World, content, file, names, put_file, read_all, small_config,
 };
 use mini_broker::api::CrcMode;
+use mini_broker::dump::directory;
 use mini_broker::format::Layout;
 use mini_broker::fs::fault::{Fault, FaultFs, FaultKind};
 use mini_broker::fs::mem::MemFs;
@@ -83,9 +84,8 @@ impl Expect {
 
     /// The end was durable: it is put aside, and the next offset stays.
     fn gap(from: i64, torn: u64) -> Self {
-        let torn = vec![("00000000000000000024.torn", torn)];
         Self {
-            torn,
+            torn: Self::cut(from, torn).torn,
             ..Self::damaged(from, COUNT)
         }
     }
@@ -230,4 +230,15 @@ fn check_content(name: &str, world: &mut World, fs: &Faulty, expect: &Expect) {
         .map(|(name, len)| ((*name).to_owned(), *len))
         .collect();
     assert_eq!(torn, expected, "{name}: torn files");
+}
+
+/// What `verify` reports.
+fn findings(fs: &Faulty) -> Vec<String> {
+    let mut found = Vec::new();
+    let mut note = |finding: &directory::Finding| {
+        found.push(format!("{finding:?}"));
+        Ok(())
+    };
+    directory::check(fs, Path::new("/data"), &|_| Vec::new(), &|| {}, &mut note).unwrap();
+    found
 }

@@ -81,7 +81,9 @@ fn readers_pass_over_what_was_not_synced_and_only_that() {
                 assert_eq!(damage, expected, "{what}, {point}, {when}");
                 assert_eq!(found.len(), 28, "{what}, {point}, {when}");
             };
+            assert!(!is_explained || !world.log.is_damaged(), "{what}");
             look(&mut world, "at once");
+            assert_eq!(findings(&fs).is_empty(), is_explained, "{what}, {point}");
             world.stop().unwrap();
             look(&mut start(&kill(&fs)), "after a clean start");
         }

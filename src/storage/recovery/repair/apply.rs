@@ -41,7 +41,7 @@ pub fn apply<F: Fs>(
         remove_if_there(&context.fs, &dir.join(PRODUCERS))?;
     }
     let mut cleaned = Cleaned::read(&context.fs, dir);
-    if plan.makes_gaps() && !cleaned.is_there() {
+    if plan.makes_gaps() && (cleaned.accept_losses() || !cleaned.is_there()) {
         // From here on a missing offset is no loss that a reader is to be told of: before one is missing, or a repair that is cut short
         // would leave a log that nobody can read past the gap.
         cleaned.write(&context.checkpoints, dir)?;
@@ -78,9 +78,8 @@ pub fn apply<F: Fs>(
         let path = segment_file(dir, base, "log");
         fs.open(&path, OpenMode::CreateOrKeep)
             .map_err(Error::io("create", &path))?;
-        fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
     }
-    rename_aside(fs, dir, &plan.torn, &mut aside)?;
+    fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
     Ok(aside)
 }
 

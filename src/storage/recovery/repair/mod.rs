@@ -21,7 +21,7 @@ pub use apply::apply;
 
 use crate::storage::Error;
 use crate::storage::data_dir::replace::Manifests;
-use crate::storage::data_dir::{self, replace};
+use crate::storage::data_dir::{Cleaned, replace};
 use crate::storage::log::snapshots::producers_fault;
 use crate::storage::names::{
     FileKind, PRODUCERS, entry_kind, is_in_the_way, replaces_segment, segment_file,
@@ -70,7 +70,7 @@ pub struct PartitionPlan {
     /// Offsets that are missing at the end of a sealed segment, or with whole segments: the base of the segment before, the first of them, and the
     /// first behind them. Readers are told of a loss there, unless something says that offsets may be missing.
     pub gaps: Vec<(i64, i64, i64)>,
-    /// Names of `.torn` files: while one stands beside a segment, the offsets that it lost are reported to readers.
+    /// Always empty: a `.torn` file needs no repair, and lost offsets are in `gaps`.
     pub torn: Vec<(i64, String)>,
     /// Names of directories that stand where the broker has files: they are renamed first, as by the next start ([`finish_interrupted`]).
     pub directories: Vec<String>,
@@ -108,7 +108,6 @@ impl PartitionPlan {
     pub fn has_work(&self) -> bool {
         !self.segments.is_empty()
             || !self.gaps.is_empty()
-            || !self.torn.is_empty()
             || self.goes_on_at.is_some()
             || self.has_bad_producers
             || self.is_interrupted
@@ -116,10 +115,11 @@ impl PartitionPlan {
             || !self.strange.is_empty()
     }
 
-    /// Takes note of what was found in a segment. Its `.torn` files are known.
-    fn note(&mut self, segment: SegmentPlan, may_have_gaps: bool) {
-        let is_torn = self.torn.iter().any(|(torn, _)| *torn == segment.base);
-        if let Some(gap) = segment.missing_end().filter(|_| !may_have_gaps && !is_torn) {
+    /// Takes note of what was found in a segment.
+    fn note(&mut self, segment: SegmentPlan, cleaned: &Cleaned, is_compacted: bool) {
+        let is_explained = is_compacted || cleaned.is_there() || cleaned.is_short(segment.base);
+        let is_loss = !is_explained || cleaned.is_lost(segment.base, segment.size);
+        if let Some(gap) = segment.missing_end().filter(|_| is_loss) {
             self.gaps.push(gap);
         }
         if segment.overlaps {
@@ -179,10 +179,7 @@ impl PartitionPlan {
     /// Whether offsets are missing afterwards of which readers would be told.
     fn makes_gaps(&self) -> bool {
         let is_damaged = |segment: &SegmentPlan| !segment.damaged.is_empty();
-        self.segments.iter().any(is_damaged)
-            || !self.gaps.is_empty()
-            || !self.torn.is_empty()
-            || self.goes_on_at.is_some()
+        self.segments.iter().any(is_damaged) || !self.gaps.is_empty() || self.goes_on_at.is_some()
     }
 }
 
@@ -240,7 +237,7 @@ pub fn plan<F: Fs>(
             .is_some(),
         ..PartitionPlan::default()
     };
-    let mut may_have_gaps = is_compacted;
+    let cleaned = Cleaned::read(fs, dir);
     let mut has_leftovers = false;
     let mut logs = BTreeMap::new();
     for entry in entries {
@@ -248,12 +245,7 @@ pub fn plan<F: Fs>(
             FileKind::Log(base) => {
                 logs.insert(base, entry.len);
             }
-            FileKind::Torn(base) => {
-                let name = entry.name.to_string_lossy().into_owned();
-                plan.torn.push((base, name));
-            }
             FileKind::Leftover => has_leftovers = true,
-            FileKind::Cleaned => may_have_gaps |= data_dir::may_have_gaps(fs, dir),
             _ => {}
         }
     }
@@ -263,7 +255,6 @@ pub fn plan<F: Fs>(
             ..PartitionPlan::default()
         });
     }
-    plan.torn.sort_unstable();
     let is_possible = super::is_possible_recovery_point(floor, logs.keys().next_back().copied());
     let floor = if is_possible { floor } else { 0 };
     let uppers = logs.keys().copied().skip(1).chain([i64::MAX]);
@@ -281,7 +272,7 @@ pub fn plan<F: Fs>(
                 are_indexes_wrong(&path, next).map_err(Error::io("read", &path))?;
         }
         all.push(segment.clone());
-        plan.note(segment, may_have_gaps);
+        plan.note(segment, &cleaned, is_compacted);
     }
     plan.leave_overlaps();
     // The offsets of an undecodable last batch were acknowledged, and are not assigned again.

@@ -1,0 +1,131 @@
+//! Offsets that are missing between segments, and how the file `cleaned` records them.
+//!
+//! A power cut may take the unsynced end of a sealed segment. The fsync policy allows that, so the log stays healthy and readers skip the gap.
+//! A loss of synced records is damage: readers get an error, until a repair accepts it.
+
+#![forbid(unsafe_code)]
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::Range;
+
+use crate::fs::{File, Fs, OpenMode};
+use crate::storage::data_dir::cleaned::Cleaned;
+use crate::storage::data_dir::torn::quarantine;
+use crate::storage::names::segment_file;
+
+use super::Opening;
+use super::scan::Scanned;
+
+/// The part of a log that may not have reached the disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Unsure {
+    /// A clean shutdown synced it all.
+    Nothing,
+    /// The records from a valid recovery point on.
+    AfterRecoveryPoint,
+    /// Unknown, so a loss may also be damage.
+    Everything,
+}
+
+/// A sealed segment that lacks its unsynced end.
+pub(super) struct Short {
+    base: i64,
+    /// The bytes of its `.log` that are entries, and its length.
+    bytes: (u64, u64),
+    missing: Range<i64>,
+}
+
+impl<F: Fs> Opening<'_, F> {
+    /// Remembers a scanned sealed segment if it does not reach the end of `offsets`, and was not synced.
+    pub(super) fn note_if_short(&mut self, offsets: Range<i64>, size: u64, scanned: &Scanned) {
+        let last_damage = scanned.damaged.last();
+        let ends_in_damage = last_damage.is_some_and(|bad| bad.next_position >= size);
+        let is_unsynced = (self.recovery_point..offsets.end).contains(&scanned.end);
+        if is_unsynced && !ends_in_damage && self.unsure != Unsure::Nothing {
+            self.short.push(Short {
+                base: offsets.start,
+                bytes: (scanned.torn_from.unwrap_or(size), size),
+                missing: scanned.end..offsets.end,
+            });
+        }
+    }
+
+    /// Reads the file `cleaned` and updates it with this recovery's findings. `lost` is the length of the last segment if synced records are
+    /// missing after it. `logs` has the length of each segment, and gets that of the truncated ones.
+    pub(super) fn record_gaps(
+        &mut self,
+        logs: &mut BTreeMap<i64, u64>,
+        (last_base, lost): (i64, Option<u64>),
+        log_end: i64,
+    ) -> Cleaned {
+        let mut cleaned = self.believed_cleaned(log_end);
+        let stored = cleaned.clone();
+        let mut sealed = logs.clone();
+        sealed.remove(&last_base);
+        cleaned.reconcile(&sealed);
+        for base in cleaned.lost() {
+            self.health.is_damaged = true;
+            log::error!(
+                "{} is damaged: synced records are missing after {base:020}.log; restore that file, or accept the loss with `mini-broker repair`",
+                self.label()
+            );
+        }
+        if let Some(length) = lost {
+            cleaned.note_lost(last_base, length);
+        }
+        self.note_short_segments(&mut cleaned);
+        if self.health.is_read_only {
+            return cleaned;
+        }
+        for (base, length) in sealed {
+            if !cleaned.has_torn_end(base) {
+                continue;
+            }
+            let good = cleaned.good_bytes(base, length);
+            logs.insert(base, good);
+            match self.truncate_sealed(base, good) {
+                Ok(()) => cleaned.note_truncated(base, good),
+                Err(error) => log::warn!(
+                    "{}: {base:020}.log keeps its torn end until the next startup: {error}",
+                    self.label()
+                ),
+            }
+        }
+        let (fs, checkpoints) = (&self.context.fs, &self.context.checkpoints);
+        if cleaned != stored
+            && let Err(error) = cleaned.write_recovered(fs, checkpoints, &self.dir)
+        {
+            log::warn!("the lost offsets could not be recorded: {error}");
+        }
+        cleaned
+    }
+
+    fn note_short_segments(&mut self, cleaned: &mut Cleaned) {
+        let may_have_gaps = self.config.cleanup.compacts() || cleaned.is_there();
+        for short in std::mem::take(&mut self.short) {
+            let (good, length) = short.bytes;
+            if good == length && (may_have_gaps || cleaned.is_short(short.base)) {
+                continue;
+            }
+            let Range { start, end } = short.missing;
+            cleaned.note_short(short.base, short.bytes, start.abs_diff(short.base));
+            self.report.damaged += 1;
+            self.report.torn_bytes += length - good;
+            self.health.is_damaged |= self.unsure == Unsure::Everything;
+            log::error!(
+                "{}: offsets {start} to {} were not on disk when the power failed, and are lost; readers continue at {end}",
+                self.label(),
+                end - 1
+            );
+        }
+    }
+
+    fn truncate_sealed(&self, base: i64, length: u64) -> io::Result<()> {
+        let fs = &self.context.fs;
+        let log = fs.open(&segment_file(&self.dir, base, "log"), OpenMode::Write)?;
+        quarantine(fs, &self.label(), (&self.dir, base), &log, length, true)?;
+        log.set_len(length)?;
+        log.sync_data()
+    }
+}
