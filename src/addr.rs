@@ -50,6 +50,10 @@ impl FromStr for Address {
         if let Some(path) = text.strip_prefix(UNIX_PREFIX) {
             return unix_path(path).map(Self::Unix);
         }
+        // A password would reach the DNS resolver and error messages as part of the host.
+        if text.contains(['@', '=']) {
+            return Err("an address takes no user or password, and no settings; use file:client.conf, or in commands MINI_BROKER_USER and MINI_BROKER_PASSWORD".to_owned());
+        }
         let right = "use <host>:<port>, such as 127.0.0.1:9092, or unix:<path>";
         let Some((host, port)) = text.rsplit_once(':') else {
             return Err(format!("{text:?} is not an address: {right}"));

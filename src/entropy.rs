@@ -1,5 +1,6 @@
 //! Values that differ between two runs of the broker. The simulation replaces them, so that a seed replays exactly.
 
+#![cfg(any(feature = "broker", feature = "client"))]
 #![forbid(unsafe_code)]
 
 use std::io;

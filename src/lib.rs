@@ -43,7 +43,7 @@ pub mod addr;
 #[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod api;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(target_os = "linux")]
 mod auth;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 #[doc(hidden)]
@@ -64,7 +64,7 @@ pub mod config;
 #[cfg(all(target_os = "linux", feature = "cli"))]
 #[doc(hidden)]
 pub mod dump;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(target_os = "linux")]
 mod entropy;
 #[cfg(target_os = "linux")]
 #[doc(hidden)]

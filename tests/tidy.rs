@@ -46,7 +46,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("config", &["api", "broker", "storage"]),
     ("session", &["addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
-    ("client", &["addr", "api", "format", "json", "murmur2", "properties", "record", "tls"]),
+    ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("mirror", &["addr", "auth", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
     ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "storage", "sys", "text", "tls"]),

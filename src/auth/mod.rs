@@ -1,9 +1,11 @@
 //! Users, their credentials, ACLs and quotas. No I/O happens here.
 
+#![cfg(any(feature = "broker", feature = "client"))]
 #![forbid(unsafe_code)]
 
 mod acl;
 mod credential;
+#[cfg(feature = "broker")]
 pub(crate) mod fuzz;
 mod policy;
 pub(crate) mod quota;

@@ -14,7 +14,7 @@ pub(crate) fn plain(message: &[u8]) -> Option<(&[u8], &[u8])> {
 }
 
 /// The server's side of SCRAM after the client's first message.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct ScramServer {
     pub(crate) user: String,
     /// The server's first message.

@@ -15,7 +15,7 @@ use memchr::memchr;
 use crate::addr::Address;
 
 use super::Error;
-use super::endpoint::{Endpoint, Stream};
+use super::endpoint::{Endpoint, Stream, login};
 use super::words::{numbers, unescape};
 
 /// How long a connection may take to be made.
@@ -115,25 +115,15 @@ impl Connection {
             })
             .map_err(|e| connection.lost(e))?;
         connection.set_limit(Some(deadline));
-        connection.log_in(endpoint)?;
+        login::log_in(&mut connection, endpoint)?;
         connection.set_limit(None);
         connection.expect(Duration::ZERO);
         Ok(connection)
     }
 
-    fn log_in(&mut self, endpoint: &Endpoint) -> Result<(), Error> {
-        let Some((user, password)) = &endpoint.login else {
-            return Ok(());
-        };
-        if user.is_empty() || user.contains([' ', '\r', '\n']) || password.contains(['\r', '\n']) {
-            let rule = "a user name must be one word, and a password one line";
-            return Err(Error::Usage(rule.to_owned()));
-        }
-        if !endpoint.is_tls && self.stream.is_remote() {
-            // A broker that requires TLS refuses this before the password crosses the network.
-            self.ask("VERSION")?;
-        }
-        self.ask(format!("AUTH {user} {password}")).map(drop)
+    /// Whether the data leaves this machine.
+    pub(super) fn is_remote(&self) -> bool {
+        self.stream.is_remote()
     }
 
     /// Ends both sides, so that whoever writes to the connection gives up.

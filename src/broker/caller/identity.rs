@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use crate::api::ConnectionId;
 use crate::auth::Principal;
+use crate::auth::sasl::ScramServer;
 
 /// Whether `--plaintext` refuses a connection until it completes a TLS handshake.
 #[derive(Debug, Clone, Copy)]
@@ -26,6 +27,8 @@ pub(crate) struct Identity {
     /// Whether it came through the control socket, as root or as the broker's own user.
     pub(crate) is_control: bool,
     pub(crate) needs_tls: NeedsTls,
+    /// Between the two `SCRAM` requests of a text client.
+    pub(crate) scram: Option<Box<ScramServer>>,
 }
 
 impl Identity {
@@ -43,6 +46,7 @@ impl Identity {
             initial: Principal::Anonymous,
             is_control: false,
             needs_tls: NeedsTls::No,
+            scram: None,
         }
     }
 

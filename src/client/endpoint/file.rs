@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use crate::auth::{Mechanism, Named};
 use crate::properties::{self, Properties, jaas_option};
 
 use super::{Endpoint, PemSource};
@@ -114,7 +115,38 @@ impl ClientFile {
             ),
             identity: chain.zip(key),
             login: if is_sasl { self.login()? } else { None },
+            scram: match self.scram() {
+                Err(_) if !is_sasl => None,
+                scram => scram?,
+            },
         })
+    }
+
+    /// `None` for PLAIN.
+    fn scram(&self) -> Result<Option<Mechanism>, String> {
+        let jaas = self.get("sasl.jaas.config").unwrap_or_default();
+        match self.get("sasl.mechanism").or(self.get("sasl.mechanisms")) {
+            None => Ok(jaas
+                .contains("ScramLoginModule")
+                .then_some(Mechanism::Sha512)),
+            Some(name) if name.eq_ignore_ascii_case("PLAIN") => Ok(None),
+            Some(name) => Mechanism::from_name(&name.to_ascii_uppercase())
+                .map(Some)
+                .map_err(|reason| self.error(&format!("sasl.mechanism {reason}, PLAIN"))),
+        }
+    }
+
+    /// The password may begin or end with spaces, unless the user's name is padded on that side too.
+    fn password(&self) -> Option<&str> {
+        let mut password = self.untrimmed("sasl.password")?;
+        let user = self.untrimmed("sasl.username").unwrap_or_default();
+        if user.starts_with(char::is_whitespace) {
+            password = password.trim_start();
+        }
+        if user.ends_with(char::is_whitespace) {
+            password = password.trim_end();
+        }
+        Some(password)
     }
 
     fn login(&self) -> Result<Option<(String, String)>, String> {
@@ -124,7 +156,7 @@ impl ClientFile {
             .map(str::to_owned)
             .or_else(|| jaas("username"));
         let password = self
-            .untrimmed("sasl.password")
+            .password()
             .map(str::to_owned)
             .or_else(|| jaas("password"));
         if user.is_some() != password.is_some() {
@@ -170,6 +202,7 @@ mod tests {
             ("bootstrap.servers=a,b:1", "not an address"),
             ("security.protocol=tls", "SASL_SSL"),
             ("sasl.password=secret", "sasl.username"),
+            ("sasl.mechanism=SCRAM-SHA512", "SCRAM-SHA-512"),
             ("sasl.password secret", "line 3"),
             ("ssl.key.location=a.key", "ssl.certificate.location"),
         ] {

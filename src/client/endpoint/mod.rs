@@ -1,6 +1,7 @@
 //! Where a broker is, and how to secure and authenticate the connection.
 
 pub(crate) mod file;
+pub(super) mod login;
 mod stream;
 #[cfg(feature = "tls")]
 mod tls;
@@ -10,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use crate::addr::Address;
+use crate::auth::Mechanism;
 use crate::record::Isolation;
 
 use super::Error;
@@ -39,6 +41,8 @@ pub struct Endpoint {
     pub(crate) identity: Option<(PemSource, PemSource)>,
     /// User and password.
     pub(crate) login: Option<(String, String)>,
+    /// `None` sends the password itself.
+    pub(crate) scram: Option<Mechanism>,
     pub(crate) isolation: Isolation,
 }
 
@@ -58,7 +62,7 @@ impl Endpoint {
         address.parse().map_err(Error::Usage)
     }
 
-    /// Authenticates each connection as this user.
+    /// Authenticates each connection as this user. The password itself is sent, unless the address is a file that names a SCRAM mechanism.
     #[must_use]
     pub fn login(mut self, user: impl Into<String>, password: impl Into<String>) -> Self {
         self.login = Some((user.into(), password.into()));
@@ -102,6 +106,7 @@ impl From<Address> for Endpoint {
             ca: None,
             identity: None,
             login: None,
+            scram: None,
             isolation: Isolation::Committed,
         }
     }
@@ -111,10 +116,6 @@ impl FromStr for Endpoint {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        // Otherwise the password would reach the DNS resolver and error messages as part of the host.
-        if text.contains('@') && !text.starts_with("file:") && !text.starts_with("unix:") {
-            return Err("an address takes no user or password; use file:client.conf, or in commands MINI_BROKER_USER and MINI_BROKER_PASSWORD".to_owned());
-        }
         if let Some(address) = text.strip_prefix("tls://") {
             return Ok(Self {
                 is_tls: true,

@@ -33,6 +33,10 @@ pub(crate) enum LineRequest<'a> {
         user: &'a [u8],
         password: &'a [u8],
     },
+    Scram {
+        mechanism: &'a [u8],
+        message: &'a [u8],
+    },
     Security(&'a str),
 }
 

@@ -1,9 +1,10 @@
-//! `AUTH` and `SECURITY`.
+//! `AUTH`, `SCRAM` and `SECURITY`.
 
 use std::task::Poll;
 
-use crate::api::{ErrorCode, RequestError};
+use crate::api::{Code, ErrorCode, RequestError};
 use crate::auth::text::parse_changes;
+use crate::auth::{Mechanism, Named};
 use crate::fs::Fs;
 use crate::protocol::line::table;
 use crate::session::{Session, Turn};
@@ -27,6 +28,44 @@ impl Session {
         self.identity.principal = result.inspect_err(|_| self.finish())?;
         turn.gate.caller(&self.identity).recheck_transaction();
         self.write_line(&format!("OK {}", self.identity.principal.name()));
+        Ok(())
+    }
+
+    /// One of the two steps. A failure pauses the session; the line is then decoded again.
+    pub(super) fn scram<F: Fs>(
+        &mut self,
+        mechanism: &[u8],
+        message: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> Result<(), RequestError> {
+        let mut caller = turn.gate.caller(&self.identity);
+        let Some(scram) = &self.identity.scram else {
+            let mechanism = Mechanism::all().find(|known| known.name().as_bytes() == mechanism);
+            let cause = match mechanism.and_then(|known| caller.start_scram(known, message)) {
+                _ if !caller.is_protected() => "this broker has no users; connect without a login",
+                None => {
+                    "expected SCRAM-SHA-256 or SCRAM-SHA-512, and the first message of RFC 5802"
+                }
+                Some(scram) => {
+                    self.write_line(&format!("OK {}", scram.challenge));
+                    self.identity.scram = Some(Box::new(scram));
+                    return Ok(());
+                }
+            };
+            self.finish();
+            return Err(RequestError::new(Code::AuthFailed, cause));
+        };
+        let Some((principal, verifier)) = caller.finish_scram(scram, message) else {
+            let Poll::Ready(error) = caller.fail_login(scram.user.as_bytes()) else {
+                self.is_paused = true;
+                return Ok(());
+            };
+            self.finish();
+            return Err(error);
+        };
+        (self.identity.principal, self.identity.scram) = (principal, None);
+        turn.gate.caller(&self.identity).recheck_transaction();
+        self.write_line(&format!("OK {verifier}"));
         Ok(())
     }
 

@@ -165,7 +165,9 @@ impl Session {
         let listing = self.listing.take();
         let admitted = match request {
             LineRequest::Api(_) => Ok(()),
-            LineRequest::Auth { .. } => turn.gate.caller(&self.identity).check_tls(),
+            LineRequest::Auth { .. } | LineRequest::Scram { .. } => {
+                turn.gate.caller(&self.identity).check_tls()
+            }
             _ => turn.gate.caller(&self.identity).check_admitted(),
         };
         let start = self.outbox.tail_mut().len();
@@ -199,12 +201,17 @@ impl Session {
             LineRequest::GroupLag(ref group) => self.group_lag(group, turn),
             LineRequest::Txn(ref request) => self.transaction(request, turn),
             LineRequest::Auth { user, password } => self.auth(user, password, turn),
+            LineRequest::Scram { mechanism, message } => self.scram(mechanism, message, turn),
         };
         let is_pending = self.state == State::BeforeRequest
             || self.listing.is_some()
             || matches!(request, LineRequest::Queue(..) | LineRequest::Groups { .. })
                 && self.defer_if_too_large(start)
-            || self.is_paused && matches!(request, LineRequest::Auth { .. });
+            || self.is_paused
+                && matches!(
+                    request,
+                    LineRequest::Auth { .. } | LineRequest::Scram { .. }
+                );
         turn.gate
             .count_answers(Asked::LineOther, u32::from(!is_pending));
         if let Err(error) = result {

@@ -2,7 +2,7 @@
 
 use crate::api::ApiError;
 
-use super::AUTH;
+use super::{AUTH, SCRAM};
 use crate::protocol::line::command::{Command, LineRequest, request};
 use crate::protocol::line::lexer::{Args, bad, next_field};
 
@@ -34,6 +34,17 @@ pub(in crate::protocol::line) fn without_password(line: &[u8], error: ApiError) 
 /// Whether a line is an AUTH with tabs or the like, whose first word therefore includes the password.
 fn has_wrong_separator(line: &[u8]) -> bool {
     matches!(line.trim_ascii_start().split_at_checked(4), Some((verb, [next, ..])) if verb.eq_ignore_ascii_case(b"AUTH") && *next != b' ' && !next.is_ascii_alphanumeric())
+}
+
+pub(super) fn scram(args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let mut rest = args.rest();
+    match (next_field(&mut rest), rest.get(1..)) {
+        (Some(mechanism), Some(message)) => Ok(request(LineRequest::Scram { mechanism, message })),
+        _ => Err(bad(format!(
+            "the message is missing; usage: {}",
+            SCRAM.usage
+        ))),
+    }
 }
 
 pub(super) fn security(args: Args<'_>) -> Result<Command<'_>, ApiError> {

@@ -114,6 +114,16 @@ const AUTH: VerbSpec = VerbSpec {
     syntax: Syntax::Line(auth::auth),
 };
 
+const SCRAM: VerbSpec = VerbSpec {
+    name: "SCRAM",
+    usage: "SCRAM <mechanism> <message to the end of the line>",
+    reply: "OK <message>",
+    shape: Shape::Line,
+    options: &[],
+    about: &["Logs in with two requests, without sending the password."],
+    syntax: Syntax::Line(auth::scram),
+};
+
 /// Every verb, in the order of `HELP`.
 pub(crate) const TABLE: &[VerbSpec] = &[
     PUT,
@@ -485,6 +495,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         ],
         syntax: Syntax::Line(auth::security),
     },
+    SCRAM,
 ];
 
 /// The row of a verb, whatever its case.

@@ -51,7 +51,7 @@ const ANY_USER: &str = "any user";
 /// The permission that is checked first, by text request or HTTP path.
 #[rustfmt::skip]
 const REQUESTS: &[(&str, &[&str])] = &[
-    (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "/health"]),
+    (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "SCRAM SCRAM-SHA-256 n,,n=ann,r=x", "/health"]),
     (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
     // Unknown receipts name no resource. Real ones are tested in revocation.rs.
     (ANY_USER, &["ACCEPT 0000000000000000", "RELEASE 0000000000000000", "REJECT 0000000000000000", "RENEW 0000000000000000"]),
