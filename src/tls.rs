@@ -47,6 +47,9 @@ impl fmt::Debug for Pem {
 impl Pem {
     pub(crate) fn read(path: &Path) -> Result<Self, String> {
         let origin = path.display().to_string();
+        if is_inline_pem(&origin) {
+            return Err("PEM text is given instead of the name of a certificate or key file; save it in a file".to_owned());
+        }
         let unreadable = |error| format!("cannot read {origin}: {error}");
         let metadata = path.metadata().map_err(unreadable)?;
         if !metadata.is_file() || metadata.len() > PEM_BYTES_MAX {
@@ -124,6 +127,11 @@ impl Pem {
         };
         format!("{} has no {what} in PEM format: {cause}", self.origin)
     }
+}
+
+/// Whether the text has a PEM header, plain or in Base64 as in a Kubernetes secret.
+pub(crate) fn is_inline_pem(text: &str) -> bool {
+    text.contains("-----BEGIN") || text.contains("LS0tLS1CRUdJT")
 }
 
 /// An unreadable file or a dangling link is not absent: it must not switch TLS off.

@@ -23,6 +23,7 @@ pub mod produce;
 pub mod repair;
 pub mod retention;
 mod screen;
+mod secrets;
 mod secure;
 mod security;
 pub mod serve;
@@ -180,6 +181,10 @@ fn connect_last(mut args: Vec<OsString>) -> Vec<OsString> {
 }
 
 fn parse(args: &[OsString]) -> Result<(Cli, clap::ArgMatches), clap::Error> {
+    secrets::parse(args, parse_unmasked)
+}
+
+fn parse_unmasked(args: &[OsString]) -> Result<(Cli, clap::ArgMatches), clap::Error> {
     let matches = match command().try_get_matches_from(args) {
         // `help --help` means what `help` means.
         Err(error) if error.kind() == ErrorKind::InvalidSubcommand && is_help_of_help(args) => {
@@ -268,15 +273,7 @@ fn meant(args: &[OsString], error: &clap::Error) -> Option<String> {
 
 /// What is wrong with the arguments, what may have been meant, and how it is written: all on one line.
 fn usage_line(error: &clap::Error) -> String {
-    let mut text = error.to_string();
-    for (_, value) in error.context() {
-        if let ContextValue::String(typed) = value
-            && let Some((login, host)) = typed.rsplit_once('@')
-            && login.contains(':')
-        {
-            text = text.replace(typed, &format!("***@{host}"));
-        }
-    }
+    let text = error.to_string();
     let mut parts: Vec<String> = Vec::new();
     for paragraph in text.split("\n\n") {
         let words = paragraph.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -4,7 +4,6 @@ use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use crate::api::quoted;
 use crate::auth::Operation::{self, Create, DescribeConfigs, Write};
 use crate::auth::Resource::{Group, Topic};
 use crate::auth::{Acl, Change, Permission};
@@ -95,14 +94,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     match &args.action {
         Action::Add { account, grants } => {
             let name = &account.name;
-            if !name
-                .bytes()
-                .all(|byte| byte.is_ascii_graphic() && byte != b':')
-            {
-                return Err(failed(format!(
-                    "'{}' cannot be the name of a user; use printable ASCII without space and colon",
-                    quoted(name.as_bytes())
-                )));
+            // HTTP Basic ends the name at a colon. The error omits the name, which may be NAME:PASSWORD.
+            if name.contains(':') || name.trim() != name {
+                return Err(failed(
+                    "the name of a user cannot have a colon or outer spaces; give a password with --password-stdin",
+                ));
             }
             account.update(|password| {
                 let mut changes = new_user(name, grants.admin, password)?;

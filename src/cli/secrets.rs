@@ -1,0 +1,78 @@
+//! Keeps secrets that were typed in the wrong place out of error messages, which end up in logs.
+
+use std::ffi::OsString;
+
+use clap::error::{ContextKind, ContextValue, ErrorKind};
+
+use crate::tls::is_inline_pem;
+
+const MASK: &str = "***";
+
+/// Parts of names whose values are secret.
+const SECRET_NAMES: [&str; 6] = ["passw", "secret", "token", "jaas", "credential", "ssl.key"];
+
+/// An argument without what may be a secret: the login in an address, the value of a name such as `sasl.password`, or PEM text.
+pub(super) fn masked(word: &str) -> String {
+    let lower = word.to_ascii_lowercase();
+    let secret_name = SECRET_NAMES
+        .iter()
+        .filter_map(|name| lower.find(name))
+        .min();
+    if let Some((name, _)) =
+        secret_name.and_then(|at| word.split_at_checked(at + word.get(at..)?.find('=')?))
+        && !is_inline_pem(name)
+        && !name.contains(':')
+    {
+        return format!("{name}={MASK}");
+    }
+    let (flag, value) = match word.split_once('=') {
+        Some((flag, _)) if flag.starts_with("--") && !is_inline_pem(flag) => {
+            word.split_at(flag.len() + 1)
+        }
+        _ => ("", word),
+    };
+    let is_path = value.starts_with("file:") || value.starts_with("unix:");
+    match value.rsplit_once('@') {
+        _ if is_inline_pem(value) => format!("{flag}{MASK}"),
+        Some((login, host)) if login.contains(':') && !is_path => format!("{flag}{MASK}@{host}"),
+        _ if secret_name.is_some() && value.contains('=') && !is_path => format!("{flag}{MASK}"),
+        _ => word.to_owned(),
+    }
+}
+
+/// Parses arguments. The error is that of the masked arguments, so no parser can quote a secret in it.
+pub(super) fn parse<T>(
+    args: &[OsString],
+    parser: impl Fn(&[OsString]) -> Result<T, clap::Error>,
+) -> Result<T, clap::Error> {
+    parser(args).map_err(|error| {
+        let mask = |arg: &OsString| masked(&arg.to_string_lossy()).into();
+        let safe: Vec<OsString> = args.iter().map(mask).collect();
+        let mut error = if safe
+            .iter()
+            .zip(args)
+            .all(|(safe, arg)| safe.to_string_lossy() == arg.to_string_lossy())
+        {
+            error
+        } else {
+            parser(&safe)
+                .err()
+                .unwrap_or_else(|| clap::Error::new(error.kind()))
+        };
+        // As in `users add NAME PASSWORD`.
+        if error.kind() == ErrorKind::UnknownArgument
+            && args
+                .get(1)
+                .is_some_and(|command| command == "users" || command == "secure")
+            && error
+                .get(ContextKind::InvalidArg)
+                .is_some_and(|arg| !arg.to_string().starts_with('-'))
+        {
+            error.insert(
+                ContextKind::InvalidArg,
+                ContextValue::String(MASK.to_owned()),
+            );
+        }
+        error
+    })
+}
