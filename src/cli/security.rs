@@ -14,7 +14,8 @@ use crate::client::Error;
 use crate::client::wire::Connection;
 use crate::fs::disk::DiskFs;
 use crate::net::control;
-use crate::storage::data_dir::DataDir;
+use crate::storage::data_dir::{DataDir, PROPERTIES};
+use crate::tls::is_absent;
 use crate::{storage, sys};
 
 use super::failure::Failure;
@@ -49,7 +50,7 @@ impl Location {
 
 /// The policy of one data directory.
 pub(super) enum Store {
-    /// The directory does not exist, and only a successful change creates it.
+    /// No data directory yet; only a successful change makes it one.
     New(PathBuf),
     /// Locked by this process.
     Stopped(Box<DataDir<DiskFs>>, File),
@@ -58,14 +59,18 @@ pub(super) enum Store {
 
 impl Store {
     pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
-        let handle = match File::open(dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Ok(Self::New(dir.to_owned()));
-            }
-            result => {
-                result.map_err(|error| failed(format!("cannot open {}: {error}", dir.display())))?
-            }
-        };
+        if [PROPERTIES, "LOCK"]
+            .iter()
+            .all(|name| is_absent(&dir.join(name)))
+        {
+            return Ok(Self::New(dir.to_owned()));
+        }
+        Self::lock_or_connect(dir)
+    }
+
+    fn lock_or_connect(dir: &Path) -> Result<Self, Failure> {
+        let handle = File::open(dir)
+            .map_err(|error| failed(format!("cannot open {}: {error}", dir.display())))?;
         let deadline = Instant::now() + LOCK_WAIT;
         loop {
             match as_owner(&handle, || lock(dir, &handle))? {
@@ -96,13 +101,23 @@ impl Store {
         {
             return Err(failed(error));
         }
-        Self::open(dir)
+        Self::lock_or_connect(dir)
+    }
+
+    pub(super) fn check_exists(&self) -> Result<(), Failure> {
+        match self {
+            Self::New(dir) => Err(failed(format!(
+                "{} is not a data directory; give the one that the broker uses",
+                dir.display()
+            ))),
+            Self::Stopped(..) | Self::Running(_) => Ok(()),
+        }
     }
 
     /// The users and ACLs.
     pub(super) fn policy(&mut self) -> Result<Policy, Failure> {
         match self {
-            Self::New(_) => Ok(Policy::default()),
+            Self::New(_) => self.check_exists().map(|()| Policy::default()),
             Self::Stopped(data_dir, _) => {
                 policy_store::load(&DiskFs, data_dir.root()).map_err(failed)
             }
@@ -117,6 +132,7 @@ impl Store {
         }
         let mut policy = match self {
             Self::Running(channel) => return channel.request(changes).map(drop),
+            Self::New(_) if matches!(changes, [Change::AddUser { .. }, ..]) => Policy::default(),
             _ if changes == [Change::SwitchOff] => Policy::default(),
             _ => self.policy()?,
         };
@@ -129,6 +145,10 @@ impl Store {
             Self::Stopped(data_dir, handle) => as_owner(handle, || {
                 if data_dir.identity().is_none() {
                     data_dir.begin().map_err(failed)?;
+                    super::say(&format!(
+                        "mini-broker: created the new data directory {}; this does not protect a broker that uses another",
+                        data_dir.root().display()
+                    ));
                 }
                 policy_store::save(&mut policy, data_dir).map_err(|error| failed(error.message))
             })?,

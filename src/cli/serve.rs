@@ -26,7 +26,7 @@ use crate::protocol::line;
 use crate::storage::FsyncPolicy;
 use crate::sys;
 
-use super::tls_flags::{TlsFlags, warn_if_exposed};
+use super::tls_flags::TlsFlags;
 use super::{Failure, limits, signals, stderr};
 
 /// What stands below `--help`.
@@ -146,8 +146,16 @@ impl Args {
         needs_users: Option<&str>,
         needs_tls: Option<&str>,
     ) -> Result<(), Failure> {
-        if let Some(cause) = needs_users.or(self.require_auth.then_some("--require-auth")) {
-            check_has_users(cause, &self.data_dir).map_err(Failure::Failed)?;
+        let needs_users = needs_users
+            .or(self.require_auth.then_some("--require-auth"))
+            .or(self.tls.needs_users());
+        if let Some(cause) = needs_users
+            && !self.has_users()?
+        {
+            return Err(Failure::Failed(format!(
+                "{cause}: {} has no users; add the first with `mini-broker secure`",
+                self.data_dir.display()
+            )));
         }
         match (needs_tls, self.tls.has_certificate(&self.data_dir)?) {
             (Some(cause), false) => Err(Failure::Failed(format!(
@@ -155,6 +163,11 @@ impl Args {
             ))),
             _ => Ok(()),
         }
+    }
+
+    pub(super) fn has_users(&self) -> Result<bool, Failure> {
+        let policy = policy_store::load(&DiskFs, &self.data_dir).map_err(Failure::Failed)?;
+        Ok(policy.is_protected())
     }
 
     fn settings(&self) -> Settings {
@@ -220,6 +233,7 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
             counted(args.listen.len(), "time")
         )));
     }
+    args.tls.check()?;
     check_advertised(args)
 }
 
@@ -239,7 +253,7 @@ fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
     limits::report(args.max_partitions);
     let addresses: Vec<Address> = listeners.iter().map(Bound::address).collect();
     if !broker.is_protected() {
-        warn_if_exposed(&addresses);
+        args.tls.warn_if_exposed(&addresses);
     }
     let stop = signals::catch_stops().map_err(|e| failed("catching signals", e))?;
     let advertised = advertised(&args.advertise, &addresses);
@@ -260,16 +274,6 @@ fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
     serving.run().map_err(Failure::Failed)?;
     log::info!("stopped");
     Ok(ExitCode::SUCCESS)
-}
-
-fn check_has_users(cause: &str, data_dir: &Path) -> Result<(), String> {
-    if policy_store::load(&DiskFs, data_dir)?.is_protected() {
-        return Ok(());
-    }
-    Err(format!(
-        "{cause}: {} has no users; add the first with `mini-broker secure`",
-        data_dir.display()
-    ))
 }
 
 fn on_or_off(text: &str) -> Result<bool, String> {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::addr::Address;
 use crate::net::tls::acceptor::{Acceptor, Plaintext};
-use crate::net::tls::identity::IdentityFiles;
+use crate::net::tls::identity::{ClientCa, IdentityFiles};
 
 use super::Failure;
 
@@ -23,15 +23,47 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     tls_client_ca: Option<PathBuf>,
 
-    /// Who may omit TLS once a certificate or a user exists
+    /// Refuse clients without a certificate of --tls-client-ca; makes none the default of --plaintext
+    #[arg(long)]
+    require_client_cert: bool,
+
+    /// Who may omit TLS; local applies once a certificate or a user exists
     #[arg(long, value_name = "local|any|none", default_value = "local")]
     plaintext: Plaintext,
 }
 
 impl TlsFlags {
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        let problem = if !self.require_client_cert {
+            return Ok(());
+        } else if self.tls_client_ca.is_none() {
+            "needs the clients' CA; give --tls-client-ca, or ssl.truststore.location with ssl.truststore.type=PEM"
+        } else if self.plaintext == Plaintext::Any {
+            "has no effect if every client may omit TLS; set --plaintext to none or local"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::Usage(format!(
+            "--require-client-cert (ssl.client.auth=required) {problem}"
+        )))
+    }
+
+    /// The flag that protects nothing without users.
+    pub(super) fn needs_users(&self) -> Option<&'static str> {
+        (self.tls_client_ca.is_some() && !self.require_client_cert)
+            .then_some("--tls-client-ca without --require-client-cert")
+    }
+
     /// Loads the certificate, if there is one.
     pub(super) fn acceptor(&self, data_dir: &Path) -> Result<Acceptor, Failure> {
-        Ok(Acceptor::new(self.files(data_dir)?, self.plaintext))
+        let mut files = self.files(data_dir)?;
+        files.start_serving();
+        if self.plaintext == Plaintext::None && !files.is_loaded() {
+            log::warn!(
+                "--plaintext none: all clients are refused until there is a certificate; run `mini-broker secure`"
+            );
+        }
+        Ok(Acceptor::new(files, self.plaintext))
     }
 
     pub(super) fn has_certificate(&self, data_dir: &Path) -> Result<bool, Failure> {
@@ -40,18 +72,25 @@ impl TlsFlags {
 
     fn files(&self, data_dir: &Path) -> Result<IdentityFiles, Failure> {
         let pair = self.tls_cert.clone().zip(self.tls_key.clone());
-        IdentityFiles::open(data_dir, pair, self.tls_client_ca.clone()).map_err(Failure::Failed)
+        let client_ca = self.tls_client_ca.clone().map(|path| ClientCa {
+            path,
+            is_required: self.require_client_cert,
+        });
+        IdentityFiles::open(data_dir, pair, client_ca).map_err(Failure::Failed)
     }
-}
 
-/// Warns once that a broker without users listens beyond loopback.
-pub(super) fn warn_if_exposed(listening: &[Address]) {
-    let mut sockets = listening
-        .iter()
-        .filter_map(|address| address.to_string().parse::<SocketAddr>().ok());
-    if let Some(address) = sockets.find(|address| !address.ip().to_canonical().is_loopback()) {
-        log::warn!(
-            "everyone who reaches {address} can read and delete all records; protect the broker with `mini-broker secure`"
-        );
+    /// Warns once that a broker without users serves everyone beyond loopback.
+    pub(super) fn warn_if_exposed(&self, listening: &[Address]) {
+        let mut sockets = listening
+            .iter()
+            .filter_map(|address| address.to_string().parse::<SocketAddr>().ok());
+        if !self.require_client_cert
+            && let Some(address) =
+                sockets.find(|address| !address.ip().to_canonical().is_loopback())
+        {
+            log::warn!(
+                "everyone who reaches {address} can read and delete all records; protect the broker with `mini-broker secure`"
+            );
+        }
     }
 }

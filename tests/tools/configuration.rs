@@ -183,6 +183,116 @@ fn no_retention_or_security_setting_is_dropped() {
 }
 
 #[test]
+fn a_sign_that_protection_is_wanted_prevents_an_open_start() {
+    for variable in [
+        "LISTENER=SASL_SSL://:1",
+        "LISTENER=127.0.0.1:1",
+        "ADVERTISED_LISTENER=SSL://a:1",
+        "PROTOCOL=sasl_ssl",
+        "TLS=true",
+        "ENABLE_SSL=true",
+        "MTLS=1",
+        "SSL_PORT=9093",
+        "CERT_FILE=a.pem",
+        "SECURE=true",
+        "USERNAME=ann",
+        "ADMIN_PASS=hunter2",
+        "API_KEY=hunter2",
+        "ACLS=on",
+        "ALLOW_PLAINTEXT=false",
+        "ALLOW_ANONYMOUS=false",
+        "DATADIR=protected",
+        "CONFIGFILE=protected",
+    ] {
+        let variable = format!("MINI_BROKER_{variable}");
+        let (name, _) = variable.split_once('=').unwrap();
+        check((b"", &variable, ""), 2, &[name]);
+    }
+    for (file, flags, code, expected) in [
+        ("", "--tls-client-ca ca.pem", 1, "has no users"),
+        (
+            "",
+            "--config sasl.enabled.mechanisms=PLAIN",
+            1,
+            "has no users",
+        ),
+        (
+            "allow.everyone.if.no.acl.found=false",
+            "",
+            1,
+            "has no users",
+        ),
+        ("ssl.client.auth=requested", "", 1, "has no users"),
+        (
+            "ssl.client.auth=required",
+            "--tls-client-ca ca.pem --plaintext any",
+            2,
+            "--plaintext",
+        ),
+    ] {
+        check((file.as_bytes(), "", flags), code, &[expected]);
+    }
+}
+
+#[test]
+fn variables_of_clients_and_of_kubernetes_do_not_prevent_the_start() {
+    let variables = "MINI_BROKER_USER=ann MINI_BROKER_PASSWORD=hunter2 MINI_BROKER_LOSSLESS=tls-logs:1 \
+        MINI_BROKER_TLS_PORT=tcp://10.0.0.1:9 MINI_BROKER_TLS_SERVICE_PORT=9 MINI_BROKER_SERVICE_PORT_TLS=9";
+    check(
+        (b"", variables, ""),
+        0,
+        &["are for clients: this broker has no users"],
+    );
+}
+
+#[test]
+fn no_error_repeats_a_secret_from_an_argument_or_variable() {
+    const KEY: &str = "-----BEGIN PRIVATE KEY-----\nhunter2=\n";
+    let directory = tempfile::tempdir().unwrap();
+    for line in [
+        "--config ssl.key.password=hunter2",
+        "--config=sasl.jaas.config=hunter2",
+        "--listen ann:hunter2@a:1",
+        "--advertise ann:hunter2@a:1",
+        "--tls-cert KEY --tls-key KEY",
+        "--tls-cert=KEY --tls-key=KEY",
+        "status -b a:1?password=hunter2",
+        "status sasl.password=hunter2",
+        "consume t --from sasl.password=hunter2",
+        "topics create t --partitions password=hunter2",
+        "users add ann hunter2",
+        "users add ann:hunter2",
+        "users add ann --password hunter2",
+        "users password ann --password-stdin hunter2",
+        "users password ann --password-stdin=hunter2",
+        "secure --data-dir d --host ann:hunter2@a",
+        "MINI_BROKER_CONNECT=a:1?password=hunter2 status",
+        "MINI_BROKER_LISTEN=ann:hunter2@a:1",
+        "MINI_BROKER_LISTENERS=ann:hunter2@a:1",
+        "MINI_BROKER_LISTENERS=PLAINTEXT://ann:hunter2@a:1",
+        "MINI_BROKER_TLS_CERT=KEY MINI_BROKER_TLS_KEY=KEY",
+    ] {
+        let words = line.split(' ').map(|word| match word.strip_suffix("KEY") {
+            Some(before) => format!("{before}{KEY}"),
+            None => word.to_owned(),
+        });
+        let (variables, args): (Vec<_>, Vec<_>) = words.partition(|word| word.starts_with("MINI_"));
+        let output = Command::new(BINARY)
+            .current_dir(&directory)
+            .envs(variables.iter().filter_map(|pair| pair.split_once('=')))
+            .args(args)
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stderr, output.stdout].concat()).unwrap();
+        assert!(
+            !output.status.success() && text.starts_with("mini-broker: "),
+            "{line}: {text}"
+        );
+        assert!(!text.contains("hunter2"), "{line}: {text}");
+    }
+}
+
+#[test]
 fn only_the_image_starts_without_a_protocol_map() {
     let expected = ["listener A has no security protocol"];
     check((b"listeners=A://:1", "", ""), 2, &expected);

@@ -6,6 +6,7 @@ use crate::broker::configs::broker_names;
 
 use super::plan::{Origin, Plan, Rank};
 use super::properties::{Properties, items, matches};
+use super::protection::{self, is_secure_protocol, replacement};
 
 /// Settings of clusters, `ZooKeeper` and the JVM. Those on security protect traffic that does not exist here.
 #[rustfmt::skip]
@@ -14,20 +15,7 @@ const CLUSTER: &[&str] = &[
     "opts", "*.opts", "offsets.retention.check.interval.ms", "ssl.endpoint.identification.algorithm",
 ];
 
-/// Settings that must not be dropped, and what replaces them.
-#[rustfmt::skip]
-const PROTECTIONS: &[(&[&str], &str)] = &[
-    (&["ssl.*", "*.ssl.*", "tls.*", "certificate.*"], "use PEM files with --tls-cert, --tls-key and --tls-client-ca, or `mini-broker secure`"),
-    (&["*sasl*", "*jaas*", "*users", "*password*", "*principal*", "delegation.*"],
-        "logins use PLAIN or SCRAM, with the users of `mini-broker users`"),
-    (&["*auth*", "*.acl.*", "*security*", "*.policy.class.name", "delete.topic.enable"], "use `mini-broker acls`"),
-    (&["plaintext"], "use --plaintext"),
-    (&["max.connections.per.ip.overrides"], "--max-connections-per-ip applies to all addresses, and `mini-broker acls deny --host` to one"),
-    (&["*retention*", "*cleanup.policy", "log.cleaner.enable", "remote.log.storage.system.enable"],
-        "log.retention.ms, log.retention.bytes and log.cleanup.policy decide what is kept"),
-];
-
-/// Values of such settings that describe what this broker does anyway.
+/// Values of security and retention settings that describe what this broker does anyway.
 const ALWAYS: &[(&str, &str)] = &[
     ("allow.everyone.if.no.acl.found", "false"),
     ("delete.topic.enable", "true"),
@@ -36,6 +24,7 @@ const ALWAYS: &[(&str, &str)] = &[
     ("remote.log.storage.system.enable", "false"),
     ("ssl.client.auth", "none"),
     ("ssl.keystore.type", "PEM"),
+    ("ssl.truststore.type", "PEM"),
 ];
 
 /// Kafka's remaining settings: replication, threads, buffers and the tuning of its coordinators.
@@ -51,6 +40,7 @@ const NO_EFFECT: &[&str] = &[
 
 /// Names that have a translation of their own.
 const TRANSLATED: &[&str] = &[
+    "config.file",
     "log.dirs",
     "authorizer.class.name",
     "listeners",
@@ -85,7 +75,10 @@ pub(super) fn translate(found: &Properties, plan: &mut Plan) -> Result<(), Strin
             ignored.push(name.replace(char::is_control, "?"));
         } else if let Some(meant) = meant {
             // The environment also holds other programs' variables.
-            let is_fatal = origin.rank == Rank::File || replacement(&meant).is_some();
+            let is_fatal = origin.rank == Rank::File
+                || advice.is_some()
+                || is_secure_protocol(value)
+                || protection::depends_on(&meant, origin);
             let lines = if is_fatal {
                 &mut errors
             } else {
@@ -97,6 +90,10 @@ pub(super) fn translate(found: &Properties, plan: &mut Plan) -> Result<(), Strin
         } else if let Some(advice) = advice {
             errors.push(format!(
                 "{origin} is not supported, and must not be ignored; remove it: {advice}"
+            ));
+        } else if is_secure_protocol(value) {
+            errors.push(format!(
+                "{origin}: unknown setting whose value asks for TLS or logins; name the protocol in `listeners`, or remove it"
             ));
         } else {
             plan.warnings
@@ -138,17 +135,33 @@ fn apply(
         }
         return Ok(true);
     }
-    let is_pem = found
-        .get("ssl.keystore.type")
-        .is_some_and(|(kind, _)| kind == "PEM");
+    let is = |name: &str, expected: &str| {
+        found
+            .get(name)
+            .is_some_and(|(value, _)| value.eq_ignore_ascii_case(expected))
+    };
     match name {
         "log.dirs" | "log.dir" if items(value).count() != 1 => {
             return Err("give exactly one directory".to_owned());
         }
         "log.dirs" | "log.dir" => plan.set("data-dir", items(value), origin),
-        "ssl.keystore.location" if is_pem => {
+        "ssl.keystore.location" if is("ssl.keystore.type", "PEM") => {
             plan.set("tls-cert", [value], origin);
             plan.set("tls-key", [value], origin);
+        }
+        "ssl.truststore.location" if is("ssl.truststore.type", "PEM") => {
+            plan.needs_tls = Some(origin.to_string());
+            // Otherwise Kafka uses it only between brokers.
+            if is("ssl.client.auth", "required") || is("ssl.client.auth", "requested") {
+                plan.set("tls-client-ca", [value], origin);
+            }
+        }
+        "ssl.client.auth" if is(name, "required") => {
+            plan.set("require-client-cert", ["true"], origin);
+        }
+        "ssl.client.auth" if is(name, "requested") => {
+            plan.needs_tls = Some(origin.to_string());
+            plan.needs_users = Some(origin.to_string());
         }
         "authorizer.class.name" if value.is_empty() => {}
         "authorizer.class.name" if matches(value, &["*.StandardAuthorizer", "*.AclAuthorizer"]) => {
@@ -166,13 +179,6 @@ fn apply(
         }
     }
     Ok(true)
-}
-
-fn replacement(name: &str) -> Option<&'static str> {
-    PROTECTIONS
-        .iter()
-        .find(|(patterns, _)| matches(name, patterns))
-        .map(|(_, advice)| *advice)
 }
 
 fn suggestion(name: &str, flags: &clap::Command) -> Option<String> {

@@ -1,6 +1,7 @@
 //! Kafka's named listeners as `--listen` and `--advertise`. All ports here have the same protection: that of the strictest listener.
 
 use crate::api::quoted;
+use crate::cli::secrets::masked;
 
 use super::plan::{Origin, Plan, Rank};
 use super::properties::{Properties, items};
@@ -101,7 +102,7 @@ fn parse(property: Option<&(String, Origin)>, controllers: &str) -> Result<Vec<L
         let (name, address) = item.split_once("://").ok_or_else(|| {
             format!(
                 "{origin}: '{}' is not a listener; write NAME://HOST:PORT",
-                quoted(item.as_bytes())
+                quoted(masked(item).as_bytes())
             )
         })?;
         let name = name.to_ascii_uppercase();

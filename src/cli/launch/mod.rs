@@ -7,6 +7,7 @@ mod kafka;
 mod listeners;
 mod plan;
 mod properties;
+mod protection;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -20,8 +21,8 @@ use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::PROPERTIES;
 
 use super::online::Rows;
-use super::{Failure, serve, usage_line};
-use plan::{Origin, Plan, Rank};
+use super::{Failure, secrets, serve, usage_line};
+use plan::{Origin, Plan, Rank, is_true};
 
 /// Run the broker; this is the default without a subcommand.
 #[derive(Debug, PartialEq, clap::Args)]
@@ -59,6 +60,9 @@ pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Fai
     let data_dir = plan.data_dir();
     refuse_kafka_directory(&data_dir).map_err(Failure::Failed)?;
     args.check_protection(plan.needs_users.as_deref(), plan.needs_tls.as_deref())?;
+    if !plan.warnings_without_users.is_empty() && !args.has_users()? {
+        plan.warnings.append(&mut plan.warnings_without_users);
+    }
     if launch.check {
         for warning in &plan.warnings {
             super::say(warning);
@@ -92,6 +96,7 @@ impl Launch {
             "MINI_BROKER_",
             Rank::Variable,
         )?);
+        let has_listeners = found.contains_key("listeners");
         listeners::translate(&mut found, self.container, &mut plan)?;
         kafka::translate(&found, &mut plan)?;
         let origin = Origin::new(Rank::Flag, "flag");
@@ -121,6 +126,7 @@ impl Launch {
         } else {
             listeners::drop_orphaned_addresses(&mut plan);
         }
+        protection::require(&found, has_listeners, &mut plan);
         Ok(plan)
     }
 }
@@ -132,7 +138,7 @@ fn parse(plan: &Plan) -> Result<serve::Args, Failure> {
         let name = flag.get_long().unwrap_or_default();
         for value in plan.flag(name) {
             let is_switch = !flag.get_action().takes_values();
-            if is_switch && (value.eq_ignore_ascii_case("true") || value == "1") {
+            if is_switch && is_true(value) {
                 words.push(format!("--{name}").into());
             } else if !is_switch || !(value.eq_ignore_ascii_case("false") || value == "0") {
                 words.push(
@@ -148,9 +154,9 @@ fn parse(plan: &Plan) -> Result<serve::Args, Failure> {
             .iter()
             .map(|(name, (value, _))| format!("--config={name}={value}").into()),
     );
-    let args = command
-        .try_get_matches_from(words)
-        .and_then(|matches| serve::Args::from_arg_matches(&matches));
+    let args = secrets::parse(&words, |words| {
+        serve::Args::from_arg_matches(&flags().try_get_matches_from(words)?)
+    });
     args.map_err(|error| {
         let flag = error
             .get(clap::error::ContextKind::InvalidArg)

@@ -1,7 +1,7 @@
 //! The effective flags and settings, each with its source.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -41,6 +41,10 @@ impl fmt::Display for Origin {
     }
 }
 
+pub(super) fn is_true(value: &OsStr) -> bool {
+    value.eq_ignore_ascii_case("true") || value == "1"
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     /// By long name, without the dashes.
@@ -51,6 +55,8 @@ pub(super) struct Plan {
     pub(super) needs_users: Option<String>,
     /// The setting that requires a certificate.
     pub(super) needs_tls: Option<String>,
+    /// Lines for the log if the data directory has no users.
+    pub(super) warnings_without_users: Vec<String>,
     /// Lines for the log.
     pub(super) warnings: Vec<String>,
 }
@@ -58,6 +64,10 @@ pub(super) struct Plan {
 impl Plan {
     pub(super) fn flag(&self, name: &str) -> &[OsString] {
         self.flags.get(name).map_or(&[], |(values, _)| values)
+    }
+
+    pub(super) fn is_on(&self, switch: &str) -> bool {
+        self.flag(switch).iter().any(|value| is_true(value))
     }
 
     pub(super) fn rank(&self, flag: &str) -> Option<Rank> {

@@ -96,7 +96,11 @@ pub(super) fn from_environment(prefix: &str, rank: Rank) -> Result<Properties, S
         };
         // Bitnami's variables begin with KAFKA_CFG_.
         let name = dotted(name.strip_prefix("CFG_").unwrap_or(name));
-        if !value.is_empty() && !matches(&name, OTHER_VARIABLES) {
+        // Kubernetes gives these a value that begins with tcp://.
+        let is_secure_port = matches(&name, &["*ssl.port", "*tls.port", "*sasl.port"])
+            && !name.contains("service.")
+            && !value.as_encoded_bytes().starts_with(b"tcp://");
+        if !value.is_empty() && (is_secure_port || !matches(&name, OTHER_VARIABLES)) {
             let value = value
                 .to_str()
                 .ok_or_else(|| format!("{variable} is not UTF-8"))?;

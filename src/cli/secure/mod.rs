@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use crate::auth::Change;
-use crate::net::tls::identity::TLS_DIR;
+use crate::net::tls::identity::{TLS_DIR, TLS_MARKER};
 
 use super::security::{Store, failed, new_password, new_user};
 use super::{Failure, stdio};
@@ -69,6 +69,7 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
     }
     let folder = Folder::create_in(dir, TLS_DIR)?;
     report(&certificates::issue(&folder, &args.host)?);
+    Folder::create_in(dir, ".")?.write(TLS_MARKER, "", PUBLIC)?;
     if let Some(port) = args.port {
         folder.write(PORT_FILE, &format!("{port}\n"), PUBLIC)?;
     }
@@ -89,30 +90,25 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
 }
 
 fn switch_off(dir: &Path) -> Result<(), Failure> {
+    let mut store = Store::open(dir)?;
     // Other folders may have a `tls` too.
-    if !["broker.properties", "LOCK"]
-        .iter()
-        .any(|name| dir.join(name).exists())
-    {
-        return Err(failed(format!(
-            "{} is not a data directory, or cannot be read",
-            dir.display()
-        )));
-    }
-    Store::open(dir)?.apply(&[Change::SwitchOff])?;
-    let tls = dir.join(TLS_DIR);
-    let removed = if tls.is_dir() {
-        std::fs::remove_dir_all(&tls)
-    } else {
-        std::fs::remove_file(&tls)
-    };
-    if let Err(error) = removed.and_then(|()| std::fs::File::open(dir)?.sync_all())
-        && error.kind() != io::ErrorKind::NotFound
-    {
-        return Err(failed(format!(
-            "the users are removed, but {} is not: {error}",
-            tls.display()
-        )));
+    store.check_exists()?;
+    store.apply(&[Change::SwitchOff])?;
+    // In this order, a running broker does not write the marker again.
+    for path in [TLS_MARKER, TLS_DIR].map(|name| dir.join(name)) {
+        let removed = if path.is_dir() {
+            std::fs::remove_dir_all(&path)
+        } else {
+            std::fs::remove_file(&path)
+        };
+        if let Err(error) = removed.and_then(|()| std::fs::File::open(dir)?.sync_all())
+            && error.kind() != io::ErrorKind::NotFound
+        {
+            return Err(failed(format!(
+                "the users are removed, but {} is not: {error}",
+                path.display()
+            )));
+        }
     }
     report(&format!(
         "Removed the users, ACLs and certificates of {}; every client now has full access.",

@@ -24,11 +24,11 @@ pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Handshake steps in one turn. With an RSA key, a step takes about a millisecond.
 pub(super) const STEPS_PER_TURN: usize = 4;
 
-/// Who may omit TLS once a certificate or a user exists.
+/// Who may omit TLS.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "cli", derive(clap::ValueEnum))]
 pub(crate) enum Plaintext {
-    /// Clients on loopback and Unix sockets
+    /// Clients on loopback and Unix sockets; all while there is neither a certificate nor a user
     Local,
     /// All clients
     #[default]
@@ -69,8 +69,8 @@ impl Acceptor {
             Plaintext::Local if connection.peer.ip().is_none_or(|ip| ip.is_loopback()) => {
                 NeedsTls::No
             }
-            _ if files.borrow_mut().current().is_some() => NeedsTls::Yes,
-            _ => NeedsTls::OnceProtected,
+            Plaintext::Local if files.borrow_mut().current().is_none() => NeedsTls::OnceProtected,
+            Plaintext::Local | Plaintext::None => NeedsTls::Yes,
         };
         connection.session.set_needs_tls(needs_tls);
     }

@@ -3,6 +3,7 @@
 //! Each handshake compares the files' contents with those last seen. That costs a small fraction of the handshake, and works however
 //! they are replaced: in place, by rename, or through a symbolic link.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::Arc;
@@ -19,6 +20,17 @@ pub(crate) const TLS_DIR: &str = "tls";
 pub(crate) const SERVER_CHAIN: &str = "server.pem";
 pub(crate) const SERVER_KEY: &str = "server.key";
 
+/// An empty file in a data directory that has had a certificate in [`TLS_DIR`]. It makes the loss of that folder an error.
+pub(crate) const TLS_MARKER: &str = "tls-required";
+
+/// The CAs of client certificates.
+#[derive(Debug)]
+pub(crate) struct ClientCa {
+    pub(crate) path: PathBuf,
+    /// Whether a handshake without a certificate fails.
+    pub(crate) is_required: bool,
+}
+
 /// Chain, key and client CA as they were read.
 type Contents = (Pem, Pem, Option<Pem>);
 
@@ -30,13 +42,21 @@ pub(in crate::net) struct Identity {
 }
 
 impl Identity {
-    fn load((chain, key, client_ca): &Contents) -> Result<Self, String> {
+    fn load(
+        (chain, key, client_ca): &Contents,
+        requires_certificate: bool,
+    ) -> Result<Self, String> {
         let pair = chain.with_key(key)?;
         let verifier = match client_ca {
-            Some(ca) => WebPkiClientVerifier::builder_with_provider(ca.roots()?.into(), provider())
-                .allow_unauthenticated()
-                .build()
-                .map_err(|error| format!("{}: {error}", ca.origin))?,
+            Some(ca) => {
+                let mut builder =
+                    WebPkiClientVerifier::builder_with_provider(ca.roots()?.into(), provider());
+                if !requires_certificate {
+                    builder = builder.allow_unauthenticated();
+                }
+                let verifier = builder.build();
+                verifier.map_err(|error| format!("{}: {error}", ca.origin))?
+            }
             None => WebPkiClientVerifier::no_client_auth(),
         };
         // rustls picks P-384 whenever a client lists it, which costs an extra round trip and ten times the CPU of X25519 or P-256.
@@ -85,9 +105,11 @@ impl Identity {
 pub(crate) struct IdentityFiles {
     chain: PathBuf,
     key: PathBuf,
-    client_ca: Option<PathBuf>,
-    /// The default folder, unless flags demand TLS. `mini-broker secure` creates and removes it while the broker runs.
-    optional_dir: Option<PathBuf>,
+    client_ca: Option<ClientCa>,
+    /// The data directory, if the files are those in its folder. `mini-broker secure` creates and removes that while the broker runs.
+    data_dir: Option<PathBuf>,
+    /// False while the files are only checked, which writes nothing.
+    is_serving: bool,
     seen: Option<Result<Contents, String>>,
     identity: Option<Identity>,
 }
@@ -97,16 +119,17 @@ impl IdentityFiles {
     pub(crate) fn open(
         data_dir: &Path,
         pair: Option<(PathBuf, PathBuf)>,
-        client_ca: Option<PathBuf>,
+        client_ca: Option<ClientCa>,
     ) -> Result<Self, String> {
         let dir = data_dir.join(TLS_DIR);
-        let is_optional = pair.is_none() && client_ca.is_none();
+        let data_dir = pair.is_none().then(|| data_dir.to_owned());
         let (chain, key) = pair.unwrap_or_else(|| (dir.join(SERVER_CHAIN), dir.join(SERVER_KEY)));
         let mut files = Self {
             chain,
             key,
             client_ca,
-            optional_dir: is_optional.then_some(dir),
+            data_dir,
+            is_serving: false,
             seen: None,
             identity: None,
         };
@@ -122,32 +145,67 @@ impl IdentityFiles {
         self.identity.as_ref()
     }
 
-    /// Reports each invalid state of the files once.
     pub(crate) fn is_loaded(&self) -> bool {
         self.identity.is_some()
     }
 
-    fn reload(&mut self) -> Result<(), String> {
-        if let Some(dir) = &self.optional_dir {
-            let is_off = match self.identity {
-                Some(_) => is_absent(dir),
-                None => is_absent(&self.chain) && is_absent(&self.key),
-            };
-            if is_off {
-                (self.seen, self.identity) = (None, None);
-                return Ok(());
-            }
+    pub(crate) fn start_serving(&mut self) {
+        self.is_serving = true;
+        self.mark();
+    }
+
+    /// For folders that `secure` did not create, or created before it wrote the marker.
+    fn mark(&self) {
+        if let Some(data_dir) = self
+            .data_dir
+            .as_ref()
+            .filter(|_| self.is_serving && self.is_loaded())
+            && let marker = data_dir.join(TLS_MARKER)
+            && is_absent(&marker)
+            && let Err(error) = File::create(&marker).and_then(|_| File::open(data_dir)?.sync_all())
+        {
+            log::warn!("cannot write {}: {error}", marker.display());
         }
-        let contents = self.read();
+    }
+
+    /// Reports each invalid state of the files once.
+    fn reload(&mut self) -> Result<(), String> {
+        let contents = match &self.data_dir {
+            Some(data_dir) if is_absent(&self.chain) && is_absent(&self.key) => {
+                let (dir, marker) = (data_dir.join(TLS_DIR), data_dir.join(TLS_MARKER));
+                if !is_absent(&marker) {
+                    Err(format!(
+                        "{} has lost its certificate; restore it, or run `mini-broker secure` for a new one; to serve without TLS, remove {}",
+                        dir.display(),
+                        marker.display()
+                    ))
+                } else if self.client_ca.is_some() {
+                    self.read()
+                } else {
+                    if self.identity.take().is_some() {
+                        log::warn!("TLS is off: {} was removed", dir.display());
+                    }
+                    self.seen = None;
+                    return Ok(());
+                }
+            }
+            _ => self.read(),
+        };
         if self.seen.as_ref() != Some(&contents) {
             self.seen = Some(contents.clone());
-            self.identity = Some(Identity::load(&contents?)?);
+            let is_required = self.client_ca.as_ref().is_some_and(|ca| ca.is_required);
+            self.identity = Some(Identity::load(&contents?, is_required)?);
+            self.mark();
         }
         Ok(())
     }
 
     fn read(&self) -> Result<Contents, String> {
-        let client_ca = self.client_ca.as_deref().map(Pem::read).transpose()?;
-        Ok((Pem::read(&self.chain)?, Pem::read(&self.key)?, client_ca))
+        let client_ca = self.client_ca.as_ref().map(|ca| Pem::read(&ca.path));
+        Ok((
+            Pem::read(&self.chain)?,
+            Pem::read(&self.key)?,
+            client_ca.transpose()?,
+        ))
     }
 }

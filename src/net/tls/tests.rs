@@ -12,8 +12,9 @@ use tempfile::TempDir;
 
 use super::acceptor::{Acceptor, HANDSHAKE_TIMEOUT, Plaintext, STEPS_PER_TURN};
 use super::identity::IdentityFiles;
-use crate::api::Now;
-use crate::broker::{Broker, Settings};
+use crate::api::{ConnectionId, Now};
+use crate::auth::{Change, Principal};
+use crate::broker::{Broker, Identity, Settings};
 use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
 use crate::net::server::{Limits, Server};
@@ -331,6 +332,7 @@ fn forbidden_plaintext_gets_only_ping_and_health() {
             "version\n",
             "HELP PUT\n",
             "AUTH a b\n",
+            "SCRAM SCRAM-SHA-256 n,,n=a,r=b\n",
             "STOP\n",
         ] {
             assert_eq!(
@@ -347,6 +349,35 @@ fn forbidden_plaintext_gets_only_ping_and_health() {
             );
         }
     }
+}
+
+#[test]
+fn the_first_user_ends_remote_plaintext_on_open_connections() {
+    let mut world = World::new(Plaintext::Local);
+    let files = IdentityFiles::open(world.dir.path(), None, None).unwrap();
+    world.server.tls = Acceptor::new(files, Plaintext::Local);
+    let client = world.connect("10.0.0.1:1");
+    assert_eq!(world.plain(&client, "PUT t x\n"), "OK 0 0\n");
+    assert_eq!(world.plain(&client, "TAIL t\n"), "OK 1\n");
+    let mut owner = Identity::new(ConnectionId(u64::MAX), "owner".into());
+    owner.principal = Principal::Owner;
+    let admin = Change::AddUser {
+        name: "admin".to_owned(),
+        is_admin: true,
+    };
+    world
+        .server
+        .broker
+        .gate(world.now)
+        .caller(&owner)
+        .change_policy(&[admin])
+        .unwrap();
+    assert!(world.plain(&client, "").starts_with("ERR TLS_REQUIRED"));
+    assert!(
+        world
+            .plain(&client, "AUTH admin x\n")
+            .starts_with("ERR TLS_REQUIRED")
+    );
 }
 
 const BUDGET: usize = 256 * 1024;

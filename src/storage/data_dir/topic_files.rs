@@ -415,10 +415,11 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 14] = [
+const OURS: [&str; 15] = [
     super::JOURNAL[0],
     super::JOURNAL[1],
     "tls",
+    "tls-required",
     super::SECURITY,
     super::LOCK,
     super::PROPERTIES,

@@ -1,12 +1,14 @@
 //! `mini-broker secure`, its client files, and logins over TLS.
 
 use std::fs;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use mini_broker::client::{Admin, Endpoint, Error, Message, Producer};
 
-use super::{fails, succeeds, trusting};
+use super::{fails, sh, succeeds, trusting};
 use crate::harness::Server;
 
 /// A running broker that is then protected, with the user `shop`.
@@ -207,17 +209,158 @@ fn a_producer_whose_user_is_removed_fails_without_retries() {
 }
 
 #[test]
-fn the_first_user_ends_plaintext_on_open_connections() {
+fn plaintext_none_refuses_clients_before_there_is_a_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let server = Server::start(&dir.path().join("data"), &["--plaintext", "none"]);
-    let mut client = server.client();
-    assert_eq!(client.ask("PUT t x"), "OK 0 0");
-    assert_eq!(client.ask("TAIL t"), "OK 1");
-    let password = succeeds(dir.path(), "mb users add admin --admin --data-dir data");
-    assert!(client.line().starts_with("ERR TLS_REQUIRED"));
     assert!(
-        client
-            .ask(&format!("AUTH admin {}", password.trim()))
+        server
+            .client()
+            .ask("PUT t x")
             .starts_with("ERR TLS_REQUIRED")
     );
+}
+
+#[test]
+fn a_mistyped_data_directory_is_refused_or_reported_as_new() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    for command in [
+        "users list",
+        "acls list",
+        "acls check ann read --topic t",
+        "users remove ann",
+        "secure --off",
+    ] {
+        for name in ["missing", "."] {
+            fails(
+                dir,
+                &format!("mb {command} --data-dir {name}"),
+                "not a data directory",
+            );
+        }
+    }
+    assert_eq!(fs::read_dir(dir).unwrap().count(), 0);
+    for (script, is_new) in [
+        ("mb secure --data-dir a", true),
+        ("mb secure --data-dir a", false),
+        ("mkdir b; mb users add ann --admin --data-dir b", true),
+    ] {
+        assert_eq!(
+            succeeds(dir, script).contains("created the new data directory"),
+            is_new
+        );
+    }
+}
+
+#[test]
+fn only_secure_off_ends_tls() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    // As a release left it: the broker writes the marker.
+    succeeds(dir, "mb secure --data-dir data; rm data/tls-required");
+    let server = Server::start(&dir.join("data"), &[]);
+    let has_tls = || Admin::connect_to(trusting(&server, "admin/ca.pem")).is_ok();
+    succeeds(dir, "mv data/tls old");
+    assert!(has_tls());
+    fails(
+        dir,
+        "mb --data-dir data --check",
+        "data/tls has lost its certificate",
+    );
+    succeeds(
+        dir,
+        "mb secure --off --data-dir data; mb --data-dir data --check",
+    );
+    assert!(!has_tls());
+}
+
+/// Runs `client` with the address of a relay to `broker`, and returns what it sent on its one connection.
+fn sent_by(broker: SocketAddr, client: impl FnOnce(SocketAddr)) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let relay = std::thread::spawn(move || {
+        let (near, far) = (
+            listener.accept().unwrap().0,
+            TcpStream::connect(broker).unwrap(),
+        );
+        let (mut responses, mut sent) = (BufReader::new(&far).lines(), String::new());
+        for line in BufReader::new(&near).lines().map_while(Result::ok) {
+            writeln!(&far, "{line}").unwrap();
+            writeln!(&near, "{}", responses.next().unwrap().unwrap()).unwrap();
+            sent += &line;
+        }
+        sent
+    });
+    client(address);
+    relay.join().unwrap()
+}
+
+#[test]
+fn a_file_that_names_scram_keeps_the_password_off_the_wire() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(
+        dir,
+        "echo hunter2 | mb users add 'a b,c=' --admin --password-stdin --data-dir data",
+    );
+    let server = Server::start(&dir.join("data"), &[]);
+    for (mechanism, user, password, error) in [
+        ("SCRAM-SHA-512", "a b,c=", "hunter2", ""),
+        ("SCRAM-SHA-256  ", "a b,c=  ", "hunter2  ", ""),
+        ("SCRAM-SHA-256", "a b,c=", "hunter2 ", "ends with a space"),
+        (
+            "SCRAM-SHA-512",
+            "nobody",
+            "hunter2",
+            "wrong user name or password",
+        ),
+    ] {
+        let sent = sent_by(server.address, |address| {
+            let file = dir.join("client.conf");
+            let text = format!(
+                "bootstrap.servers={address}\nsecurity.protocol=SASL_PLAINTEXT\nsasl.mechanisms={mechanism}\nsasl.username={user}\nsasl.password={password}\n"
+            );
+            fs::write(&file, text).unwrap();
+            match Admin::connect(&format!("file:{}", file.display()))
+                .and_then(|mut admin| admin.topics())
+            {
+                Ok(_) => assert_eq!(error, ""),
+                Err(found) => assert!(
+                    !error.is_empty() && found.to_string().contains(error),
+                    "{found}"
+                ),
+            }
+        });
+        assert!(
+            sent.starts_with("SCRAM ") && !sent.contains("hunter2"),
+            "{sent}"
+        );
+    }
+}
+
+#[test]
+fn a_peer_without_scram_does_not_get_the_password_in_plaintext() {
+    let dir = tempfile::tempdir().unwrap();
+    for (response, cause) in [
+        ("ERR UNKNOWN_VERB SCRAM", "too old for SCRAM"),
+        ("OK", "did not prove"),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let text = format!(
+            "bootstrap.servers=SASL_PLAINTEXT://{}\nsasl.mechanism=SCRAM-SHA-512",
+            listener.local_addr().unwrap()
+        );
+        fs::write(dir.path().join("client.conf"), text).unwrap();
+        let peer = std::thread::spawn(move || {
+            let stream = listener.accept().unwrap().0;
+            writeln!(&stream, "{response}").unwrap();
+            std::io::read_to_string(stream).unwrap()
+        });
+        let (_, output) = sh(
+            dir.path(),
+            "export MINI_BROKER_USER=ann MINI_BROKER_PASSWORD=hunter2; mb topics list -b file:client.conf",
+        );
+        assert!(output.contains(cause), "{output}");
+        assert!(!peer.join().unwrap().contains("hunter2"));
+    }
 }
