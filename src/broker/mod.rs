@@ -20,6 +20,7 @@ pub mod configs;
 mod coordinator;
 mod errors;
 mod groups;
+mod leader_epochs;
 mod partition;
 mod partitioner;
 mod read;

@@ -129,6 +129,7 @@ impl<F: Fs> Broker<F> {
         }
         broker.unserved.extend(loaded.unread);
         broker.mark_damaged(&loaded.lost, replayed);
+        broker.begin_leader_epoch(started.wall_ms).map_err(words)?;
         broker.after_open(is_clean, clock);
         Ok(broker)
     }

@@ -13,9 +13,9 @@ use std::path::Path;
 use crate::auth::Policy;
 use crate::fs::{DirEntry, Fs};
 use crate::storage::data_dir::{
-    FORMAT_3, Found, Offsets, PropertiesFault, SECURITY, TopicFault, TopicFile, is_topic_name,
-    parse_partition_dir, parse_properties, partition_dir_name, read_checkpoint, read_text,
-    security,
+    FORMAT_4, Found, LEADER_EPOCHS, LeaderEpochs, Offsets, PropertiesFault, SECURITY, TopicFault,
+    TopicFile, is_topic_name, parse_partition_dir, parse_properties, partition_dir_name,
+    read_checkpoint, read_text, security,
 };
 use crate::storage::names::{FileKind, file_kind};
 
@@ -212,9 +212,9 @@ impl<'c, F: Fs> Check<'c, F> {
         let what = match read_text(self.fs, &path) {
             Ok(Some(text)) => match parse_properties(&text) {
                 Ok(_) => return Ok(()),
-                Err(PropertiesFault::OtherFormat(format)) if format > FORMAT_3 => {
+                Err(PropertiesFault::OtherFormat(format)) if format > FORMAT_4 => {
                     return Err(Error::Unfit(format!(
-                        "{} has format {format}, this program knows format {FORMAT_3}: use the newer version that wrote it",
+                        "{} has format {format}, this program knows format {FORMAT_4}: use the newer version that wrote it",
                         self.root.display()
                     )));
                 }
@@ -230,6 +230,10 @@ impl<'c, F: Fs> Check<'c, F> {
     }
 
     fn checkpoints(&mut self) -> Result<(), Error> {
+        if let Err(reason) = LeaderEpochs::read(self.fs, self.root) {
+            let what = format!("{reason}; the next startup writes a new one");
+            self.found(None, LEADER_EPOCHS, What::File(what))?;
+        }
         for name in ["recovery-point", "log-start-offset"] {
             match read_checkpoint(self.fs, &self.root.join(name)) {
                 Ok(offsets) if name == "recovery-point" => self.recovery_points = offsets,

@@ -77,13 +77,12 @@ fn data_of_the_first_release_opens_whole_and_takes_batches() {
     let data = directory.path().join("data");
     copy(Path::new(FORMAT_1), &data);
     check(&data);
-    assert_eq!(format_of(&data), "format=1");
+    assert_eq!(format_of(&data), "format=4");
     let grown = ask(
         &data,
         "ALTER plain record.version=3\nPUT plain/0 in a batch",
     );
     assert!(grown.contains("OK 0 30"), "{grown}");
-    assert_eq!(format_of(&data), "format=2");
     check(&data);
     assert!(ask(&data, "READ plain/0 30").contains("in a batch"));
 }
@@ -108,7 +107,7 @@ fn records_of_format_2_open_whole_in_every_codec() {
                 assert!(lines.next().unwrap().contains(&record), "{end}: {record}");
             }
         }
-        assert_eq!(format_of(&data), "format=2");
+        assert_eq!(format_of(&data), "format=4");
     }
 }
 

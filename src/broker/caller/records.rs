@@ -96,6 +96,24 @@ impl<F: Fs> Caller<'_, F> {
             .largest_timestamp(target)?)
     }
 
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.general().leader_epoch()
+    }
+
+    pub(crate) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, RequestError> {
+        let broker = self.view(Describe, Topic(target.topic))?;
+        Ok(broker.epoch_at(target, offset)?)
+    }
+
+    pub(crate) fn end_of_epoch(
+        &mut self,
+        target: Target<'_>,
+        epoch: i32,
+    ) -> Result<Option<(i32, i64)>, RequestError> {
+        let broker = self.authorize(Describe, Topic(target.topic))?;
+        Ok(broker.end_of_epoch(target, epoch)?)
+    }
+
     /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.
     pub(crate) fn start_fetch(
         &mut self,

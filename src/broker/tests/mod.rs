@@ -34,6 +34,7 @@ mod forecast;
 mod full_disk;
 mod groups;
 mod journal;
+mod leader_epochs;
 #[path = "../../../tests/harness/long.rs"]
 mod long;
 mod making;

@@ -174,7 +174,7 @@ impl FetchSession {
             let checked = topics
                 .check(entry, caller)
                 // In a Fetch, every negative epoch means none.
-                .and_then(|()| check_epoch(entry.leader_epoch.max(-1)));
+                .and_then(|()| check_epoch(entry.leader_epoch.max(-1), caller.leader_epoch()));
             if let Err(code) = checked {
                 self.refused.insert(slot, code);
             }

@@ -14,7 +14,7 @@ use crate::protocol::wire::messages::produce_fetch::{
 use crate::record::Isolation;
 
 use super::errors::code_of;
-use super::offsets::{EPOCH, check_epoch, target};
+use super::offsets::{check_epoch, target};
 use super::progress::ITEM_BYTES;
 use super::{Context, Served};
 
@@ -82,13 +82,7 @@ pub(super) fn list_offsets<F: Fs>(
     let wanted = count_mentions(request).into_iter();
     let results = context.each(wanted, ITEM_BYTES, |(topic, partition, count), context| {
         Some(match count? {
-            1 => check_epoch(partition.current_leader_epoch).and_then(|()| {
-                look_up(
-                    target(&topic, partition.partition_index),
-                    partition.timestamp,
-                    context,
-                )
-            }),
+            1 => look_up_with_epoch(&topic, &partition, context),
             // Kafka refuses it once, too. Each look-up may read a file.
             _ => Err(ErrorCode::INVALID_REQUEST),
         })
@@ -108,10 +102,10 @@ pub(super) fn list_offsets<F: Fs>(
                 ..ListOffsetsPartitionResult::default()
             };
             match found {
-                Ok(Some((offset, timestamp))) => {
+                Ok(Some((offset, timestamp, epoch))) => {
                     result.offset = offset;
                     result.timestamp = timestamp;
-                    result.leader_epoch = EPOCH;
+                    result.leader_epoch = epoch;
                 }
                 Ok(None) => {}
                 Err(code) => result.error_code = code,
@@ -127,6 +121,26 @@ pub(super) fn list_offsets<F: Fs>(
         topics,
         ..ListOffsetsResponse::default()
     })
+}
+
+/// [`look_up`] with the leader epoch of the offset. As in Kafka, the latest offset has the current one.
+fn look_up_with_epoch<F: Fs>(
+    topic: &str,
+    partition: &ListOffsetsPartition,
+    context: &mut Context<'_, F>,
+) -> Result<Option<(i64, i64, i32)>, ErrorCode> {
+    let target = target(topic, partition.partition_index);
+    let current = context.caller.leader_epoch();
+    check_epoch(partition.current_leader_epoch, current)?;
+    let Some((offset, timestamp)) = look_up(target, partition.timestamp, context)? else {
+        return Ok(None);
+    };
+    let epoch = match partition.timestamp {
+        LATEST => Ok(current),
+        _ => context.caller.epoch_at(target, offset),
+    };
+    let epoch = epoch.map_err(|error| code_of(&error))?;
+    Ok(Some((offset, timestamp, epoch)))
 }
 
 /// The offset and timestamp that `ListOffsets` asks for; `None` where no record is that young.
@@ -173,7 +187,7 @@ pub(super) fn leader_epochs<F: Fs>(
     request: &OffsetForLeaderEpochRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    context.caller.set_isolation(Isolation::Uncommitted);
+    let current = context.caller.leader_epoch();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
@@ -182,16 +196,14 @@ pub(super) fn leader_epochs<F: Fs>(
                 partition: partition.partition,
                 ..EpochEndOffset::default()
             };
-            let end = check_epoch(partition.current_leader_epoch).and_then(|()| {
+            let end = check_epoch(partition.current_leader_epoch, current).and_then(|()| {
                 let target = target(topic.topic, partition.partition);
-                look_up(target, LATEST, context)
+                let end = context.caller.end_of_epoch(target, partition.leader_epoch);
+                end.map_err(|error| code_of(&error))
             });
             match end {
-                Ok(Some((end, _))) if partition.leader_epoch == EPOCH => {
-                    result.leader_epoch = EPOCH;
-                    result.end_offset = end;
-                }
-                Ok(_) => {}
+                Ok(Some(end)) => (result.leader_epoch, result.end_offset) = end,
+                Ok(None) => {}
                 Err(code) => result.error_code = code,
             }
             partitions.push(result);

@@ -21,9 +21,6 @@ use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
 use super::errors::{code_of, code_of_word};
 use super::{Context, Served, once, topic_ids};
 
-/// The only leader epoch: one broker leads for ever.
-pub(super) const EPOCH: i32 = 0;
-
 /// The longest text that may stand with a committed offset, bytes.
 pub(super) const METADATA_BYTES_MAX: usize = 4096;
 
@@ -416,11 +413,11 @@ pub(super) fn target(topic: &str, index: i32) -> Target<'_> {
     }
 }
 
-/// Whether a client's idea of who leads is right; -1 for none.
-pub(super) fn check_epoch(epoch: i32) -> Result<(), ErrorCode> {
+/// Checks the leader epoch that a client knows, -1 for none, against the current one.
+pub(super) fn check_epoch(epoch: i32, current: i32) -> Result<(), ErrorCode> {
     match epoch {
-        -1 | EPOCH => Ok(()),
-        ..EPOCH => Err(ErrorCode::FENCED_LEADER_EPOCH),
+        _ if epoch == -1 || epoch == current => Ok(()),
+        _ if epoch < current => Err(ErrorCode::FENCED_LEADER_EPOCH),
         _ => Err(ErrorCode::UNKNOWN_LEADER_EPOCH),
     }
 }

@@ -81,7 +81,9 @@ fn page<'a, F: Fs>(
                 name: Some(name),
                 topic_id: uuid_of(caller, name),
                 is_internal: is_internal(name),
-                partitions: (first..end).map(partition).collect(),
+                partitions: (first..end)
+                    .map(|index| partition(index, caller.leader_epoch()))
+                    .collect(),
                 topic_authorized_operations: caller
                     .authorized_operations(Resource::Topic(name.as_bytes())),
             });
@@ -98,11 +100,11 @@ fn page<'a, F: Fs>(
     page
 }
 
-fn partition(partition_index: i32) -> DescribedPartition {
+fn partition(partition_index: i32, leader_epoch: i32) -> DescribedPartition {
     DescribedPartition {
         partition_index,
         leader_id: NODE_ID,
-        leader_epoch: 0,
+        leader_epoch,
         replica_nodes: vec![NODE_ID],
         isr_nodes: vec![NODE_ID],
         eligible_leader_replicas: Some(Vec::new()),

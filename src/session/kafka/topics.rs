@@ -125,6 +125,7 @@ fn describe_topic<'a, F: Fs>(
         partitions: describe_partitions(
             partitions.unwrap_or(0).cast_signed(),
             &context.caller.offline_partitions(name.as_bytes()),
+            context.caller.leader_epoch(),
         ),
         topic_authorized_operations: context.operations(
             with_operations && *partitions != Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
@@ -368,8 +369,10 @@ fn find_or_create<F: Fs>(
 }
 
 /// Offline partitions have no leader, so that producers send records without a key to the others.
-fn describe_partitions(count: i32, offline: &[u32]) -> Vec<MetadataPartition> {
-    let mut partitions: Vec<_> = (0..count).map(led_here).collect();
+fn describe_partitions(count: i32, offline: &[u32], leader_epoch: i32) -> Vec<MetadataPartition> {
+    let mut partitions: Vec<_> = (0..count)
+        .map(|index| led_here(index, leader_epoch))
+        .collect();
     for &number in offline {
         if let Some(partition) = partitions.get_mut(number as usize) {
             partition.error_code = ErrorCode::LEADER_NOT_AVAILABLE;
@@ -381,12 +384,12 @@ fn describe_partitions(count: i32, offline: &[u32]) -> Vec<MetadataPartition> {
 }
 
 /// A partition as Metadata names it.
-fn led_here(partition_index: i32) -> MetadataPartition {
+fn led_here(partition_index: i32, leader_epoch: i32) -> MetadataPartition {
     MetadataPartition {
         error_code: ErrorCode::NONE,
         partition_index,
         leader_id: NODE_ID,
-        leader_epoch: 0,
+        leader_epoch,
         replica_nodes: vec![NODE_ID],
         isr_nodes: vec![NODE_ID],
         offline_replicas: Vec::new(),

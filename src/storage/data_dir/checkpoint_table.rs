@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
+use super::checksum::checksum;
 use super::{TEXT_BYTES_MAX, is_topic_name};
 use crate::fs::{Fs, may_be_transient, read_file};
 
@@ -146,10 +147,6 @@ fn parse_change(line: &str) -> Option<Vec<(&str, u32, i64)>> {
         .rsplit_once(' ')
         .filter(|(entries, crc)| checksum(entries) == *crc)?;
     entries.split(',').map(parse_line).collect()
-}
-
-fn checksum(text: &str) -> String {
-    format!("{:08x}", crc32c::crc32c(text.as_bytes()))
 }
 
 /// Nothing but what [`Table::text`] writes is understood, with the LF of its last line.

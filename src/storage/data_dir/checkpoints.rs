@@ -10,7 +10,10 @@ use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
 
 use super::checkpoint_table::{CHANGES, Table, change_line, load_table};
-use super::{FORMAT_3, FORMAT_WITH_BATCHES, PROPERTIES, properties, read_text};
+use super::leader_epochs::LeaderEpochs;
+use super::{
+    FORMAT_3, FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, PROPERTIES, properties, read_text,
+};
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
 pub(super) const LOG_START: &str = "log-start-offset";
@@ -46,6 +49,10 @@ pub struct Checkpoints<F: Fs> {
     durable_format: Cell<u32>,
     /// Whether the last write of the format failed, so that what the file shows may not be durable.
     is_format_doubtful: Cell<bool>,
+    /// The leader epoch of this start.
+    leader_epoch: Cell<i32>,
+    /// The text of `leader-epochs`, until it is on disk.
+    unstored_epochs: RefCell<Option<String>>,
 }
 
 impl<F: Fs> Checkpoints<F> {
@@ -63,6 +70,8 @@ impl<F: Fs> Checkpoints<F> {
             is_read_only: Cell::new(false),
             durable_format: Cell::new(0),
             is_format_doubtful: Cell::new(false),
+            leader_epoch: Cell::new(0),
+            unstored_epochs: RefCell::new(None),
         }
     }
 
@@ -310,6 +319,31 @@ impl<F: Fs> Checkpoints<F> {
         file.sync_data().map_err(Error::io("fdatasync", path))
     }
 
+    /// The leader epoch of this start; 0 where no broker has begun one.
+    pub(crate) fn leader_epoch(&self) -> i32 {
+        self.leader_epoch.get()
+    }
+
+    /// Takes the epochs of this start. No log is written until [`Self::store_leader_epochs`] succeeds.
+    pub(crate) fn set_leader_epochs(&self, epochs: &LeaderEpochs) {
+        self.leader_epoch.set(epochs.current);
+        self.unstored_epochs.replace(Some(epochs.text()));
+    }
+
+    /// Makes the epochs durable, unless they are. It leaves `spare` to the operations that free space.
+    ///
+    /// # Errors
+    /// An I/O error; no record may be written then.
+    pub(crate) fn store_leader_epochs(&self) -> Result<(), Error> {
+        let mut unstored = self.unstored_epochs.borrow_mut();
+        if let Some(text) = &*unstored {
+            self.raise_format(FORMAT_4, "leader epochs")?;
+            self.try_replace(&self.root.join(LEADER_EPOCHS), text)?;
+            *unstored = None;
+        }
+        Ok(())
+    }
+
     /// Gives the directory the format that entries of layout 3 need, durably, before the first of them is written. Cheap where it has it.
     ///
     /// # Errors
@@ -348,10 +382,13 @@ impl<F: Fs> Checkpoints<F> {
             self.is_format_doubtful.set(true);
             self.replace_text(&path, &raised)?;
             self.is_format_doubtful.set(false);
-            log::info!(
-                "{} has format={format} now, for {feature}: older versions of mini-broker refuse it",
-                self.root.display()
-            );
+            // A new directory has no past to go back to.
+            if !self.has_no_recovery_point() {
+                log::info!(
+                    "{} has format={format} now, for {feature}: older versions of mini-broker refuse it",
+                    self.root.display()
+                );
+            }
         }
         self.durable_format.set(format);
         Ok(())

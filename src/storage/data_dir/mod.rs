@@ -14,8 +14,10 @@
 pub(super) mod append_times;
 mod checkpoint_table;
 mod checkpoints;
+mod checksum;
 pub(super) mod cleaned;
 mod deletion;
+mod leader_epochs;
 pub(super) mod listing;
 mod owner;
 mod parents;
@@ -47,6 +49,7 @@ pub(super) use checkpoints::{remove_if_there, replace_whole};
 pub(crate) use cleaned::Cleaned;
 pub use cleaned::{cleaned_end, may_have_gaps};
 pub use deletion::{BIG_BYTES, Deletion, shortened};
+pub(crate) use leader_epochs::{EpochHistory, LeaderEpochs};
 pub(crate) use parents::create_with_parents;
 use parents::sync_parent_of;
 pub use topic_file::{Found, TopicFault, TopicFile, TopicUuid, derived_id, topics_of};
@@ -59,8 +62,11 @@ pub const FORMAT: u32 = 1;
 /// segments as damaged.
 pub const FORMAT_WITH_BATCHES: u32 = 2;
 
-/// The format of a directory that holds anything that 0.2.0 would misread or leave unprotected, and the newest that this program knows.
+/// The format of a directory that holds anything that 0.2.0 would misread or leave unprotected.
 pub(crate) const FORMAT_3: u32 = 3;
+
+/// The format of a directory with leader epochs, and the newest that this program knows. Clients would ignore the epoch 0 of older versions.
+pub(crate) const FORMAT_4: u32 = 4;
 
 /// The largest partition number plus one: with the largest, the directory of a topic with the longest name still has a name of 255 bytes.
 pub const PARTITIONS_MAX: u32 = 100_000;
@@ -79,6 +85,7 @@ pub(crate) const DEFAULTS: &str = "defaults";
 /// Marks a directory that the container created when it already applied all of Kafka's variables.
 pub(crate) const KAFKA_VARIABLES: &str = "kafka-variables";
 pub(crate) const JOURNAL: [&str; 2] = ["journal.0", "journal.1"];
+pub(crate) const LEADER_EPOCHS: &str = "leader-epochs";
 pub(crate) const TOPICS: &str = "topics";
 
 /// The data directory, locked until this is dropped.
@@ -232,8 +239,9 @@ impl<F: Fs> DataDir<F> {
 
     /// A directory that has the name of a text file would be in the way of every one that is written.
     fn move_directories_aside(&self) -> Result<(), Error> {
-        const NAMES: [&str; 5] = [
+        const NAMES: [&str; 6] = [
             CLEAN_SHUTDOWN,
+            LEADER_EPOCHS,
             checkpoints::RECOVERY_POINT,
             checkpoints::LOG_START,
             checkpoints::SPARE,
@@ -395,7 +403,7 @@ impl fmt::Display for PropertiesFault {
         match self {
             Self::OtherFormat(format) => write!(
                 f,
-                "it has format={format}, and this version knows only format={FORMAT} to {FORMAT_3}; use the version that wrote it, or another --data-dir"
+                "it has format={format}, and this version knows only format={FORMAT} to {FORMAT_4}; use the version that wrote it, or another --data-dir"
             ),
             Self::NoFormat => write!(
                 f,
@@ -417,7 +425,7 @@ pub fn parse_properties(text: &str) -> Result<Identity, PropertiesFault> {
             .map(|(_, value)| value.trim())
     };
     match value("format").map(str::parse::<u32>) {
-        Some(Ok(FORMAT..=FORMAT_3)) => {}
+        Some(Ok(FORMAT..=FORMAT_4)) => {}
         Some(Ok(format)) => return Err(PropertiesFault::OtherFormat(format)),
         Some(Err(_)) | None => return Err(PropertiesFault::NoFormat),
     }

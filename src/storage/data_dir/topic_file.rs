@@ -147,7 +147,7 @@ impl TopicFile {
     }
 }
 
-fn parse_id(text: &str) -> Option<TopicUuid> {
+pub(super) fn parse_id(text: &str) -> Option<TopicUuid> {
     URL_SAFE_NO_PAD.decode(text).ok()?.try_into().ok()
 }
 

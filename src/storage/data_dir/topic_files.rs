@@ -427,6 +427,7 @@ const OURS: [&str; 15] = [
     super::TOPICS,
     super::DEFAULTS,
     super::KAFKA_VARIABLES,
+    super::LEADER_EPOCHS,
     RECOVERY_POINT,
     LOG_START,
     SPARE,

@@ -16,9 +16,6 @@ use super::producers::{Admission, Sequence};
 use super::{Log, WRITE_BUFFER_BYTES};
 use crate::storage::{Error, LogConfig, LogContext, TimestampType};
 
-/// The term of the leader, which a log without followers does not have.
-const LEADER_EPOCH: i32 = 0;
-
 /// Where a producer's batch is in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Placed {
@@ -78,8 +75,10 @@ impl<F: Fs> Log<F> {
         let head = open
             .builder
             .finish(Codec::None, &mut Vec::new(), &mut self.buffer);
+        let stored = self.buffer.get_mut(start..).unwrap_or_default();
+        set_place(stored, head.first_offset, self.epochs.latest());
         if let Some(timestamp) = open.append_time {
-            set_append_time(self.buffer.get_mut(start..).unwrap_or_default(), timestamp);
+            set_append_time(stored, timestamp);
         }
         let interval = self.config.index_interval_bytes;
         self.active.now.bytes = open.position;
@@ -187,7 +186,7 @@ impl<F: Fs> Log<F> {
         let start = self.buffer.len();
         self.buffer.extend_from_slice(batch);
         let stored = self.buffer.get_mut(start..).unwrap_or_default();
-        set_place(stored, first, LEADER_EPOCH);
+        set_place(stored, first, self.epochs.latest());
         // As in Kafka, the topic decides who sets the timestamps, and the records decide the largest.
         match (self.config.timestamp_type, create_time) {
             (TimestampType::LogAppendTime, _) => set_append_time(stored, now_ms),

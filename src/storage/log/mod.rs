@@ -31,6 +31,7 @@ use crate::format::Layout;
 use crate::fs::Fs;
 
 use super::context::LogContext;
+use super::data_dir::EpochHistory;
 use super::data_dir::cleaned::Cleaned;
 use super::data_dir::torn::PendingCut;
 use super::names::segment_file;
@@ -73,6 +74,8 @@ pub struct Log<F: Fs> {
     pub(super) segments: Segments<F::File>,
     pub(super) active: Active<F>,
     pub(super) marks: Marks,
+    /// Where its leader epochs begin.
+    pub(crate) epochs: EpochHistory,
     /// Entries encoded and not written; [`Log::write`] seals them.
     pub(super) buffer: Vec<u8>,
     /// The last of them, where it still grows.
@@ -148,6 +151,7 @@ impl<F: Fs> Log<F> {
     }
 
     fn write_entries(&mut self, entries: &[u8]) -> Result<(), Error> {
+        self.context.checkpoints.store_leader_epochs()?;
         self.note_rest()?;
         if self.active.layout == Layout::V3 {
             self.context.checkpoints.allow_batches()?;

@@ -7,12 +7,13 @@ use std::rc::Rc;
 
 use crate::api::{CrcMode, Piece};
 use crate::format::Layout;
-use crate::format::batch::{BatchBuilder, set_append_time, without_records};
+use crate::format::batch::{BatchBuilder, set_append_time, set_place, without_records};
 use crate::format::compression::Codec;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
 use super::fetch::fetch_end;
+use crate::storage::data_dir::EpochHistory;
 use crate::storage::log::Log;
 use crate::storage::{Aborted, Error, TimestampType};
 
@@ -111,9 +112,10 @@ impl<F: Fs> Log<F> {
             &mut records,
         )?;
         let Some(first_offset) = records.iter().next().map(|first| first.offset) else {
-            return Ok(Self::nothing_from(offset, end));
+            return Ok(self.nothing_from(offset, end));
         };
-        let (bytes, next_offset) = convert(&records, self.config.timestamp_type, most);
+        let (bytes, next_offset) =
+            convert(&records, &self.epochs, self.config.timestamp_type, most);
         if !has_to && bytes.len() as u64 > max_bytes {
             return Ok(Batches::default());
         }
@@ -125,9 +127,11 @@ impl<F: Fs> Log<F> {
     }
 
     /// What a reader gets where no record lies from that offset on.
-    fn nothing_from(offset: i64, end: i64) -> Batches {
+    fn nothing_from(&self, offset: i64, end: i64) -> Batches {
+        let mut batch = without_records(offset, end);
+        set_place(&mut batch, offset, self.epochs.epoch_at(end - 1));
         Batches {
-            pieces: vec![Piece::Bytes(without_records(offset, end))],
+            pieces: vec![Piece::Bytes(batch)],
             records: 0,
             has_more: false,
         }
@@ -153,7 +157,7 @@ impl<F: Fs> Log<F> {
         let located = self.locate(offset, self.as_stored())?;
         let Some((base, found)) = located.filter(|(_, found)| found.head.first_offset < stop)
         else {
-            return Ok(Some((Self::nothing_from(offset, stop), offset)));
+            return Ok(Some((self.nothing_from(offset, stop), offset)));
         };
         let is_exact = base == self.marks.published().base;
         let file = self.with_view(base, |view, window| {
@@ -182,9 +186,10 @@ impl<F: Fs> Log<F> {
 }
 
 /// Encodes records as batches, and returns the offset after the last one encoded. Only the first batch may exceed `max_bytes`. Under `LogAppendTime`
-/// a batch has a single timestamp, so each timestamp starts a new batch.
+/// a batch has a single timestamp, so each timestamp starts a new batch. So does each leader epoch.
 pub(super) fn convert(
     records: &Records,
+    epochs: &EpochHistory,
     timestamp_type: TimestampType,
     max_bytes: u64,
 ) -> (Vec<u8>, i64) {
@@ -193,9 +198,11 @@ pub(super) fn convert(
     let mut records = records.iter().peekable();
     while let Some(first) = records.peek() {
         let (start, timestamp) = (bytes.len(), first.record.timestamp);
+        let epoch = epochs.epoch_at(first.offset);
         let mut batch = BatchBuilder::new(first.offset, timestamp, &mut bytes);
         while let Some(next) = records.peek()
             && (!is_append_time || next.record.timestamp == timestamp)
+            && epochs.epoch_at(next.offset) == epoch
             && batch.push(next.offset, &next.record, &mut bytes)
         {
             records.next();
@@ -205,8 +212,10 @@ pub(super) fn convert(
             bytes.truncate(start);
             break;
         }
+        let converted = bytes.get_mut(start..).unwrap_or_default();
+        set_place(converted, head.first_offset, epoch);
         if is_append_time {
-            set_append_time(bytes.get_mut(start..).unwrap_or_default(), timestamp);
+            set_append_time(converted, timestamp);
         }
         next_offset = head.last_offset + 1;
     }

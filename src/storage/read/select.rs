@@ -147,7 +147,12 @@ impl<F: Fs> Log<F> {
             CrcMode::Check,
             &mut records,
         )?;
-        let (bytes, batches_end) = convert(&records, self.config.timestamp_type, max_bytes);
+        let (bytes, batches_end) = convert(
+            &records,
+            &self.epochs,
+            self.config.timestamp_type,
+            max_bytes,
+        );
         let mut selection = Selection::skipping(start);
         if limits.has_to || bytes.len() as u64 <= max_bytes {
             for stored in records

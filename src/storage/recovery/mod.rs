@@ -31,6 +31,7 @@ use crate::fs::{File, Fs, is_read_only};
 use super::Error;
 use super::LogConfig;
 use super::context::LogContext;
+use super::data_dir::EpochHistory;
 use super::data_dir::listing::Listing;
 use super::data_dir::torn::PendingCut;
 use super::log::Log;
@@ -446,6 +447,7 @@ impl<F: Fs> Opening<'_, F> {
             segments,
             active: last.active,
             marks: Marks::new(end, durable),
+            epochs: EpochHistory::new(context.checkpoints.leader_epoch()),
             buffer: Vec::new(),
             open_batch: None,
             unsynced: Unsynced::default(),

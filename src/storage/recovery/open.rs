@@ -184,6 +184,8 @@ impl<F: Fs> Log<F> {
         if log.health.is_read_only {
             return Err(log.refusal());
         }
+        // No offset that a reader has seen is assigned again, so the epoch continues.
+        log.epochs = std::mem::take(&mut self.epochs);
         log.segments.take_over_in_use(&mut self.segments);
         if self.context.fsync == FsyncPolicy::Always {
             let refused = self.marks.durable().offset;

@@ -43,7 +43,8 @@ impl Loss {
     /// The marker to restore.
     pub(super) fn marker(&self) -> Option<Vec<u8>> {
         let mut batch = marker(self.txn.producer, self.restore?, self.timestamp);
-        crate::format::batch::set_place(&mut batch, self.offset, 0);
+        // Its epoch is unknown, and one that is too low would send consumers back.
+        crate::format::batch::set_place(&mut batch, self.offset, -1);
         Some(batch)
     }
 }

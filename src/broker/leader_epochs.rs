@@ -1,0 +1,77 @@
+//! The leader epoch that each start begins, and what clients may ask about earlier ones.
+
+use std::collections::BTreeMap;
+
+use super::Broker;
+use crate::api::{ApiError, Target};
+use crate::fs::{Fs, may_be_transient};
+use crate::storage::Error;
+use crate::storage::data_dir::{EpochHistory, LEADER_EPOCHS, LeaderEpochs};
+
+impl<F: Fs> Broker<F> {
+    /// Begins a new epoch at the end of every open log, with one write for all. Call it before the first append.
+    ///
+    /// # Errors
+    /// The stored epochs may be intact, but cannot be read now.
+    pub(super) fn begin_leader_epoch(&mut self, now_ms: i64) -> Result<(), Error> {
+        let root = &self.settings.data_dir;
+        let path = root.join(LEADER_EPOCHS);
+        let mut stored = match LeaderEpochs::read(&self.fs, root) {
+            Ok(stored) => stored,
+            Err(error) if may_be_transient(&error) => return Err(Error::io("read", &path)(error)),
+            Err(error) => {
+                log::error!("{} is replaced: {error}", path.display());
+                LeaderEpochs::default()
+            }
+        };
+        let (current, mut histories) = (stored.next(now_ms), BTreeMap::new());
+        for partition in self.partitions.iter_mut() {
+            let Some(topic) = self.topics.get(partition.topic) else {
+                continue;
+            };
+            let (key, log) = ((topic.uuid, partition.number), &mut partition.log);
+            let history = stored.histories.remove(&key);
+            log.epochs = history.unwrap_or(EpochHistory::new(stored.current));
+            // The end of an offline log is unknown, and it takes no appends.
+            if !log.is_offline() {
+                log.epochs.begin(current, log.log_end_offset());
+            }
+            histories.insert(key, log.epochs.clone());
+        }
+        // The rest belongs to deleted topics, or to those that could not be opened.
+        if !self.unserved.is_empty() {
+            histories.append(&mut stored.histories);
+        }
+        let checkpoints = &self.context.checkpoints;
+        checkpoints.set_leader_epochs(&LeaderEpochs { current, histories });
+        if !checkpoints.is_read_only()
+            && let Err(error) = checkpoints.store_leader_epochs()
+        {
+            log::error!("appends are refused until the leader epoch can be stored: {error}");
+        }
+        Ok(())
+    }
+
+    /// The leader epoch of all partitions.
+    pub(super) fn leader_epoch(&self) -> i32 {
+        self.context.checkpoints.leader_epoch()
+    }
+
+    /// The epoch in which `offset` was or will be assigned.
+    pub(super) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        let partition = self.partitions.get(key);
+        Ok(partition.map_or(-1, |partition| partition.log.epochs.epoch_at(offset)))
+    }
+
+    /// See [`EpochHistory::end_of`]. Fails for an offline partition.
+    pub(super) fn end_of_epoch(
+        &mut self,
+        target: Target<'_>,
+        epoch: i32,
+    ) -> Result<Option<(i32, i64)>, ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        let log = &self.written(key)?.log;
+        Ok(log.epochs.end_of(epoch, log.high_watermark()))
+    }
+}
