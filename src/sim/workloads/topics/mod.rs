@@ -8,6 +8,7 @@ mod history;
 mod producers;
 mod readers;
 mod scenarios;
+mod truncation;
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -122,6 +123,7 @@ pub(super) fn start(sim: &Sim) {
         spawn(sim, &slot, "reader", readers::read_some);
         spawn(sim, &slot, "tail", readers::tail);
         spawn(sim, &slot, "committer", commits::standalone);
+        truncation::start(sim, &slot);
         let mut groups = vec![Group::Manual, Group::Auto, Group::Classic];
         groups.retain(|_| sim.one_in(2));
         for &group in &groups {
