@@ -1,6 +1,7 @@
 //! Connections above `--max-connections` or `--max-connections-per-ip`.
 //!
 //! Each is told why, in its own protocol, which its first bytes tell. Who sends none for a while, as a person who looks at `nc`, is told in a line.
+//! A Kafka client would read that line as a frame size, so the socket is read once more before it.
 
 #![forbid(unsafe_code)]
 
@@ -11,6 +12,7 @@ use std::time::Duration;
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
 use crate::clock::Warnings;
 
+use super::connection::Stage;
 use super::table::Table;
 use super::transport::Transport;
 use crate::session::Session;
@@ -18,7 +20,7 @@ use crate::session::Session;
 /// How long the first bytes are waited for.
 const SILENCE: Duration = Duration::from_secs(1);
 
-/// So many may be waited for at once. One more is told at once, in a line.
+/// So many may be waited for at once. One more is read once, and closed without a reason if it has sent nothing yet.
 const WAITING_MAX: usize = 256;
 
 /// The limit that a new connection would exceed.
@@ -33,6 +35,10 @@ pub(super) enum Limit {
 pub(super) struct Refused {
     /// Until when each is waited for; the first is the nearest.
     waiting: VecDeque<(Duration, ConnectionId)>,
+    /// Those that get a last read, and whether they have been silent for [`SILENCE`].
+    expiring: Vec<(ConnectionId, bool)>,
+    /// Those above [`WAITING_MAX`].
+    overflow: Vec<ConnectionId>,
     warnings: Warnings,
 }
 
@@ -62,21 +68,48 @@ impl Refused {
         if self.waiting.len() < WAITING_MAX {
             self.waiting.push_back((now.mono + SILENCE, session.id()));
         } else {
-            session.tell_refusal(now);
+            self.overflow.push(session.id());
         }
     }
 
     /// When [`Refused::end`] has something to do.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
-        self.waiting.front().map(|(until, _)| *until)
+        if self.expiring.is_empty() && self.overflow.is_empty() {
+            self.waiting.front().map(|(until, _)| *until)
+        } else {
+            Some(Duration::ZERO)
+        }
     }
 
     /// Refuses those that have sent nothing for too long.
     pub(super) fn end(&mut self, table: &mut Table<impl Transport>, now: Now) {
-        while let Some((_, id)) = self.waiting.pop_front_if(|(until, _)| *until <= now.mono) {
-            if let Some((slot, connection)) = table.find(id) {
+        self.expiring.retain(|&(id, was_silent)| {
+            let Some((slot, connection)) = table
+                .find(id)
+                .filter(|(_, found)| found.session.is_refused())
+            else {
+                return false;
+            };
+            // Over TLS, silence proves nothing: the handshake may have used up the wait.
+            if connection.stream.is_encrypted() || !was_silent && !connection.wants_input() {
+                connection.stage = Stage::Dead;
+            } else if connection.wants_input() {
+                return true;
+            } else {
                 connection.session.tell_refusal(now);
+            }
+            table.attend(slot);
+            false
+        });
+        let due = std::iter::from_fn(|| self.waiting.pop_front_if(|(until, _)| *until <= now.mono));
+        let overflow = self.overflow.drain(..).map(|id| (id, false));
+        for (id, was_silent) in due.map(|(_, id)| (id, true)).chain(overflow) {
+            if let Some((slot, connection)) = table.find(id)
+                && connection.session.is_refused()
+            {
+                connection.look_for_end();
                 table.attend(slot);
+                self.expiring.push((id, was_silent));
             }
         }
     }

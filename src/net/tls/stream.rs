@@ -57,6 +57,10 @@ impl<T: Transport> Stream<T> {
         matches!(self.mode, Mode::Undecided(_))
     }
 
+    pub(in crate::net) fn is_encrypted(&self) -> bool {
+        matches!(self.mode, Mode::Tls(_))
+    }
+
     pub(in crate::net) fn is_handshaking(&self) -> bool {
         matches!(&self.mode, Mode::Tls(tls) if tls.connection.is_handshaking())
     }
