@@ -3,10 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::api::ConnectionId;
+
 use super::rights::Named;
 
-/// Rates are measured over this many whole seconds plus the current one, as in Kafka.
-const WINDOW_SECONDS: u64 = 10;
+/// An idle client may use this much of its rate at once, as in Kafka.
+const BURST: Duration = Duration::from_secs(10);
+
+const NANOS_PER_SECOND: u128 = 1_000_000_000;
 
 /// Clients that are metered separately. Beyond that, the new client ids of a user share one meter.
 const METERS_MAX: usize = 10_000;
@@ -92,60 +96,113 @@ pub(crate) fn find(
     None
 }
 
+/// The traffic of those who share a quota.
+#[derive(Debug, Default)]
+struct Meter {
+    /// When the rate has covered all bytes so far. The part of it beyond [`BURST`] from now is the debt.
+    idle_at: Duration,
+    /// Connections that have a turn.
+    waiters: u64,
+}
+
 /// The recent traffic of the clients that have a quota.
+///
+/// A connection that finds a debt gets a turn: the time at which that debt is paid. It may then make one request, whatever others have used
+/// meanwhile, so no sharer starves. The debt outlives the connections that caused it.
 #[derive(Debug, Default)]
 pub(crate) struct Meters {
-    /// Bytes by second of the monotonic clock, oldest first.
-    meters: BTreeMap<QuotaKey, Vec<(u64, u64)>>,
+    by_quota: BTreeMap<(QuotaKey, u64), Meter>,
+    turns: BTreeMap<(ConnectionId, Direction), (Duration, (QuotaKey, u64))>,
     /// The second in which idle meters were last dropped.
     swept: u64,
 }
 
 impl Meters {
-    /// The bytes that take a client one second's worth above its quota.
-    pub(crate) fn allowance(&self, (key, rate): &(QuotaKey, u64)) -> u64 {
-        let used = self
-            .meters
-            .get(key)
-            .into_iter()
-            .flatten()
-            .map(|(_, bytes)| bytes)
-            .sum();
-        rate.saturating_mul(WINDOW_SECONDS)
-            .saturating_sub(used)
-            .saturating_add(*rate)
+    fn key(&self, mut quota: (QuotaKey, u64)) -> (QuotaKey, u64) {
+        if self.by_quota.len() >= METERS_MAX && !self.by_quota.contains_key(&quota) {
+            quota.0.client = Selector::Default;
+        }
+        quota
     }
 
-    /// Counts bytes, and returns how long the client must pause for its rate to fall to the quota.
+    /// The size of one read: what is left of the burst, and an equal part of one second's worth.
+    pub(crate) fn allowance(&self, quota: (QuotaKey, u64), now: Duration) -> u64 {
+        let rate = quota.1;
+        let (used, waiters) = self
+            .by_quota
+            .get(&self.key(quota))
+            .map_or((Duration::ZERO, 0), |meter| {
+                (meter.idle_at.saturating_sub(now), meter.waiters)
+            });
+        let burst = BURST.saturating_sub(used).as_nanos() * u128::from(rate) / NANOS_PER_SECOND;
+        u64::try_from(burst)
+            .unwrap_or(u64::MAX)
+            .saturating_add(rate.div_ceil(waiters.max(1)))
+    }
+
+    /// How long the connection must wait before its next request. Asking again does not move its turn.
+    pub(crate) fn wait(
+        &mut self,
+        quota: (QuotaKey, u64),
+        connection: ConnectionId,
+        now: Duration,
+    ) -> Duration {
+        let waiter = (connection, quota.0.direction);
+        if let Some((at, _)) = self.turns.get(&waiter) {
+            return at.saturating_sub(now);
+        }
+        let key = self.key(quota);
+        let Some(meter) = self.by_quota.get_mut(&key) else {
+            return Duration::ZERO;
+        };
+        let debt = meter.idle_at.saturating_sub(now + BURST);
+        if !debt.is_zero() {
+            meter.waiters += 1;
+            self.turns.insert(waiter, (now.saturating_add(debt), key));
+        }
+        debt
+    }
+
+    /// Counts the bytes of a request, which ends the connection's turn. Returns the debt.
     pub(crate) fn record(
         &mut self,
-        (mut key, rate): (QuotaKey, u64),
+        quota: (QuotaKey, u64),
+        connection: ConnectionId,
         bytes: u64,
         now: Duration,
     ) -> Duration {
-        let second = now.as_secs();
-        let first = second.saturating_sub(WINDOW_SECONDS);
-        if std::mem::replace(&mut self.swept, second) != second {
-            self.meters.retain(|_, samples| {
-                samples.retain(|(at, _)| *at >= first);
-                !samples.is_empty()
-            });
+        if std::mem::replace(&mut self.swept, now.as_secs()) != now.as_secs() {
+            self.by_quota.retain(|_, meter| meter.idle_at > now);
         }
-        if self.meters.len() >= METERS_MAX && !self.meters.contains_key(&key) {
-            key.client = Selector::Default;
+        self.end_turn((connection, quota.0.direction));
+        let nanos = u128::from(bytes) * NANOS_PER_SECOND / u128::from(quota.1.max(1));
+        let cost = Duration::from_nanos(nanos.try_into().unwrap_or(u64::MAX));
+        let meter = self.by_quota.entry(self.key(quota)).or_default();
+        meter.idle_at = meter.idle_at.max(now).saturating_add(cost);
+        meter.idle_at.saturating_sub(now + BURST)
+    }
+
+    fn end_turn(&mut self, waiter: (ConnectionId, Direction)) {
+        if let Some((_, key)) = self.turns.remove(&waiter)
+            && let Some(meter) = self.by_quota.get_mut(&key)
+        {
+            meter.waiters = meter.waiters.saturating_sub(1);
         }
-        let samples = self.meters.entry(key).or_default();
-        match samples.last_mut() {
-            Some((at, sum)) if *at == second => *sum += bytes,
-            _ => samples.push((second, bytes)),
+    }
+
+    pub(crate) fn forget(&mut self, connection: ConnectionId) {
+        for direction in Direction::all() {
+            self.end_turn((connection, direction));
         }
-        let total: u64 = samples.iter().map(|(_, bytes)| bytes).sum();
-        let oldest = samples
-            .first()
-            .map_or(now, |(at, _)| Duration::from_secs(*at));
-        let window = now
-            .saturating_sub(oldest)
-            .max(Duration::from_secs(WINDOW_SECONDS));
-        Duration::from_millis(total.saturating_mul(1000) / rate.max(1)).saturating_sub(window)
+    }
+
+    /// Cancels all turns after a change of quotas, and returns their connections. A changed rate starts without debt.
+    pub(crate) fn cancel_turns(&mut self) -> impl Iterator<Item = ConnectionId> + use<> {
+        for meter in self.by_quota.values_mut() {
+            meter.waiters = 0;
+        }
+        std::mem::take(&mut self.turns)
+            .into_keys()
+            .map(|(connection, _)| connection)
     }
 }

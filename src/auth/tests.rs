@@ -236,11 +236,16 @@ fn the_most_specific_quota_applies_and_throttles_as_kafka_does() {
     let mut meters = Meters::default();
     let mut record = |client, bytes, at| {
         meters
-            .record(find(&policy, client), bytes, Duration::from_secs(at))
+            .record(
+                find(&policy, client),
+                crate::api::ConnectionId(1),
+                bytes,
+                Duration::from_secs(at),
+            )
             .as_millis()
     };
     assert_eq!(record("c", 10_000, 100), 0);
-    assert_eq!(record("c", 2_500, 101), 2_500);
+    assert_eq!(record("c", 2_500, 100), 2_500);
     assert_eq!(record("other", 2_500, 101), 0);
     assert_eq!(record("c", 2_500, 111), 0);
 }

@@ -246,6 +246,7 @@ impl<T: Transport> Connection<T> {
             let read = self.read(buffer, limit);
             if let Some(info) = self.stream.take_tls_info() {
                 self.session.set_tls(info, &turn.gate);
+                self.session.note_admission(&mut turn.gate);
             }
             match read {
                 Ok(Some(0)) => self.session.end_of_input(&mut turn.gate),

@@ -7,6 +7,8 @@
 //! | 1/2 | requests that do not fit there; each reserves its whole size, in order of arrival |
 //! | 1/4 | queued output, which also borrows what is not reserved |
 //!
+//! Peers that must still log in hold at most 1/16 of the budget together, counted within those shares.
+//!
 //! There is no deadlock: a request with a reservation needs no more input memory, and output needs only its peer to drain. A peer that
 //! stalls while others wait for its memory is disconnected.
 
@@ -17,6 +19,12 @@ use crate::session::Session;
 
 const ALLOWANCE_MIN: usize = 64;
 const ALLOWANCE_MAX: usize = 64 * 1024;
+
+/// Peers that must still log in share this fraction of the budget.
+const UNAUTHENTICATED_SHARE: usize = 16;
+
+/// Such a peer is read in pieces of this size, so that what it sends after its login waits in the socket.
+const UNAUTHENTICATED_READ_BYTES: usize = 4096;
 
 /// The bytes that TLS holds for a connection.
 #[derive(Debug, Default, Clone, Copy)]
@@ -32,6 +40,8 @@ pub(super) struct Account {
     shared: usize,
     reserved: usize,
     output: usize,
+    /// All of its bytes if it must still log in, otherwise 0.
+    pub(super) unauthenticated: usize,
     /// Whether it waits for a reservation, and is not read from.
     pub(super) is_reserving: bool,
     response: Response,
@@ -54,6 +64,7 @@ pub(super) struct Memory {
     shared: usize,
     reserved: usize,
     output: usize,
+    unauthenticated: usize,
     /// Connections that wait for a reservation, with its size.
     input_queue: VecDeque<(ConnectionId, usize)>,
     /// Connections that wait for output memory.
@@ -74,6 +85,16 @@ impl Memory {
 
     pub(super) fn waiting(&self) -> usize {
         self.input_queue.len() + self.output_queue.len()
+    }
+
+    /// The bytes that peers without a login must give up. Above their share, that frees a quarter of it too, so that it is rarely needed.
+    pub(super) fn unauthenticated_excess(&self) -> usize {
+        let share = self.limit / UNAUTHENTICATED_SHARE;
+        if self.unauthenticated > share {
+            self.unauthenticated - share / 4 * 3
+        } else {
+            0
+        }
     }
 
     /// The largest request that fits.
@@ -124,6 +145,13 @@ impl Memory {
         self.shared = self.shared - std::mem::replace(&mut account.shared, shared) + shared;
         let output = session.outbox().memory() + session.unfinished_bytes() + tls.output;
         self.output = self.output - std::mem::replace(&mut account.output, output) + output;
+        let held = if session.is_unauthenticated() {
+            shared + account.reserved + output
+        } else {
+            0
+        };
+        self.unauthenticated =
+            self.unauthenticated - std::mem::replace(&mut account.unauthenticated, held) + held;
         if session.needs_memory() {
             self.queue_response(account, session.id());
         }
@@ -135,6 +163,7 @@ impl Memory {
         self.shared -= account.shared;
         self.reserved -= account.reserved;
         self.output -= account.output;
+        self.unauthenticated -= account.unauthenticated;
         if account.is_reserving {
             self.input_queue.retain(|(queued, _)| *queued != id);
         }
@@ -155,6 +184,20 @@ impl Memory {
         tls: TlsBuffers,
     ) -> usize {
         self.update(account, session, tls);
+        let limit = self.input_room(account, session, tls);
+        if session.is_unauthenticated() {
+            limit.min(UNAUTHENTICATED_READ_BYTES)
+        } else {
+            limit
+        }
+    }
+
+    fn input_room(
+        &mut self,
+        account: &mut Account,
+        session: &mut Session,
+        tls: TlsBuffers,
+    ) -> usize {
         let (pending, allowance) = (
             session.input().pending().len() + tls.input,
             self.allowance(),

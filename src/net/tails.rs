@@ -176,7 +176,7 @@ impl Tails {
         while connection.session.is_waiting() && connection.stage == Stage::Serving {
             if connection.session.is_tailing()
                 && (connection.session.backlog() > self.backlog_bytes_max
-                    || connection.session.is_paused())
+                    || connection.session.awaits_read_quota(&mut broker.gate(now)))
                 && !broker.has_notice(id)
             {
                 connection.is_held = true;

@@ -1,5 +1,7 @@
 //! What logins, permissions and quotas do to a session in any protocol.
 
+use std::time::Duration;
+
 use crate::api::share::Take;
 use crate::api::{Request, RequestError, TailFrom, word};
 use crate::auth::quota::Direction;
@@ -14,6 +16,9 @@ use super::tls_info::TlsInfo;
 
 /// The largest request of a peer that must still log in.
 pub(super) const LOGIN_BYTES_MAX: usize = 64 * 1024;
+
+/// With more queued output, no request of such a peer is decoded.
+const LOGIN_BACKLOG_BYTES: u64 = 4096;
 
 /// What a waiting text request reads.
 #[derive(Debug)]
@@ -82,8 +87,23 @@ impl Session {
         !gate.caller(&self.identity).is_admitted()
     }
 
-    pub(crate) fn is_paused(&self) -> bool {
-        self.is_paused
+    /// Updates [`Self::is_unauthenticated`].
+    pub(crate) fn note_admission<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
+        // A removed user still gets what was queued for it.
+        self.is_unauthenticated =
+            !matches!(self.identity.principal, Principal::User { .. }) && self.needs_login(gate);
+    }
+
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        self.is_unauthenticated
+    }
+
+    pub(super) fn backlog_max(&self) -> u64 {
+        if self.is_unauthenticated {
+            self.backlog_bytes_max.min(LOGIN_BACKLOG_BYTES)
+        } else {
+            self.backlog_bytes_max
+        }
     }
 
     pub(crate) fn unpause(&mut self) {
@@ -92,6 +112,7 @@ impl Session {
 
     /// Applies a changed policy: ends a read or transaction that is no longer allowed, and the connection of a removed user.
     pub(crate) fn recheck<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
+        self.note_admission(gate);
         let is_removed =
             self.needs_login(gate) && matches!(self.identity.principal, Principal::User { .. });
         let mut caller = gate.caller(&self.identity);
@@ -120,6 +141,7 @@ impl Session {
     /// Closes the connection if a peer that must still log in has sent or announced a larger request than a login needs. The announcement
     /// counts because memory is reserved for it.
     pub(super) fn limit_before_login<F: Fs>(&mut self, gate: &mut Gate<'_, F>) {
+        self.note_admission(gate);
         if self.is_starved
             && self.undecided == 0
             && !self.is_closing()
@@ -136,23 +158,22 @@ impl Session {
         }
     }
 
-    /// Counts bytes against the client's quota. Above it the session pauses; returns for how many milliseconds.
+    /// Pauses the session if a read or write must wait for the client's quota, and returns for how long.
     #[inline]
-    pub(super) fn throttle<F: Fs>(
+    pub(super) fn quota_wait<F: Fs>(
         &mut self,
         direction: Direction,
         client_id: &str,
-        bytes: u64,
         gate: &mut Gate<'_, F>,
-    ) -> i32 {
-        let mut caller = gate.caller(&self.identity);
-        let pause = caller.charge(direction, client_id, bytes);
-        let millis = pause.as_millis().try_into().unwrap_or(i32::MAX);
-        if millis > 0 {
-            caller.wake_after(pause);
-            self.is_paused = true;
-        }
-        millis
+    ) -> Option<Duration> {
+        let wait = gate.caller(&self.identity).quota_wait(direction, client_id);
+        self.is_paused |= !wait.is_zero();
+        (!wait.is_zero()).then_some(wait)
+    }
+
+    /// Whether a read of a text or HTTP client must wait for its quota. The session is then paused.
+    pub(crate) fn awaits_read_quota<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
+        self.quota_wait(Direction::Consume, "", gate).is_some()
     }
 
     pub(crate) fn limit_reads_to_quota<F: Fs>(&self, gate: &mut Gate<'_, F>) {
@@ -160,10 +181,11 @@ impl Session {
     }
 
     /// Counts the output since the backlog was `before` against the quota of a text or HTTP client.
-    pub(crate) fn throttle_output<F: Fs>(&mut self, before: u64, gate: &mut Gate<'_, F>) {
+    pub(crate) fn throttle_output<F: Fs>(&self, before: u64, gate: &mut Gate<'_, F>) {
         let bytes = self.outbox.len().saturating_sub(before);
         if bytes > 0 && !matches!(self.protocol, Protocol::Kafka(_)) {
-            self.throttle(Direction::Consume, "", bytes, gate);
+            gate.caller(&self.identity)
+                .charge(Direction::Consume, "", bytes);
         }
     }
 }

@@ -77,7 +77,7 @@ impl Session {
             .room
             .bytes
             .map_or(u64::MAX, |room| room * APPEND_RESPONSE_RATIO);
-        room.min(self.backlog_bytes_max)
+        room.min(self.backlog_max())
     }
 
     /// The memory of a response that takes several turns to build.

@@ -116,6 +116,8 @@ pub(crate) struct Session {
     is_ended: bool,
     /// Whether it waits for a password check or for its quota. The broker says when it continues.
     is_paused: bool,
+    /// Whether the peer must still log in, and so gets small buffers.
+    is_unauthenticated: bool,
     reading: Option<Box<login::Reading>>,
     /// The unfinished response to a long READ.
     read_parts: Option<Box<ReadParts>>,
@@ -161,6 +163,7 @@ impl Session {
             is_full: false,
             is_ended: false,
             is_paused: false,
+            is_unauthenticated: false,
             reading: None,
             read_parts: None,
             listing: None,
@@ -270,12 +273,12 @@ impl Session {
 
     /// After more is owed: stops decoding above the limit.
     fn note_owed(&mut self) {
-        self.is_full |= self.outbox.len() > self.backlog_bytes_max;
+        self.is_full |= self.outbox.len() > self.backlog_max();
     }
 
     /// After some was sent: decodes again from half the limit on.
     pub(crate) fn note_sent(&mut self) {
-        self.is_full &= self.outbox.len() > self.backlog_bytes_max / 2;
+        self.is_full &= self.outbox.len() > self.backlog_max() / 2;
     }
 
     /// Takes the `len` bytes that were read last.

@@ -2,12 +2,13 @@
 //!
 //! `Poll::Pending` asks the session to pause, and to repeat the same call when it is woken.
 
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 
 use crate::api::{Code, ErrorCode, RequestError, ResourceType, quoted};
 use crate::auth::sasl::ScramServer;
 use crate::auth::{Mechanism, Named, Operation, Principal, Resource, random_text, secrets_equal};
+use crate::broker::security::logins::{Login, Stage};
 use crate::broker::security::passwords::Attempt;
 use crate::fs::Fs;
 
@@ -113,15 +114,12 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
             return Poll::Ready(Ok(Principal::Owner));
         }
         if !self.is_protected() {
-            return Poll::Ready(Err(RequestError::new(
-                Code::AuthFailed,
-                "this broker has no users; connect without a login",
-            )));
+            return Poll::Ready(Err(
+                self.refuse_login("this broker has no users; connect without a login")
+            ));
         }
+        ready!(self.login_turn(user))?;
         let security = &mut self.own_state().security;
-        if security.failed.contains(&connection) {
-            return self.fail_login(user).map(Err);
-        }
         let credentials =
             Mechanism::all().map(|mechanism| security.policy.credential_or_decoy(user, mechanism));
         let attempt = Attempt {
@@ -136,6 +134,7 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
             return Poll::Ready(Ok(principal));
         }
         if security.passwords.enqueue(attempt, address) {
+            self.defer_login(user, Stage::Verifying);
             return Poll::Pending;
         }
         Poll::Ready(Err(RequestError::new(
@@ -144,26 +143,68 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
         )))
     }
 
-    /// The error of a failed login, after a delay. It does not say whether the user exists.
-    pub(crate) fn fail_login(&mut self, user: &[u8]) -> Poll<RequestError> {
-        let (connection, now) = (self.connection(), self.now().mono);
+    /// Precedes the check of a password or proof. It waits out a recent failure of the address, once, and has the error if this login has failed.
+    /// The error does not say whether the user exists.
+    fn login_turn(&mut self, user: &[u8]) -> Poll<Result<(), RequestError>> {
+        let (connection, now, address) =
+            (self.connection(), self.now().mono, self.identity().address);
         let broker = self.own_state();
-        if !broker.security.failed.remove(&connection) {
-            broker.security.fail_login(connection, now);
-            return Poll::Pending;
+        let logins = &mut broker.security.logins;
+        match logins.pending.get(&connection).map(|login| login.stage) {
+            None => match logins.held_until(address, now) {
+                Some(until) => {
+                    broker.security.wake_at(connection, until);
+                    self.defer_login(user, Stage::Held(until));
+                    Poll::Pending
+                }
+                None => Poll::Ready(Ok(())),
+            },
+            Some(Stage::Verifying) => Poll::Pending,
+            Some(Stage::Held(until) | Stage::Failed(until)) if until > now => {
+                broker.security.wake_at(connection, until);
+                Poll::Pending
+            }
+            Some(Stage::Held(_) | Stage::Verified) => {
+                logins.pending.remove(&connection);
+                Poll::Ready(Ok(()))
+            }
+            Some(Stage::Failed(_)) => {
+                logins.pending.remove(&connection);
+                broker.add_errors(1);
+                Poll::Ready(Err(RequestError::new(
+                    Code::AuthFailed,
+                    "authentication failed: wrong user name or password",
+                )))
+            }
         }
-        broker.add_errors(1);
+    }
+
+    fn defer_login(&mut self, user: &[u8], stage: Stage) {
         // An unknown name may be a password in the wrong field.
-        let name = broker
+        let known = self.general().security.policy.principal(user);
+        let name = known.map_or_else(|| "an unknown user".to_owned(), |_| quoted(user));
+        let login = Login {
+            address: self.identity().address,
+            failure: format!("peer={} failed to log in as {name}", self.identity().host()),
+            stage,
+        };
+        let connection = self.connection();
+        self.own_state()
             .security
-            .policy
-            .principal(user)
-            .map_or_else(|| "an unknown user".to_owned(), |_| quoted(user));
-        self.log_refusal(|| format!("failed to log in as {name}"));
-        Poll::Ready(RequestError::new(
-            Code::AuthFailed,
-            "authentication failed: wrong user name or password",
-        ))
+            .logins
+            .pending
+            .insert(connection, login);
+    }
+
+    /// Fails a login at once, for a reason other than its password.
+    pub(crate) fn refuse_login(&mut self, reason: &str) -> RequestError {
+        let (address, now) = (self.identity().address, self.now().mono);
+        let line = format!("peer={} failed to log in: {reason}", self.identity().host());
+        self.own_state()
+            .security
+            .logins
+            .record_failure(address, &line, now);
+        RequestError::new(Code::AuthFailed, reason)
     }
 
     pub(crate) fn start_scram(&self, mechanism: Mechanism, message: &[u8]) -> Option<ScramServer> {
@@ -175,12 +216,20 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
         )
     }
 
+    /// The user and the message for the client, if the proof is right.
     pub(crate) fn finish_scram(
-        &self,
+        &mut self,
         scram: &ScramServer,
         message: &[u8],
-    ) -> Option<(Principal, String)> {
-        scram.finish(message, &self.general().security.policy)
+    ) -> Poll<Result<(Principal, String), RequestError>> {
+        ready!(self.login_turn(scram.user.as_bytes()))?;
+        if let Some(proved) = scram.finish(message, &self.general().security.policy) {
+            return Poll::Ready(Ok(proved));
+        }
+        let (connection, now) = (self.connection(), self.now().mono);
+        self.defer_login(scram.user.as_bytes(), Stage::Verifying);
+        self.own_state().security.fail_login(connection, now, now);
+        Poll::Pending
     }
 
     /// Has a waiting fetch answered in this turn, which checks its permissions again.

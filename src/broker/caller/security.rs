@@ -106,7 +106,8 @@ impl<F: Fs> Caller<'_, F> {
     #[inline]
     fn quota(&self, direction: Direction, client_id: &str) -> Option<(QuotaKey, u64)> {
         let quotas = self.general().security.policy.quotas();
-        if quotas.is_empty() {
+        // Peers without a login must not run up the debt of a client id.
+        if quotas.is_empty() || !self.is_admitted() {
             return None;
         }
         quota::find(
@@ -119,8 +120,12 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The most that one response should hold under the caller's quota.
     pub(crate) fn fetch_allowance(&self, client_id: &str) -> Option<u64> {
-        self.quota(Direction::Consume, client_id)
-            .map(|quota| self.general().security.meters.allowance(&quota))
+        self.quota(Direction::Consume, client_id).map(|quota| {
+            self.general()
+                .security
+                .meters
+                .allowance(quota, self.now().mono)
+        })
     }
 
     /// Limits the next read of a text client to [`Self::fetch_allowance`].
@@ -128,13 +133,32 @@ impl<F: Fs> Caller<'_, F> {
         self.own_state().response_memory.quota = self.fetch_allowance("");
     }
 
-    /// Counts bytes against the caller's quota, and returns how long it must pause.
+    /// How long a read or write must wait for the caller's quota. Unless that is zero, the session pauses, and is woken for its turn.
+    #[inline]
+    pub(crate) fn quota_wait(&mut self, direction: Direction, client_id: &str) -> Duration {
+        let Some(quota) = self.quota(direction, client_id) else {
+            return Duration::ZERO;
+        };
+        let (connection, now) = (self.connection(), self.now().mono);
+        let wait = self
+            .own_state()
+            .security
+            .meters
+            .wait(quota, connection, now);
+        if !wait.is_zero() {
+            self.wake_after(wait);
+        }
+        wait
+    }
+
+    /// Counts the bytes of a read or write that has passed [`Self::quota_wait`], and returns the debt.
     #[inline]
     pub(crate) fn charge(&mut self, direction: Direction, client_id: &str, bytes: u64) -> Duration {
-        let now = self.now().mono;
+        let (connection, now) = (self.connection(), self.now().mono);
         self.quota(direction, client_id)
             .map_or(Duration::ZERO, |quota| {
-                self.own_state().security.meters.record(quota, bytes, now)
+                let meters = &mut self.own_state().security.meters;
+                meters.record(quota, connection, bytes, now)
             })
     }
 

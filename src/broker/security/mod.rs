@@ -1,5 +1,6 @@
 //! The policy in force, logins in progress, and connections that pause for a failed login or a quota.
 
+pub(super) mod logins;
 pub(super) mod passwords;
 pub(crate) mod store;
 
@@ -14,10 +15,8 @@ use crate::auth::quota::Meters;
 use crate::fs::Fs;
 
 use super::Broker;
+use logins::{FAILURE_DELAY, Logins, Stage};
 use passwords::Passwords;
-
-/// A failed login is reported this long after it began.
-const FAILURE_DELAY: Duration = Duration::from_millis(300);
 
 /// The log gets each refusal once per interval, and at most [`LOGGED_MAX`] different ones.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -28,8 +27,7 @@ pub(super) struct Security {
     pub(super) policy: Policy,
     pub(super) passwords: Passwords,
     pub(super) meters: Meters,
-    /// Connections whose login has failed, until that is reported to them.
-    pub(super) failed: BTreeSet<ConnectionId>,
+    pub(super) logins: Logins,
     /// Whether the policy has changed since open connections were checked against it.
     is_changed: bool,
     /// When paused connections continue, by connection and by time.
@@ -54,26 +52,25 @@ impl Security {
         self.wakeups.insert((at, connection));
     }
 
-    pub(super) fn fail_login(&mut self, connection: ConnectionId, started: Duration) {
-        self.failed.insert(connection);
-        self.wake_at(connection, started + FAILURE_DELAY);
-    }
-
-    fn end_throttling(&mut self) {
-        let throttled: Vec<_> = self
-            .pauses
-            .keys()
-            .copied()
-            .filter(|connection| !self.failed.contains(connection))
-            .collect();
-        for connection in throttled {
-            self.wake_at(connection, Duration::ZERO);
+    /// Records the failure of a pending login, and wakes its connection for the response.
+    pub(super) fn fail_login(
+        &mut self,
+        connection: ConnectionId,
+        started: Duration,
+        now: Duration,
+    ) {
+        if let Some(login) = self.logins.pending.get_mut(&connection) {
+            login.stage = Stage::Failed(started + FAILURE_DELAY);
+            let (address, line) = (login.address, std::mem::take(&mut login.failure));
+            self.logins.record_failure(address, &line, now);
+            self.wake_at(connection, started + FAILURE_DELAY);
         }
     }
 
     pub(super) fn forget(&mut self, connection: ConnectionId) {
         self.passwords.forget(connection);
-        self.failed.remove(&connection);
+        self.logins.forget(connection);
+        self.meters.forget(connection);
         if let Some(at) = self.pauses.remove(&connection) {
             self.wakeups.remove(&(at, connection));
         }
@@ -107,7 +104,9 @@ impl<F: Fs> Broker<F> {
         store::save(&mut policy, &self.data_dir)?;
         self.security.passwords.prune(&policy);
         if policy.quotas() != self.security.policy.quotas() {
-            self.security.end_throttling();
+            for connection in self.security.meters.cancel_turns() {
+                self.security.wake_at(connection, Duration::ZERO);
+            }
         }
         self.security.policy = policy;
         self.security.is_changed = true;
@@ -122,11 +121,14 @@ impl<F: Fs> Broker<F> {
     /// The next connection whose pause is over.
     pub(crate) fn next_unpaused(&mut self, now: Now) -> Option<ConnectionId> {
         let security = &mut self.security;
+        security.logins.tick(now.mono);
         while let Some(attempt) = security.passwords.poll(&self.fs, now.mono) {
-            if !attempt.credentials.is_empty() {
+            if attempt.credentials.is_empty() {
+                security.fail_login(attempt.connection, attempt.started, now.mono);
+            } else if let Some(login) = security.logins.pending.get_mut(&attempt.connection) {
+                login.stage = Stage::Verified;
                 return Some(attempt.connection);
             }
-            security.fail_login(attempt.connection, attempt.started);
         }
         security.wakeups.first().filter(|(at, _)| *at <= now.mono)?;
         let (_, connection) = security.wakeups.pop_first()?;
@@ -141,6 +143,7 @@ impl<F: Fs> Broker<F> {
             security.is_changed.then_some(Duration::ZERO),
             security.wakeups.first().map(|(at, _)| *at),
             security.passwords.next_deadline(),
+            security.logins.next_deadline(),
         ];
         deadlines.into_iter().flatten().min()
     }

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
@@ -72,11 +72,7 @@ impl Passwords {
         if self.pending.contains_key(&attempt.connection) {
             return true;
         }
-        // One IPv6 host commonly has a whole /64.
-        let source = address.map(|address| match address {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            IpAddr::V4(_) => address,
-        });
+        let source = super::logins::source(address);
         let queue = self.queues.entry(source).or_default();
         if queue.len() >= QUEUE_MAX {
             return false;

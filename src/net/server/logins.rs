@@ -1,11 +1,12 @@
 //! The turn's part in security: limits for peers that must still log in, the end of pauses, and policy changes on open connections.
 
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BinaryHeap, HashSet, VecDeque};
 use std::path::Path;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, Now};
 use crate::fs::Fs;
+use crate::net::connection::Stage;
 use crate::net::socket::Peer;
 use crate::net::transport::Transport;
 use crate::protocol::line::LineCodec;
@@ -65,6 +66,41 @@ impl<F: Fs, T: Transport> Server<F, T> {
             }
         }
         self.drop_unauthenticated();
+        self.limit_unauthenticated_memory();
+    }
+
+    /// Above their share of memory, disconnects the peers without a login that hold the most.
+    fn limit_unauthenticated_memory(&mut self) {
+        let mut excess = self.table.memory.unauthenticated_excess();
+        if excess == 0 {
+            return;
+        }
+        let mut holders = BinaryHeap::new();
+        for slot in self.table.slots() {
+            match self.table.get_mut(slot) {
+                Some(gone) if gone.stage == Stage::Dead => {
+                    excess = excess.saturating_sub(gone.account.unauthenticated);
+                }
+                Some(connection) if connection.account.unauthenticated > 0 => {
+                    holders.push((connection.account.unauthenticated, slot));
+                }
+                _ => {}
+            }
+        }
+        while excess > 0
+            && let Some((bytes, slot)) = holders.pop()
+            && let Some(connection) = self.table.get_mut(slot)
+        {
+            if self.stalled.is_due(self.now.mono) {
+                log::warn!(
+                    "peer={} is disconnected: peers without a login exceed their share of --max-memory-bytes",
+                    connection.peer
+                );
+            }
+            connection.end_now(&mut self.buffer);
+            self.table.attend(slot);
+            excess = excess.saturating_sub(bytes);
+        }
     }
 
     fn recheck_all(&mut self) {

@@ -234,6 +234,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if let Some(limit) = reached {
             self.refused.add(&mut connection.session, limit, now);
         }
+        connection
+            .session
+            .note_admission(&mut self.broker.gate(now));
         let id = connection.session.id();
         if self.broker.is_protected() {
             self.unauthenticated.add(id, now);

@@ -5,7 +5,7 @@ use std::task::{Poll, ready};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use crate::api::{Code, RequestError};
+use crate::api::RequestError;
 use crate::auth::Principal;
 use crate::broker::{Gate, Identity};
 use crate::fs::Fs;
@@ -38,10 +38,8 @@ pub(super) fn authenticate<F: Fs>(
     }
     if let Some(field) = authorization(head) {
         let (user, password) = credentials(field).ok_or_else(|| {
-            RequestError::new(
-                Code::AuthFailed,
-                "the Authorization field must be Basic, with user:password in base64",
-            )
+            gate.caller(identity)
+                .refuse_login("the Authorization field must be Basic, with user:password in base64")
         })?;
         identity.principal = ready!(gate.caller(identity).check_password(&user, &password))?;
     }

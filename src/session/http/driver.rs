@@ -50,6 +50,11 @@ impl Session {
                     self.is_paused = true;
                     return 0;
                 };
+                let is_read = login.is_ok() && reads_records(&request);
+                if is_read && self.awaits_read_quota(&mut turn.gate) {
+                    client.scanned = 0;
+                    return 0;
+                }
                 let mut context = Context {
                     caller: turn.gate.caller(&self.identity),
                     now: turn.now,
@@ -69,11 +74,13 @@ impl Session {
                 let before = self.outbox.len();
                 let start = self.outbox.tail_mut().len();
                 let served = client.serve(&request, login, &mut context, around, &mut self.outbox);
-                if reads_records(&request) && self.defer_if_too_large(start) {
+                if is_read && self.defer_if_too_large(start) {
                     client.scanned = 0;
                     return 0;
                 }
-                self.throttle_output(before, &mut turn.gate);
+                if is_read {
+                    self.throttle_output(before, &mut turn.gate);
+                }
                 self.served_http(served, &mut turn.gate);
                 used
             }
@@ -149,12 +156,12 @@ fn preload<F: Fs>(request: &Request<'_>, caller: &mut Caller<'_, F>, budget: Bud
         })
 }
 
-/// Whether the response may be large. All others are short, or are sent in chunks.
+/// Whether the response has records, so that it may be large and counts against a quota. All others are short, or are sent in chunks.
 fn reads_records(request: &Request<'_>) -> bool {
     let target = Target::parse(request.target);
     target
         .segments
         .iter()
         .skip(3)
-        .any(|segment| **segment == *b"records")
+        .any(|segment| matches!(&**segment, b"records" | b"lookup"))
 }

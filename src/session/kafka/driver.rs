@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 use std::task::Poll;
+use std::time::Duration;
 
 use crate::api::{Asked, MemberAnswer};
 use crate::auth::quota::{Direction, metered_id};
@@ -128,15 +129,19 @@ impl Session {
         }
         let deferred = match &decoded {
             Ok((header, Request::Produce(request))) => {
+                let client_id = header.client_id.unwrap_or_default();
+                if client.partial_produce.is_none()
+                    && self
+                        .quota_wait(Direction::Produce, client_id, &mut turn.gate)
+                        .is_some()
+                {
+                    return false;
+                }
                 let caller = &mut turn.gate.caller(&self.identity);
                 let mut produce = client.produce(header.call, request, caller, turn.work.renewed());
                 if let Some(produce) = &mut produce {
-                    produce.throttle_time_ms = self.throttle(
-                        Direction::Produce,
-                        header.client_id.unwrap_or_default(),
-                        frame.len() as u64,
-                        &mut turn.gate,
-                    );
+                    let debt = caller.charge(Direction::Produce, client_id, frame.len() as u64);
+                    produce.throttle_time_ms = throttle_time_ms(debt);
                 }
                 Some(produce.map_or(Append::ProducePart, Append::Produce))
             }
@@ -180,7 +185,10 @@ impl Session {
         if let Ok((header, Request::ShareFetch(_))) = decoded {
             metered_id(header.client_id.unwrap_or_default()).clone_into(&mut client.fetcher_id);
             // It carries acknowledgements, so above the quota it waits rather than getting an empty response.
-            if self.throttle(Direction::Consume, &client.fetcher_id, 0, &mut turn.gate) > 0 {
+            if self
+                .quota_wait(Direction::Consume, &client.fetcher_id, &mut turn.gate)
+                .is_some()
+            {
                 return false;
             }
         }
@@ -257,20 +265,20 @@ impl Session {
         gate: &mut Gate<'_, F>,
     ) -> bool {
         metered_id(header.client_id.unwrap_or_default()).clone_into(&mut client.fetcher_id);
-        let throttle_time_ms = self.throttle(Direction::Consume, &client.fetcher_id, 0, gate);
-        if throttle_time_ms > 0 {
+        let wait = self.quota_wait(Direction::Consume, &client.fetcher_id, gate);
+        if let Some(wait) = wait {
             client.fetch_session = None;
             gate.caller(&self.identity).close_fetch_session();
             encode(
                 &FetchResponse {
-                    throttle_time_ms,
+                    throttle_time_ms: throttle_time_ms(wait),
                     ..FetchResponse::default()
                 },
                 header.call,
                 self.outbox.tail_mut(),
             );
         }
-        throttle_time_ms > 0
+        wait.is_some()
     }
 
     fn served(&mut self, served: &Served) {
@@ -308,6 +316,13 @@ impl Session {
             self.settle(gate);
         }
     }
+}
+
+fn throttle_time_ms(wait: Duration) -> i32 {
+    wait.as_nanos()
+        .div_ceil(1_000_000)
+        .try_into()
+        .unwrap_or(i32::MAX)
 }
 
 /// Whether an API is safe to repeat, and its response grows with the broker's contents rather than with the request.

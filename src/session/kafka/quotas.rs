@@ -18,6 +18,13 @@ use super::{Context, Served};
 
 const ENTITY_TYPES: [&str; 2] = ["user", "client-id"];
 
+/// Kafka's other kinds of quota. None can be set, so removing one succeeds.
+const UNSUPPORTED_KINDS: [&str; 3] = [
+    "request_percentage",
+    "controller_mutation_rate",
+    "connection_creation_rate",
+];
+
 /// Match types of a filter.
 const EXACT: i8 = 0;
 const DEFAULT: i8 = 1;
@@ -140,6 +147,10 @@ pub(super) fn alter<F: Fs>(
 }
 
 fn changes(entry: &QuotaAlteration<'_>) -> Result<Vec<Change>, RequestError> {
+    let has_effect = |op: &&QuotaOp<'_>| !(op.remove && UNSUPPORTED_KINDS.contains(&op.key));
+    if !entry.ops.is_empty() && !entry.ops.iter().any(|op| has_effect(&op)) {
+        return Ok(Vec::new());
+    }
     let [user, client] = by_entity_type(&entry.entity, |part| part.entity_type)?.map(|part| {
         match part.map(|part| part.entity_name) {
             Some(Some(name)) => Selector::Name(name.into()),
@@ -148,7 +159,7 @@ fn changes(entry: &QuotaAlteration<'_>) -> Result<Vec<Change>, RequestError> {
         }
     });
     let mut changes = BTreeMap::new();
-    for op in &entry.ops {
+    for op in entry.ops.iter().filter(has_effect) {
         let direction = Named::from_name(op.key).map_err(invalid_request)?;
         let change = Change::SetQuota(
             QuotaKey {

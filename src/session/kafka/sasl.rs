@@ -3,7 +3,7 @@
 use std::task::{Poll, ready};
 use std::time::Duration;
 
-use crate::api::{Code, RequestError};
+use crate::api::{Code, RequestError, quoted};
 use crate::auth::sasl::{self, ScramServer};
 use crate::auth::{Mechanism, Named, Principal};
 use crate::broker::{Caller, Gate, Identity};
@@ -112,7 +112,7 @@ impl Sasl {
                     return Poll::Ready(self.handshake(
                         header.call,
                         request.mechanism,
-                        &caller,
+                        &mut caller,
                         out,
                     ));
                 }
@@ -139,7 +139,7 @@ impl Sasl {
         &mut self,
         call: Call,
         name: &str,
-        caller: &Caller<'_, F>,
+        caller: &mut Caller<'_, F>,
         out: &mut Vec<u8>,
     ) -> Served {
         let mut mechanisms: Vec<_> = [PLAIN]
@@ -164,6 +164,11 @@ impl Sasl {
             }));
             (ErrorCode::NONE, Served::Answered)
         } else {
+            caller.refuse_login(&format!(
+                "the SASL mechanism '{}' is not one of {}",
+                quoted(name.as_bytes()),
+                mechanisms.join(", ")
+            ));
             (ErrorCode::UNSUPPORTED_SASL_MECHANISM, Served::Close)
         };
         wire::encode(
@@ -178,31 +183,28 @@ impl Sasl {
     }
 
     fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Step> {
-        let refuse = |code, message| Poll::Ready(Err(RequestError::new(code, message)));
         let Some(exchange) = &mut self.exchange else {
-            return refuse(
+            return Poll::Ready(Err(RequestError::new(
                 Code::IllegalSaslState,
                 "SaslAuthenticate must follow a successful SaslHandshake",
-            );
+            )));
         };
         if self
             .login
             .as_ref()
             .is_some_and(|login| login.mechanism != exchange.mechanism)
         {
-            return refuse(
-                Code::AuthFailed,
-                "re-authentication must use the same mechanism",
-            );
+            return Poll::Ready(Err(
+                caller.refuse_login("re-authentication must use the same mechanism")
+            ));
         }
         match ready!(exchange.step(message, caller)) {
             Ok((_, Some(principal)))
                 if self.login.is_some() && principal != caller.identity().principal =>
             {
-                refuse(
-                    Code::AuthFailed,
-                    "re-authentication must be for the same user",
-                )
+                Poll::Ready(Err(
+                    caller.refuse_login("re-authentication must be for the same user")
+                ))
             }
             step => Poll::Ready(step),
         }
@@ -212,10 +214,9 @@ impl Sasl {
 impl Exchange {
     fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Step> {
         if let Some(scram) = &self.scram {
-            return match caller.finish_scram(scram, message) {
-                Some((principal, verifier)) => Poll::Ready(Ok((verifier, Some(principal)))),
-                None => caller.fail_login(scram.user.as_bytes()).map(Err),
-            };
+            return caller
+                .finish_scram(scram, message)
+                .map_ok(|(principal, verifier)| (verifier, Some(principal)));
         }
         if let Some(mechanism) = self.mechanism {
             self.scram = caller.start_scram(mechanism, message);
@@ -227,8 +228,7 @@ impl Exchange {
                 .check_password(user, password)
                 .map_ok(|principal| (String::new(), Some(principal)));
         }
-        Poll::Ready(Err(RequestError::new(
-            Code::AuthFailed,
+        Poll::Ready(Err(caller.refuse_login(
             "authentication failed: the SASL message is malformed, or its authorization id is not the user",
         )))
     }

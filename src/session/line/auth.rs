@@ -2,7 +2,7 @@
 
 use std::task::Poll;
 
-use crate::api::{Code, ErrorCode, RequestError};
+use crate::api::{ErrorCode, RequestError};
 use crate::auth::text::parse_changes;
 use crate::auth::{Mechanism, Named};
 use crate::fs::Fs;
@@ -31,7 +31,7 @@ impl Session {
         Ok(())
     }
 
-    /// One of the two steps. A failure pauses the session; the line is then decoded again.
+    /// One of the two steps. The second may pause the session; the line is then decoded again.
     pub(super) fn scram<F: Fs>(
         &mut self,
         mechanism: &[u8],
@@ -52,17 +52,15 @@ impl Session {
                     return Ok(());
                 }
             };
-            self.finish();
-            return Err(RequestError::new(Code::AuthFailed, cause));
-        };
-        let Some((principal, verifier)) = caller.finish_scram(scram, message) else {
-            let Poll::Ready(error) = caller.fail_login(scram.user.as_bytes()) else {
-                self.is_paused = true;
-                return Ok(());
-            };
+            let error = caller.refuse_login(cause);
             self.finish();
             return Err(error);
         };
+        let Poll::Ready(result) = caller.finish_scram(scram, message) else {
+            self.is_paused = true;
+            return Ok(());
+        };
+        let (principal, verifier) = result.inspect_err(|_| self.finish())?;
         (self.identity.principal, self.identity.scram) = (principal, None);
         turn.gate.caller(&self.identity).recheck_transaction();
         self.write_line(&format!("OK {verifier}"));

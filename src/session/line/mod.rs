@@ -42,7 +42,9 @@ impl Session {
                 Parsed::Request {
                     request: LineRequest::Api(request),
                     ..
-                } if self.awaits_topic(&request, turn) => break,
+                } if self.awaits_quota(&request, turn) || self.awaits_topic(&request, turn) => {
+                    break;
+                }
                 Parsed::Request {
                     request: LineRequest::Api(Request::Append(target, payload)),
                     used,
@@ -51,7 +53,9 @@ impl Session {
                     let following = pending.get(used..).unwrap_or_default();
                     let is_encoded = matches!(payload, Payload::Encoded { .. });
                     let used = used + self.append(target, payload, (pending, following), turn);
-                    self.throttle(Direction::Produce, "", used as u64, &mut turn.gate);
+                    turn.gate
+                        .caller(&self.identity)
+                        .charge(Direction::Produce, "", used as u64);
                     done += used;
                     if is_encoded {
                         turn.gate.take_unpacked_bytes();
@@ -182,6 +186,7 @@ impl Session {
                 return true;
             }
             _ if admitted.is_err() => admitted,
+            LineRequest::Take(_) if self.awaits_read_quota(&mut turn.gate) => return false,
             LineRequest::Take(ref request) => match self.take(request, &mut turn.gate) {
                 Ok(()) => return true,
                 error => error,
@@ -219,6 +224,17 @@ impl Session {
         }
         self.note_owed();
         !is_pending
+    }
+
+    /// Whether the request stays in the input until its turn under a quota.
+    #[inline]
+    fn awaits_quota<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
+        match request {
+            Request::Append(..) => self
+                .quota_wait(Direction::Produce, "", &mut turn.gate)
+                .is_some(),
+            _ => reads_records(request) && self.awaits_read_quota(&mut turn.gate),
+        }
     }
 
     /// Whether the request changes a topic whose files are still being created or removed, or needs segments that are not loaded yet.
@@ -280,7 +296,7 @@ impl Session {
                 turn.gate.count_answers(Asked::by_line(&response), 1);
                 let before = self.backlog();
                 self.answer(&response);
-                if matches!(request, Request::Read { .. } | Request::Fetch { .. }) {
+                if reads_records(request) {
                     self.throttle_output(before, &mut turn.gate);
                 }
             }
@@ -360,6 +376,13 @@ impl Session {
             self.state = State::Closing;
         }
     }
+}
+
+fn reads_records(request: &Request<'_>) -> bool {
+    matches!(
+        request,
+        Request::Read { .. } | Request::Fetch { .. } | Request::Explain(..)
+    )
 }
 
 /// Whether a request changes nothing, and its response grows with the broker's contents. The broker itself holds back reads of records.

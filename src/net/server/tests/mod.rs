@@ -9,6 +9,7 @@
 mod admin;
 mod fetch;
 mod listings;
+mod logins;
 mod memory;
 mod reads;
 mod transactions;

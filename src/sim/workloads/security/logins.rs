@@ -147,3 +147,19 @@ fn the_oldest_of_too_many_peers_without_a_login_is_dropped() {
         assert!(oldest.command("PING").await.unwrap_err().is_disconnect());
     });
 }
+
+#[test]
+fn a_failed_login_holds_the_next_one_of_its_address_even_if_it_is_not_awaited() {
+    scenario(async |sim, _| {
+        for method in 0..4 {
+            sim.sleep(1000).await;
+            let (guesser, began) = (sim.connect("guess").await, sim.time());
+            guesser.send_line("AUTH root wrong");
+            sim.sleep(100).await;
+            drop(guesser);
+            let mut next = sim.connect("next").await;
+            next.log_in(method, "root", PASSWORD).await.unwrap();
+            assert!(sim.time() - began >= 300, "method {method}");
+        }
+    });
+}

@@ -1,9 +1,15 @@
 //! A quota limits the rate in each protocol, in simulated time, and loses nothing.
 
-use super::scenario;
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use super::{PASSWORD, basic, scenario};
 use crate::protocol::wire::messages::produce_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use crate::protocol::wire::messages::security::{
+    AlterClientQuotasRequest, QuotaAlteration, QuotaEntity, QuotaOp,
+};
 use crate::sim::batch::{self, Message};
-use crate::sim::connection::Connection;
+use crate::sim::connection::{Connection, check};
 
 /// 40 records of about 1,000 bytes at 1,000 bytes a second, after a burst of ten seconds' worth.
 const RECORDS: i64 = 40;
@@ -110,4 +116,141 @@ async fn fetch(client: &mut Connection, fetch_offset: i64) -> i64 {
     response.responses.first().map_or(fetch_offset, |topic| {
         batch::decode(topic.partitions[0].records.bytes(), fetch_offset).1
     })
+}
+
+#[test]
+fn a_new_connection_inherits_the_debt_of_its_user() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann all topic literal t * acl allow User:ann read group literal q * quota name:ann - producer_byte_rate 1000 quota name:ann - consumer_byte_rate 1000").await;
+        let value: String = (0..1000)
+            .map(|_| char::from(sim.random(b'A'..b'[')))
+            .collect();
+        let message = Message {
+            key: None,
+            value: Some(value.clone()),
+        };
+        let bytes = batch::encode(&sim, &[message]);
+        for method in ["PUT", "Produce", "READ", "TAKE", "TAIL", "HTTP"] {
+            sim.sleep(20_000).await;
+            let began = sim.time();
+            for _ in 0..RECORDS {
+                let mut client = if matches!(method, "Produce" | "HTTP") {
+                    sim.connect("ann").await
+                } else {
+                    sim.text_user("ann").await
+                };
+                match method {
+                    "PUT" => client.must(&format!("PUT t {value}")).await,
+                    "Produce" => {
+                        client.plain("ann", PASSWORD).await.unwrap();
+                        client.send_produce("t", 0, &bytes);
+                        client.read_produce().await.unwrap();
+                    }
+                    "READ" => drop(client.listing("READ t 0 max=1").await.unwrap()),
+                    "TAKE" => drop(client.listing("TAKE q t").await.unwrap()),
+                    "TAIL" => {
+                        client.must("TAIL t").await;
+                        root.must(&format!("PUT t {value}")).await;
+                        assert!(client.read_line().await.unwrap().ends_with(&value));
+                    }
+                    _ => {
+                        let login = basic("ann", PASSWORD);
+                        client
+                            .get_with("/api/topics/t/records?from=0&max=1", &login)
+                            .await
+                            .unwrap();
+                    }
+                }
+                client.send_line("QUIT");
+            }
+            let took = sim.time() - began;
+            assert!(took >= EXPECTED_MS.start, "{method}: {took} ms");
+        }
+    });
+}
+
+#[test]
+fn consumers_that_share_a_quota_get_equal_parts_of_it() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann read topic literal t * quota name:ann - consumer_byte_rate 2000").await;
+        for _ in 0..200 {
+            let value: String = (0..1000)
+                .map(|_| char::from(sim.random(b'A'..b'[')))
+                .collect();
+            root.must(&format!("PUT t {value}")).await;
+        }
+        // Uses up the burst.
+        fetch(&mut sim.kafka_user("ann").await, 0).await;
+        let (counts, end) = (Rc::new(RefCell::new(Vec::new())), sim.time() + 30_000);
+        for is_kafka in [true, true, true, true, false, false] {
+            let counts = Rc::clone(&counts);
+            sim.spawn("sharer", async move |sim| {
+                let mut client = sim.connect("ann").await;
+                client
+                    .log_in(is_kafka.into(), "ann", PASSWORD)
+                    .await
+                    .unwrap();
+                let mut next = 0;
+                while sim.time() < end {
+                    next = if is_kafka {
+                        fetch(&mut client, next).await
+                    } else {
+                        let records = client
+                            .listing(&format!("READ t {next} max=100"))
+                            .await
+                            .unwrap();
+                        next + i64::try_from(records.len()).unwrap()
+                    };
+                }
+                counts.borrow_mut().push(next);
+            });
+        }
+        sim.sleep(60_000).await;
+        let counts = counts.borrow();
+        assert!(
+            counts.len() == 6 && counts.iter().all(|count| (6..20).contains(count)),
+            "{counts:?}"
+        );
+    });
+}
+
+#[test]
+fn removing_a_kind_of_quota_that_cannot_be_set_succeeds() {
+    scenario(async |sim, _| {
+        let mut admin = sim.kafka_user("root").await;
+        let op = |key, remove| QuotaOp {
+            key,
+            value: 1000.0.into(),
+            remove,
+        };
+        for (entity_type, ops, is_accepted) in [
+            (
+                "user",
+                vec![
+                    op("producer_byte_rate", false),
+                    op("consumer_byte_rate", true),
+                    op("request_percentage", true),
+                ],
+                true,
+            ),
+            ("ip", vec![op("connection_creation_rate", true)], true),
+            ("user", vec![op("request_percentage", false)], false),
+            ("user", vec![op("producer_rate", true)], false),
+        ] {
+            let entity = vec![QuotaEntity {
+                entity_type,
+                entity_name: None,
+            }];
+            let request = AlterClientQuotasRequest {
+                entries: vec![QuotaAlteration { entity, ops }],
+                validate_only: false,
+            };
+            let response = admin.call(1, &request).await.unwrap();
+            assert_eq!(
+                check(response.entries[0].error_code).is_ok(),
+                is_accepted,
+                "{request:?}"
+            );
+        }
+    });
 }
