@@ -415,7 +415,7 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 15] = [
+const OURS: [&str; 16] = [
     super::JOURNAL[0],
     super::JOURNAL[1],
     "tls",
