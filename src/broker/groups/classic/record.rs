@@ -26,6 +26,8 @@ pub(in crate::broker) struct MemberRecord {
     pub(super) protocols: Vec<(String, String)>,
     /// In base64.
     pub(super) assignment: String,
+    /// The generation of `assignment`, or 0 during a rebalance. Earlier releases did not store it.
+    pub(super) generation: Option<i32>,
 }
 
 /// What was last written of a group.

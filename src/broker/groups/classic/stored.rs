@@ -17,7 +17,7 @@ pub(in crate::broker) const MEMBER_TAG: &str = "classic";
 pub(in crate::broker) const GROUP_TAG: &str = "classic-group";
 
 impl MemberRecord {
-    fn of(member: &Member) -> Self {
+    fn of(member: &Member, generation: i32) -> Self {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         let protocols = member.protocols.iter();
         Self {
@@ -30,6 +30,7 @@ impl MemberRecord {
                 .map(|(name, metadata)| (name.to_string(), BASE64_STANDARD.encode(metadata)))
                 .collect(),
             assignment: BASE64_STANDARD.encode(&member.assignment),
+            generation: Some(generation),
         }
     }
 
@@ -71,7 +72,8 @@ impl Group {
             let key = [MEMBER_TAG, &self.name, &id];
             if let Some(member) = self.members.get(&id) {
                 if self.stored.members.insert(Rc::clone(&id)) || is_reassigned {
-                    changes.put(&key, &MemberRecord::of(member));
+                    let generation = if stable { self.generation } else { 0 };
+                    changes.put(&key, &MemberRecord::of(member, generation));
                 }
             } else if self.stored.members.remove(&id) {
                 changes.delete(&key);
@@ -110,6 +112,9 @@ impl Classic {
             group.generation = record.generation;
             group.protocol = record.protocol.as_str().into();
             group.leader = record.leader.as_str().into();
+            // A power cut can take the end of a segment and leave the next one, so the group's record may be newer than a member's.
+            let mut generations = members.values().filter_map(|member| member.generation);
+            let has_assignments = generations.all(|generation| generation == record.generation);
             for (id, member) in members {
                 let id: Rc<str> = id.into();
                 if let Some(member) = member.into_member(mono) {
@@ -119,7 +124,7 @@ impl Classic {
                     self.changes.delete(&[MEMBER_TAG, &name, &id]);
                 }
             }
-            if record.stable && record.members == group.members.len() {
+            if record.stable && has_assignments && record.members == group.members.len() {
                 group.state = GroupState::Stable;
             } else if !group.members.is_empty() {
                 group.begin_joining(

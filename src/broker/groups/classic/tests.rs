@@ -527,3 +527,30 @@ proptest::proptest! {
         }
     }
 }
+
+#[test]
+fn a_group_rebalances_after_a_restart_that_lost_only_an_assignment() {
+    use crate::broker::groups::metadata::{Key, Replayed};
+    for is_lost in [false, true] {
+        let mut rig = Rig::new();
+        assert_eq!(rig.join(1, &join("", RANGE)), None);
+        let joined = rig.joined().remove(&1).unwrap();
+        let before = std::mem::take(&mut rig.classic.changes).0;
+        rig.sync(1, &joined, &[(&joined.member, b"all")]);
+        let mut after = std::mem::take(&mut rig.classic.changes).0;
+        after.retain(|key, _| !is_lost || Key::parse(key).unwrap().member.is_empty());
+        let mut replayed = Replayed::default();
+        for (key, value) in before.into_iter().chain(after) {
+            let key = Key::parse(&key).unwrap();
+            replayed.apply(key, value.as_deref()).unwrap();
+        }
+        let mut rig = Rig::new();
+        rig.classic.restore(replayed, rig.now);
+        let expected = if is_lost {
+            Err(GroupFault::Rebalancing)
+        } else {
+            Ok(())
+        };
+        assert_eq!(rig.heartbeat(&joined), expected);
+    }
+}
