@@ -28,7 +28,7 @@ pub(super) struct Group {
     pub(super) protocol: Rc<str>,
     pub(super) leader: Rc<str>,
     pub(super) members: Members,
-    /// While members join or the leader assigns: those who do not answer until then are left out.
+    /// The rebalance timeout: members that have not joined by then, or afterwards not synced, are removed.
     pub(super) joining_until: Option<Duration>,
     /// The first rebalance of an empty group waits for more members until then.
     pub(super) delayed_until: Option<Duration>,
@@ -164,6 +164,7 @@ impl Group {
     pub(super) fn begin_joining(&mut self, reason: &str, mono: Duration, answers: &mut Answers) {
         events::rebalancing(self.name.as_bytes(), self.members.len(), reason);
         self.members.update_all(|id, member| {
+            member.has_synced = false;
             if self.state == GroupState::Assigning {
                 // This generation ends without assignments.
                 member.assignment = Rc::from([]);
@@ -283,19 +284,18 @@ impl Group {
         }
     }
 
-    /// Takes out who was not heard of; returns whether somebody was. While the leader assigns, that includes those who have not asked for
-    /// their share in time.
+    /// Removes the members whose session timed out or that did not sync in time. Returns whether there were any.
     pub(super) fn expire(&mut self, mono: Duration, answers: &mut Answers) -> bool {
         let mut lost = self.members.expired(mono);
         lost.retain(|id| !self.members.remove_pending(id));
-        let is_late = self.state == GroupState::Assigning
-            && self.joining_until.is_some_and(|until| until <= mono);
-        let reason = if is_late {
-            lost = self.members.ids(|member| member.parked.is_none());
-            "it did not sync within the rebalance timeout"
-        } else {
-            "its session timed out"
-        };
+        let mut reason = "its session timed out";
+        if lost.is_empty()
+            && self.state != GroupState::Joining
+            && self.joining_until.take_if(|until| *until <= mono).is_some()
+        {
+            lost = self.members.ids(|member| !member.has_synced);
+            reason = "it did not sync within the rebalance timeout";
+        }
         for id in &lost {
             self.remove(id, reason, answers);
         }
@@ -304,11 +304,11 @@ impl Group {
 
     /// When [`Group::expire`] or [`Group::complete_joining`] has something to do at the latest.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
-        let phase = match self.state {
-            GroupState::Joining | GroupState::Assigning => self.joining_until,
-            GroupState::Empty | GroupState::Stable | GroupState::Dead => None,
-        };
-        let deadlines = [self.members.next_deadline(), phase, self.delayed_until];
+        let deadlines = [
+            self.members.next_deadline(),
+            self.joining_until,
+            self.delayed_until,
+        ];
         deadlines.into_iter().flatten().min()
     }
 

@@ -163,6 +163,7 @@ impl Group {
             expires: Duration::ZERO,
             parked: None,
             is_new: true,
+            has_synced: false,
         };
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);

@@ -37,6 +37,8 @@ pub(super) struct Member {
     pub(super) parked: Option<Parked>,
     /// Whether it has not been part of a generation yet.
     pub(super) is_new: bool,
+    /// Whether it has sent `SyncGroup` in this generation.
+    pub(super) has_synced: bool,
 }
 
 impl Member {
@@ -218,7 +220,7 @@ impl Members {
         Some(member)
     }
 
-    /// Changes a member's deadline, parked request, assignment or `is_new`. To change what it sent with its join, take it and insert it again.
+    /// Changes a member's deadline, parked request, assignment or flags. To change what it sent with its join, take it and insert it again.
     pub(super) fn update<T>(
         &mut self,
         id: &Rc<str>,

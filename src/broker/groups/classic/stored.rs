@@ -52,6 +52,7 @@ impl MemberRecord {
             expires: mono.saturating_add(session),
             parked: None,
             is_new: false,
+            has_synced: true,
         })
     }
 }

@@ -41,13 +41,16 @@ impl Classic {
             GroupState::Joining => return Some(Err(GroupFault::Rebalancing)),
             GroupState::Empty | GroupState::Dead => return Some(Err(GroupFault::UnknownMember)),
             GroupState::Stable => {
-                let member = group.members.get(membership.member);
-                let assignment = member.map(|member| Rc::clone(&member.assignment));
+                let assignment = group.members.update(&id, |member| {
+                    member.has_synced = true;
+                    Rc::clone(&member.assignment)
+                });
                 return Some(assignment.ok_or(GroupFault::UnknownMember));
             }
             GroupState::Assigning => {}
         }
         group.members.update(&id, |member| {
+            member.has_synced = true;
             let earlier = member.parked.replace(Parked::Sync(connection));
             refuse(&id, earlier, GroupFault::Rebalancing, &mut self.answers);
         });
@@ -66,7 +69,6 @@ impl Classic {
                 }
             });
             group.state = GroupState::Stable;
-            group.joining_until = None;
             group.index_owners();
         }
         self.schedule(membership.group);

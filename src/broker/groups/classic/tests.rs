@@ -554,3 +554,37 @@ fn a_group_rebalances_after_a_restart_that_lost_only_an_assignment() {
         assert_eq!(rig.heartbeat(&joined), expected);
     }
 }
+
+#[test]
+fn a_follower_that_only_sends_heartbeats_is_removed_at_the_rebalance_timeout() {
+    for has_synced in [true, false] {
+        let mut rig = Rig::new();
+        let first = rig.first();
+        rig.join(2, &join("", RANGE));
+        rig.join(1, &join(&first.member, RANGE));
+        let joined = rig.joined();
+        let (leader, follower) = (&joined[&1], &joined[&2]);
+        rig.sync(1, leader, &[]);
+        if has_synced {
+            let (to, sender) = (ConnectionId(2), membership(follower));
+            let synced = rig.classic.sync(to, &sender, (None, None), &[], rig.now);
+            assert!(matches!(synced, Some(Ok(_))));
+        }
+        for _ in 0..12 {
+            assert_eq!(
+                [leader, follower].map(|member| rig.heartbeat(member)),
+                [Ok(()); 2]
+            );
+            rig.pass(REBALANCE / 12);
+        }
+        let expected = if has_synced {
+            [Ok(()); 2]
+        } else {
+            [Err(GroupFault::Rebalancing), Err(GroupFault::UnknownMember)]
+        };
+        assert_eq!(
+            [leader, follower].map(|member| rig.heartbeat(member)),
+            expected
+        );
+    }
+}
