@@ -2,13 +2,16 @@
 
 use super::history::Action;
 use super::{NAME, PARTITIONS, Queue};
-use crate::protocol::wire::Uuid;
 use crate::protocol::wire::messages::share_groups::{
     AcknowledgementBatch, ShareAcknowledgeRequest, ShareFetchRequest, ShareGroupHeartbeatRequest,
     SharePartition, ShareTopic,
 };
+use crate::protocol::wire::{ErrorCode, Uuid};
 use crate::sim::batch;
 use crate::sim::connection::{Connection, Error, Result, check};
+
+/// The default of `share.session.timeout.ms`. These workers send no heartbeat after the first.
+const SESSION_MS: i64 = 45_000;
 
 #[derive(Clone, Copy)]
 struct Held {
@@ -20,6 +23,9 @@ struct Held {
 struct Worker<'a> {
     queue: &'a Queue,
     member: String,
+    /// The member cannot expire before this time.
+    lease_end: i64,
+    has_expired: bool,
     topic_id: Uuid,
     epoch: i32,
     held: Vec<Held>,
@@ -27,9 +33,9 @@ struct Worker<'a> {
     acks: Vec<(Held, Action)>,
 }
 
-/// Serves the queue for one share session.
-pub(super) async fn work(queue: &Queue, client: &mut Connection) -> Result {
+async fn join<'a>(queue: &'a Queue, client: &mut Connection) -> Result<Worker<'a>> {
     let sim = &queue.sim;
+    let lease_end = sim.time() + SESSION_MS;
     let member = sim.random(0..i64::MAX).to_string();
     let join = ShareGroupHeartbeatRequest {
         group_id: NAME,
@@ -44,15 +50,22 @@ pub(super) async fn work(queue: &Queue, client: &mut Connection) -> Result {
         .first()
         .ok_or_else(|| Error::Text("STORAGE the topic is offline".into()))?
         .topic_id;
-    let mut worker = Worker {
+    Ok(Worker {
         queue,
         member,
+        lease_end,
+        has_expired: false,
         topic_id,
         epoch: 0,
         held: Vec::new(),
         acks: Vec::new(),
-    };
-    while !sim.is_ending() && !sim.one_in(30) {
+    })
+}
+
+/// Serves the queue for one share session.
+pub(super) async fn work(queue: &Queue, client: &mut Connection) -> Result {
+    let (sim, mut worker) = (&queue.sim, join(queue, client).await?);
+    while !sim.is_ending() && !worker.has_expired && !sim.one_in(30) {
         worker.run_jobs().await;
         if !worker.renews() && worker.epoch > 0 && sim.one_in(20) {
             worker.epoch = -1;
@@ -189,6 +202,13 @@ impl Worker<'_> {
             partitions().try_for_each(|partition| check(partition.acknowledge_error_code)),
         )?;
         for partition in partitions() {
+            // A group starts to read a topic only while it has members. A real client would rejoin with its next heartbeat.
+            if partition.error_code == ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+                && self.lease_end <= sim.time()
+            {
+                self.has_expired = true;
+                continue;
+            }
             check(partition.error_code)?;
             let (records, _) = batch::decode(partition.records.bytes(), 0);
             for range in &partition.acquired_records {
@@ -218,4 +238,22 @@ impl Worker<'_> {
         sim.sometimes("job of a Kafka worker", !self.held.is_empty());
         Ok(())
     }
+}
+
+#[test]
+fn the_first_fetch_of_an_expired_member_does_not_start_the_group() {
+    let sim = crate::sim::world::Sim::new(0);
+    let queue = Queue::new(&sim);
+    sim.spawn("worker", async move |sim| {
+        let text = &mut sim.connect("text").await;
+        queue.create(text).await.unwrap();
+        for pause_ms in [SESSION_MS + 100, 0] {
+            let client = &mut sim.connect("worker").await;
+            let mut worker = join(&queue, client).await.unwrap();
+            sim.sleep(pause_ms).await;
+            worker.fetch(client).await.unwrap();
+            assert_eq!(worker.has_expired, pause_ms > 0);
+        }
+    });
+    crate::sim::machine::Machine::new(&sim).run_clients();
 }
