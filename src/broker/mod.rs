@@ -154,6 +154,7 @@ pub struct Broker<F: Fs> {
     groups: Groups,
     classic: Classic,
     transactions: transactions::Transactions,
+    suspension: coordinator::suspension::Suspension,
     retention: Retention,
     cleaner: Cleaner<F>,
     space: Space,
@@ -354,10 +355,7 @@ impl<F: Fs> Broker<F> {
             self.waiters.next_deadline(),
             Some(self.retention.next_deadline()),
             self.cleaner.next_deadline(),
-            self.transactions.next_deadline(),
-            self.groups.committed.forgotten.due(),
-            self.groups.expiry_due(&self.classic),
-            self.groups.backlog.due(),
+            self.state_deadline(),
             self.membership_deadline(),
         ]
         .into_iter()

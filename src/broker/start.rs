@@ -16,6 +16,7 @@ use crate::storage::journal::Replayed;
 use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
 
 use super::configs::{Config, Defaults, InForce, Overrides};
+use super::coordinator::suspension::Suspension;
 use super::groups::Groups;
 use super::groups::classic::Classic;
 use super::partition::Partitions;
@@ -117,6 +118,7 @@ impl<F: Fs> Broker<F> {
             retention: Retention::new(started.mono.saturating_add(delay)),
             cleaner: Cleaner::new(),
             transactions: Transactions::default(),
+            suspension: Suspension::default(),
             removals: Removals::new(loaded.unfinished),
             making: VecDeque::new(),
             makings: 0,
@@ -298,9 +300,7 @@ impl<F: Fs> Broker<F> {
         self.groups
             .configs
             .set_default_heartbeat_interval(interval_ms);
-        self.load_commits(now);
-        self.note_rewinds(is_clean);
-        self.load_transactions(clock);
+        self.load_coordinators(is_clean, clock);
     }
 
     /// Closes all logs. Many are synced by one call: a stop is a kill where it takes more than some seconds. Returns what failed first.

@@ -167,6 +167,10 @@ impl<F: Fs> Broker<F> {
             ("uncleanable_partitions", small(self.cleaner.uncleanable())),
             ("ready", u64::from(is_ready)),
             ("offline_topics", small(self.unserved.len())),
+            (
+                "coordinators_suspended",
+                u64::from(self.state_error().is_some()),
+            ),
             ("transactional_ids", txn.ids),
             ("transactions_open", txn.open),
             ("transaction_oldest_ms", txn.oldest_open_ms),

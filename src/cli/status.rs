@@ -78,6 +78,9 @@ fn problems(
     if stats.get("ready") == Some(&0) {
         problems.push("writes are refused: the disk is full or read-only, or the data directory was moved; see the broker's log".to_owned());
     }
+    if stats.get("coordinators_suspended") == Some(&1) {
+        problems.push("offsets, queues and transactions cannot change: an internal topic cannot be written. If the disk is full, free some space; otherwise fix the cause in the broker's log and restart the broker".to_owned());
+    }
     for (name, noun, what) in [
         ("offline_topics", "topic", "could not be opened"),
         ("read_only_partitions", "partition", "cannot be written"),

@@ -82,7 +82,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Whether a change of the topic should wait: it would have to finish a pending creation or deletion within one turn.
     #[inline]
     pub(crate) fn is_topic_busy(&self, topic: &[u8]) -> bool {
-        self.general().is_topic_busy(topic, self.now()) && self.sees(Topic(topic))
+        self.general().is_topic_busy(topic) && self.sees(Topic(topic))
     }
 
     pub(crate) fn sync_before_trim(

@@ -19,7 +19,7 @@ use crate::record::{Isolation, PlainRecord, ProducerEpoch, TxnOutcome};
 impl<F: Fs> Caller<'_, F> {
     fn authorize_txn(&mut self, id: &str) -> Result<&mut Broker<F>, RequestError> {
         let broker = self.authorize_change(Write, TransactionalId(id.as_bytes()))?;
-        broker.check_transactions()?;
+        broker.check_state_logs()?;
         Ok(broker)
     }
 

@@ -52,20 +52,19 @@ impl<F: Fs> Broker<F> {
             self.groups.forget(group);
             self.drop_empty_metadata(group);
         }
-        self.erase_stale_offsets(|place| deletions.contains(place), now)
+        self.store_changed_transactions(now)
     }
 
     /// Also stores the earlier changes that wait for a flush: without them, a restart could restore a part of a group.
     fn store_deletions(&mut self, deletions: &Deletions, now: Now) -> Result<(), ApiError> {
-        let metadata = self.append_metadata_for_sync(now);
-        let result = self.append_tombstones(deletions, now).and_then(|()| {
-            let forgotten = self.groups.committed.forgotten.take_all();
-            self.sync_tombstones(forgotten, now)
-        });
-        let error = self.retry_metadata(metadata, now.mono, |_, appended| {
-            appended.err().or(result.clone().err())
-        });
-        error.map_or(result, Err)
+        self.collect_metadata();
+        let end = self.append_metadata(now)?;
+        self.groups.committed.forgotten.note_end(end);
+        self.append_tombstones(deletions, now)?;
+        let forgotten = self.groups.committed.forgotten.take_all();
+        self.sync_tombstones(&forgotten, now)?;
+        self.confirm_metadata();
+        Ok(())
     }
 
     fn append_tombstones(&mut self, deletions: &Deletions, now: Now) -> Result<(), ApiError> {
@@ -79,7 +78,7 @@ impl<F: Fs> Broker<F> {
             .iter()
             .filter_map(|group| std::str::from_utf8(group).ok())
         {
-            for key in self.groups.shares.begin_removal(id, None) {
+            for key in self.groups.shares.record_keys(id, None) {
                 self.append_tombstone(&key, now)?;
             }
             if self.classic.view(id).is_some() && !self.classic.has_members(id) {

@@ -132,14 +132,14 @@ impl<F: Fs> Broker<F> {
                 .count()
     }
 
-    /// When a Kafka client times out next, a membership change is to be written, or share groups have work.
+    /// When a Kafka client times out next, a membership change is to be written, or an acknowledgement waits for the flush.
     pub(in crate::broker) fn membership_deadline(&self) -> Option<Duration> {
-        let unwritten = (!self.classic.changes.0.is_empty()).then_some(Duration::ZERO);
+        let is_urgent =
+            !self.classic.changes.0.is_empty() || !self.groups.shares.awaiting_flush.is_empty();
         [
-            unwritten,
+            is_urgent.then_some(Duration::ZERO),
             self.classic.next_deadline(),
             self.groups.heartbeat.next_deadline(),
-            self.groups.shares.next_deadline(),
         ]
         .into_iter()
         .flatten()

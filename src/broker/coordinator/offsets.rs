@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, Target};
+use crate::broker::groups::Ticket;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
-use crate::broker::groups::{Awaited, Ticket};
 use crate::broker::{Broker, errors};
 use crate::fs::Fs;
 use crate::storage::data_dir::random_id;
@@ -35,13 +35,21 @@ impl<F: Fs> Broker<F> {
             topic: name_of(target)?,
             partition,
         };
-        let pending = self.groups.committed.commit(place, commit)?;
+        self.commit_plainly(place, commit)?;
+        Ok(Ticket::after_flush(CommitAnswer::Done))
+    }
+
+    /// Has the flush store a commit from outside a transaction and a `CONSUME`.
+    pub(super) fn commit_plainly(
+        &mut self,
+        place: Place<'_>,
+        commit: Commit,
+    ) -> Result<(), ApiError> {
+        self.check_state_logs()?;
+        self.groups.committed.commit(place, commit)?;
         self.groups.overrule(place, self.turn);
-        self.transactions.note_plain_commit(place, pending);
-        Ok(Ticket {
-            pending: Some(Awaited::Commit(pending)),
-            answer: CommitAnswer::Done,
-        })
+        self.transactions.note_plain_commit(place);
+        Ok(())
     }
 
     /// What a group has committed of a partition.
@@ -82,6 +90,7 @@ impl<F: Fs> Broker<F> {
             topic: name_of(target)?,
             partition,
         };
+        self.check_state_logs()?;
         self.groups.committed.forget(place);
         self.transactions.drop_offsets(|staged| staged == place);
         Ok(())

@@ -11,7 +11,7 @@ use crate::record::Isolation;
 
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{
-    Acknowledged, Awaited, ConsumeId, Leave, Member, SubscriptionId, Ticket, check_name,
+    Acknowledged, ConsumeId, Leave, Member, SubscriptionId, Ticket, check_name,
 };
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Outcome, errors};
@@ -175,6 +175,7 @@ impl<F: Fs> Broker<F> {
                 "partition {partition} is not assigned to this connection: it is not consuming"
             )));
         };
+        self.check_state_logs()?;
         let committed = self.groups.latest(subscription, partition);
         let Some(member) = self.groups.member_mut(connection) else {
             return Err(errors::topic_is_gone());
@@ -186,7 +187,7 @@ impl<F: Fs> Broker<F> {
         if is_woken {
             self.waiters.wake_one(connection);
         }
-        let pending = match done {
+        let awaits_flush = match done {
             Acknowledged::NotHeld => {
                 let member = self.groups.member(connection);
                 let has = member.map_or_else(String::new, Member::numbers);
@@ -196,7 +197,7 @@ impl<F: Fs> Broker<F> {
             }
             // The offset is committed already, so nothing has to be written.
             Acknowledged::NotSent(None) if self.has_committed(subscription, partition, below) => {
-                None
+                false
             }
             Acknowledged::NotSent(None) => {
                 return Err(not_assigned(format!(
@@ -206,23 +207,21 @@ impl<F: Fs> Broker<F> {
             Acknowledged::NotSent(Some(position)) => {
                 return Err(not_sent(partition, offset, position));
             }
-            Acknowledged::Nothing => self.groups.pending(subscription, partition),
+            Acknowledged::Nothing => self.groups.is_pending(subscription, partition),
             Acknowledged::Commit(below) => {
-                let pending = self.groups.commit(subscription, partition, below);
-                if pending.is_err() {
+                if let Err(error) = self.groups.commit(subscription, partition, below) {
                     self.groups.take_back(subscription, partition);
                     self.renew_deadline(connection);
+                    return Err(error);
                 }
-                let pending = pending?;
-                if let Some((pending, found)) = pending.zip(self.groups.get(subscription)) {
-                    self.transactions
-                        .note_plain_commit(found.place(partition), pending);
+                if let Some(found) = self.groups.get(subscription) {
+                    self.transactions.note_plain_commit(found.place(partition));
                 }
-                pending
+                true
             }
         };
         Ok(Ticket {
-            pending: pending.map(Awaited::Commit),
+            awaits_flush,
             answer: CommitAnswer::Done,
         })
     }
@@ -255,7 +254,7 @@ impl<F: Fs> Broker<F> {
         if let Some(group) = self.groups.as_share(group) {
             self.commit_share(group, target, offset, now)?;
             return Ok(Ticket {
-                pending: None,
+                awaits_flush: false,
                 answer: CommitAnswer::Done,
             });
         }
@@ -266,28 +265,20 @@ impl<F: Fs> Broker<F> {
             topic: &topic,
             partition,
         };
-        let pending = self.groups.committed.commit(place, Commit::at(offset))?;
-        self.groups.overrule(place, self.turn);
-        self.transactions.note_plain_commit(place, pending);
+        self.commit_plainly(place, Commit::at(offset))?;
         let is_contested = self.groups.contest(place) || self.has_kafka_members(group);
         let answer = if is_contested {
             CommitAnswer::Held
         } else {
             CommitAnswer::Done
         };
-        Ok(Ticket {
-            pending: Some(Awaited::Commit(pending)),
-            answer,
-        })
+        Ok(Ticket::after_flush(answer))
     }
 
     /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and [`Broker::end_turn`].
     #[must_use]
     pub fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
-        match ticket.pending? {
-            Awaited::Commit(index) => self.groups.committed.error(index),
-            Awaited::Shares => self.groups.shares.error.as_ref(),
-        }
+        self.state_error().filter(|_| ticket.awaits_flush)
     }
 
     /// Refuses the name of a group that nobody ever used.

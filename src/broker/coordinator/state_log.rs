@@ -1,10 +1,9 @@
 //! Durable coordinator state: text records in a compacted internal topic, where the last value of a key counts.
 //!
-//! A coordinator appends with [`Broker::append_state`] before the flush of a turn, and applies the change after the flush unless
-//! [`Broker::state_error`] reports a failure. At startup it rebuilds its state with [`Broker::replay_state`]. If the log cannot be read,
-//! [`Broker::check_state`] refuses the requests that depend on it.
+//! A coordinator appends with [`Broker::append_state`] before the flush of a turn. Its records are stored unless [`Broker::state_error`]
+//! reports a failure after the flush. It never undoes or retries a change: `suspension` is the only way out of a failure.
 
-use crate::api::{ApiError, Now, PartitionKey, Payload, Run};
+use crate::api::{ApiError, Now, PartitionKey, Payload};
 use crate::broker::configs::Overrides;
 use crate::broker::partition::Before;
 use crate::broker::{Broker, errors};
@@ -23,48 +22,42 @@ pub(in crate::broker) struct StateLog {
     pub(in crate::broker) configs: &'static [(&'static str, &'static str)],
     /// What the records are, in the plural, for log lines.
     pub(in crate::broker) contents: &'static str,
+    /// A key that holds no state. Its tombstone tests whether the log can be written again.
+    pub(in crate::broker) unused_key: &'static [u8],
 }
 
-/// The result of an append before the flush.
-pub(in crate::broker) type Appended = Result<Run, ApiError>;
-
 impl<F: Fs> Broker<F> {
-    /// Puts a record into the log's write buffer. A value of `None` is a tombstone.
+    /// Puts a record into the log's write buffer, and returns the offset after it. A value of `None` is a tombstone.
     pub(in crate::broker) fn append_state(
         &mut self,
         log: StateLog,
         key: &[u8],
         value: Option<&[u8]>,
         now: Now,
-    ) -> Appended {
-        if self.state_partition(log).is_none() {
-            self.check_appends(now)?;
-            let configs = Overrides::of_topic(log.configs.iter().copied())?;
-            self.create(log.topic, 1, configs, now)?;
-        }
-        let to = self
-            .state_partition(log)
-            .ok_or_else(errors::topic_is_gone)?;
+    ) -> Result<i64, ApiError> {
+        self.check_state_logs()?;
         let payload = Payload::Record {
             timestamp: None,
             key: Some(key),
             value,
             headers: &[],
         };
-        self.append_to(to, 0, &payload, now)
+        self.ensure_state_partition(log, now)
+            .and_then(|to| self.append_internal(to, &payload, now))
+            .map(|run| run.first_offset + 1)
+            .map_err(|error| self.durability.fail_state(log.topic, error))
     }
 
-    /// Why a record was not stored; valid between the flush and the end of the turn. A record that was appended and then failed may
-    /// still be on disk, and appear in the next replay.
-    pub(in crate::broker) fn state_error(&self, appended: Appended) -> Option<ApiError> {
-        match appended {
-            Err(error) => Some(error),
-            Ok(run) => {
-                let verdict = self.verdict(&run);
-                let is_stored = run.first_offset < verdict.good_below;
-                (!is_stored).then(|| verdict.error.clone()).flatten()
-            }
+    fn ensure_state_partition(
+        &mut self,
+        log: StateLog,
+        now: Now,
+    ) -> Result<PartitionKey, ApiError> {
+        if self.state_partition(log).is_none() {
+            let configs = Overrides::of_topic(log.configs.iter().copied())?;
+            self.create(log.topic, 1, configs, now)?;
         }
+        self.state_partition(log).ok_or_else(errors::topic_is_gone)
     }
 
     /// Makes the records below `end_offset` durable now, whatever the fsync policy.
@@ -74,8 +67,10 @@ impl<F: Fs> Broker<F> {
         end_offset: i64,
         now: Now,
     ) -> Result<(), ApiError> {
+        self.check_state_logs()?;
         self.state_partition(log)
             .map_or(Ok(()), |key| self.sync_partition(key, end_offset, now))
+            .map_err(|error| self.durability.fail_state(log.topic, error))
     }
 
     /// The same for any partition.
@@ -116,7 +111,7 @@ impl<F: Fs> Broker<F> {
         partition.map_or(0, |partition| partition.log.log_end_offset())
     }
 
-    /// Fails with `STORAGE` if the log could not be opened or replayed.
+    /// Fails with `STORAGE` if startup could not open or replay the log.
     pub(in crate::broker) fn check_state(&self, log: StateLog) -> Result<(), ApiError> {
         self.check_served(log.topic.as_bytes())
     }
@@ -125,24 +120,19 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn replay_state(
         &mut self,
         log: StateLog,
-        mut apply: impl FnMut(&mut Self, &StoredRecord<'_>),
-    ) {
+        mut apply: impl FnMut(&Self, &StoredRecord<'_>),
+    ) -> Result<(), Error> {
         let topic = self.find_topic(log.topic.as_bytes());
         let keys = topic.map(|(_, topic)| topic.partitions.clone());
-        for key in keys.unwrap_or_default() {
-            if let Err(error) = self.replay_partition(log, key, &mut apply) {
-                log::error!("{} could not be read: {error}", log.contents);
-                self.unserved
-                    .insert(log.topic.to_owned(), error.to_string());
-            }
-        }
+        let mut keys = keys.into_iter().flatten();
+        keys.try_for_each(|key| self.replay_partition(log, key, &mut apply))
     }
 
     fn replay_partition(
         &mut self,
         log: StateLog,
         key: PartitionKey,
-        apply: &mut impl FnMut(&mut Self, &StoredRecord<'_>),
+        apply: &mut impl FnMut(&Self, &StoredRecord<'_>),
     ) -> Result<(), Error> {
         let Some(partition) = self.partitions.get(key) else {
             return Ok(());

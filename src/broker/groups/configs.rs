@@ -328,6 +328,10 @@ impl GroupConfigs {
         }
     }
 
+    pub(in crate::broker) fn replace_all(&mut self, overrides: BTreeMap<String, GroupOverrides>) {
+        self.overrides = overrides;
+    }
+
     /// The group's overrides after the changes; a value of `default` removes an override.
     pub(in crate::broker) fn altered(
         &self,

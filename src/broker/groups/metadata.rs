@@ -1,10 +1,9 @@
 //! Group metadata as records of `__consumer_offsets`: the key is `=<tag> <group>` or `=<tag> <group> <member>`, the value is JSON.
 //!
-//! Membership changes take effect at once and are written by the flush of their turn, before any response leaves. A failed write is
-//! retried and refuses nobody, so that consumers keep working on a full disk.
+//! Membership changes take effect at once and are written by the flush of their turn, before any response leaves. While the log cannot
+//! be written they wait in a backlog and refuse nobody, so that consumers keep reading on a full disk.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use serde::Serialize;
 
@@ -13,8 +12,6 @@ use crate::api::word::{escape, unescape};
 
 /// The largest record that fits a segment of the topic.
 const RECORD_BYTES_MAX: usize = 1_000_000;
-
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What a metadata record is about.
 #[derive(Debug)]
@@ -71,41 +68,45 @@ impl Changes {
     }
 }
 
-/// Changes that wait for a flush, failed ones included.
+/// Changes that are not stored yet.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Backlog {
     changes: Changes,
-    /// The size of the changes that failed in the last attempt.
-    failed_bytes: usize,
-    due: Duration,
+    bytes: usize,
 }
 
 impl Backlog {
     pub(in crate::broker) fn add(&mut self, changes: &mut Changes) {
-        self.changes.0.extend(std::mem::take(&mut changes.0));
-    }
-
-    pub(in crate::broker) fn due(&self) -> Option<Duration> {
-        (!self.changes.0.is_empty()).then_some(self.due)
-    }
-
-    pub(in crate::broker) fn take(&mut self) -> Changes {
-        (self.failed_bytes, self.due) = (0, Duration::ZERO);
-        std::mem::take(&mut self.changes)
-    }
-
-    /// Queues a failed change again. Beyond the memory limit it is dropped, which costs a rebalance after a restart.
-    pub(in crate::broker) fn retry(
-        &mut self,
-        key: Vec<u8>,
-        value: Option<Vec<u8>>,
-        mono: Duration,
-    ) {
-        self.due = mono.saturating_add(RETRY_INTERVAL);
-        self.failed_bytes += 100 + key.len() + value.as_ref().map_or(0, Vec::len);
-        if self.failed_bytes <= super::MEMBERSHIP_BYTES_MAX {
-            self.changes.0.entry(key).or_insert(value);
+        while let Some((key, value)) = changes.0.pop_first() {
+            let overhead = 100 + key.len();
+            let bytes = |value: Option<&Vec<u8>>| overhead + value.map_or(0, Vec::len);
+            self.bytes += bytes(value.as_ref());
+            self.bytes -= self
+                .changes
+                .0
+                .insert(key, value)
+                .map_or(0, |old| bytes(old.as_ref()));
         }
+    }
+
+    pub(in crate::broker) fn is_empty(&self) -> bool {
+        self.changes.0.is_empty()
+    }
+
+    pub(in crate::broker) fn records(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        self.changes
+            .0
+            .iter()
+            .map(|(key, value)| (key.as_slice(), value.as_deref()))
+    }
+
+    /// Whether it exceeds its memory. Dropping it costs a rebalance after a restart.
+    pub(in crate::broker) fn is_too_large(&self) -> bool {
+        self.bytes > super::MEMBERSHIP_BYTES_MAX
+    }
+
+    pub(in crate::broker) fn clear(&mut self) {
+        *self = Self::default();
     }
 }
 

@@ -57,19 +57,19 @@ const EXPIRY_INTERVAL: Duration = Duration::from_mins(1);
 /// What an ACK or COMMIT waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Ticket {
-    /// `None` if there is nothing to write.
-    pub(super) pending: Option<Awaited>,
+    /// False if there is nothing to write.
+    pub(super) awaits_flush: bool,
     /// The answer once the commit is written.
     pub answer: CommitAnswer,
 }
 
-/// The write that decides on a [`Ticket`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Awaited {
-    /// The commit with this index in the turn.
-    Commit(usize),
-    /// The turn's snapshots of share groups.
-    Shares,
+impl Ticket {
+    pub(super) fn after_flush(answer: CommitAnswer) -> Self {
+        Self {
+            awaits_flush: true,
+            answer,
+        }
+    }
 }
 
 /// A [`Subscription`]'s place in the table.
@@ -292,7 +292,7 @@ impl Groups {
 
     /// Whether a turn should come at once.
     pub(super) fn is_urgent(&self) -> bool {
-        !self.opening.is_empty() || self.committed.has_pending()
+        !self.opening.is_empty() || self.committed.has_writes()
     }
 
     pub(super) fn has_members(&self) -> bool {

@@ -253,7 +253,9 @@ fn group_metadata_is_stored_in_order_whichever_operation_fails() {
         rig.turn();
         rig.later(Duration::from_secs(2));
         let mut rig = rig.killed();
-        let stored = rig.values("__consumer_offsets");
+        let mut stored = rig.values("__consumer_offsets");
+        // The tombstone with which the broker tested the log.
+        stored.retain(|value| value != "null");
         assert!(
             stored.is_empty() || stored == ["first", "second"],
             "at {at}: {stored:?}"

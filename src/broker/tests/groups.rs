@@ -102,6 +102,8 @@ fn an_ack_that_cannot_be_written_is_refused_and_can_be_sent_again() {
     let error = ack(&mut rig, 1).expect_err("the disk is full");
     assert_eq!(error.code, ErrorCode::DiskFull);
     assert_eq!(committed(&mut rig), Some(1), "it does not advance");
+    assert_eq!(ack(&mut rig, 1), Err(error), "until the reload");
+    rig.later(Duration::from_secs(1));
     assert_eq!(ack(&mut rig, 1), Ok(CommitAnswer::Done));
     assert_eq!(committed(&mut rig), Some(2));
     assert_eq!(
@@ -109,6 +111,82 @@ fn an_ack_that_cannot_be_written_is_refused_and_can_be_sent_again() {
         Some(2),
         "OK means on the disk"
     );
+}
+
+#[test]
+fn commits_continue_below_min_free_bytes_and_do_not_let_appends_pass() {
+    let mut rig = Rig::with(Settings {
+        min_free_bytes: 1 << 20,
+        ..settings(FsyncPolicy::Always)
+    });
+    rig.create("t", 1, &[]);
+    rig.put("t", "x");
+    rig.mem
+        .set_capacity(Some(rig.mem.used_bytes() + (1 << 20) - 1));
+    rig.later(Duration::from_secs(1));
+    commit_at(&mut rig, "g", 1);
+    commit_at(&mut rig, "other", 1);
+    rig.broker.delete_group(b"other", rig.now()).unwrap();
+    let error = rig.append("t", None, "y").unwrap_err();
+    assert_eq!(error.code, ErrorCode::DiskFull);
+    assert_eq!(committed(&mut rig.crashed()), Some(1));
+}
+
+#[test]
+fn offsets_stay_readable_while_a_reload_cannot_read_them() {
+    let mut retried = 0;
+    for at in 0..10 {
+        let mut rig = rig_with(FsyncPolicy::Always, 3);
+        commit_at(&mut rig, "g", 1);
+        consume(&mut rig, ALICE);
+        news(&mut rig, ALICE);
+        rig.fail_at(0, FaultKind::NoSpace);
+        ack(&mut rig, 1).unwrap_err();
+        rig.fs.arm(Fault {
+            at,
+            from_then_on: false,
+            kind: FaultKind::Io,
+            reads: true,
+        });
+        rig.pass(Duration::from_secs(1));
+        rig.turn();
+        rig.fs.disarm();
+        assert_eq!(committed(&mut rig), Some(1), "at {at}");
+        retried += rig.stat("coordinators_suspended");
+        rig.later(Duration::from_secs(1));
+        // Only a failed sync is final.
+        assert_eq!(
+            rig.stat("coordinators_suspended"),
+            rig.stat("read_only_partitions"),
+            "at {at}"
+        );
+    }
+    assert!(retried >= 3, "a write, a sync and a read");
+}
+
+#[test]
+fn an_offline_internal_topic_refuses_changes_and_names_the_fix() {
+    for topic in ["__consumer_offsets", "__transaction_state"] {
+        let rig = rig_with(FsyncPolicy::Always, 3);
+        let dir = Path::new("/data").join(format!("{topic}-0"));
+        rig.mem.create_dir(&dir).unwrap();
+        let log = dir.join("00000000000000000007.log");
+        rig.mem.open(&log, crate::fs::OpenMode::CreateNew).unwrap();
+        let mut rig = rig.restarted();
+        rig.later(Duration::from_secs(1));
+        assert_eq!(rig.stat("coordinators_suspended"), 1);
+        let request = Request::Commit {
+            group: b"g",
+            target: target_of("t"),
+            offset: OffsetSpec::Offset(1),
+        };
+        let message = commit(&mut rig, &request).unwrap_err().message;
+        assert!(
+            message.contains(topic) && message.contains("restart the broker"),
+            "{message}"
+        );
+        assert_eq!(rig.put("t", "appends continue"), (0, 3));
+    }
 }
 
 #[test]
@@ -139,6 +217,7 @@ fn an_ack_that_is_refused_makes_no_room_and_gains_no_time() {
     }
     let events = news(&mut rig, ALICE);
     assert!(matches!(&*events, [TailEvent::Inflight(2)]), "{events:?}");
+    rig.later(Duration::from_secs(1));
     assert_eq!(deadline(&rig), due);
     assert_eq!(ack(&mut rig, 0), Ok(CommitAnswer::Done));
     assert_eq!(offsets_of(&news(&mut rig, ALICE)[0]), [2]);
@@ -301,7 +380,11 @@ fn what_a_deleted_topic_had_committed_is_forgotten_though_the_disk_is_full_for_a
     rig.fs.disarm();
     rig.pass(Duration::from_secs(2));
     rig.turn();
-    assert_eq!(rig.offsets("__consumer_offsets"), [(0, 0, 2)]);
+    assert_eq!(
+        rig.values("__consumer_offsets")[1..],
+        ["null"; 2],
+        "the test of the log, and the offset's tombstone"
+    );
     let mut rig = rig.crashed();
     assert_eq!(rig.stat("groups"), 0);
     rig.create("t", 1, &[]);
@@ -358,6 +441,7 @@ fn a_topic_is_not_made_while_what_was_committed_of_its_name_cannot_be_forgotten(
     assert!(error.message.starts_with("t cannot be created "), "{error}");
     assert_eq!(rig.topic_names(), ["__consumer_offsets"]);
     rig.turn();
+    rig.later(Duration::from_secs(1));
     rig.put("t", "x");
     let mut rig = rig.crashed();
     assert_eq!(rig.stat("groups"), 0);
@@ -396,7 +480,7 @@ fn an_offset_keeps_its_epoch_and_metadata_over_a_start_whatever_the_name_of_its_
         ..Commit::at(2)
     };
     let committed = &mut rig.broker.groups.committed;
-    assert_eq!(committed.commit(place, commit.clone()), Ok(0));
+    assert_eq!(committed.commit(place, commit.clone()), Ok(()));
     rig.flush();
     rig.broker.end_turn();
     let rig = rig.restarted();

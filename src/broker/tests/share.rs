@@ -194,17 +194,37 @@ fn acknowledgements_survive_a_crash_and_locks_do_not() {
 }
 
 #[test]
-fn a_failed_write_restores_the_lock() {
-    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 1);
-    let held = receipts(&rig.jobs(1));
-    rig.turn();
-    rig.fail_at(0, FaultKind::NoSpace);
-    assert_eq!(
-        rig.ack_jobs(&held, RELEASE),
-        Err(ErrorCode::DiskFull.into())
+fn a_failed_write_stops_the_queue_until_a_reload_ends_its_locks() {
+    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 2);
+    let held = receipts(&rig.jobs(2));
+    let waiting = Take {
+        wait: SECOND * 600,
+        ..take(1)
+    };
+    assert!(
+        rig.call(CAROL, |caller| caller.take(&waiting))
+            .unwrap()
+            .is_none()
     );
-    assert_eq!((rig.queue().locked, rig.queue().lag()), (1, 1));
-    rig.ack_jobs(&held, Ack::Accept).unwrap();
+    rig.turn();
+    rig.fail_always(FaultKind::NoSpace);
+    let full = Code::from(ErrorCode::DiskFull);
+    assert_eq!(rig.ack_jobs(&held[..1], RELEASE), Err(full));
+    assert_eq!(rig.next(), Some(CAROL));
+    let refused = rig.call(CAROL, |caller| caller.take(&waiting));
+    assert_eq!(refused.unwrap_err().code, full);
+    rig.later(SECOND * 300);
+    assert_eq!(rig.stat("queue_expired_total"), 0);
+    assert_eq!(
+        rig.ack_jobs(&held[1..], Ack::Renew { lock: None }),
+        Err(full)
+    );
+    rig.fs.disarm();
+    rig.later(SECOND);
+    assert_eq!(rig.ack_jobs(&held[1..], Ack::Accept), Err(NOT_ACQUIRED));
+    let jobs = rig.jobs(9);
+    assert_eq!(delivered(&jobs), [(0, 1), (1, 1)]);
+    rig.ack_jobs(&receipts(&jobs), Ack::Accept).unwrap();
     assert_eq!(rig.crashed().queue().lag(), 0);
 }
 

@@ -131,7 +131,7 @@ impl<F: Fs> Broker<F> {
 
     /// Whether background work is creating or removing files or offsets of the topic.
     #[inline]
-    pub(in crate::broker) fn is_topic_busy(&self, topic: &[u8], now: Now) -> bool {
+    pub(in crate::broker) fn is_topic_busy(&self, topic: &[u8]) -> bool {
         let created = self.making.iter().map(|making| making.file.name.as_str());
         let deleted = self
             .removals
@@ -140,7 +140,7 @@ impl<F: Fs> Broker<F> {
             .filter(|_| self.removals.is_due())
             .map(|removal| removal.deletion.topic());
         (created.chain(deleted).any(|name| name.as_bytes() == topic)
-            || self.groups.committed.forgotten.is_deleting(topic, now.mono))
+            || self.groups.committed.forgotten.is_deleting(topic))
             && !self.ownership.is_refused()
     }
 

@@ -1,7 +1,8 @@
 //! The transaction coordinator's state. It reads no log; `coordinator/transactions` stores it and writes the markers.
 //!
 //! State only moves forward. A request changes it at once and marks the id as unsettled. The flush then stores the id's record and completes its
-//! decision, if it has one. The request is answered after that. If the flush fails, the id refuses requests until a retry succeeds.
+//! decision, if it has one. The request is answered after that. If a marker cannot be stored, the id refuses requests until a retry succeeds.
+//! If a state log fails, all ids do, until they are reloaded.
 
 mod kafka;
 mod limits;
@@ -28,7 +29,7 @@ pub(in crate::broker) use text::generated_id;
 pub(in crate::broker) use transaction::{Decision, Transaction};
 use transaction::{OffsetKey, Size};
 
-/// The pause before a failed flush of an id is retried.
+/// The pause before the markers of an id are retried.
 const RETRY: Duration = Duration::from_millis(250);
 /// Timeouts and expirations that one turn handles.
 const EXPIRED_PER_TURN: usize = 1000;
@@ -38,7 +39,7 @@ const EXPIRED_PER_TURN: usize = 1000;
 pub(in crate::broker) struct Unsettled {
     /// Whether its record must be written.
     pub(in crate::broker) is_dirty: bool,
-    /// Why the last attempt failed.
+    /// Why the last attempt to store its markers failed.
     pub(in crate::broker) error: Option<ApiError>,
     pub(in crate::broker) pass: Option<MarkerPass>,
 }
@@ -46,7 +47,7 @@ pub(in crate::broker) struct Unsettled {
 impl Unsettled {
     /// Whether it needs the next flush, as opposed to a later retry.
     fn is_due(&self) -> bool {
-        self.error.is_none() || self.pass.is_some()
+        self.is_dirty || self.error.is_none() || self.pass.is_some()
     }
 }
 
@@ -79,12 +80,10 @@ pub(in crate::broker) struct Transactions {
     pub(in crate::broker) tombstones: Vec<Rc<str>>,
     /// The ids that have staged an offset.
     staged: BTreeMap<OffsetKey, BTreeSet<Rc<str>>>,
-    /// Offsets that an id no longer stages, but that its stored record may still have. A start would restore them.
-    pub(in crate::broker) stale: BTreeMap<Rc<str>, BTreeSet<OffsetKey>>,
-    /// The plain commits of this turn that replace a staged or stale offset of an id.
-    pub(in crate::broker) replacements: Vec<(Rc<str>, usize)>,
     /// The transaction of each text connection, or why it was aborted.
     by_connection: BTreeMap<ConnectionId, Result<Rc<str>, String>>,
+    /// Whether this state may differ from the stored one, and waits for a reload.
+    is_suspended: bool,
     id_memory: usize,
     open_memory: usize,
     refusals: Warnings,
@@ -92,6 +91,35 @@ pub(in crate::broker) struct Transactions {
 }
 
 impl Transactions {
+    /// Stops all work after a failure of a state log. The transactions of text connections are not stored, so they are aborted.
+    pub(in crate::broker) fn suspend(&mut self, failed_topic: &str, now: Now) {
+        let why = format!("{failed_topic} could not be written");
+        let ids = self.by_connection.values().flatten().cloned();
+        for id in ids.collect::<Vec<_>>() {
+            self.abort(&id, &why, now);
+        }
+        self.is_suspended = true;
+    }
+
+    /// Takes out all ids, for a reload.
+    pub(in crate::broker) fn unload(&mut self) -> Self {
+        let empty = Self {
+            max_timeout_ms: self.max_timeout_ms,
+            expiration_ms: self.expiration_ms,
+            marker_work: self.marker_work,
+            by_connection: std::mem::take(&mut self.by_connection),
+            counters: self.counters,
+            ..Self::default()
+        };
+        std::mem::replace(self, empty)
+    }
+
+    /// Whether a transaction is decided or has timed out.
+    pub(in crate::broker) fn has_ending(&self, mono: Duration) -> bool {
+        let mut open = self.open.iter().filter_map(|id| self.get(id));
+        open.any(|txn| txn.decision.is_some() || txn.deadline <= mono)
+    }
+
     pub(in crate::broker) fn get(&self, id: &str) -> Option<&Transaction> {
         self.by_id.get(id).map(|txn| &**txn)
     }
@@ -206,9 +234,11 @@ impl Transactions {
 
     /// Whether the id has a change that the next flushes store, as opposed to a later retry.
     pub(in crate::broker) fn awaits_flush(&self, id: &str) -> bool {
-        self.unsettled
-            .get(id)
-            .is_some_and(|unsettled| unsettled.error.is_none())
+        !self.is_suspended
+            && self
+                .unsettled
+                .get(id)
+                .is_some_and(|unsettled| unsettled.error.is_none())
     }
 
     /// Whether requests for the id must wait for the flushes that complete its decision.
@@ -223,7 +253,7 @@ impl Transactions {
             .get(id)
             .and_then(|unsettled| unsettled.error.as_ref())
         {
-            None if !self.is_completing(id) => Ok(()),
+            None if !self.is_suspended && !self.is_completing(id) => Ok(()),
             error => Err(TxnError::Unavailable.with(format!(
                 "transaction {} is pending, and the broker keeps retrying: {}",
                 quoted(id.as_bytes()),
@@ -272,24 +302,24 @@ impl Transactions {
         }
     }
 
-    /// The ids that this flush attends to. Stale offsets do not wait for a retry, because another transaction may be replacing them.
+    /// The ids that this flush attends to.
     pub(in crate::broker) fn due(&mut self, mono: Duration) -> Vec<Rc<str>> {
         let retries = self.retry_at <= mono;
         if retries {
             self.retry_at = mono + RETRY;
         }
-        let due = self.unsettled.iter().filter(|(id, unsettled)| {
-            retries || unsettled.is_due() || self.stale.contains_key(*id)
-        });
+        let due = self
+            .unsettled
+            .iter()
+            .filter(|(_, unsettled)| retries || unsettled.is_due());
         due.map(|(id, _)| Rc::clone(id)).collect()
     }
 
     /// The record of an id, if it must be written.
-    pub(in crate::broker) fn unstored_record(&self, id: &str) -> Option<Vec<u8>> {
-        let txn = self
-            .get(id)
-            .filter(|txn| !txn.is_transient || txn.state == TxnState::Committed)?;
-        self.unsettled.get(id)?.is_dirty.then(|| txn.encode())
+    pub(in crate::broker) fn take_record(&mut self, id: &str) -> Option<Vec<u8>> {
+        let is_dirty = std::mem::take(&mut self.unsettled.get_mut(id)?.is_dirty);
+        let txn = self.get(id).filter(|_| is_dirty)?;
+        (!txn.is_transient || txn.state == TxnState::Committed).then(|| txn.encode())
     }
 
     /// Everything about an id is stored: its record, and the markers and offsets of its decision.
@@ -298,7 +328,6 @@ impl Transactions {
             self.retain_offsets(id, |_, _| false);
         }
         self.unsettled.remove(id);
-        self.stale.remove(id);
         let Some(txn) = self.by_id.get_mut(id) else {
             return;
         };

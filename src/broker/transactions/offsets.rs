@@ -31,7 +31,7 @@ impl Transactions {
                 key,
                 Staged {
                     commit,
-                    pending: None,
+                    is_obsolete: false,
                 },
             );
         });
@@ -49,23 +49,20 @@ impl Transactions {
     }
 
     /// A plain commit waits for the flush. If it is stored, it wins over the offsets that were staged before it.
-    pub(in crate::broker) fn note_plain_commit(&mut self, place: Place<'_>, pending: usize) {
-        if self.staged.is_empty() && self.stale.is_empty() {
+    pub(in crate::broker) fn note_plain_commit(&mut self, place: Place<'_>) {
+        if self.staged.is_empty() {
             return;
         }
         let key = OffsetKey::new(place);
-        let stale = self.stale.iter().filter(|(_, keys)| keys.contains(&key));
-        let staging = self.staged.get(&key).into_iter().flatten();
-        for id in staging.chain(stale.map(|(id, _)| id)) {
+        for id in self.staged.get(&key).into_iter().flatten() {
             if let Some(staged) = self
                 .by_id
                 .get_mut(id)
                 .and_then(|txn| txn.offsets.get_mut(&key))
             {
-                staged.pending = Some(pending);
+                staged.is_obsolete = true;
             }
-            self.replacements.push((Rc::clone(id), pending));
-            // `pending` is valid for this flush only, so it must attend to the id.
+            // This flush must attend to the id, even if it waits for a retry.
             self.unsettled.entry(Rc::clone(id)).or_default();
             self.retry_at = std::time::Duration::ZERO;
         }
@@ -105,10 +102,6 @@ impl Transactions {
                 self.staged.remove(key);
             }
             self.unsettled.entry(Rc::clone(id)).or_default().is_dirty = true;
-            self.stale
-                .entry(Rc::clone(id))
-                .or_default()
-                .insert(key.clone());
             false
         });
     }

@@ -107,7 +107,7 @@ impl Transaction {
                         key,
                         Staged {
                             commit,
-                            pending: None,
+                            is_obsolete: false,
                         },
                     );
                 }

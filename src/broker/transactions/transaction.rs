@@ -41,8 +41,8 @@ impl OffsetKey {
 #[derive(Debug, PartialEq, Eq)]
 pub(in crate::broker) struct Staged {
     pub(in crate::broker) commit: Commit,
-    /// The commit of this flush that makes it obsolete: its own, or a later plain one.
-    pub(in crate::broker) pending: Option<usize>,
+    /// Whether a commit of this flush makes it obsolete: its own, or a later plain one.
+    pub(in crate::broker) is_obsolete: bool,
 }
 
 /// The outcome of a transaction whose markers and offsets may not all be stored yet.
@@ -107,6 +107,12 @@ impl Transaction {
 
     pub(in crate::broker) fn is_ongoing(&self) -> bool {
         self.state == TxnState::Ongoing
+    }
+
+    /// Connections outlive a reload, so a delayed request on an old one must still be recognized.
+    pub(in crate::broker) fn keep_connection(&mut self, old: Option<&Self>) {
+        let old = old.filter(|old| old.producer == self.producer && !old.is_transient);
+        self.connection = old.and_then(|old| old.connection);
     }
 
     /// Whether it can hold back readers.

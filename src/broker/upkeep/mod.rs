@@ -55,10 +55,11 @@ impl<F: Fs> Broker<F> {
                 Some(_) | None => break,
             }
         }
-        if self
-            .groups
-            .expiry_due(&self.classic)
-            .is_some_and(|due| due <= started)
+        if self.state_error().is_none()
+            && self
+                .groups
+                .expiry_due(&self.classic)
+                .is_some_and(|due| due <= started)
         {
             self.expire_groups(clock.now());
         }

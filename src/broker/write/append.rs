@@ -10,7 +10,7 @@ use crate::storage::data_dir::DataDir;
 
 use super::route::Route;
 use crate::broker::partition::{Failure, Partition};
-use crate::broker::{Broker, errors};
+use crate::broker::{Broker, errors, is_internal};
 
 impl<F: Fs> Broker<F> {
     /// As [`Broker::append_many`] of one payload.
@@ -51,16 +51,21 @@ impl<F: Fs> Broker<F> {
         (run, error)
     }
 
-    /// Appends to the partition `key`, which has this number in its topic.
-    pub(in crate::broker) fn append_to(
+    /// Appends to the partition of an internal topic. `--min-free-bytes` and the spare file do not apply: consumers must be able to
+    /// finish their work, and transactions to end, so that retention can make room.
+    pub(in crate::broker) fn append_internal(
         &mut self,
         key: PartitionKey,
-        number: u32,
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, ApiError> {
-        let route = self.prepare_append(now, |_| Ok(Route::fixed(key, number)))?;
-        let (run, error) = self.append_run(route, payload, std::iter::empty(), now);
+        if self.durability.dirty.is_empty() {
+            self.last_heard = now.mono;
+            self.context.note_time(now);
+        }
+        self.check_owner(now)?;
+        self.add_to_flush(key)?;
+        let (run, error) = self.append_run(Route::fixed(key, 0), payload, std::iter::empty(), now);
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
 
@@ -75,15 +80,13 @@ impl<F: Fs> Broker<F> {
         now: Now,
         resolve: impl FnOnce(&mut Self) -> Result<Route, ApiError>,
     ) -> Result<Route, ApiError> {
-        if self.durability.dirty.is_empty() || self.ownership.is_refused() {
+        if !self.durability.has_checked_appends || self.ownership.is_refused() {
             self.last_heard = now.mono;
             self.context.note_time(now);
             self.check_appends(now)?;
         }
-        if self.durability.rewinds.is_some() {
-            self.store_rewinds(now)?;
-        }
         let route = resolve(self)?;
+        self.durability.has_checked_appends = true;
         self.add_to_flush(route.key).map(|_| route)
     }
 
@@ -218,6 +221,7 @@ impl<F: Fs> Broker<F> {
     #[cold]
     pub(in crate::broker) fn fail_turn(&mut self, key: PartitionKey, error: &Error) -> ApiError {
         let answer = self.explain_error(key, error);
+        self.note_failure(key, &answer);
         let now = self.last_heard;
         let partition = self.partitions.get_mut(key);
         if partition.is_some_and(|partition| partition.warnings.is_due(now)) {
@@ -248,12 +252,36 @@ impl<F: Fs> Broker<F> {
 }
 
 impl<F: Fs> Broker<F> {
+    /// Every failed write or sync of a partition passes here, so none in a state log goes unnoticed.
+    pub(super) fn note_failure(&mut self, key: PartitionKey, error: &ApiError) {
+        let topic = self
+            .partitions
+            .get(key)
+            .and_then(|found| self.topics.get(found.topic));
+        if let Some(topic) = topic.filter(|topic| is_internal(&topic.name)) {
+            self.durability.fail_state(&topic.name, error.clone());
+        }
+    }
+
+    /// Why offsets, queues and transactions cannot change now.
+    pub(in crate::broker) fn state_error(&self) -> Option<&ApiError> {
+        Some(&self.durability.state_failure.as_ref()?.error)
+    }
+
+    /// Fails with [`Self::state_error`].
+    pub(in crate::broker) fn check_state_logs(&self) -> Result<(), ApiError> {
+        self.state_error().cloned().map_or(Ok(()), Err)
+    }
+
     /// Whether appends are taken. A single partition may still refuse them.
     ///
     /// # Errors
     /// Why no append is taken.
     pub fn check_appends(&mut self, now: Now) -> Result<(), ApiError> {
         self.check_owner(now)?;
+        if self.durability.has_unstored_rewinds {
+            self.check_state_logs()?;
+        }
         if self.space.is_watched() {
             self.check_space(now)?;
         }

@@ -5,10 +5,17 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::api::{ApiError, PartitionKey};
+use crate::api::{ApiError, ErrorCode, PartitionKey};
 
 use super::sync_rounds::SyncRounds;
 use super::sync_together::TogetherSync;
+
+/// Why an internal topic may not hold what its coordinator has in memory.
+#[derive(Debug)]
+pub(in crate::broker) struct StateFailure {
+    pub(in crate::broker) topic: Box<str>,
+    pub(in crate::broker) error: ApiError,
+}
 
 /// The partitions between an append and its durability. Times are of the monotonic clock.
 #[derive(Debug, Default)]
@@ -17,8 +24,13 @@ pub(in crate::broker) struct Durability {
     pub(in crate::broker) dirty: Vec<PartitionKey>,
     /// When partitions with unsynced records are synced.
     pub(in crate::broker) due: BTreeSet<(Duration, PartitionKey)>,
-    /// Records of `__consumer_offsets` that must be durable before the first append.
-    pub(in crate::broker) rewinds: Option<Vec<(Box<[u8]>, String)>>,
+    /// Whether an append of this turn has passed `check_appends`, which then holds for the others.
+    pub(in crate::broker) has_checked_appends: bool,
+    /// The first failure of a state log since the coordinators loaded their state.
+    pub(in crate::broker) state_failure: Option<StateFailure>,
+    /// Whether a stored offset may lie beyond the end of its log. No log may grow then: the next load would find the offset inside the
+    /// log, and its group would skip the new records below it.
+    pub(in crate::broker) has_unstored_rewinds: bool,
     /// The rounds that SYNC asks for.
     pub(in crate::broker) rounds: SyncRounds,
     /// Chooses between one sync for all partitions of a turn and one for each.
@@ -38,6 +50,18 @@ pub(in crate::broker) struct Durability {
 }
 
 impl Durability {
+    /// Records a failure of a state log. Clients get it as a storage error, whatever its cause.
+    pub(in crate::broker) fn fail_state(&mut self, topic: &str, mut error: ApiError) -> ApiError {
+        if !matches!(error.code, ErrorCode::DiskFull | ErrorCode::ReadOnly) {
+            error.code = ErrorCode::Storage;
+        }
+        let topic = topic.into();
+        let failure = self
+            .state_failure
+            .get_or_insert(StateFailure { topic, error });
+        failure.error.clone()
+    }
+
     /// When the next sealed segment is synced.
     pub(in crate::broker) fn sealed_due(&self) -> Option<Duration> {
         let due = self.sealed.first().map(|&(due, _)| due);

@@ -25,10 +25,11 @@ impl<F: Fs> Broker<F> {
 
     /// [`Broker::flush`] that writes so many forgotten commits.
     pub(in crate::broker) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
-        let shares = self.write_shares(clock);
-        let metadata = self.write_metadata(clock);
+        self.resume_coordinators(clock);
+        let has_shares = self.write_shares(clock);
+        self.write_metadata(clock);
         let transactions = self.write_transactions(clock);
-        let written = self.write_commits(most_forgotten, clock);
+        let commits = self.write_commits(most_forgotten, clock);
         if !self.durability.dirty.is_empty() {
             let mut dirty = std::mem::take(&mut self.durability.dirty);
             for &key in dirty.iter().filter(|&&key| self.waiters.has_readers(key)) {
@@ -44,19 +45,17 @@ impl<F: Fs> Broker<F> {
             // Its memory is used again in the next turn.
             self.durability.dirty = dirty;
         }
-        self.decide_metadata(metadata, clock);
-        if let Some(written) = shares {
-            self.decide_shares(&written, clock);
-        }
-        if let Some(written) = written {
-            self.decide_commits(written, clock);
-        }
-        if !transactions.is_empty() {
-            self.settle_transactions(transactions, clock);
+        self.durability.has_checked_appends = false;
+        self.confirm_metadata();
+        self.decide_commits(commits);
+        self.settle_transactions(transactions, clock);
+        if has_shares {
+            self.decide_shares(clock);
         }
         if self.durability.rounds.is_wanted() {
             self.sync_slice(clock);
         }
+        self.suspend_coordinators(clock);
     }
 
     fn flush_partition(&mut self, key: PartitionKey, clock: &dyn Clock) {
@@ -190,6 +189,7 @@ impl<F: Fs> Broker<F> {
             }
             self.durability.failed.get_or_insert_with(|| answer.clone());
         }
+        self.note_failure(key, &answer);
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };

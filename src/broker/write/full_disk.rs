@@ -48,7 +48,6 @@ impl<F: Fs> Broker<F> {
                     );
                     log::error!("{lost}");
                     self.durability.failed.get_or_insert(lost);
-                    self.groups.shares.end_chains();
                 }
                 self.note_moved(key, now.mono);
                 self.waiters.wake(key);

@@ -78,7 +78,7 @@ impl<F: Fs> Broker<F> {
         head: &BatchHead,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.check_transactions()
+        self.check_state_logs()
             .map_err(|error| TxnError::Unavailable.with(error.message))?;
         let txn = self.transactions.check_producer(sender)?;
         let has_stale_decision = txn.has_stale_decision;

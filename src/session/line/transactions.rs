@@ -12,7 +12,7 @@ use crate::session::settlement::Settlement;
 use crate::session::{Session, State, Turn};
 
 const OK: &str = "OK\n";
-const PENDING: &str = "ERR STORAGE the outcome is unknown: the broker could not store it yet and keeps retrying; see its log\n";
+const PENDING: &str = "ERR STORAGE the outcome is unknown: the broker could not store it, and decides once the disk accepts writes; see its log\n";
 
 impl Session {
     pub(super) fn transaction<F: Fs>(

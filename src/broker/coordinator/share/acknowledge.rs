@@ -1,4 +1,4 @@
-//! Acknowledgements, by receipt or by a session's offsets. They apply at once, and the flush of the turn stores or undoes them.
+//! Acknowledgements, by receipt or by a session's offsets. They apply at once, and the flush of the turn stores them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
 use crate::api::{Code, CommitAnswer, ConnectionId, ErrorCode, RequestError, ShareFault};
-use crate::broker::groups::Awaited;
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::spans::Place;
@@ -37,6 +36,7 @@ impl<F: Fs> Broker<F> {
         ack: Ack<'_>,
         mono: Duration,
     ) -> Result<Ticket, RequestError> {
+        self.check_state_logs()?;
         let mut jobs = BTreeMap::new();
         for &receipt in receipts {
             let (place, partition) = self.find_receipt(receipt)?;
@@ -49,9 +49,8 @@ impl<F: Fs> Broker<F> {
                 .shares
                 .acknowledge(id, offset..offset + 1, ack, &config, mono);
         }
-        let pending = (!matches!(ack, Ack::Renew { .. })).then_some(Awaited::Shares);
         Ok(Ticket {
-            pending,
+            awaits_flush: !matches!(ack, Ack::Renew { .. }),
             answer: CommitAnswer::Done,
         })
     }
@@ -64,6 +63,7 @@ impl<F: Fs> Broker<F> {
         acks: &[(Range<i64>, Ack<'_>)],
         mono: Duration,
     ) -> Result<(), RequestError> {
+        self.check_state_logs()?;
         let id = self.find_shared(&key.group, partition)?;
         let (config, shares) = (
             self.groups.configs.share(&key.group),
@@ -82,7 +82,7 @@ impl<F: Fs> Broker<F> {
         Ok(())
     }
 
-    /// Parks a connection until the flush is over. If that undoes the acknowledgements, the wait ends with its error.
+    /// Parks a connection until the flush is over. If that cannot store the acknowledgements, the wait ends with its error.
     pub(in crate::broker) fn await_share_flush(&mut self, connection: ConnectionId) {
         self.waiters.park(connection, Wait::News(Vec::new()), None);
         self.groups.shares.awaiting_flush.push(connection);

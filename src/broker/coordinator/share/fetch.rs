@@ -141,6 +141,7 @@ impl<F: Fs> Broker<F> {
         from: (OffsetReset, Isolation),
         now: Now,
     ) -> Result<(), ApiError> {
+        self.check_state_logs()?;
         match self
             .topics
             .find_uuid(topic_id)

@@ -174,25 +174,8 @@ impl<F: Fs> Broker<F> {
             .check_room(new.iter().map(|(_, partition)| partition))?;
         let mut end = 0;
         for (_, partition) in &new {
-            if let Some(&id) = self
-                .groups
-                .shares
-                .in_topic(&group, &partition.topic)
-                .get(&partition.number)
-            {
-                // After a failure, the flush replaces whatever reached the disk.
-                self.groups.shares.rewrite(id);
-            }
-            let value = partition.record_value([]);
-            end = self
-                .append_state(
-                    OFFSETS,
-                    &partition.record_key(0),
-                    Some(value.as_bytes()),
-                    now,
-                )?
-                .first_offset
-                + 1;
+            let (key, value) = (partition.record_key(0), partition.record_value([]));
+            end = self.append_state(OFFSETS, &key, Some(value.as_bytes()), now)?;
         }
         self.sync_state(OFFSETS, end, now)?;
         for (key, partition) in new {
@@ -227,11 +210,11 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), ApiError> {
         for &topic in topics {
-            for key in self.groups.shares.begin_removal(group, Some(topic)) {
+            for key in self.groups.shares.record_keys(group, Some(topic)) {
                 self.append_tombstone(&key, now)?;
             }
         }
-        self.sync_tombstones(Vec::new(), now)?;
+        self.sync_tombstones(&[], now)?;
         for &topic in topics {
             self.groups.shares.remove(group, Some(topic));
         }
@@ -242,7 +225,7 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn end_sharing(&mut self, topic: &str) {
         let (shares, name) = (&mut self.groups.shares, topic.into());
         for group in shares.groups_in(topic) {
-            for key in shares.begin_removal(&group, Some(topic)) {
+            for key in shares.record_keys(&group, Some(topic)) {
                 self.groups.committed.forgotten.insert(&name, key.into());
             }
             shares.remove(&group, Some(topic));

@@ -1,64 +1,58 @@
-//! Stores one record for each changed partition and turn, and loads them at startup.
+//! Stores one record for each changed partition and turn, and restores them.
 
 use std::rc::Rc;
 
 use crate::api::{Target, quoted};
 use crate::broker::Broker;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
-use crate::broker::coordinator::state_log::Appended;
 use crate::broker::groups::share::snapshot::{Replayed, record_key};
-use crate::broker::groups::share::spans::ShareId;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::work::{self, Budget};
 
 impl<F: Fs> Broker<F> {
-    /// Before the flush: stores dead letters, then appends the changes. `None` if share groups have nothing to do.
-    pub(in crate::broker) fn write_shares(
-        &mut self,
-        clock: &dyn Clock,
-    ) -> Option<Vec<(ShareId, Appended)>> {
-        self.groups.shares.error = None;
-        let due = self.groups.shares.next_deadline()?;
-        let now = Some(clock.now()).filter(|now| due <= now.mono)?;
+    /// Before the flush: stores dead letters, then appends the changes. Returns whether [`Self::decide_shares`] must follow.
+    pub(in crate::broker) fn write_shares(&mut self, clock: &dyn Clock) -> bool {
+        let due = self
+            .groups
+            .shares
+            .next_deadline()
+            .filter(|_| self.state_error().is_none());
+        if due.is_none_or(|due| due > clock.now().mono) {
+            return !self.groups.shares.awaiting_flush.is_empty();
+        }
+        let now = clock.now();
         self.finish_failed(now);
-        let dirty = self.groups.shares.take_dirty(now.mono).into_iter();
         let budget = Budget::new(work::PHASE / 4);
-        let append = |id| {
-            let (key, value) = self.groups.shares.next_record(id, budget)?;
-            Some((
-                id,
-                self.append_state(OFFSETS, &key, Some(value.as_bytes()), now),
-            ))
-        };
-        Some(dirty.filter_map(append).collect())
+        for id in self.groups.shares.take_dirty() {
+            if let Some((key, value)) = self.groups.shares.next_record(id, budget) {
+                drop(self.append_state(OFFSETS, &key, Some(value.as_bytes()), now));
+            }
+        }
+        true
     }
 
-    /// After the flush: confirms or undoes acknowledgements, ends locks and delays, and wakes workers.
-    pub(in crate::broker) fn decide_shares(
-        &mut self,
-        written: &[(ShareId, Appended)],
-        clock: &dyn Clock,
-    ) {
-        let error = written
-            .iter()
-            .find_map(|(_, appended)| self.state_error(appended.clone()));
-        let (shares, mono) = (&mut self.groups.shares, clock.now().mono);
+    /// After the flush: answers acknowledgements, ends locks and delays, and wakes workers.
+    pub(in crate::broker) fn decide_shares(&mut self, clock: &dyn Clock) {
+        let error = self.state_error().cloned();
+        let shares = &mut self.groups.shares;
         for connection in shares.awaiting_flush.drain(..) {
             match &error {
                 Some(error) => self.waiters.end_one(connection, error.clone()),
                 None => self.waiters.wake_one(connection),
             }
         }
-        shares.decide(written.iter().map(|(id, _)| *id), error, mono);
-        shares.run_timers(&self.groups.configs, mono);
-        for id in std::mem::take(&mut shares.woken) {
-            self.waiters.wake_queued(id.key, id.group, 0);
+        if error.is_none() {
+            shares.run_timers(&self.groups.configs, clock.now().mono);
+            for id in std::mem::take(&mut shares.woken) {
+                self.waiters.wake_queued(id.key, id.group, 0);
+            }
         }
     }
 
-    /// Restores all groups. State beyond the end of a log is dropped, because those offsets will be reused.
+    /// Replaces all groups. State beyond the end of a log is dropped, because those offsets will be reused.
     pub(in crate::broker) fn restore_shares(&mut self, replayed: Replayed) {
+        self.groups.shares.unload();
         for ((group, place), stored) in replayed.0 {
             let group = &Rc::<str>::from(group);
             let (topic, number) = place.split_once('/').unwrap_or_default();

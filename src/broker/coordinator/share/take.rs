@@ -61,6 +61,7 @@ impl<F: Fs> Broker<F> {
         from: Option<OffsetReset>,
         now: Now,
     ) -> Result<Option<Jobs>, ApiError> {
+        self.check_state_logs()?;
         let config = self.groups.configs.share(&take.group);
         let isolation = config.isolation.unwrap_or(Isolation::Committed);
         let from = from

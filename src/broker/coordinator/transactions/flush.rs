@@ -3,21 +3,20 @@
 //! 1. The data of ending transactions is stored. Usually an earlier turn did that.
 //! 2. The state records are stored. A record with a decision is the commit point: a start completes it.
 //! 3. Markers and offsets are appended, and stored by the ordinary flush. Markers beyond the work budget follow in later turns.
-//! 4. Records that held offsets are stored again without them, so that no start overwrites a later commit. Until that succeeds,
-//!    no commit or deletion of those offsets is acknowledged.
+//! 4. Records that held offsets are stored again without them, so that no start overwrites a later commit.
 //!
-//! "Stored" means synced, except under `--fsync never`, where the order of the writes covers a killed process.
+//! "Stored" means synced, except under `--fsync never`, where the order of the writes covers a killed process. If a state log fails,
+//! the remaining steps are left to the reload.
 
 use std::rc::Rc;
 
 use super::STATE;
 use crate::api::word::escape;
 use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Target, quoted};
+use crate::broker::Broker;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::coordinator::state_log::StateLog;
-use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::transactions::{Decision, MarkerPass};
-use crate::broker::{Broker, errors};
 use crate::clock::{Clock, ManualClock};
 use crate::fs::Fs;
 use crate::record::{ProducerEpoch, TxnOutcome};
@@ -32,7 +31,7 @@ pub(in crate::broker) struct Settling {
     /// The partitions of the decision that this flush attends to.
     keys: Vec<PartitionKey>,
     pass: Option<MarkerPass>,
-    /// The first failure.
+    /// The first failure of a marker.
     error: Option<ApiError>,
 }
 
@@ -45,36 +44,33 @@ impl Settling {
 impl<F: Fs> Broker<F> {
     /// Steps 1 and 2, and the appends of step 3.
     pub(in crate::broker) fn write_transactions(&mut self, clock: &dyn Clock) -> Vec<Settling> {
-        let Some(due) = self.transactions.next_deadline() else {
+        let due = self
+            .transactions
+            .next_deadline()
+            .filter(|_| self.state_error().is_none());
+        if due.is_none_or(|due| due > clock.now().mono) {
             return Vec::new();
-        };
+        }
         let now = clock.now();
-        if due > now.mono {
+        if let Err(error) = self.check_owner(now) {
+            self.durability.fail_state(STATE.topic, error);
             return Vec::new();
         }
         self.transactions.expire(now);
-        let owner = self.check_owner(now);
         let ids = self.transactions.due(now.mono).into_iter();
-        let mut all: Vec<_> = ids
-            .map(|id| self.settling(id, owner.clone().err()))
-            .collect();
+        let mut all: Vec<_> = ids.map(|id| self.settling(id)).collect();
         for settling in &mut all {
             let unsettled = self.transactions.unsettled.get_mut(&settling.id);
-            settling.pass = unsettled
-                .and_then(|unsettled| unsettled.pass.take())
-                .filter(|_| owner.is_ok());
+            settling.pass = unsettled.and_then(|unsettled| unsettled.pass.take());
+            if settling.pass.is_none() {
+                self.store_data(settling, clock);
+            }
         }
-        if owner.is_err() {
-            return all;
+        if self.store_records(&all, now).is_err() {
+            return Vec::new();
         }
-        for settling in all.iter_mut().filter(|settling| settling.pass.is_none()) {
-            self.store_data(settling, clock);
-        }
-        self.store_records(&mut all, now);
         for settling in &mut all {
-            if let (Some(decision), None, None) =
-                (settling.decision, &settling.pass, &settling.error)
-            {
+            if let (Some(decision), None) = (settling.decision, &settling.pass) {
                 self.apply_decision(settling, decision);
             }
         }
@@ -82,27 +78,30 @@ impl<F: Fs> Broker<F> {
         all
     }
 
-    fn settling(&self, id: Rc<str>, error: Option<ApiError>) -> Settling {
+    fn settling(&self, id: Rc<str>) -> Settling {
         let decision = self.transactions.get(&id).and_then(|txn| txn.decision);
         Settling {
             id,
             decision,
             keys: Vec::new(),
             pass: None,
-            error,
+            error: None,
         }
     }
 
-    /// Takes step 4 now, for a deletion whose response does not wait for the flush.
-    pub(in crate::broker) fn erase_stale_offsets(
+    /// Takes steps 1 and 2 now, for a deletion of staged offsets whose response does not wait for the flush.
+    pub(in crate::broker) fn store_changed_transactions(
         &mut self,
-        is_deleted: impl Fn(Place<'_>) -> bool,
         now: Now,
     ) -> Result<(), ApiError> {
-        let stale = self.transactions.stale.iter();
-        let stale = stale.filter(|(_, keys)| keys.iter().any(|key| is_deleted(key.place())));
-        let mut all: Vec<_> = stale
-            .map(|(id, _)| self.settling(Rc::clone(id), None))
+        self.check_state_logs()?;
+        let changed = self
+            .transactions
+            .unsettled
+            .iter()
+            .filter(|(_, unsettled)| unsettled.is_dirty);
+        let mut all: Vec<_> = changed
+            .map(|(id, _)| self.settling(Rc::clone(id)))
             .collect();
         if all.is_empty() {
             return Ok(());
@@ -110,10 +109,7 @@ impl<F: Fs> Broker<F> {
         for settling in &mut all {
             self.store_data(settling, &ManualClock::new(now));
         }
-        self.store_records(&mut all, now);
-        all.into_iter()
-            .find_map(|settling| settling.error)
-            .map_or(Ok(()), Err)
+        self.store_records(&all, now)
     }
 
     /// Step 1. A batch that fails here was never acknowledged, so the decision does not depend on it.
@@ -165,59 +161,37 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Steps 2 and 4.
-    fn store_records(&mut self, all: &mut [Settling], now: Now) {
-        let is_idle = all.is_empty();
-        let records = all.iter_mut().filter_map(|settling| {
-            Some((self.transactions.unstored_record(&settling.id)?, settling))
-        });
+    fn store_records(&mut self, all: &[Settling], now: Now) -> Result<(), ApiError> {
+        self.check_state_logs()?;
+        let records = all
+            .iter()
+            .filter_map(|Settling { id, .. }| Some((id, self.transactions.take_record(id)?)));
         let records: Vec<_> = records.collect();
-        if records.is_empty() && !is_idle {
-            return;
+        if records.is_empty() && !all.is_empty() {
+            return Ok(());
         }
-        let key = self.state_partition(STATE);
         // Before the records, whose sync they share: an id may be in use again.
         for id in std::mem::take(&mut self.transactions.tombstones) {
-            if key.is_some() {
-                drop(self.append_state(STATE, &escape(id.as_bytes()), None, now));
+            if self.state_partition(STATE).is_some() {
+                self.append_state(STATE, &escape(id.as_bytes()), None, now)?;
             }
         }
-        let mut appended = Vec::new();
-        for (value, settling) in records {
-            let id = &settling.id;
-            if let (Some(key), Some(_)) = (key, settling.decision) {
-                // A transaction can end below `--min-free-bytes`. The append reports a failure.
-                drop(self.add_to_flush(key));
-            }
-            match self.append_state(STATE, &escape(id.as_bytes()), Some(&value), now) {
-                Ok(_) => appended.push(settling),
-                Err(error) => settling.note(Err(error)),
-            }
+        for (id, value) in &records {
+            self.append_state(STATE, &escape(id.as_bytes()), Some(value), now)?;
         }
-        if appended.is_empty() {
-            return;
+        if records.is_empty() {
+            return Ok(());
         }
-        let stored = self.store_state(STATE, now);
-        for settling in appended {
-            settling.note(stored.clone());
-            if stored.is_ok() {
-                self.transactions.stale.remove(&settling.id);
-            }
-            if let Some(unsettled) = self.transactions.unsettled.get_mut(&settling.id) {
-                unsettled.is_dirty = stored.is_err();
-            }
-        }
+        self.store_state(STATE, now)
     }
 
     /// Writes a state log now, and syncs it unless the policy is `never`.
     fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), ApiError> {
-        let key = self
-            .state_partition(log)
-            .ok_or_else(errors::topic_is_gone)?;
-        if let Some(failure) = &self.written(key)?.failure {
-            return Err(failure.error.clone());
+        if let Some(key) = self.state_partition(log) {
+            self.written(key)?;
         }
         if self.settings.fsync == FsyncPolicy::Never {
-            return Ok(());
+            return self.check_state_logs();
         }
         self.sync_state(log, self.state_end_offset(log), now)
     }
@@ -270,12 +244,10 @@ impl<F: Fs> Broker<F> {
         }
         self.transactions
             .retain_offsets(&settling.id, |place, staged| {
-                if staged.pending.is_none() {
-                    staged.pending = Some(
-                        self.groups
-                            .committed
-                            .commit_checked(place, staged.commit.clone()),
-                    );
+                if !std::mem::replace(&mut staged.is_obsolete, true) {
+                    self.groups
+                        .committed
+                        .commit_checked(place, staged.commit.clone());
                     self.groups.overrule(place, self.turn);
                     self.groups.contest(place);
                 }
@@ -315,7 +287,9 @@ impl<F: Fs> Broker<F> {
         mut all: Vec<Settling>,
         clock: &dyn Clock,
     ) {
-        let now = clock.now();
+        if all.is_empty() || self.settle_offsets(&all, clock.now()).is_err() {
+            return;
+        }
         for settling in &mut all {
             let earlier = settling.pass.as_mut().and_then(|pass| pass.error.take());
             settling.note(earlier.map_or(Ok(()), Err));
@@ -324,9 +298,7 @@ impl<F: Fs> Broker<F> {
                 settling.note(self.check_txn_topics(&settling.id));
             }
             settling.note(self.check_markers(settling));
-            self.settle_offsets(settling, now);
         }
-        self.store_records(&mut all, now);
         for Settling {
             id, error, pass, ..
         } in all
@@ -352,17 +324,6 @@ impl<F: Fs> Broker<F> {
                 );
             }
             unsettled.error = Some(error);
-        }
-        for (id, pending) in std::mem::take(&mut self.transactions.replacements) {
-            if self.transactions.stale.contains_key(&id) {
-                let message = format!(
-                    "a restart could replace this commit with a transaction's offset, because {} cannot be written; commit again",
-                    STATE.topic
-                );
-                self.groups
-                    .committed
-                    .fail(pending, ApiError::new(ErrorCode::Storage, message));
-            }
         }
     }
 
@@ -397,30 +358,16 @@ impl<F: Fs> Broker<F> {
         ))
     }
 
-    /// Drops the staged offsets that this flush committed, or replaced by a plain commit.
-    fn settle_offsets(&mut self, settling: &mut Settling, now: Now) {
-        let txn = self.transactions.get(&settling.id);
-        if !txn.is_some_and(|txn| txn.offsets.values().any(|staged| staged.pending.is_some())) {
-            return;
+    /// Step 4: drops the staged offsets that this flush committed, or replaced by a plain commit.
+    fn settle_offsets(&mut self, all: &[Settling], now: Now) -> Result<(), ApiError> {
+        for Settling { id, .. } in all {
+            let txn = self.transactions.get(id);
+            if txn.is_some_and(|txn| txn.offsets.values().any(|staged| staged.is_obsolete)) {
+                self.store_state(OFFSETS, now)?;
+                self.transactions
+                    .retain_offsets(id, |_, staged| !staged.is_obsolete);
+            }
         }
-        let stored = self.store_state(OFFSETS, now);
-        let mut failure = None;
-        self.transactions.retain_offsets(&settling.id, |_, staged| {
-            let Some(pending) = staged.pending.take() else {
-                return true;
-            };
-            let error = self
-                .groups
-                .committed
-                .error(pending)
-                .or(stored.as_ref().err());
-            failure = failure.or(error);
-            error.is_some()
-        });
-        if settling.decision.is_some()
-            && let Some(error) = failure
-        {
-            settling.note(Err(error.clone()));
-        }
+        self.store_records(all, now)
     }
 }

@@ -7,7 +7,7 @@ mod requests;
 use super::state_log::StateLog;
 
 /// The state of each transactional id, keyed by the escaped id.
-const STATE: StateLog = StateLog {
+pub(super) const STATE: StateLog = StateLog {
     topic: "__transaction_state",
     configs: &[
         ("cleanup.policy", "compact"),
@@ -18,4 +18,5 @@ const STATE: StateLog = StateLog {
         ("segment.bytes", "4194304"),
     ],
     contents: "transaction states",
+    unused_key: b"",
 };

@@ -1,4 +1,4 @@
-//! Startup: reconciles the stored states with the transactions that are open in the logs.
+//! Reconciles the stored states with the transactions that are open in the logs.
 //!
 //! An open transaction is completed if its id has a decision for it, stays open if its epoch is current, and is aborted otherwise.
 
@@ -11,25 +11,20 @@ use crate::api::{Now, PartitionKey, Target};
 use crate::broker::Broker;
 
 use crate::broker::transactions::{Transaction, generated_id};
-use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::record::{ProducerEpoch, TxnOutcome};
+use crate::storage::Error;
 
 /// The transactional id of each producer id.
 type Owners = HashMap<i64, Rc<str>>;
 
+/// The last state of each id, with the time of its record.
+type StoredStates = BTreeMap<Rc<str>, (Transaction, i64)>;
+
 impl<F: Fs> Broker<F> {
-    /// Restores all transactions. The committed offsets are loaded already.
-    pub(in crate::broker) fn load_transactions(&mut self, clock: &dyn Clock) {
-        let now = clock.now();
-        self.transactions.max_timeout_ms = self.in_force(None).number("transaction.max.timeout.ms");
-        self.transactions.expiration_ms =
-            self.in_force(None).number("transactional.id.expiration.ms");
-        let states = self.replay_transactions();
-        if self.check_state(STATE).is_err() {
-            // Any open transaction may have been committed.
-            return;
-        }
+    /// Replaces all transactions. The committed offsets are restored already.
+    pub(in crate::broker) fn restore_transactions(&mut self, states: StoredStates, now: Now) {
+        let old = self.transactions.unload();
         let mut owners = Owners::new();
         let open = self
             .partitions
@@ -38,7 +33,8 @@ impl<F: Fs> Broker<F> {
         let writing: HashSet<_> = open
             .map(|open| (open.producer.id, open.producer.epoch))
             .collect();
-        for (id, (txn, updated_ms)) in states {
+        for (id, (mut txn, updated_ms)) in states {
+            txn.keep_connection(old.get(&id));
             owners.insert(txn.producer.id, Rc::clone(&id));
             let (decision, has_offsets) = (txn.decision, !txn.offsets.is_empty());
             let (current, lacks_markers) = (txn.producer, !txn.partitions.is_empty());
@@ -70,14 +66,6 @@ impl<F: Fs> Broker<F> {
                 self.adopt(key, open.producer, &owners, now);
             }
         }
-        if self
-            .transactions
-            .next_deadline()
-            .is_some_and(|due| due <= now.mono)
-        {
-            self.flush(clock);
-        }
-        self.transactions.marker_work = Some(crate::work::PHASE);
     }
 
     /// Drops the finished parts of a decided transaction. The record of an idle id still lists them, and they count against no limit.
@@ -103,8 +91,7 @@ impl<F: Fs> Broker<F> {
             .collect();
     }
 
-    /// The last state of each id, with the time of its record.
-    fn replay_transactions(&mut self) -> BTreeMap<Rc<str>, (Transaction, i64)> {
+    pub(in crate::broker) fn replay_transactions(&mut self) -> Result<StoredStates, Error> {
         let mut states = BTreeMap::new();
         self.replay_state(STATE, |broker, stored| {
             let key = stored.record.key.and_then(unescape);
@@ -121,8 +108,8 @@ impl<F: Fs> Broker<F> {
                     stored.offset
                 ),
             }
-        });
-        states
+        })?;
+        Ok(states)
     }
 
     /// After a power cut under `--fsync never`, a log may know a later epoch than the state does, and would refuse the id's next producers.

@@ -1,6 +1,5 @@
 //! Requests that begin transactions and add to them. Their responses wait for the flush: see `Transactions::check_settled`.
 
-use super::STATE;
 use crate::api::{
     ApiError, Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey,
     ProducerDescription, RequestError, Target, TxnError, TxnProducer,
@@ -18,24 +17,10 @@ use crate::storage::data_dir::FORMAT_3;
 const DEFAULT_TIMEOUT_MS: i64 = 60_000;
 
 impl<F: Fs> Broker<F> {
-    /// Fails if the stored states could not be read, or may not be durable.
-    pub(in crate::broker) fn check_transactions(&self) -> Result<(), ApiError> {
-        self.check_state(STATE)?;
-        match self
-            .state_partition(STATE)
-            .and_then(|key| self.partitions.get(key))
-        {
-            Some(found) if found.log.has_failed() => {
-                Err(errors::of_partition(&found.log.refusal(), STATE.topic, 0))
-            }
-            _ => Ok(()),
-        }
-    }
-
     /// Older releases would show aborted records.
     fn allow_transactions(&mut self, now: Now) -> Result<(), ApiError> {
         self.check_owner(now)?;
-        self.check_transactions()?;
+        self.check_state_logs()?;
         let raised = self
             .context
             .checkpoints
@@ -151,7 +136,6 @@ impl<F: Fs> Broker<F> {
         offset: &CommittedOffset,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.check_commits()?;
         if self.groups.as_share(group).is_some() {
             let message = "a transaction cannot commit offsets of a share group (a queue)";
             return Err(RequestError::new(

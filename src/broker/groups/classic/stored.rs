@@ -16,6 +16,8 @@ pub(in crate::broker) const MEMBER_TAG: &str = "classic";
 /// Sorts after [`MEMBER_TAG`], so a group is written as stable only after its assignments.
 pub(in crate::broker) const GROUP_TAG: &str = "classic-group";
 
+pub(in crate::broker) type ReplayedGroups = Replayed<GroupRecord, MemberRecord>;
+
 impl MemberRecord {
     fn of(member: &Member, generation: i32) -> Self {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
@@ -97,11 +99,7 @@ impl Group {
 
 impl Classic {
     /// Restores the groups at startup. Every member gets a full session timeout, and an interrupted rebalance starts again.
-    pub(in crate::broker) fn restore(
-        &mut self,
-        replayed: Replayed<GroupRecord, MemberRecord>,
-        mono: Duration,
-    ) {
+    pub(in crate::broker) fn restore(&mut self, replayed: ReplayedGroups, mono: Duration) {
         for (name, (record, members)) in replayed.0 {
             let Some(record) = record else {
                 for id in members.keys() {

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::Duration;
 
 use super::entry::Entry;
 use super::offset_record::{self, Place};
@@ -13,20 +12,12 @@ use crate::work;
 /// The offsets of a deleted topic, by group.
 type Deleted = Vec<(Rc<[u8]>, BTreeMap<u32, Entry>)>;
 
-/// The topic of a forgotten offset, and the key of its record.
-pub(in crate::broker) type ForgottenKey = (Rc<str>, Box<[u8]>);
-
-/// Interval between tries to write them.
-const RETRY: Duration = Duration::from_secs(1);
-
 /// The keys of forgotten offsets, until a null value is written for each.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Forgotten {
     by_topic: BTreeMap<Rc<str>, BTreeSet<Box<[u8]>>>,
     /// Offsets whose keys are built only when they are written: one topic can have a million.
     deleted: BTreeMap<Rc<str>, Deleted>,
-    /// When they are written, by the monotonic clock.
-    due: Duration,
     /// The offset behind the last null value in `__consumer_offsets`.
     end: i64,
 }
@@ -35,11 +26,6 @@ impl Forgotten {
     /// Whether all are written.
     pub(in crate::broker) fn is_empty(&self) -> bool {
         self.by_topic.is_empty() && self.deleted.is_empty()
-    }
-
-    /// When the next flush that writes them is due.
-    pub(in crate::broker) fn due(&self) -> Option<Duration> {
-        (!self.is_empty()).then_some(self.due)
     }
 
     pub(in crate::broker) fn insert(&mut self, topic: &Rc<str>, key: Box<[u8]>) {
@@ -59,14 +45,13 @@ impl Forgotten {
 
     /// Whether the next flush continues with tombstones of this deleted topic.
     #[inline]
-    pub(in crate::broker) fn is_deleting(&self, topic: &[u8], mono: Duration) -> bool {
+    pub(in crate::broker) fn is_deleting(&self, topic: &[u8]) -> bool {
         !self.deleted.is_empty()
-            && self.due <= mono
             && std::str::from_utf8(topic).is_ok_and(|topic| self.deleted.contains_key(topic))
     }
 
     /// Adds keys of a deleted topic to `taken`, until that has `most`.
-    fn take_deleted(&mut self, topic: &Rc<str>, most: usize, taken: &mut Vec<ForgottenKey>) {
+    fn take_deleted(&mut self, topic: &Rc<str>, most: usize, taken: &mut Vec<Box<[u8]>>) {
         while taken.len() < most
             && let Some(groups) = self.deleted.get_mut(topic)
         {
@@ -77,14 +62,11 @@ impl Forgotten {
             match entries.pop_first() {
                 Some((partition, entry)) if entry.commit.is_some() => {
                     work::charge(work::CALL / 2);
-                    taken.push((
-                        Rc::clone(topic),
-                        offset_record::key(Place {
-                            group,
-                            topic,
-                            partition,
-                        }),
-                    ));
+                    taken.push(offset_record::key(Place {
+                        group,
+                        topic,
+                        partition,
+                    }));
                 }
                 Some(_) => {}
                 None => drop(groups.pop()),
@@ -99,11 +81,8 @@ impl Forgotten {
         }
     }
 
-    /// Takes out up to `most` keys that are due.
-    pub(super) fn take(&mut self, most: usize, mono: Duration) -> Vec<ForgottenKey> {
-        if self.due > mono {
-            return Vec::new();
-        }
+    /// Takes out up to `most` keys.
+    pub(super) fn take(&mut self, most: usize) -> Vec<Box<[u8]>> {
         let mut taken = self.take_keys(most);
         while taken.len() < most
             && let Some(topic) = self.deleted.keys().next().cloned()
@@ -113,38 +92,31 @@ impl Forgotten {
         taken
     }
 
-    fn take_keys(&mut self, most: usize) -> Vec<ForgottenKey> {
+    fn take_keys(&mut self, most: usize) -> Vec<Box<[u8]>> {
         let mut taken = Vec::new();
         while taken.len() < most
             && let Some(mut of_topic) = self.by_topic.first_entry()
         {
-            let topic = Rc::clone(of_topic.key());
             match of_topic.get_mut().pop_first() {
-                Some(key) => taken.push((topic, key)),
+                Some(key) => taken.push(key),
                 None => drop(of_topic.remove()),
             }
         }
         taken
     }
 
-    /// Takes out all keys of one topic, due or not.
-    pub(in crate::broker) fn take_topic(&mut self, topic: &str) -> Vec<ForgottenKey> {
+    /// Takes out all keys of one topic.
+    pub(in crate::broker) fn take_topic(&mut self, topic: &str) -> Vec<Box<[u8]>> {
         let topic: Rc<str> = topic.into();
         let keys = self.by_topic.remove(&topic).into_iter().flatten();
-        let mut taken = keys.map(|key| (Rc::clone(&topic), key)).collect();
+        let mut taken = keys.collect();
         self.take_deleted(&topic, usize::MAX, &mut taken);
         taken
     }
 
-    /// Takes out all keys, due or not. Those of deleted topics can wait, because startup drops such offsets.
-    pub(in crate::broker) fn take_all(&mut self) -> Vec<ForgottenKey> {
+    /// Takes out all keys. Those of deleted topics can wait, because startup drops such offsets.
+    pub(in crate::broker) fn take_all(&mut self) -> Vec<Box<[u8]>> {
         self.take_keys(usize::MAX)
-    }
-
-    /// Puts a key back whose null value could not be written.
-    pub(in crate::broker) fn retry(&mut self, (topic, key): ForgottenKey, mono: Duration) {
-        self.insert(&topic, key);
-        self.due = mono.saturating_add(RETRY);
     }
 
     /// All null values so far are below this offset.

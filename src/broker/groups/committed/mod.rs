@@ -13,12 +13,11 @@ mod usage;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
-use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, counted, quoted};
 
 use self::entry::Entry;
-use self::forgotten::{Forgotten, ForgottenKey};
+use self::forgotten::Forgotten;
 use self::offset_record::{Commit, Place};
 use super::topic_index::TopicIndex;
 
@@ -77,8 +76,6 @@ pub(in crate::broker) struct Committed {
     /// Length of all notes in force.
     metadata_bytes: usize,
     pending: Vec<Pending>,
-    /// The errors of the last flush, in the order of its commits.
-    decided: Vec<Option<ApiError>>,
     /// Offsets to be forgotten on the disk.
     pub(in crate::broker) forgotten: Forgotten,
 }
@@ -140,7 +137,7 @@ impl Committed {
         Some(self.groups.get(group)?.used_ms)
     }
 
-    /// Has the next flush write a commit. Returns its place among those, for [`Committed::error`].
+    /// Has the next flush write a commit.
     ///
     /// # Errors
     /// `BAD_ARGUMENT` where there are too many offsets, or too long notes.
@@ -148,13 +145,14 @@ impl Committed {
         &mut self,
         place: Place<'_>,
         commit: Commit,
-    ) -> Result<usize, ApiError> {
+    ) -> Result<(), ApiError> {
         self.check(place, &commit)?;
-        Ok(self.commit_checked(place, commit))
+        self.commit_checked(place, commit);
+        Ok(())
     }
 
     /// The same for a commit that passed [`Self::check`] earlier and can no longer be refused.
-    pub(in crate::broker) fn commit_checked(&mut self, place: Place<'_>, commit: Commit) -> usize {
+    pub(in crate::broker) fn commit_checked(&mut self, place: Place<'_>, commit: Commit) {
         let next = self.pending.len();
         let (group, topic, entry) = self.entry_or_new(place);
         let at = *entry.pending.get_or_insert(next);
@@ -168,7 +166,6 @@ impl Committed {
                 commit,
             });
         }
-        at
     }
 
     /// Fails if a commit would exceed a limit.
@@ -195,9 +192,10 @@ impl Committed {
         self.check_room(place)
     }
 
-    /// The place of a partition's commit among those that the next flush writes.
-    pub(in crate::broker) fn pending(&self, place: Place<'_>) -> Option<usize> {
-        self.entry(place)?.pending
+    /// Whether the next flush writes a commit of the partition.
+    pub(in crate::broker) fn is_pending(&self, place: Place<'_>) -> bool {
+        self.entry(place)
+            .is_some_and(|entry| entry.pending.is_some())
     }
 
     /// The groups of the commits that wait for the next flush.
@@ -207,70 +205,32 @@ impl Committed {
             .filter_map(|pending| Some(pending.place()?.group))
     }
 
-    /// Whether commits wait for the next flush.
-    pub(in crate::broker) fn has_pending(&self) -> bool {
-        !self.pending.is_empty()
-    }
-
     /// Whether the next flush has something to write.
-    pub(in crate::broker) fn has_writes(&self, mono: Duration) -> bool {
-        self.has_pending() || self.forgotten.due().is_some_and(|due| due <= mono)
-    }
-
-    /// Begins a flush: the errors of the last one are dropped.
-    pub(in crate::broker) fn begin_flush(&mut self) {
-        self.decided.clear();
+    pub(in crate::broker) fn has_writes(&self) -> bool {
+        !self.pending.is_empty() || !self.forgotten.is_empty()
     }
 
     /// Takes out what the flush writes: up to `most_forgotten` forgotten offsets, and behind them all commits.
     pub(in crate::broker) fn take_writes(
         &mut self,
         most_forgotten: usize,
-        mono: Duration,
-    ) -> (Vec<ForgottenKey>, Vec<Pending>) {
+    ) -> (Vec<Box<[u8]>>, Vec<Pending>) {
         let pending = std::mem::take(&mut self.pending);
         for place in pending.iter().filter_map(Pending::place) {
             if let Some(entry) = self.entry_mut(place) {
                 entry.pending = None;
             }
         }
-        (self.forgotten.take(most_forgotten, mono), pending)
+        (self.forgotten.take(most_forgotten), pending)
     }
 
-    /// The flush wrote a commit, or failed to. To be called for each commit that was taken out, in their order.
-    pub(in crate::broker) fn decide(
-        &mut self,
-        pending: &Pending,
-        error: Option<ApiError>,
-        wall_ms: i64,
-    ) {
-        if let Some(place) = pending.place() {
-            if error.is_none() {
-                self.set(place, pending.commit.clone(), wall_ms);
-            } else if self.get(place).is_none() {
-                let may_be_written = [ErrorCode::Storage, ErrorCode::DiskFull];
-                if error
-                    .as_ref()
-                    .is_some_and(|e| may_be_written.contains(&e.code))
-                {
-                    self.forget_refused(place);
-                }
-                self.remove(place);
-            }
+    /// The flush stored a commit that was taken out, or failed to.
+    pub(in crate::broker) fn decide(&mut self, pending: &Pending, is_stored: bool, wall_ms: i64) {
+        match pending.place() {
+            Some(place) if is_stored => self.set(place, pending.commit.clone(), wall_ms),
+            Some(place) if self.get(place).is_none() => self.remove(place),
+            _ => {}
         }
-        self.decided.push(error);
-    }
-
-    /// Reports a commit of the last flush as failed, although it may be stored.
-    pub(in crate::broker) fn fail(&mut self, pending: usize, error: ApiError) {
-        if let Some(result) = self.decided.get_mut(pending) {
-            result.get_or_insert(error);
-        }
-    }
-
-    /// Why the last flush could not write the commit at that place.
-    pub(in crate::broker) fn error(&self, place: usize) -> Option<&ApiError> {
-        self.decided.get(place)?.as_ref()
     }
 
     /// Puts an offset in force that the disk has, whatever the limits.
@@ -291,11 +251,8 @@ impl Committed {
     }
 
     /// Compares each offset with the end of its log, which `end_of` tells. An offset whose log lost its end goes back to it, and the next flush
-    /// writes that; one without a log is forgotten. Returns the number of offsets.
-    pub(in crate::broker) fn compare(
-        &mut self,
-        end_of: impl Fn(&str, u32) -> Option<i64>,
-    ) -> usize {
+    /// writes that; one without a log is forgotten.
+    pub(in crate::broker) fn compare(&mut self, end_of: impl Fn(&str, u32) -> Option<i64>) {
         let mut wrong = Vec::new();
         for (group, offsets) in &self.groups {
             for (topic, partitions) in &offsets.topics {
@@ -312,7 +269,6 @@ impl Committed {
                 }
             }
         }
-        let count = self.entries;
         for (group, topic, partition, end) in wrong {
             let place = Place {
                 group: &group,
@@ -324,7 +280,6 @@ impl Committed {
                 None => self.forget(place),
             }
         }
-        count
     }
 
     /// The keys and values of the commits that the next flush writes.

@@ -14,11 +14,10 @@ fn noted(offset: i64) -> Commit {
     }
 }
 
-fn flush(committed: &mut Committed, error: Option<&ApiError>, wall_ms: i64) -> usize {
-    committed.begin_flush();
-    let (_, pending) = committed.take_writes(0, Duration::ZERO);
+fn flush(committed: &mut Committed, is_stored: bool, wall_ms: i64) -> usize {
+    let (_, pending) = committed.take_writes(0);
     for pending in &pending {
-        committed.decide(pending, error.cloned(), wall_ms);
+        committed.decide(pending, is_stored, wall_ms);
     }
     pending.len()
 }
@@ -36,19 +35,17 @@ fn assert_empty(committed: &Committed) {
 #[test]
 fn a_commit_is_in_force_once_it_was_written() {
     let mut committed = Committed::default();
-    assert_eq!(committed.commit(PLACE, Commit::at(5)), Ok(0));
-    assert_eq!(committed.commit(PLACE, noted(6)), Ok(0), "one record");
+    assert_eq!(committed.commit(PLACE, Commit::at(5)), Ok(()));
+    assert_eq!(committed.commit(PLACE, noted(6)), Ok(()));
     assert_eq!(
         (committed.get(PLACE), committed.latest(PLACE)),
         (None, Some(6))
     );
-    assert_eq!(flush(&mut committed, None, 10), 1);
+    assert_eq!(flush(&mut committed, true, 10), 1);
     assert_eq!(committed.get(PLACE), Some(&noted(6)));
-    assert_eq!((committed.error(0), committed.pending(PLACE)), (None, None));
-    let error = refusal("the disk is full".to_owned());
+    assert!(!committed.is_pending(PLACE));
     committed.commit(PLACE, Commit::at(9)).unwrap();
-    flush(&mut committed, Some(&error), 20);
-    assert_eq!(committed.error(0), Some(&error));
+    flush(&mut committed, false, 20);
     assert_eq!(committed.latest(PLACE), Some(6));
     assert_eq!(committed.used_ms(PLACE.group), Some(10));
     let all: Vec<_> = committed.of_group(PLACE.group).collect();
@@ -59,7 +56,7 @@ fn a_commit_is_in_force_once_it_was_written() {
 fn a_first_commit_that_fails_leaves_no_group() {
     let mut committed = Committed::default();
     committed.commit(PLACE, noted(5)).unwrap();
-    flush(&mut committed, Some(&refusal(String::new())), 0);
+    flush(&mut committed, false, 0);
     assert_empty(&committed);
 }
 
@@ -75,13 +72,7 @@ fn forgotten_offsets_are_gone_and_their_keys_are_to_be_written() {
         committed.set(PLACE, noted(5), 100);
         committed.set(other, noted(5), 200);
     };
-    let keys = |committed: &mut Committed| {
-        let (forgotten, _) = committed.take_writes(usize::MAX, Duration::ZERO);
-        forgotten
-            .into_iter()
-            .map(|(_, key)| key)
-            .collect::<Vec<_>>()
-    };
+    let keys = |committed: &mut Committed| committed.take_writes(usize::MAX).0;
     let (key, other_key) = (offset_record::key(PLACE), offset_record::key(other));
     fill(&mut committed);
     committed.forget_topic("orders");
@@ -117,7 +108,7 @@ fn the_disk_is_told_of_members_where_it_is_far_behind() {
         None,
         "a pending commit must not be overwritten"
     );
-    assert_eq!(flush(&mut committed, None, 160), 1);
+    assert_eq!(flush(&mut committed, true, 160), 1);
     assert!(committed.note_members(50, |_| 200).is_empty());
 }
 
@@ -127,8 +118,8 @@ fn a_commit_of_a_forgotten_partition_is_not_written() {
     committed.set(PLACE, noted(5), 0);
     committed.commit(PLACE, noted(6)).unwrap();
     committed.forget_topic(PLACE.topic);
-    let (_, pending) = committed.take_writes(0, Duration::ZERO);
-    assert_eq!(pending.len(), 1, "its ticket has a place");
+    let (_, pending) = committed.take_writes(0);
+    assert_eq!(pending.len(), 1);
     assert!(pending.iter().all(|commit| commit.place().is_none()));
     assert_empty(&committed);
 }

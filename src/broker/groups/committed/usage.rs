@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::Committed;
-use crate::broker::groups::committed::offset_record::{self, Commit, Place};
+use crate::broker::groups::committed::offset_record::{Commit, Place};
 
 impl Committed {
     /// The group's offsets that were committed at a time for which `is_old` holds.
@@ -79,15 +79,6 @@ impl Committed {
             pending.place.take_if(|(_, name, _)| **name == *topic);
         }
         self.forgotten.insert_topic(topic, deleted);
-    }
-
-    /// A commit was refused, but its record may be on the disk. Where the group has no other offset there, a start would take it for one, even of the next
-    /// topic of that name.
-    pub(in crate::broker) fn forget_refused(&mut self, place: Place<'_>) {
-        if self.get(place).is_none() {
-            let key = offset_record::key(place);
-            self.forgotten.insert(&place.topic.into(), key);
-        }
     }
 
     /// A member of the group was heard of.

@@ -24,6 +24,7 @@ use crate::api::{
 };
 use group::{Group, MemberKey};
 pub(in crate::broker) use request::validate;
+pub(in crate::broker) use stored::ReplayedGroups;
 pub(in crate::broker) use topics::Catalog;
 
 /// The tags of their metadata records.

@@ -37,6 +37,8 @@ pub(in crate::broker) struct MemberRecord {
     revoking: Held,
 }
 
+pub(in crate::broker) type ReplayedGroups = Replayed<GroupRecord, MemberRecord>;
+
 impl Group {
     /// Queues the records of the group and of one member if they changed, and accounts for their memory.
     pub(super) fn store(&mut self, key: MemberKey, shared: &mut Shared) {
@@ -158,7 +160,7 @@ impl HeartbeatGroups {
     /// Restores the groups at startup. Every member gets a full session timeout.
     pub(in crate::broker) fn restore(
         &mut self,
-        replayed: Replayed<GroupRecord, MemberRecord>,
+        replayed: ReplayedGroups,
         topics: &Topics,
         configs: &GroupConfigs,
         mono: Duration,

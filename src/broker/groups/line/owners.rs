@@ -38,12 +38,13 @@ impl Groups {
         self.committed.latest(self.get(id)?.place(partition))
     }
 
-    /// The place of a partition's commit among those that the next flush writes.
-    pub(in crate::broker) fn pending(&self, id: SubscriptionId, partition: u32) -> Option<usize> {
-        self.committed.pending(self.get(id)?.place(partition))
+    /// Whether the next flush writes a commit of the partition.
+    pub(in crate::broker) fn is_pending(&self, id: SubscriptionId, partition: u32) -> bool {
+        self.get(id)
+            .is_some_and(|found| self.committed.is_pending(found.place(partition)))
     }
 
-    /// Has the next flush commit an offset; returns its place among those, `None` where the subscription is gone.
+    /// Has the next flush commit an offset, unless the subscription is gone.
     ///
     /// # Errors
     /// `BAD_ARGUMENT` where there are too many.
@@ -52,22 +53,21 @@ impl Groups {
         id: SubscriptionId,
         partition: u32,
         offset: i64,
-    ) -> Result<Option<usize>, ApiError> {
+    ) -> Result<(), ApiError> {
         let Some(subscription) = self.subscriptions.get(id.0) else {
-            return Ok(None);
+            return Ok(());
         };
         let place = subscription.place(partition);
-        self.committed.commit(place, Commit::at(offset)).map(Some)
+        self.committed.commit(place, Commit::at(offset))
     }
 
     /// The flush wrote a commit, or failed to; the partition's owner goes by that. Returns the owner whose time to acknowledge runs on since then.
     pub(in crate::broker) fn decide(
         &mut self,
         pending: &Pending,
-        error: Option<ApiError>,
+        is_written: bool,
     ) -> Option<ConnectionId> {
-        let is_written = error.is_none();
-        self.committed.decide(pending, error, self.wall_ms);
+        self.committed.decide(pending, is_written, self.wall_ms);
         let place = pending.place()?;
         let id = self.find(place.group, place.topic)?;
         if !is_written {

@@ -183,7 +183,7 @@ impl Shares {
         for span in self.spans.cut(id, offsets) {
             let state = match (ack, &span.state) {
                 (Ack::Accept, _) => None,
-                // Even without a delay it is available only after the flush, which may restore the lock.
+                // Even without a delay it is available only after the flush, so that its delivery count is stored first.
                 (Ack::Release { delay }, _) => {
                     Some(exhausted(&span, config).unwrap_or(State::Delayed {
                         until: mono.saturating_add(delay),
@@ -223,8 +223,6 @@ impl Shares {
             }
             if !matches!(ack, Ack::Renew { .. }) {
                 self.note_offsets(id, &span.offsets);
-                self.undo.push((id, span));
-                self.write_due = Duration::ZERO;
                 self.note_change(id);
             }
         }
@@ -291,32 +289,8 @@ impl Shares {
     }
 
     /// The partitions whose changes this flush writes.
-    pub(in crate::broker) fn take_dirty(&mut self, mono: Duration) -> Vec<ShareId> {
-        if self.write_due > mono {
-            return Vec::new();
-        }
+    pub(in crate::broker) fn take_dirty(&mut self) -> Vec<ShareId> {
         std::mem::take(&mut self.dirty).into_iter().collect()
-    }
-
-    /// Confirms this turn's acknowledgements, or rolls all of them back.
-    pub(in crate::broker) fn decide(
-        &mut self,
-        written: impl Iterator<Item = ShareId>,
-        error: Option<ApiError>,
-        mono: Duration,
-    ) {
-        let undo = std::mem::take(&mut self.undo);
-        if error.is_some() {
-            for (id, span) in undo {
-                self.spans.cut(id, span.offsets.clone());
-                self.spans.insert(id, span);
-            }
-            for id in written {
-                self.rewrite(id);
-            }
-            self.write_due = mono + RETRY_INTERVAL;
-        }
-        self.error = error;
     }
 }
 

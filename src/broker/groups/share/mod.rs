@@ -19,7 +19,7 @@ use super::topic_index::TopicIndex;
 use crate::api::share::{ShareCounters, ShareProgress};
 use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
 use crate::storage::data_dir::TopicUuid;
-use spans::{ShareId, Span, Spans};
+use spans::{ShareId, Spans};
 
 /// The limit of each of these in all groups together: spans, sessions.
 const BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -28,7 +28,7 @@ const BYTES_MAX: usize = 64 * 1024 * 1024;
 const PARTITION_BYTES: usize = 1200;
 const PARTITIONS_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// The interval at which a failed write is retried.
+/// The interval at which a dead letter that could not be stored is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
@@ -90,23 +90,37 @@ pub(in crate::broker) struct Shares {
     last_served: u64,
     /// Random at first use, so that receipts differ between runs.
     last_receipt: Option<u64>,
-    /// The partitions whose stored state is outdated, and when to write them.
+    /// The partitions whose stored state is outdated.
     dirty: BTreeSet<ShareId>,
-    write_due: Duration,
     /// The partitions whose next record may be a delta.
     chains: BTreeMap<ShareId, snapshot::Chain>,
-    /// The locks that this turn's acknowledgements ended. A failed flush restores them.
-    undo: Vec<(ShareId, Span)>,
     /// The partitions that may have records for a waiting worker.
     pub(in crate::broker) woken: BTreeSet<ShareId>,
     /// The connections that are parked until the flush has stored their acknowledgements.
     pub(in crate::broker) awaiting_flush: Vec<ConnectionId>,
-    /// Why the last flush could not store them.
-    pub(in crate::broker) error: Option<ApiError>,
     pub(in crate::broker) counters: ShareCounters,
 }
 
 impl Shares {
+    /// Drops all groups with their locks, for a reload. What belongs to connections stays, and no number or receipt is used again.
+    pub(in crate::broker) fn unload(&mut self) {
+        let old = std::mem::take(self);
+        *self = Self {
+            last_group: old.last_group,
+            sessions: old.sessions,
+            takes: old.takes,
+            last_receipt: old.last_receipt,
+            awaiting_flush: old.awaiting_flush,
+            counters: old.counters,
+            ..Self::default()
+        };
+    }
+
+    /// The partitions that any group reads.
+    pub(in crate::broker) fn partition_keys(&self) -> BTreeSet<PartitionKey> {
+        self.partitions.keys().map(|id| id.key).collect()
+    }
+
     pub(in crate::broker) fn contains(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
@@ -230,7 +244,6 @@ impl Shares {
         if let Some(partition) = self.partitions.remove(&id) {
             self.partition_bytes -= partition.bytes();
             self.spans.cut(id, 0..i64::MAX);
-            self.undo.retain(|(changed, _)| *changed != id);
             self.dirty.remove(&id);
             self.chains.remove(&id);
             self.served.remove(&id);
@@ -238,29 +251,16 @@ impl Shares {
         }
     }
 
-    /// The record keys of a group's partitions in one topic, or in all, for their tombstones. If the partitions are not removed afterwards, the
-    /// next flush stores them again.
-    pub(in crate::broker) fn begin_removal(
-        &mut self,
-        group: &str,
-        topic: Option<&str>,
-    ) -> Vec<Vec<u8>> {
+    /// The record keys of a group's partitions in one topic, or in all, for their tombstones.
+    pub(in crate::broker) fn record_keys(&self, group: &str, topic: Option<&str>) -> Vec<Vec<u8>> {
         let topics = self
             .topics(group)
             .filter(|name| topic.is_none_or(|topic| topic == *name));
-        let ids: Vec<_> = topics
-            .flat_map(|topic| self.in_topic(group, topic).values().copied())
-            .collect();
-        for &id in &ids {
-            self.rewrite(id);
-        }
+        let ids = topics.flat_map(|topic| self.in_topic(group, topic).values());
         let whole = self.groups.get(group).filter(|_| topic.is_none());
-        let keys = ids
-            .iter()
-            .filter_map(|&id| self.get(id))
-            .flat_map(|partition| {
-                (0..=partition.delta_keys).map(|delta| partition.record_key(delta))
-            });
+        let keys = ids.filter_map(|&id| self.get(id)).flat_map(|partition| {
+            (0..=partition.delta_keys).map(|delta| partition.record_key(delta))
+        });
         keys.chain(whole.into_iter().flat_map(|group| group.unloaded.clone()))
             .collect()
     }
@@ -365,16 +365,10 @@ impl Shares {
 
     /// When a flush has work to do for share groups.
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
-        if !self.woken.is_empty() || !self.awaiting_flush.is_empty() {
+        if !self.woken.is_empty() || !self.dirty.is_empty() {
             return Some(Duration::ZERO);
         }
         let timers = [self.spans.next_timer(), self.spans.next_failed()];
-        let write = (!self.dirty.is_empty()).then_some(self.write_due);
-        timers
-            .into_iter()
-            .flatten()
-            .map(|(due, _)| due)
-            .chain(write)
-            .min()
+        timers.into_iter().flatten().map(|(due, _)| due).min()
     }
 }

@@ -176,17 +176,6 @@ impl Shares {
         }
     }
 
-    /// Has the next flush write a snapshot, because it is uncertain what the disk has.
-    pub(in crate::broker) fn rewrite(&mut self, id: ShareId) {
-        self.chains.remove(&id);
-        self.dirty.insert(id);
-    }
-
-    /// Makes the next record of every partition a snapshot, because written records may be lost.
-    pub(in crate::broker) fn end_chains(&mut self) {
-        self.chains.clear();
-    }
-
     /// The key and value of the record with a partition's changes. Once the budget is spent, snapshots that can wait are postponed.
     pub(in crate::broker) fn next_record(
         &mut self,

@@ -118,6 +118,11 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "Topics that could not be opened.",
     ),
     gauge(
+        "coordinators_suspended",
+        "mini_broker_coordinators_suspended",
+        "1 while offsets, queues and transactions cannot change, because an internal topic cannot be written.",
+    ),
+    gauge(
         "disk_free_bytes",
         "mini_broker_disk_free_bytes",
         "Free space for the data directory.",

@@ -1,0 +1,168 @@
+//! Rebuilds the groups from `__consumer_offsets`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::offsets_topic::OFFSETS;
+use crate::api::Now;
+use crate::broker::Broker;
+use crate::broker::groups::classic::stored as classic;
+use crate::broker::groups::committed::Committed;
+use crate::broker::groups::committed::offset_record::{self, Place};
+use crate::broker::groups::configs::{self, GroupOverrides};
+use crate::broker::groups::heartbeat;
+use crate::broker::groups::metadata::Key;
+use crate::broker::groups::share::snapshot;
+use crate::fs::Fs;
+use crate::record::StoredRecord;
+use crate::storage::Error;
+
+/// What every load restores.
+#[derive(Debug, Default)]
+pub(super) struct StoredOffsets {
+    committed: Committed,
+    shares: snapshot::Replayed,
+    configs: BTreeMap<String, GroupOverrides>,
+}
+
+/// What only startup restores.
+#[derive(Debug, Default)]
+pub(super) struct StoredMembers {
+    classic: classic::ReplayedGroups,
+    consumer: heartbeat::ReplayedGroups,
+}
+
+impl StoredOffsets {
+    fn apply_commit(&mut self, stored: &StoredRecord<'_>) {
+        let record = &stored.record;
+        let key = record.key.and_then(offset_record::parse_key);
+        let value = record.value.map(offset_record::parse_value);
+        let (Some((group, topic, partition)), None | Some(Some(_))) = (key, &value) else {
+            log::warn!(
+                "{} has a record at offset {} that is not a commit",
+                OFFSETS.topic,
+                stored.offset
+            );
+            return;
+        };
+        let place = Place {
+            group: &group,
+            topic,
+            partition,
+        };
+        match value.flatten() {
+            None => self.committed.remove(place),
+            Some(commit) => self.committed.set(place, commit, record.timestamp),
+        }
+    }
+
+    fn apply_configs(&mut self, group: String, value: Option<&[u8]>) -> serde_json::Result<()> {
+        match value {
+            Some(value) => self.configs.insert(group, serde_json::from_slice(value)?),
+            None => self.configs.remove(&group),
+        };
+        Ok(())
+    }
+}
+
+impl<F: Fs> Broker<F> {
+    pub(super) fn replay_groups(&mut self) -> Result<(StoredOffsets, StoredMembers), Error> {
+        let (mut offsets, mut members) = (StoredOffsets::default(), StoredMembers::default());
+        self.replay_state(OFFSETS, |_, stored| {
+            let Some(key) = stored.record.key.and_then(Key::parse) else {
+                return offsets.apply_commit(stored);
+            };
+            let value = stored.record.value;
+            let applied = match key.tag.as_str() {
+                classic::GROUP_TAG | classic::MEMBER_TAG => members.classic.apply(key, value),
+                heartbeat::GROUP_TAG | heartbeat::MEMBER_TAG => members.consumer.apply(key, value),
+                snapshot::TAG => offsets.shares.apply(key, value),
+                configs::TAG => offsets.apply_configs(key.group, value),
+                _ => return offsets.apply_commit(stored),
+            };
+            if let Err(error) = applied {
+                log::warn!(
+                    "{} has invalid group metadata at offset {}: {error}",
+                    OFFSETS.topic,
+                    stored.offset
+                );
+            }
+        })?;
+        Ok((offsets, members))
+    }
+
+    /// Replaces all offsets, queues and configs. Offsets of deleted topics are dropped, and one beyond the end of its log moves back.
+    pub(super) fn restore_offsets(
+        &mut self,
+        stored: StoredOffsets,
+        members: Option<StoredMembers>,
+        now: Now,
+    ) {
+        self.groups.committed = stored.committed;
+        let end = self.state_end_offset(OFFSETS);
+        self.groups.committed.forgotten.note_end(end);
+        self.groups.configs.replace_all(stored.configs);
+        self.restore_shares(stored.shares);
+        if let Some(members) = members {
+            self.restore_members(members, now);
+        }
+        self.groups.set_time(now.wall_ms);
+        let (topics, partitions, unserved) = (&self.topics, &self.partitions, &self.unserved);
+        self.groups.committed.compare(|topic, number| {
+            if unserved.contains_key(topic) {
+                // Nobody knows where it ends.
+                return Some(i64::MAX);
+            }
+            let topic = topics.get(topics.find(topic.as_bytes())?)?;
+            let key = topic.partitions.get(usize::try_from(number).ok()?)?;
+            let log = &partitions.get(*key)?.log;
+            Some(if log.is_offline() {
+                i64::MAX
+            } else {
+                log.written_offset()
+            })
+        });
+        self.store_rewinds(now);
+    }
+
+    fn restore_members(&mut self, members: StoredMembers, now: Now) {
+        self.classic.restore(members.classic, now.mono);
+        let groups = &mut self.groups;
+        groups
+            .heartbeat
+            .restore(members.consumer, &self.topics, &groups.configs, now.mono);
+        // A crash while a group changed its kind can leave records of both.
+        let both = self
+            .classic
+            .ids_from("")
+            .filter(|id| groups.heartbeat.contains(id));
+        for id in both.map(str::to_owned).collect::<Vec<_>>() {
+            self.evict(
+                &id,
+                "the broker stopped while the group changed its protocol",
+                now,
+            );
+            self.drop_empty_metadata(id.as_bytes());
+        }
+    }
+
+    /// Syncs the offsets that moved back. Their groups must rejoin, or the members would skip the new records below their old positions.
+    fn store_rewinds(&mut self, now: Now) {
+        let rewound = self.groups.committed.pending_groups();
+        let rewound = rewound.filter_map(|group| std::str::from_utf8(group).ok());
+        for id in rewound.map(str::to_owned).collect::<BTreeSet<_>>() {
+            self.evict(&id, "a log lost records that the group had read", now);
+        }
+        let mut records = self.groups.committed.pending_records();
+        records.extend(self.groups.shares.pending_records());
+        let end = records.iter().try_fold(0, |_, (key, value)| {
+            self.append_state(OFFSETS, key, Some(value.as_bytes()), now)
+        });
+        let stored = end.and_then(|end| self.sync_state(OFFSETS, end, now));
+        self.durability.has_unstored_rewinds = !records.is_empty() && stored.is_err();
+    }
+
+    fn evict(&mut self, group: &str, reason: &str, now: Now) {
+        self.classic.evict(group, reason, now.mono);
+        self.groups.heartbeat.evict(group, reason, now.mono);
+    }
+}

@@ -1,0 +1,206 @@
+//! Loads the state of the coordinators: at startup, and after a failure of a state log.
+//!
+//! After a failed write, memory and disk may differ in any key. The coordinators are then *suspended*: offsets, queues and transactions
+//! refuse every change, and their timers stop. Once the logs can be written again, that state is dropped and loaded as at startup, so
+//! clients see the effects of a restart without losing their connections. Only the members of groups stay in memory, and are stored later.
+
+use std::time::Duration;
+
+use super::offsets_topic::OFFSETS;
+use super::state_log::StateLog;
+use super::transactions::STATE;
+use crate::api::{ApiError, ErrorCode, Now};
+use crate::broker::{Broker, errors};
+use crate::clock::Clock;
+use crate::fs::Fs;
+use crate::storage::{Error, FsyncPolicy};
+
+/// The interval at which suspended coordinators try to resume.
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// A disk that keeps filling up must not keep the loop busy with reloads, so the next one waits this many times the duration of the last.
+const RELOAD_PAUSE_FACTOR: u32 = 10;
+
+/// The timing of a suspension, by the monotonic clock.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Suspension {
+    /// The next attempt to resume. `None` until a flush has refused the requests that were in flight at the failure.
+    resume_at: Option<Duration>,
+    /// No reload begins before this.
+    pause_end: Duration,
+}
+
+impl<F: Fs> Broker<F> {
+    /// Startup. Whatever is readable is served, even if the coordinators begin suspended.
+    pub(in crate::broker) fn load_coordinators(&mut self, is_clean: bool, clock: &dyn Clock) {
+        let now = clock.now();
+        self.transactions.max_timeout_ms = self.in_force(None).number("transaction.max.timeout.ms");
+        self.transactions.expiration_ms =
+            self.in_force(None).number("transactional.id.expiration.ms");
+        let (groups, transactions) = (self.replay_groups(), self.replay_transactions());
+        let transactions = self.if_readable(STATE, transactions);
+        match self.if_readable(OFFSETS, groups) {
+            Some((offsets, members)) => {
+                self.restore_offsets(offsets, Some(members), now);
+                if self.state_partition(OFFSETS).is_some() {
+                    let commits = self.groups.committed.count();
+                    log::info!("opened groups={} commits={commits}", self.group_count());
+                }
+            }
+            None => {
+                self.durability.has_unstored_rewinds =
+                    !is_clean && self.settings.fsync != FsyncPolicy::Always;
+            }
+        }
+        // Without the states, any open transaction may have been committed.
+        if let Some(states) = transactions {
+            self.restore_transactions(states, now);
+        }
+        if self
+            .transactions
+            .next_deadline()
+            .is_some_and(|due| due <= now.mono)
+        {
+            self.flush(clock);
+        }
+        self.transactions.marker_work = Some(crate::work::PHASE);
+        self.suspend_coordinators(clock);
+    }
+
+    /// Takes a log offline that startup could not replay.
+    fn if_readable<T>(&mut self, log: StateLog, replayed: Result<T, Error>) -> Option<T> {
+        if let Err(error) = &replayed {
+            log::error!("{} could not be read: {error}", log.contents);
+            self.unserved
+                .insert(log.topic.to_owned(), error.to_string());
+        }
+        if let Err(error) = self.check_state(log) {
+            self.durability.fail_state(log.topic, error);
+            return None;
+        }
+        replayed.ok()
+    }
+
+    /// The end of a flush: begins a suspension if a state log has failed.
+    pub(in crate::broker) fn suspend_coordinators(&mut self, clock: &dyn Clock) {
+        let Some(failure) = &self.durability.state_failure else {
+            return;
+        };
+        if self.suspension.resume_at.is_some() {
+            return;
+        }
+        log::error!(
+            "offsets, queues and transactions cannot change until {} can be written: {}",
+            failure.topic,
+            failure.error
+        );
+        let now = clock.now();
+        self.transactions.suspend(&failure.topic, now);
+        for key in self.groups.shares.partition_keys() {
+            self.waiters.wake_all_queued(key);
+        }
+        self.schedule_resumption(now.mono);
+    }
+
+    fn schedule_resumption(&mut self, mono: Duration) {
+        self.suspension.resume_at = Some(self.suspension.pause_end.max(mono + RETRY_INTERVAL));
+    }
+
+    /// The next timer of offsets, queues and transactions. During a suspension there is only the attempt to resume.
+    pub(in crate::broker) fn state_deadline(&self) -> Option<Duration> {
+        if self.state_error().is_some() {
+            return Some(self.suspension.resume_at.unwrap_or_default());
+        }
+        let timers = [
+            self.transactions.next_deadline(),
+            self.groups.shares.next_deadline(),
+            self.groups.expiry_due(&self.classic),
+        ];
+        timers.into_iter().flatten().min()
+    }
+
+    /// The beginning of a flush. No response waits for a change then, because all were refused since the previous flush.
+    pub(in crate::broker) fn resume_coordinators(&mut self, clock: &dyn Clock) {
+        if self
+            .suspension
+            .resume_at
+            .is_none_or(|due| due > clock.now().mono)
+        {
+            return;
+        }
+        let now = clock.now();
+        if self.probe_state_logs(now).is_ok() {
+            let started = clock.now().mono;
+            self.reload(now);
+            let ended = clock.now().mono;
+            self.suspension.pause_end = ended + ended.saturating_sub(started) * RELOAD_PAUSE_FACTOR;
+        }
+        if self.state_error().is_some() {
+            self.schedule_resumption(clock.now().mono);
+        } else {
+            self.suspension.resume_at = None;
+            log::info!("offsets, queues and transactions were reloaded, and can change again");
+        }
+    }
+
+    /// Clears the failure if both logs can be written and synced. What a reload then reads is durable.
+    fn probe_state_logs(&mut self, now: Now) -> Result<(), ApiError> {
+        self.check_owner(now)?;
+        let is_full = self
+            .state_error()
+            .is_some_and(|error| error.code == ErrorCode::DiskFull);
+        // An open transaction holds back retention, which would make room.
+        if is_full
+            && self.transactions.has_ending(now.mono)
+            && let Err(error) = self.context.checkpoints.remove_spare()
+        {
+            log::debug!("{error}");
+        }
+        // Reopening such a log drops its unsynced markers, and nothing would write them again.
+        if self
+            .partitions
+            .iter()
+            .any(|found| found.log.is_full() && found.log.has_unsynced_transaction())
+        {
+            return self.check_state_logs();
+        }
+        let failed = self
+            .durability
+            .state_failure
+            .take()
+            .map(|failure| failure.topic);
+        for log in [OFFSETS, STATE] {
+            self.check_state(log)
+                .map_err(|error| self.durability.fail_state(log.topic, error))?;
+            if self.state_partition(log).is_some() || failed.as_deref() == Some(log.topic) {
+                let end = self.append_state(log, log.unused_key, None, now)?;
+                self.sync_state(log, end, now)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the simulation know when locks may have ended.
+    #[cfg(test)]
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.state_error().is_some()
+    }
+
+    /// Replaces the state in memory, unless a log cannot be read.
+    fn reload(&mut self, now: Now) {
+        match (self.replay_groups(), self.replay_transactions()) {
+            (Ok((offsets, _)), Ok(states)) => {
+                self.restore_offsets(offsets, None, now);
+                self.restore_transactions(states, now);
+            }
+            (Err(error), _) => drop(
+                self.durability
+                    .fail_state(OFFSETS.topic, errors::of_system(&error)),
+            ),
+            (_, Err(error)) => drop(
+                self.durability
+                    .fail_state(STATE.topic, errors::of_system(&error)),
+            ),
+        }
+    }
+}
