@@ -178,6 +178,13 @@ impl Machine {
             return false;
         }
         self.fs.inner().set_time(now.wall_ms);
+        if sim.sometimes("suspended coordinators", server.broker.is_suspended()) {
+            assert!(
+                sim.disk_has_failed(),
+                "{sim:?}: the coordinators are suspended without a fault"
+            );
+            sim.suspended_steps.borrow_mut().insert(sim.step());
+        }
         server.turn(now);
         sim.sometimes("wait for memory", server.has_memory_waiters());
         let timeout = server

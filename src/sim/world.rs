@@ -1,7 +1,7 @@
 //! What workloads see of a run: time, randomness, tasks, and which guarantees apply.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::{Deref, Range};
@@ -55,6 +55,8 @@ pub(super) struct World {
     pub(super) report: RefCell<Report>,
     /// When each step began.
     pub(super) step_times: RefCell<Vec<i64>>,
+    /// The steps in which the broker may have reloaded its queues, which ends their locks.
+    pub(super) suspended_steps: RefCell<BTreeSet<Step>>,
     pub(super) next_wakeup: Cell<i64>,
     pub(super) wall_clock_error: Cell<i64>,
     pub(super) starts: Cell<u32>,
@@ -108,6 +110,7 @@ impl Sim {
             final_checks: RefCell::default(),
             report: RefCell::default(),
             step_times: RefCell::new(vec![0]),
+            suspended_steps: RefCell::default(),
             next_wakeup: Cell::default(),
             wall_clock_error: Cell::default(),
             starts: Cell::default(),

@@ -72,7 +72,10 @@ pub(super) async fn work(queue: &Queue, client: &mut Connection) -> Result {
             return worker.acknowledge(client).await;
         }
         if worker.held.is_empty() {
-            worker.fetch(client).await?;
+            worker
+                .fetch(client)
+                .await
+                .inspect_err(|_| queue.lose_take())?;
         } else {
             worker.acknowledge(client).await?;
         }
@@ -90,7 +93,10 @@ impl Worker<'_> {
             .extract_if(.., |job| Some(job.partition) == partition && !sim.one_in(4))
             .collect();
         for job in jobs {
-            let action = self.queue.run_job(0).await;
+            let action = match self.queue.run_job(0).await {
+                Action::Postpone { delay_ms } => Action::Release { delay_ms },
+                action => action,
+            };
             self.acks.push((job, action));
             self.held.extend((action == Action::Renew).then_some(job));
         }
@@ -104,7 +110,7 @@ impl Worker<'_> {
     fn topics(&self) -> Vec<ShareTopic> {
         let code = |(_, action): &(Held, Action)| match action {
             Action::Accept => 1,
-            Action::Release { .. } => 2,
+            Action::Release { .. } | Action::Postpone { .. } => 2,
             Action::Reject => 3,
             Action::Renew => 4,
         };
@@ -243,7 +249,7 @@ impl Worker<'_> {
 #[test]
 fn the_first_fetch_of_an_expired_member_does_not_start_the_group() {
     let sim = crate::sim::world::Sim::new(0);
-    let queue = Queue::new(&sim);
+    let queue = Queue::new(&sim, 3, true);
     sim.spawn("worker", async move |sim| {
         let text = &mut sim.connect("text").await;
         queue.create(text).await.unwrap();

@@ -1,5 +1,5 @@
 //! Text and Kafka workers serve one queue. No job is lost, has two holders or is delivered after it was finished, and a job that is given up
-//! has a dead letter.
+//! was rejected or exhausted, and has a dead letter if the queue keeps them.
 
 mod history;
 mod kafka;
@@ -17,6 +17,8 @@ use crate::fs::fault::FaultKind;
 use crate::protocol::wire::ErrorCode;
 use crate::sim::batch::{self, Message};
 use crate::sim::connection::{Connection, Error, Result, numbers};
+use crate::sim::disk::Burst;
+use crate::sim::machine::Machine;
 use crate::sim::world::{Sim, Step};
 use crate::storage::FsyncPolicy;
 
@@ -30,6 +32,7 @@ const ABORTED: &str = "aborted";
 struct Queue {
     sim: Sim,
     delivery_limit: i64,
+    has_dead_letters: bool,
     record_version: u8,
     next_job: Cell<u32>,
     history: RefCell<History>,
@@ -42,7 +45,7 @@ pub(super) fn start(sim: &Sim) {
 }
 
 fn spawn_clients(sim: &Sim) {
-    let queue = Queue::new(sim);
+    let queue = Queue::new(sim, sim.pick(&[2, 3, 1000]), sim.one_in(2));
     sim.spawn("job producer", async move |sim| {
         sim.retry(NAME, async |client| queue.create(client).await)
             .await;
@@ -70,10 +73,11 @@ fn spawn_clients(sim: &Sim) {
 }
 
 impl Queue {
-    fn new(sim: &Sim) -> Rc<Self> {
+    fn new(sim: &Sim, delivery_limit: i64, has_dead_letters: bool) -> Rc<Self> {
         let queue = Rc::new(Self {
             sim: sim.clone(),
-            delivery_limit: sim.pick(&[2, 3, 1000]),
+            delivery_limit,
+            has_dead_letters,
             record_version: sim.pick(&[1, 2, 3, 3]),
             next_job: Cell::default(),
             history: RefCell::default(),
@@ -102,8 +106,13 @@ impl Queue {
         client
             .ensure_topic(&format!("{DEAD} segment.bytes=2000"))
             .await?;
+        let dead = if self.has_dead_letters {
+            DEAD
+        } else {
+            "default"
+        };
         let configs = format!(
-            "QUEUE {NAME} {DEAD_LETTER_TOPIC}={DEAD} share.delivery.count.limit={limit} share.record.lock.duration.ms={LOCK_MS} \
+            "QUEUE {NAME} {DEAD_LETTER_TOPIC}={dead} share.delivery.count.limit={limit} share.record.lock.duration.ms={LOCK_MS} \
              share.partition.max.record.locks={locks} share.auto.offset.reset=earliest share.isolation.level=read_committed"
         );
         client.listing(&configs).await?;
@@ -187,6 +196,7 @@ impl Queue {
                 lease_end
             },
             attempted: None,
+            is_free: false,
             finished: None,
         });
         deliveries.len() - 1
@@ -194,7 +204,7 @@ impl Queue {
 
     /// Takes the time of a job, now and then longer than its lock, and chooses its result.
     async fn run_job(&self, delay_ms: i64) -> Action {
-        use Action::{Accept, Reject, Release, Renew};
+        use Action::{Accept, Postpone, Reject, Release, Renew};
         let sim = &self.sim;
         sim.sleep(sim.random(0..if sim.one_in(20) { 2 * LOCK_MS } else { 100 }))
             .await;
@@ -206,9 +216,15 @@ impl Queue {
             Accept,
             Release { delay_ms },
             Release { delay_ms: 0 },
+            Postpone { delay_ms },
             Reject,
             Renew,
         ])
+    }
+
+    /// Records that a request may have locked jobs that its worker does not get.
+    fn lose_take(&self) {
+        self.history.borrow_mut().lost_takes.push(self.sim.step());
     }
 
     /// Whether the lock of a delivery cannot have expired.
@@ -239,6 +255,13 @@ impl Queue {
             return Ok(());
         }
         self.attempted(index, action, sent);
+        if matches!(action, Action::Postpone { .. }) {
+            let is_free = response
+                .as_ref()
+                .err()
+                .is_none_or(|error| error.is_storage() && self.is_live(index));
+            self.history.borrow_mut().deliveries[index].is_free = is_free;
+        }
         response?;
         let delivery = &mut self.history.borrow_mut().deliveries[index];
         assert_eq!(
@@ -249,7 +272,9 @@ impl Queue {
         delivery.held_until = delivery.held_until.max(sent);
         match action {
             Action::Accept | Action::Reject => delivery.finished = Some(sim.step()),
-            Action::Release { delay_ms } => delivery.held_until = sent + delay_ms,
+            Action::Release { delay_ms } | Action::Postpone { delay_ms } => {
+                delivery.held_until = sent + delay_ms
+            }
             Action::Renew => delivery.lease_end = sent + LOCK_MS,
         }
         Ok(())
@@ -267,7 +292,11 @@ impl Queue {
         let dead_letters = dead_letters(client).await?;
         let history = self.history.borrow();
         history.check_deliveries(&self.sim);
-        history.check_outcomes(&self.sim, &dead_letters, self.delivery_limit);
+        if self.has_dead_letters {
+            history.check_outcomes(&self.sim, &dead_letters, self.delivery_limit);
+        } else {
+            history.check_discarded(&self.sim, self.delivery_limit);
+        }
         Ok(())
     }
 }
@@ -311,7 +340,7 @@ async fn dead_letters(client: &mut Connection) -> Result<BTreeMap<String, i64>> 
 
 /// A short scenario in which one worker rejects, accepts and releases durable jobs.
 fn one_worker(sim: &Sim) {
-    let queue = Queue::new(sim);
+    let queue = Queue::new(sim, 3, true);
     sim.spawn("worker", async move |sim| {
         sim.retry(NAME, async |client| {
             queue.create(client).await?;
@@ -349,6 +378,40 @@ fn no_job_or_dead_letter_is_lost_wherever_the_broker_crashes() {
 #[test]
 fn no_job_or_dead_letter_is_lost_whichever_operation_fails() {
     crate::sim::fail_at_every_operation(FaultKind::Io, 1, one_worker);
+}
+
+#[test]
+fn a_full_disk_costs_no_job_a_delivery() {
+    for has_dead_letters in [false, true] {
+        let sim = Sim::new(0);
+        let queue = Queue::new(&sim, 2, has_dead_letters);
+        sim.spawn("worker", async move |sim| {
+            let client = &mut sim.connect("worker").await;
+            let postpone = [Action::Postpone { delay_ms: 0 }];
+            queue.create(client).await.unwrap();
+            queue.produce(client).await.unwrap();
+            text::finish(&queue, client, &postpone).await.unwrap();
+            sim.disk.borrow_mut().bursts.push_back(Burst {
+                kind: FaultKind::NoSpace,
+                includes_reads: false,
+                skip: 0,
+                failures: u32::MAX,
+            });
+            let end = sim.time() + 5 * LOCK_MS;
+            while sim.time() < end {
+                drop(text::finish(&queue, client, &postpone).await);
+                sim.sleep(100).await;
+            }
+            sim.disk.borrow_mut().bursts.clear();
+            sim.sleep(2 * LOCK_MS).await;
+            text::finish(&queue, client, &[Action::Accept])
+                .await
+                .unwrap();
+        });
+        let mut machine = Machine::new(&sim);
+        machine.run_clients();
+        machine.finish();
+    }
 }
 
 #[test]

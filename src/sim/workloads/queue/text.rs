@@ -35,14 +35,11 @@ pub(super) async fn work(queue: &Queue, client: &mut Connection) -> Result {
 
 /// Takes the jobs that are ready, and applies the actions in turn.
 pub(super) async fn finish(queue: &Queue, client: &mut Connection, actions: &[Action]) -> Result {
-    for (job, &action) in take(queue, client, "max=100 wait=100")
-        .await?
-        .iter()
-        .zip(actions.iter().cycle())
-    {
-        settle(queue, client, job, action).await?;
+    let (jobs, mut result) = (take(queue, client, "max=100 wait=100").await?, Ok(()));
+    for (job, &action) in jobs.iter().zip(actions.iter().cycle()) {
+        result = result.and(settle(queue, client, job, action).await);
     }
-    Ok(())
+    result
 }
 
 /// Returns receipts with the indexes of their deliveries.
@@ -54,7 +51,12 @@ async fn take(
     let requested = queue.sim.step();
     let lines = client
         .listing(&format!("TAKE {NAME} {NAME} {options}"))
-        .await?;
+        .await
+        .inspect_err(|error| {
+            if !error.is_storage() {
+                queue.lose_take();
+            }
+        })?;
     let jobs = lines.iter().map(|line| {
         let fields: Vec<_> = line.split('\t').collect();
         let receipt = fields[0].to_owned();
@@ -83,10 +85,8 @@ async fn settle(
 ) -> Result {
     let line = match action {
         Action::Accept => format!("ACCEPT {receipt}"),
-        Action::Release { delay_ms } => format!(
-            "RELEASE {receipt} delay={delay_ms} count={}",
-            queue.sim.pick(&["yes", "yes", "no"])
-        ),
+        Action::Release { delay_ms } => format!("RELEASE {receipt} delay={delay_ms}"),
+        Action::Postpone { delay_ms } => format!("RELEASE {receipt} delay={delay_ms} count=no"),
         Action::Reject => format!("REJECT {receipt} no good"),
         Action::Renew => format!("RENEW {receipt}"),
     };
