@@ -11,11 +11,20 @@ use std::sync::Arc;
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::{AlertDescription, CertificateError, Error, NamedGroup, RootCertStore};
+use rustls::{
+    AlertDescription, CertificateError, Error, InconsistentKeys, NamedGroup, RootCertStore,
+};
 
 /// The largest PEM file; a bundle of all public CAs is a fifth of it.
 const PEM_BYTES_MAX: u64 = 1 << 20;
+
+pub(crate) const KEY_TYPES: &str = "ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits";
+
+/// Directory services export such bundles, also under the label of a certificate.
+pub(crate) const CONVERT_PKCS7: &str =
+    "convert a PKCS #7 bundle (.p7b) with `openssl pkcs7 -print_certs`";
 
 /// ring's algorithms, with the cheapest key exchange first.
 #[expect(
@@ -81,7 +90,10 @@ impl Pem {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.certificates()?);
         if roots.is_empty() {
-            return Err(self.lacks("certificate", "CERTIFICATE-"));
+            return Err(format!(
+                "{} has a malformed X.509 certificate; {CONVERT_PKCS7}",
+                self.origin
+            ));
         }
         Ok(roots)
     }
@@ -97,24 +109,35 @@ impl Pem {
         }
         let der = PrivateKeyDer::from_pem_slice(key.text.as_bytes())
             .map_err(|_| key.lacks("private key", "PRIVATE KEY-"))?;
-        match CertifiedKey::from_der(chain, der, &provider()) {
+        let completed = chain.first().and_then(|own| with_public_point(&der, own));
+        let load = |der| CertifiedKey::from_der(chain.clone(), der, &provider());
+        let result = load(der).or_else(|error| match completed {
+            Some(der) if matches!(error, Error::General(_)) => {
+                load(der).map_err(|_| InconsistentKeys::KeyMismatch.into())
+            }
+            _ => Err(error),
+        });
+        match result {
             Ok(pair) => Ok(Arc::new(pair.into())),
             Err(Error::InconsistentKeys(_)) => Err(format!(
                 "the key in {key_name} does not match the first certificate in {chain_name}; a chain starts with its own certificate, then the issuers"
             )),
-            Err(error @ Error::InvalidCertificate(_)) => {
-                Err(format!("{chain_name}: {}", explain(&error)))
-            }
-            Err(_) => Err(format!(
-                "{key_name} has an unsupported key; use ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits"
-            )),
+            // A certificate that cannot be parsed has no public key to complete the private one with.
+            Err(_) => Err(match chain.first().map(ParsedCertificate::try_from) {
+                Some(Err(error)) => format!("{chain_name}: {}", explain(&error)),
+                _ => format!("{key_name} has an unsupported key; use {KEY_TYPES}"),
+            }),
         }
     }
 
     /// Why no section with `label` could be read.
     fn lacks(&self, what: &str, label: &str) -> String {
         let has = |label: &str| self.text.contains(label);
-        let cause = if has(label) {
+        let cause = if has("BEGIN PKCS7") {
+            CONVERT_PKCS7
+        } else if has("TRUSTED CERTIFICATE-") {
+            "remove its trust settings with `openssl x509 -in OLD -out NEW`"
+        } else if has(label) {
             "it is truncated or damaged"
         } else if has("CERTIFICATE REQUEST-") {
             "it is a signing request, which a CA has to sign first"
@@ -127,6 +150,41 @@ impl Pem {
         };
         format!("{} has no {what} in PEM format: {cause}", self.origin)
     }
+}
+
+/// An EC key in SEC 1 form, with the public point of its certificate. The point is optional: keytool omits it, and ring requires it.
+///
+/// ring still checks that both halves belong together.
+fn with_public_point(
+    key: &PrivateKeyDer<'_>,
+    certificate: &CertificateDer<'_>,
+) -> Option<PrivateKeyDer<'static>> {
+    /// The OIDs of P-256 and P-384, and the bytes of a private key.
+    const CURVES: [(&[u8], u8); 2] = [
+        (b"\x2a\x86\x48\xce\x3d\x03\x01\x07", 32),
+        (b"\x2b\x81\x04\x00\x22", 48),
+    ];
+    let public = ParsedCertificate::try_from(certificate)
+        .ok()?
+        .subject_public_key_info();
+    let after = |bytes: &[u8], part: &[u8]| Some(memchr::memmem::find(bytes, part)? + part.len());
+    let (point, size) = CURVES
+        .iter()
+        .find_map(|(oid, size)| Some((public.get(after(&public, oid)?..)?, *size)))?;
+    // Version 1, then the header of the private key.
+    let start = [2, 1, 1, 4, size];
+    let secret = key
+        .secret_der()
+        .get(after(key.secret_der(), &start)?..)?
+        .get(..size.into())?;
+    let fields = [&start, secret, &[0xa1, point.len().try_into().ok()?], point].concat();
+    let len = u8::try_from(fields.len()).ok()?;
+    let header: &[u8] = if len < 0x80 {
+        &[0x30, len]
+    } else {
+        &[0x30, 0x81, len]
+    };
+    Some(PrivateKeyDer::Sec1([header, &fields].concat().into()))
 }
 
 /// Whether the text has a PEM header, plain or in Base64 as in a Kubernetes secret.
@@ -157,7 +215,35 @@ pub(crate) fn explain(error: &Error) -> String {
     let text = error.to_string();
     match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer | CertificateError::BadSignature) => {
-            "the certificate is not signed by a trusted CA, or its chain is incomplete".to_owned()
+            "the certificate is not signed by a trusted CA, or its chain is incomplete; trust its CA, and append the intermediate certificates".to_owned()
+        }
+        Error::InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmContext { .. } | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }) => {
+            format!("the certificate or one of its issuers has an unsupported signature; sign it with SHA-256 or SHA-384, by a CA with {KEY_TYPES}")
+        }
+        Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => {
+            "the certificate or one of its issuers has expired; renew it".to_owned()
+        }
+        Error::InvalidCertificate(CertificateError::NotValidYetContext { .. }) => {
+            "the certificate or one of its issuers is not valid yet; check the clocks".to_owned()
+        }
+        Error::InvalidCertificate(CertificateError::InvalidPurposeContext { required, .. }) => {
+            format!("the certificate or one of its issuers does not allow {required}; add that to its extendedKeyUsage")
+        }
+        Error::InvalidCertificate(CertificateError::NotValidForNameContext { expected, presented }) if presented.is_empty() => {
+            format!("the certificate is not valid for name {:?}, because a common name alone is not enough; issue it with a subjectAltName", expected.to_str())
+        }
+        Error::InvalidCertificate(CertificateError::BadEncoding) => {
+            format!("the certificate is malformed; issue it again, or {CONVERT_PKCS7}")
+        }
+        Error::NoCertificatesPresented => format!("the client presented no certificate; give it one from a CA in --tls-client-ca, with {KEY_TYPES}"),
+        Error::AlertReceived(AlertDescription::CertificateRequired) => {
+            "the broker requires a client certificate; set ssl.certificate.location and ssl.key.location".to_owned()
+        }
+        _ if text.contains("CriticalExtension") => {
+            "the certificate has an unknown extension that is marked as critical; issue it without that mark".to_owned()
+        }
+        _ if text.contains("NameConstraint") => {
+            "the certificate violates the name constraints of its CA, or they restrict directory names, which is not supported; use another CA".to_owned()
         }
         // rustls passes these two on as opaque errors of its verifier.
         _ if text.contains("UnsupportedCertVersion") => {
@@ -166,7 +252,7 @@ pub(crate) fn explain(error: &Error) -> String {
         _ if text.contains("CaUsedAsEndEntity") => {
             "the certificate is marked as a CA; issue it with `-addext basicConstraints=CA:FALSE`".to_owned()
         }
-        Error::AlertReceived(alert @ (AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::CertificateUnknown | AlertDescription::CertificateExpired | AlertDescription::DecryptError)) => {
+        Error::AlertReceived(alert @ (AlertDescription::UnknownCA | AlertDescription::BadCertificate | AlertDescription::CertificateUnknown | AlertDescription::CertificateExpired | AlertDescription::UnsupportedCertificate | AlertDescription::DecryptError)) => {
             format!("the peer rejects our certificate ({alert:?}); check its CA file, and the certificate's names and dates")
         }
         Error::InvalidMessage(_) => format!("the peer does not speak TLS ({text})"),
