@@ -28,6 +28,15 @@ impl Named for Permission {
         &[(Self::Deny, "deny", 2), (Self::Allow, "allow", 3)];
 }
 
+/// What the principal and host of an ACL are compared with.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Peer<'a> {
+    pub(crate) user: &'a str,
+    /// Of the client certificate that logged the user in. It is Kafka's default principal.
+    pub(crate) subject: Option<&'a str>,
+    pub(crate) address: Option<IpAddr>,
+}
+
 /// One rule. [`Acls`] relies on the order of the first five fields.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Acl {
@@ -132,17 +141,23 @@ impl Acls {
         })
     }
 
-    /// Of what `select` picks from the ACLs of the user and of `*`, those that apply. An allow for `*` excludes anonymous peers.
+    /// Of what `select` picks from the ACLs of the user, its subject and `*`, those that apply. An allow for `*` excludes anonymous peers.
     fn matching<'a, I: Iterator<Item = &'a Acl>>(
         &'a self,
-        (user, address): (&str, Option<IpAddr>),
+        Peer {
+            user,
+            subject,
+            address,
+        }: Peer<'_>,
         operation: Operation,
         select: impl Fn(&'a [Acl]) -> I,
     ) -> impl Iterator<Item = &'a Acl> {
         let is_user = user != ANONYMOUS;
         let shared = select(self.of_user(WILDCARD))
             .filter(move |acl| is_user || acl.permission == Permission::Deny);
+        let of_subject = select(subject.map_or(&[], |subject| self.of_user(subject)));
         select(self.of_user(user))
+            .chain(of_subject)
             .chain(shared)
             .filter(move |acl| acl.applies(operation, address))
     }
@@ -150,7 +165,7 @@ impl Acls {
     /// A matching deny, or else a matching allow.
     pub(super) fn deciding(
         &self,
-        peer: (&str, Option<IpAddr>),
+        peer: Peer<'_>,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<&Acl> {
@@ -172,7 +187,7 @@ impl Acls {
     }
 
     /// An allow to write to topics that no deny cancels entirely.
-    pub(super) fn any_write(&self, peer: (&str, Option<IpAddr>)) -> Option<&Acl> {
+    pub(super) fn any_write(&self, peer: Peer<'_>) -> Option<&Acl> {
         let matching = self.matching(peer, Operation::Write, |acls| {
             equal_range(acls, |acl| acl.kind.cmp(&ResourceType::Topic)).iter()
         });

@@ -13,7 +13,7 @@ mod rights;
 pub(crate) mod sasl;
 pub(crate) mod text;
 
-pub(crate) use acl::{ANONYMOUS, Acl, Permission, WILDCARD};
+pub(crate) use acl::{ANONYMOUS, Acl, Peer, Permission, WILDCARD};
 pub(crate) use credential::{Credential, Mechanism, random_text, secrets_equal};
 pub(crate) use policy::{Change, Policy, Principal};
 pub(crate) use rights::{HIDDEN_TOPIC, Named, Operation, Resource};

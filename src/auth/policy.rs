@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use crate::api::{Code, ErrorCode, RequestError, ResourceType, counted, quoted};
 
-use super::acl::{ANONYMOUS, Acl, Acls, Permission, WILDCARD};
+use super::acl::{ANONYMOUS, Acl, Acls, Peer, Permission, WILDCARD};
 use super::credential::{Credential, ITERATIONS, Mechanism};
 use super::quota::{QuotaKey, Quotas, Selector};
 use super::rights::{CLUSTER_NAME, HIDDEN_TOPIC, Named, Operation, Resource};
@@ -26,6 +26,8 @@ pub(crate) enum Principal {
     User {
         name: Rc<str>,
         serial: u64,
+        /// Of the client certificate, if that logged it in.
+        subject: Option<Rc<str>>,
     },
     /// A command that has access to the data directory.
     Owner,
@@ -34,6 +36,18 @@ pub(crate) enum Principal {
 }
 
 impl Principal {
+    pub(crate) fn peer(&self, address: Option<IpAddr>) -> Peer<'_> {
+        let subject = match self {
+            Self::User { subject, .. } => subject.as_deref(),
+            _ => None,
+        };
+        Peer {
+            user: self.name(),
+            subject,
+            address,
+        }
+    }
+
     pub(crate) fn name(&self) -> &str {
         match self {
             Self::User { name, .. } => name,
@@ -119,6 +133,7 @@ impl Policy {
         Some(Principal::User {
             name: Rc::clone(name),
             serial: user.serial,
+            subject: None,
         })
     }
 
@@ -134,7 +149,7 @@ impl Policy {
     }
 
     fn user_of(&self, principal: &Principal) -> Option<&User> {
-        let Principal::User { name, serial } = principal else {
+        let Principal::User { name, serial, .. } = principal else {
             return None;
         };
         self.users.get(name).filter(|user| user.serial == *serial)
@@ -163,7 +178,7 @@ impl Policy {
         resource: Resource<'_>,
     ) -> bool {
         let by_acl = || {
-            self.deciding_acl((principal.name(), address), operation, resource)
+            self.deciding_acl(principal.peer(address), operation, resource)
                 .is_some_and(|acl| acl.permission == Permission::Allow)
         };
         match principal {
@@ -179,7 +194,7 @@ impl Policy {
     /// The ACL that decides for a user who is not an admin; without one the request is refused.
     pub(crate) fn deciding_acl(
         &self,
-        peer: (&str, Option<IpAddr>),
+        peer: Peer<'_>,
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<&Acl> {

@@ -66,7 +66,7 @@ use write::ownership::Ownership;
 use write::route::LastTarget;
 use write::space::Space;
 
-pub(crate) use caller::{Caller, Gate, Identity, NeedsTls};
+pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
 pub use groups::{ConsumeId, Ticket};
 pub(crate) use read::batch_fetch::FetchOptions;
 pub(crate) use read::batches::{PartitionData, SlotResults};

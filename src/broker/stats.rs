@@ -19,6 +19,9 @@ pub(super) struct Stats {
     /// The used part of `--max-memory-bytes`, and the connections that wait for more.
     memory_bytes: usize,
     memory_waiters: usize,
+    /// When the TLS certificate expires, and how long it is valid; 0 without one.
+    certificate_expiry_ms: u64,
+    certificate_lifetime_ms: u64,
     /// Records of all partitions, deleted ones included.
     pub(super) traffic: Traffic,
     /// Syncs of a partition that the broker asked for.
@@ -83,6 +86,11 @@ impl<F: Fs> Broker<F> {
 
     pub(crate) fn set_memory_use(&mut self, bytes: usize, waiters: usize) {
         (self.stats.memory_bytes, self.stats.memory_waiters) = (bytes, waiters);
+    }
+
+    pub(crate) fn set_certificate_validity(&mut self, expiry_ms: u64, lifetime_ms: u64) {
+        self.stats.certificate_expiry_ms = expiry_ms;
+        self.stats.certificate_lifetime_ms = lifetime_ms;
     }
 
     /// Counts requests that are answered in this turn.
@@ -185,6 +193,8 @@ impl<F: Fs> Broker<F> {
             ("queue_lost_total", queues.lost),
             ("buffer_bytes", small(stats.memory_bytes)),
             ("buffer_waiters", small(stats.memory_waiters)),
+            ("certificate_expiry_ms", stats.certificate_expiry_ms),
+            ("certificate_lifetime_ms", stats.certificate_lifetime_ms),
         ])
     }
 }

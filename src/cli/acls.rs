@@ -4,7 +4,9 @@ use std::net::IpAddr;
 use std::process::ExitCode;
 
 use crate::api::quoted;
-use crate::auth::{ANONYMOUS, Acl, Change, Named, Operation, Permission, Resource, WILDCARD};
+use crate::auth::{
+    ANONYMOUS, Acl, Change, Named, Operation, Peer, Permission, Policy, Resource, WILDCARD,
+};
 
 use super::failure::Failure;
 use super::online::{self, Rows};
@@ -89,6 +91,19 @@ fn user(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// The first common name in a subject such as `CN=app,O=Example`.
+fn common_name(subject: &str) -> Option<String> {
+    let (mut chars, mut attribute) = (subject.chars().chain([',']), String::new());
+    loop {
+        match chars.next()? {
+            '\\' => attribute.extend(chars.next()),
+            ',' | '+' if attribute.starts_with("CN=") => return Some(attribute.split_off(3)),
+            ',' | '+' => attribute.clear(),
+            other => attribute.push(other),
+        }
+    }
+}
+
 pub(super) fn topic_pattern(text: &str) -> Result<String, String> {
     let example = text
         .strip_suffix('*')
@@ -139,6 +154,13 @@ impl Rule {
         acl
     }
 
+    /// The user that the rule concerns: for a certificate's subject, its common name.
+    fn user_in(&self, policy: &Policy) -> String {
+        let common_name =
+            common_name(&self.user).filter(|_| !policy.users().contains_key(&*self.user));
+        common_name.unwrap_or_else(|| self.user.clone())
+    }
+
     fn is_named_user(&self) -> bool {
         self.user != WILDCARD && self.user != ANONYMOUS
     }
@@ -150,12 +172,20 @@ impl Rule {
             .map(|&operation| Change::AddAcl(self.acl(permission, operation)))
             .collect();
         let mut store = self.location.open()?;
+        if common_name(&self.user.replace(", ", ",")).is_some()
+            && self.user.replace("\\, ", "").contains(", ")
+        {
+            say(
+                "mini-broker: no certificate matches a subject with spaces after its commas; write CN=app,O=Example",
+            );
+        }
         store.apply(&changes)?;
         if self.is_named_user()
             && let Ok(policy) = store.policy()
         {
-            let name = quoted(self.user.as_bytes());
-            match policy.users().get(&*self.user) {
+            let user = self.user_in(&policy);
+            let name = quoted(user.as_bytes());
+            match policy.users().get(&*user) {
                 None => say(&format!(
                     "mini-broker: there is no user {name} yet; the ACL applies once it is added"
                 )),
@@ -196,12 +226,17 @@ impl Rule {
 
     fn check(&self) -> Result<ExitCode, Failure> {
         let policy = self.location.open()?.policy()?;
+        let user = self.user_in(&policy);
+        let peer = Peer {
+            user: &user,
+            subject: (user != self.user).then_some(&self.user),
+            address: self.host.map(|host| host.to_canonical()),
+        };
         let (user, name, resource) = (
-            policy.users().get(&*self.user),
-            quoted(self.user.as_bytes()),
+            policy.users().get(&*user),
+            quoted(user.as_bytes()),
             self.resource(),
         );
-        let peer = (&*self.user, self.host.map(|host| host.to_canonical()));
         let mut rows = Rows::new(false);
         let mut is_allowed = true;
         // `all` is allowed only if each operation is.

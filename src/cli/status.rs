@@ -9,7 +9,9 @@ use indicatif::{HumanBytes, HumanCount, HumanDuration};
 
 use crate::api::{ErrorCode, PartitionHealth, TopicInfo, counted};
 use crate::client::{Admin, Error};
+use crate::clock::{Clock, SystemClock};
 use crate::json;
+use crate::net::tls::expiry::{DAY_MS, WARNING_DAYS};
 
 use super::failure::{Failure, Stop, failure};
 use super::online::{Connect, write_out};
@@ -25,7 +27,7 @@ const PROBLEMS_SHOWN: usize = 10;
     after_long_help = "Examples:\n  mini-broker status\n  mini-broker status -b broker.example.com --json"
 )]
 pub(super) struct Args {
-    /// Print one JSON object: healthy, problems, stats
+    /// Print one JSON object: healthy, problems, warnings, stats
     #[arg(long)]
     json: bool,
 
@@ -43,13 +45,17 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         .map(|(name, value)| (name.as_str(), *value))
         .collect();
     let topics = admin.topics().map_err(failure)?;
-    let problems = problems(&mut admin, &stats, &topics).map_err(failure)?;
+    let mut problems = problems(&mut admin, &stats, &topics).map_err(failure)?;
+    let warning = check_certificate(&stats, &mut problems);
     let mut out = Vec::new();
     if args.json {
         json::object(&mut out, |status| {
             status.flag("healthy", problems.is_empty());
             status.value("problems", |out| {
                 json::list(&problems, out, |text, out| json::string(text, out));
+            });
+            status.value("warnings", |out| {
+                json::list(warning.as_slice(), out, |text, out| json::string(text, out));
             });
             status.value("stats", |out| {
                 json::object(out, |all| {
@@ -62,6 +68,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         out.push(b'\n');
     } else {
         out = summary(&stats, &topics, &problems).into_bytes();
+        out.extend(
+            warning
+                .iter()
+                .flat_map(|text| format!("warning   {text}\n").into_bytes()),
+        );
     }
     match write_out(&out) {
         Err(Stop::Failed(failure)) => Err(failure),
@@ -111,6 +122,23 @@ fn problems(
         }
     }
     Ok(problems)
+}
+
+/// An expired certificate is a problem. Returns the warning for one that expires soon.
+fn check_certificate(stats: &Stats<'_>, problems: &mut Vec<String>) -> Option<String> {
+    let expiry_ms = stats.get("certificate_expiry_ms").filter(|ms| **ms > 0)?;
+    let Some(left_ms) = expiry_ms.checked_sub(SystemClock::new().now().wall_ms.unsigned_abs())
+    else {
+        problems.push("the TLS certificate has expired; see the broker's log".to_owned());
+        return None;
+    };
+    let days = left_ms / DAY_MS;
+    (days < WARNING_DAYS).then(|| {
+        format!(
+            "the TLS certificate expires in {}; see the broker's log",
+            counted(days, "day")
+        )
+    })
 }
 
 fn summary(stats: &Stats<'_>, topics: &[TopicInfo], problems: &[String]) -> String {

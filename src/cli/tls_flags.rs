@@ -8,6 +8,7 @@ use crate::net::tls::acceptor::{Acceptor, Plaintext};
 use crate::net::tls::identity::{ClientCa, IdentityFiles};
 
 use super::Failure;
+use super::secure::certificates;
 
 #[derive(Debug, Clone, PartialEq, Eq, clap::Args)]
 pub(super) struct TlsFlags {
@@ -63,7 +64,7 @@ impl TlsFlags {
                 "--plaintext none: all clients are refused until there is a certificate; run `mini-broker secure`"
             );
         }
-        Ok(Acceptor::new(files, self.plaintext))
+        Ok(Acceptor::new(files, self.plaintext).renewing_with(certificates::renew))
     }
 
     pub(super) fn has_certificate(&self, data_dir: &Path) -> Result<bool, Failure> {

@@ -75,10 +75,13 @@ impl Session {
     }
 
     /// Takes the result of the TLS handshake, which precedes all requests.
-    pub(crate) fn set_tls<F: Fs>(&mut self, info: TlsInfo, gate: &Gate<'_, F>) {
+    pub(crate) fn set_tls<F: Fs>(&mut self, mut info: TlsInfo, gate: &Gate<'_, F>) {
         self.identity.needs_tls = NeedsTls::No;
-        if let Some(name) = &info.common_name {
-            gate.log_in_by_certificate(&mut self.identity, name);
+        if info.requests_certificate {
+            gate.log_in_by_certificate(
+                &mut self.identity,
+                info.client.take().map(|client| *client),
+            );
         }
         self.tls = Some(info.into());
     }

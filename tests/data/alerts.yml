@@ -20,6 +20,10 @@ tests:
         values: 500000000000x120
       - series: mini_broker_uncleanable_partitions{job="mini-broker", instance="a"}
         values: 0x120
+      - series: mini_broker_certificate_expiry_timestamp_seconds{job="mini-broker", instance="a"}
+        values: 2592000x120
+      - series: mini_broker_certificate_lifetime_seconds{job="mini-broker", instance="a"}
+        values: 7776000x120
       - series: process_cpu_seconds_total{job="mini-broker", instance="a"}
         values: 0+20x120
       - series: process_open_fds{job="mini-broker", instance="a"}
@@ -55,6 +59,10 @@ tests:
         values: 19000000000-100000000x180
       - series: mini_broker_uncleanable_partitions{job="mini-broker", instance="a"}
         values: 1x180
+      - series: mini_broker_certificate_expiry_timestamp_seconds{job="mini-broker", instance="a"}
+        values: 5097600x180
+      - series: mini_broker_certificate_lifetime_seconds{job="mini-broker", instance="a"}
+        values: 71193600x180
       - series: process_cpu_seconds_total{job="mini-broker", instance="a"}
         values: 0+59x180
       - series: process_open_fds{job="mini-broker", instance="a"}
@@ -80,6 +88,8 @@ tests:
         eval_time: 3h
         exp_samples:
           - labels: '{alertname="MiniBrokerBusy"}'
+            value: 1
+          - labels: '{alertname="MiniBrokerCertificateExpires"}'
             value: 1
           - labels: '{alertname="MiniBrokerDamage"}'
             value: 1

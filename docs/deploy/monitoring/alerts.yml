@@ -86,6 +86,18 @@ groups:
           summary: "Syncs of {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           description: "Each OK waits for a sync, and so do all other clients. The disk is overloaded or about to fail."
 
+      # The quarter leaves short-lived certificates time for their automatic renewal.
+      - alert: MiniBrokerCertificateExpires
+        expr: |
+          (mini_broker_certificate_expiry_timestamp_seconds > 0) - time()
+          < clamp_max(mini_broker_certificate_lifetime_seconds / 4, 60 * 86400)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The TLS certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Clients then cannot connect. The broker's log says how to renew it."
+
       - alert: MiniBrokerBusy
         expr: rate(process_cpu_seconds_total[5m]) > 0.9 and on (job, instance) mini_broker_build_info
         for: 15m

@@ -5,7 +5,7 @@ use crate::auth::{Operation, Resource};
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
 
-use super::Identity;
+use super::{ClientCertificate, Identity};
 
 /// The broker as the event loop lends it to sessions. Its own methods name no resource.
 #[derive(Debug)]
@@ -38,16 +38,12 @@ impl<F: Fs> Gate<'_, F> {
     }
 
     /// Logs in the user that a verified client certificate names, if there is one.
-    pub(crate) fn log_in_by_certificate(&self, identity: &mut Identity, common_name: &str) {
-        if let Some(principal) = self
-            .broker
-            .security
-            .policy
-            .principal(common_name.as_bytes())
-        {
-            identity.initial = principal.clone();
-            identity.principal = principal;
-        }
+    pub(crate) fn log_in_by_certificate(
+        &self,
+        identity: &mut Identity,
+        certificate: Option<ClientCertificate>,
+    ) {
+        identity.present(certificate, &self.broker.security.policy);
     }
 
     pub(crate) fn count_answers(&mut self, asked: Asked, requests: u32) {

@@ -1,10 +1,13 @@
 //! Who is at the other end of a connection.
 
+use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::api::ConnectionId;
-use crate::auth::Principal;
 use crate::auth::sasl::ScramServer;
+use crate::auth::{Policy, Principal};
+
+const NO_CERTIFICATE: &str = "presented no certificate; a client omits one whose CA is not in --tls-client-ca, or whose key type is not supported";
 
 /// Whether `--plaintext` refuses a connection until it completes a TLS handshake.
 #[derive(Debug, Clone, Copy)]
@@ -13,6 +16,15 @@ pub(crate) enum NeedsTls {
     /// From the moment that the data directory has a user.
     OnceProtected,
     Yes,
+}
+
+/// A verified client certificate.
+#[derive(Debug, Clone)]
+pub(crate) struct ClientCertificate {
+    /// For the log.
+    pub(crate) description: String,
+    pub(crate) subject: String,
+    pub(crate) common_name: Option<String>,
 }
 
 #[derive(Debug, Clone)]
@@ -27,6 +39,8 @@ pub(crate) struct Identity {
     /// Whether it came through the control socket, as root or as the broker's own user.
     pub(crate) is_control: bool,
     pub(crate) needs_tls: NeedsTls,
+    /// Why no client certificate logged it in, for the log.
+    pub(super) certificate_problem: Option<Cow<'static, str>>,
     /// Between the two `SCRAM` requests of a text client.
     pub(crate) scram: Option<Box<ScramServer>>,
 }
@@ -46,8 +60,37 @@ impl Identity {
             initial: Principal::Anonymous,
             is_control: false,
             needs_tls: NeedsTls::No,
+            certificate_problem: None,
             scram: None,
         }
+    }
+
+    /// Takes the client's answer to the request for a certificate.
+    pub(super) fn present(&mut self, certificate: Option<ClientCertificate>, policy: &Policy) {
+        let Some(ClientCertificate {
+            description,
+            subject,
+            common_name,
+        }) = certificate
+        else {
+            self.certificate_problem = Some(NO_CERTIFICATE.into());
+            return;
+        };
+        let problem = match common_name.map(|name| policy.principal(name.as_bytes())) {
+            Some(Some(mut principal)) => {
+                if let Principal::User { subject: slot, .. } = &mut principal {
+                    *slot = Some(subject.into());
+                }
+                (self.initial, self.principal) = (principal.clone(), principal);
+                return;
+            }
+            Some(None) => "whose common name is not a user; add it with `mini-broker users add`",
+            None => {
+                "which has no common name or several; issue it with the user's name as its only CN"
+            }
+        };
+        self.certificate_problem =
+            Some(format!("presented the certificate {description}, {problem}").into());
     }
 
     pub(crate) fn peer(&self) -> &str {

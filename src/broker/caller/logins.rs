@@ -65,7 +65,10 @@ impl<F: Fs> Caller<'_, F> {
                 "this broker requires TLS; connect to the same port with TLS",
             );
         }
-        self.log_refusal(|| "sent a request without a login; `mini-broker users add NAME --out DIR` writes settings for a client".to_owned());
+        self.log_refusal(|| match &self.identity().certificate_problem {
+            Some(problem) => format!("sent a request without a login, and {problem}"),
+            None => "sent a request without a login; `mini-broker users add NAME --out DIR` writes settings for a client".to_owned(),
+        });
         RequestError::new(
             Code::AuthRequired(kind),
             "this broker requires a login; use AUTH <user> <password>, SASL, or HTTP Basic",
@@ -86,6 +89,9 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
 });
         match principal {
             Principal::Anonymous => {
+                if let Some(problem) = &self.identity().certificate_problem {
+                    self.log_refusal(|| format!("is anonymous: it {problem}"));
+                }
                 RequestError::new(Code::AuthRequired(kind), message + "; log in as a user")
             }
             _ => RequestError::new(Code::NotAuthorized(kind), message),

@@ -19,4 +19,4 @@ mod topics;
 mod transactions;
 
 pub(crate) use gate::{Caller, Gate};
-pub(crate) use identity::{Identity, NeedsTls};
+pub(crate) use identity::{ClientCertificate, Identity, NeedsTls};

@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::net::IpAddr;
+use std::path::Path;
 
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
@@ -14,14 +15,20 @@ use crate::cli::Failure;
 use crate::net::tls::certificate::Certificate;
 use crate::net::tls::identity::{SERVER_CHAIN, SERVER_KEY};
 use crate::sys;
-use crate::tls::{Pem, covers};
+use crate::tls::{Pem, covers, is_absent};
 
 use super::folder::{Folder, PUBLIC, SECRET};
 
 pub(super) const CA_CERTIFICATE: &str = "ca.pem";
 const CA_KEY: &str = "ca.key";
 
-const LIFETIME: Duration = Duration::days(3653);
+const CA_LIFETIME: Duration = Duration::days(3653);
+
+/// Apple's systems refuse a server certificate for more than 825 days, and count its last second.
+const SERVER_LIFETIME: Duration = Duration::days(824);
+
+const NEW_CA: &str =
+    "remove its folder, run `mini-broker secure`, and give all clients the new ca.pem";
 
 /// Certificates are backdated for clients whose clock is slow.
 const CLOCK_SKEW: Duration = Duration::DAY;
@@ -48,50 +55,105 @@ pub(super) fn host(text: &str) -> Result<String, String> {
 /// A renewal keeps the keys. It replaces one file, so a running broker never sees a mismatched pair.
 pub(super) fn issue(folder: &Folder, hosts: &[String]) -> Result<String, Failure> {
     let chain = folder.path.join(SERVER_CHAIN);
-    let earlier = read(folder, SERVER_CHAIN)?.map(|pem| Certificate::first_of(&pem));
-    if let Some(earlier) = &earlier
-        && read(folder, CA_KEY)?.is_none()
-    {
-        let names = &earlier
-            .as_ref()
-            .map_err(|error| Failure::Failed(error.clone()))?
-            .names;
-        return match hosts.iter().find(|host| !covers(names, host)) {
-            Some(host) => Err(Failure::Failed(format!(
-                "{} does not cover {host} and cannot be renewed without {CA_KEY}; replace it, or remove the folder to get a new CA",
-                chain.display()
-            ))),
-            None => Ok(format!(
-                "Kept {}: there is no {CA_KEY} to renew it with.",
-                chain.display()
-            )),
-        };
-    }
     let mut names = hosts.to_vec();
-    names.extend(
-        earlier
-            .into_iter()
-            .flatten()
-            .flat_map(|earlier| earlier.names),
-    );
+    if let Some(earlier) = certificate(folder, SERVER_CHAIN)? {
+        if let Some(obstacle) = obstacle(folder, &earlier) {
+            return match hosts.iter().find(|host| !covers(&earlier.names, host)) {
+                Some(host) => Err(Failure::Failed(format!(
+                    "{} does not cover {host}, and {obstacle}; replace it, or remove the folder to get a new CA",
+                    chain.display()
+                ))),
+                None => Ok(format!("Kept {}: {obstacle}.", chain.display())),
+            };
+        }
+        names.extend(earlier.names);
+    }
     names.extend(machine_names());
     let mut seen = HashSet::new();
     names.retain(|name| seen.insert(name.clone()));
 
+    sign(folder, &names)?;
+    Ok(format!(
+        "Wrote {} for {}.",
+        chain.display(),
+        names.join(", ")
+    ))
+}
+
+/// For a running broker: issues the certificate in `chain` again, with the same names and key, if `secure` issued it.
+pub(in crate::cli) fn renew(chain: &Path) -> Result<(), String> {
+    let renew = || {
+        let chain = chain.canonicalize().map_err(failed)?;
+        let earlier = Certificate::first_of(&Pem::read(&chain).map_err(Failure::Failed)?)
+            .map_err(Failure::Failed)?;
+        let parent = chain
+            .parent()
+            .filter(|_| chain.ends_with(SERVER_CHAIN) && is_ours(&earlier));
+        let (parent, name) = parent
+            .and_then(|dir| dir.parent().zip(dir.file_name()?.to_str()))
+            .ok_or_else(|| {
+                Failure::Failed("replace it with a new one from its issuer".to_owned())
+            })?;
+        let folder = Folder::create_in(parent, name)?;
+        if let Some(name) = [CA_CERTIFICATE, CA_KEY, SERVER_KEY]
+            .into_iter()
+            .find(|name| is_absent(&folder.path.join(name)))
+        {
+            return Err(Failure::Failed(format!(
+                "put {name} back into {}, and the broker renews it",
+                folder.path.display()
+            )));
+        }
+        if certificate(&folder, CA_CERTIFICATE)?
+            .is_none_or(|ca| ca.subject != earlier.issuer || ca.not_after <= earlier.not_after)
+        {
+            return Err(Failure::Failed(format!(
+                "its CA expires too or was replaced; {NEW_CA}"
+            )));
+        }
+        sign(&folder, &earlier.names)
+    };
+    renew().map_err(|(Failure::Failed(cause) | Failure::Usage(cause))| cause)
+}
+
+/// Whether `secure` issued it.
+pub(super) fn is_ours(certificate: &Certificate) -> bool {
+    let name = certificate.common_name.as_deref().unwrap_or_default();
+    matches!(name.split(' ').collect::<Vec<_>>()[..], ["mini-broker", "broker" | "CA", serial] if serial.len() == 16)
+}
+
+/// Why `secure` must keep a certificate.
+fn obstacle(folder: &Folder, certificate: &Certificate) -> Option<&'static str> {
+    if !is_ours(certificate) {
+        return Some("it comes from another issuer");
+    }
+    is_absent(&folder.path.join(CA_KEY)).then_some("there is no ca.key to renew it with")
+}
+
+/// Writes the broker's certificate. It does not outlive the CA's.
+fn sign(folder: &Folder, names: &[String]) -> Result<(), Failure> {
     let issuer = authority(folder)?;
-    let mut params = params("broker", &names)?;
+    let mut params = params("broker", names, SERVER_LIFETIME)?;
+    if let Some(ca) = certificate(folder, CA_CERTIFICATE)? {
+        params.not_after = params.not_after.min(ca.not_after.to_datetime());
+    }
+    if params.not_after <= OffsetDateTime::now_utc() {
+        return Err(failed(format!("the CA has expired; {NEW_CA}")));
+    }
     params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let certificate = params
         .signed_by(&key(folder, SERVER_KEY)?, &issuer)
         .map_err(failed)?;
-    folder.write(SERVER_CHAIN, &certificate.pem(), PUBLIC)?;
-    Ok(format!(
-        "Wrote {} for {}.",
-        chain.display(),
-        names.join(", ")
-    ))
+    folder.write(SERVER_CHAIN, &certificate.pem(), PUBLIC)
+}
+
+fn certificate(folder: &Folder, name: &str) -> Result<Option<Certificate>, Failure> {
+    let first = read(folder, name)?.map(|pem| Certificate::first_of(&pem));
+    first
+        .transpose()
+        .map_err(|cause| Failure::Failed(format!("{cause}; repair or remove it")))
 }
 
 /// The folder's CA, created if it has none.
@@ -102,7 +164,7 @@ fn authority(folder: &Folder) -> Result<Issuer<'static, KeyPair>, Failure> {
         return Issuer::from_ca_cert_pem(&certificate.text, key(folder, CA_KEY)?).map_err(failed);
     }
     let key = key(folder, CA_KEY)?;
-    let mut params = params("CA", &[])?;
+    let mut params = params("CA", &[], CA_LIFETIME)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     folder.write(
@@ -113,7 +175,7 @@ fn authority(folder: &Folder) -> Result<Issuer<'static, KeyPair>, Failure> {
     Ok(Issuer::new(params, key))
 }
 
-fn params(role: &str, names: &[String]) -> Result<CertificateParams, Failure> {
+fn params(role: &str, names: &[String], lifetime: Duration) -> Result<CertificateParams, Failure> {
     let mut params = CertificateParams::new(names).map_err(failed)?;
     let serial = getrandom::u64().map_err(failed)?;
     params.serial_number = Some(serial.into());
@@ -123,7 +185,7 @@ fn params(role: &str, names: &[String]) -> Result<CertificateParams, Failure> {
         format!("mini-broker {role} {serial:016x}"),
     );
     params.not_before = OffsetDateTime::now_utc() - CLOCK_SKEW;
-    params.not_after = params.not_before + LIFETIME;
+    params.not_after = params.not_before + lifetime;
     params.use_authority_key_identifier_extension = true;
     Ok(params)
 }

@@ -11,7 +11,7 @@ use crate::net::tls::identity::{SERVER_CHAIN, TLS_DIR};
 use crate::properties::escape_java;
 use crate::tls::Pem;
 
-use super::certificates::CA_CERTIFICATE;
+use super::certificates::{CA_CERTIFICATE, is_ours};
 use super::folder::{Folder, PUBLIC, SECRET};
 
 /// The file in the TLS folder that remembers `secure --port`.
@@ -29,19 +29,23 @@ pub(in crate::cli) fn endpoint_of(data_dir: &Path) -> Result<Endpoint, Failure> 
     let Some(chain) = read(SERVER_CHAIN)? else {
         return Ok(Endpoint::new(&format!("127.0.0.1:{port}"))?);
     };
-    let names = Certificate::first_of(&chain)
-        .map_err(Failure::Failed)?
-        .names;
+    let server = Certificate::first_of(&chain).map_err(Failure::Failed)?;
+    let mut names = server.names.iter().cloned().chain(server.common_host());
     let host = names
-        .iter()
         .find(|name| !name.starts_with('*'))
-        .map_or("localhost", String::as_str);
+        .unwrap_or_else(|| "localhost".to_owned());
     let address = if host.contains(':') {
         format!("tls://[{host}]:{port}")
     } else {
         format!("tls://{host}:{port}")
     };
-    let ca = read(CA_CERTIFICATE)?.map(|pem| PemSource::Text(pem.text));
+    // The CA of `secure` stays in the folder when another issuer's certificate replaces ours.
+    let is_stale = |pem: &Pem| {
+        Certificate::first_of(pem).is_ok_and(|ca| is_ours(&ca) && ca.subject != server.issuer)
+    };
+    let ca = read(CA_CERTIFICATE)?
+        .filter(|pem| !is_stale(pem))
+        .map(|pem| PemSource::Text(pem.text));
     Ok(Endpoint {
         ca,
         ..Endpoint::new(&address)?

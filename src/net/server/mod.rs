@@ -251,6 +251,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     fn input(&mut self) {
+        self.tls.check_expiry(&mut self.broker, self.now);
         self.tls.begin_turn(&mut self.table, self.now.mono);
         self.refused.end(&mut self.table, self.now);
         self.broker.set_connections(self.table.served() as u64);

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::ConnectionId;
-use crate::broker::NeedsTls;
+use crate::api::{ConnectionId, Now};
+use crate::broker::{Broker, NeedsTls};
 use crate::clock::Warnings;
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
@@ -16,6 +16,7 @@ use crate::net::transport::Transport;
 use crate::session::Turn;
 use crate::session::input::ReadBuffer;
 
+use super::expiry::{Expiry, Renew};
 use super::identity::IdentityFiles;
 
 /// How long a handshake may take, from its first byte.
@@ -23,6 +24,9 @@ pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Handshake steps in one turn. With an RSA key, a step takes about a millisecond.
 pub(super) const STEPS_PER_TURN: usize = 4;
+
+/// Different causes of failures that are logged in one interval.
+const LOGGED_MAX: usize = 10;
 
 /// Who may omit TLS.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -47,6 +51,9 @@ pub(crate) struct Acceptor {
     /// The nearest first. Entries of finished handshakes stay until they are due.
     deadlines: VecDeque<(Duration, ConnectionId)>,
     warnings: Warnings,
+    /// The causes of failures that were logged since `warnings` was last due.
+    logged: Vec<String>,
+    expiry: Expiry,
 }
 
 impl Acceptor {
@@ -55,6 +62,20 @@ impl Acceptor {
             files: Some(Rc::new(RefCell::new(files))),
             plaintext,
             ..Self::default()
+        }
+    }
+
+    pub(crate) fn renewing_with(mut self, renew: Renew) -> Self {
+        self.expiry = Expiry::new(renew);
+        self
+    }
+
+    /// Runs before the turn's handshakes, so that none gets an expired certificate that can be renewed.
+    pub(in crate::net) fn check_expiry<F: Fs>(&mut self, broker: &mut Broker<F>, now: Now) {
+        if let Some(files) = &self.files
+            && let Some(validity) = self.expiry.check(&mut files.borrow_mut(), now)
+        {
+            broker.set_certificate_validity(validity.expiry_ms, validity.lifetime_ms);
         }
     }
 
@@ -76,7 +97,12 @@ impl Acceptor {
     }
 
     pub(in crate::net) fn next_deadline(&self) -> Option<Duration> {
-        self.deadlines.front().map(|(deadline, _)| *deadline)
+        let handshake = self.deadlines.front().map(|(deadline, _)| *deadline);
+        let expiry = self
+            .files
+            .as_ref()
+            .and_then(|files| self.expiry.next_deadline(&files.borrow()));
+        handshake.into_iter().chain(expiry).min()
     }
 
     /// Resets the turn's budget, and closes connections whose handshake has timed out.
@@ -122,6 +148,10 @@ impl Acceptor {
 
     fn log_failure<T>(&mut self, connection: &Connection<T>, cause: &str, now: Duration) {
         if self.warnings.is_due(now) {
+            self.logged.clear();
+        }
+        if self.logged.len() < LOGGED_MAX && self.logged.iter().all(|logged| logged != cause) {
+            self.logged.push(cause.to_owned());
             log::warn!("peer={} TLS failed: {cause}", connection.peer);
         }
     }

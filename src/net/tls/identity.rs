@@ -5,15 +5,17 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
-use std::rc::Rc;
 use std::sync::Arc;
 
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{NamedGroup, ServerConfig, ServerConnection};
 
+use crate::session::tls_info::TlsInfo;
 use crate::tls::{Pem, explain, is_absent, provider};
 
 use super::certificate::Certificate;
+use super::verifier::Verifier;
 
 /// The folder of a data directory with the default certificate.
 pub(crate) const TLS_DIR: &str = "tls";
@@ -34,11 +36,21 @@ pub(crate) struct ClientCa {
 /// Chain, key and client CA as they were read.
 type Contents = (Pem, Pem, Option<Pem>);
 
+/// The validity of a certificate, in milliseconds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Validity {
+    /// Since 1970.
+    pub(super) expiry_ms: u64,
+    pub(super) lifetime_ms: u64,
+}
+
 /// A loaded certificate.
 #[derive(Debug)]
 pub(in crate::net) struct Identity {
     config: Arc<ServerConfig>,
-    pub(super) names: Rc<[String]>,
+    validity: Validity,
+    /// What is known of a connection before its handshake.
+    pub(super) info: TlsInfo,
 }
 
 impl Identity {
@@ -47,16 +59,8 @@ impl Identity {
         requires_certificate: bool,
     ) -> Result<Self, String> {
         let pair = chain.with_key(key)?;
-        let verifier = match client_ca {
-            Some(ca) => {
-                let mut builder =
-                    WebPkiClientVerifier::builder_with_provider(ca.roots()?.into(), provider());
-                if !requires_certificate {
-                    builder = builder.allow_unauthenticated();
-                }
-                let verifier = builder.build();
-                verifier.map_err(|error| format!("{}: {error}", ca.origin))?
-            }
+        let verifier: Arc<dyn ClientCertVerifier> = match client_ca {
+            Some(ca) => Arc::new(Verifier::new(ca, requires_certificate)?),
             None => WebPkiClientVerifier::no_client_auth(),
         };
         // rustls picks P-384 whenever a client lists it, which costs an extra round trip and ten times the CPU of X25519 or P-256.
@@ -73,25 +77,34 @@ impl Identity {
         // records, by closing it with an unread ticket.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
+        let certificate = Certificate::first_of(chain)?;
         let Certificate {
-            names,
-            not_after,
-            defect,
-            ..
-        } = Certificate::first_of(chain)?;
+            names, not_after, ..
+        } = &certificate;
         log::info!(
             "loaded the TLS certificate {} for {names:?}, valid until {not_after}",
             chain.origin
         );
-        if let Some(defect) = defect {
+        for defect in &certificate.defects {
             log::warn!(
                 "clients may reject the certificate {}: {defect}",
                 chain.origin
             );
         }
+        let [start_ms, expiry_ms] = [certificate.not_before, *not_after]
+            .map(|time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000);
         Ok(Self {
             config: Arc::new(config),
-            names: names.into(),
+            validity: Validity {
+                expiry_ms,
+                lifetime_ms: expiry_ms.saturating_sub(start_ms),
+            },
+            info: TlsInfo {
+                common_host: certificate.common_host().map(Into::into),
+                names: certificate.names.into(),
+                requests_certificate: client_ca.is_some(),
+                ..TlsInfo::default()
+            },
         })
     }
 
@@ -147,6 +160,14 @@ impl IdentityFiles {
 
     pub(crate) fn is_loaded(&self) -> bool {
         self.identity.is_some()
+    }
+
+    pub(super) fn validity(&self) -> Option<Validity> {
+        self.identity.as_ref().map(|identity| identity.validity)
+    }
+
+    pub(super) fn chain(&self) -> &Path {
+        &self.chain
     }
 
     pub(crate) fn start_serving(&mut self) {

@@ -2,9 +2,11 @@
 
 pub(crate) mod acceptor;
 pub(crate) mod certificate;
+pub(crate) mod expiry;
 pub(crate) mod identity;
 mod records;
 pub(super) mod stream;
+mod verifier;
 
 #[cfg(test)]
 #[expect(

@@ -3,16 +3,16 @@
 use std::collections::VecDeque;
 use std::io::{self, IoSlice, Read, Write};
 use std::ops::Range;
-use std::rc::Rc;
 
 use rustls::ServerConnection;
 
+use crate::broker::ClientCertificate;
 use crate::net::transport::Transport;
 use crate::session::tls_info::TlsInfo;
-use crate::tls::explain;
 
 use super::certificate::Certificate;
 use super::identity::Identity;
+use super::verifier;
 
 /// The most plaintext in a TLS record.
 pub(super) const RECORD_BYTES: usize = 16 * 1024;
@@ -73,8 +73,8 @@ impl PartialRecord {
 #[derive(Debug)]
 pub(super) struct Records {
     pub(super) connection: ServerConnection,
-    /// The certificate's names, until the session has them.
-    names: Option<Rc<[String]>>,
+    /// Until the session has it.
+    info: Option<TlsInfo>,
     /// Plaintext that was encrypted, and ciphertext that the transport accepted.
     written: Position,
     /// Plaintext encrypted since the last checkpoint.
@@ -97,7 +97,7 @@ impl Records {
         connection.set_buffer_limit(None);
         Ok(Self {
             connection,
-            names: Some(Rc::clone(&identity.names)),
+            info: Some(identity.info.clone()),
             written: Position::default(),
             batch_bytes: 0,
             batch_bytes_max: BATCH_BYTES,
@@ -111,13 +111,19 @@ impl Records {
 
     /// The result of the handshake, once.
     pub(super) fn take_info(&mut self) -> Option<TlsInfo> {
-        let names = self.names.take_if(|_| !self.connection.is_handshaking())?;
+        let mut info = self.info.take_if(|_| !self.connection.is_handshaking())?;
+        info.server_name = self.connection.server_name().map(str::to_ascii_lowercase);
         let client = self.connection.peer_certificates().and_then(<[_]>::first);
-        Some(TlsInfo {
-            names,
-            server_name: self.connection.server_name().map(str::to_ascii_lowercase),
-            common_name: client.and_then(|der| Certificate::parse(der)?.common_name),
-        })
+        info.client = client
+            .and_then(|der| Certificate::parse(der))
+            .map(|certificate| {
+                Box::new(ClientCertificate {
+                    description: certificate.to_string(),
+                    subject: certificate.subject,
+                    common_name: certificate.common_name,
+                })
+            });
+        Some(info)
     }
 
     /// Decrypts `buffer[input]` to the start of `buffer` and returns the length of the plaintext.
@@ -139,7 +145,7 @@ impl Records {
                 .connection
                 .read_tls(&mut buffer.get(input.clone()).unwrap_or_default())?;
             let state = self.connection.process_new_packets().map_err(|error| {
-                self.failure = Some(explain(&error));
+                self.failure = Some(verifier::take_cause(&error));
                 io::Error::other(error)
             })?;
             let end = len + state.plaintext_bytes_to_read();

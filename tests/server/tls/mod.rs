@@ -1,5 +1,6 @@
 //! TLS with the real program: certificates from openssl, reloads, and our own clients.
 
+mod issuers;
 mod secure;
 
 use std::fs;

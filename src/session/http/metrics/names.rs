@@ -55,6 +55,16 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_buffer_waiters",
         "Connections that wait for memory.",
     ),
+    gauge(
+        "certificate_expiry_ms",
+        "mini_broker_certificate_expiry_timestamp_seconds",
+        "When the TLS certificate expires; 0 without one.",
+    ),
+    gauge(
+        "certificate_lifetime_ms",
+        "mini_broker_certificate_lifetime_seconds",
+        "Length of the TLS certificate's validity; 0 without one.",
+    ),
     gauge("topics", "mini_broker_topics", "Topics."),
     gauge(
         "partitions",

@@ -1,0 +1,89 @@
+//! Renews the broker's certificate in time, or warns that it expires.
+
+use std::path::Path;
+use std::time::Duration;
+
+use crate::api::{Now, counted};
+
+use super::identity::{IdentityFiles, Validity};
+
+pub(crate) const DAY_MS: u64 = 86_400_000;
+
+/// How long before the expiry the log and `status` warn.
+pub(crate) const WARNING_DAYS: u64 = 60;
+
+/// Earlier than the warning, which therefore means that somebody has to act.
+const RENEWAL_DAYS: u64 = 90;
+
+/// How often the files are read without a handshake, which keeps the metrics current.
+const CHECK_INTERVAL: Duration = Duration::from_mins(1);
+const WARNING_INTERVAL: Duration = Duration::from_hours(24);
+
+/// Issues the certificate in a file again, or says why it cannot.
+pub(crate) type Renew = fn(&Path) -> Result<(), String>;
+
+#[derive(Debug, Default)]
+pub(super) struct Expiry {
+    renew: Option<Renew>,
+    /// That of the last check.
+    validity: Option<Validity>,
+    check_at: Duration,
+    warn_at: Duration,
+}
+
+impl Expiry {
+    pub(super) fn new(renew: Renew) -> Self {
+        Self {
+            renew: Some(renew),
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn next_deadline(&self, files: &IdentityFiles) -> Option<Duration> {
+        if files.validity() == self.validity {
+            self.validity.map(|_| self.check_at)
+        } else {
+            Some(Duration::ZERO)
+        }
+    }
+
+    /// Returns the validity if a check was due; zeros without a certificate.
+    pub(super) fn check(&mut self, files: &mut IdentityFiles, now: Now) -> Option<Validity> {
+        if self.next_deadline(files).is_none_or(|at| now.mono < at) {
+            return None;
+        }
+        self.check_at = now.mono + CHECK_INTERVAL;
+        let days_left = |validity: Validity| {
+            let left_ms = validity.expiry_ms.checked_sub(now.wall_ms.unsigned_abs());
+            left_ms.map(|ms| ms / DAY_MS)
+        };
+        let is_due = |validity: Option<Validity>, days| {
+            validity.is_some_and(|validity| days_left(validity) < Some(days))
+        };
+        files.current();
+        let mut obstacle = None;
+        if let Some(renew) = self
+            .renew
+            .filter(|_| is_due(files.validity(), RENEWAL_DAYS))
+        {
+            obstacle = renew(files.chain()).err();
+            files.current();
+        }
+        if self.validity != files.validity() {
+            (self.validity, self.warn_at) = (files.validity(), now.mono);
+        }
+        if is_due(self.validity, WARNING_DAYS) && self.warn_at <= now.mono {
+            self.warn_at = now.mono + WARNING_INTERVAL;
+            let when = self.validity.and_then(days_left).map_or_else(
+                || "has expired".to_owned(),
+                |days| format!("expires in {}", counted(days, "day")),
+            );
+            log::warn!(
+                "the TLS certificate {} {when}: {}",
+                files.chain().display(),
+                obstacle.as_deref().unwrap_or("replace it")
+            );
+        }
+        Some(self.validity.unwrap_or_default())
+    }
+}

@@ -1,0 +1,282 @@
+//! Certificates of other issuers, and the expiry and renewal of ours.
+
+use std::fs;
+use std::path::Path;
+
+use mini_broker::client::{Admin, Error};
+use rcgen::{
+    CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer,
+    KeyPair,
+};
+use time::{Duration, OffsetDateTime};
+
+use super::{fails, install, sh, succeeds, trusting};
+use crate::harness::Server;
+
+const SERVER: &str = "data/tls/server.pem";
+
+/// A certificate for 127.0.0.1 that is 600 days old and has `days` left.
+fn params(subject: &[(DnType, &str)], days: i64) -> CertificateParams {
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).unwrap();
+    params.distinguished_name = DistinguishedName::new();
+    for (kind, value) in subject {
+        params.distinguished_name.push(kind.clone(), *value);
+    }
+    params.not_before = OffsetDateTime::now_utc() - Duration::days(600);
+    params.not_after = OffsetDateTime::now_utc() + Duration::days(days) + Duration::HOUR;
+    params
+}
+
+/// Writes NAME.pem and NAME.key, signed by the CA of `secure`.
+fn issue(dir: &Path, name: &str, params: &CertificateParams) {
+    let read = |name: &str| fs::read_to_string(dir.join("data/tls").join(name)).unwrap();
+    let ca = Issuer::from_ca_cert_pem(&read("ca.pem"), KeyPair::from_pem(&read("ca.key")).unwrap())
+        .unwrap();
+    let key = KeyPair::generate().unwrap();
+    fs::write(
+        dir.join(format!("{name}.pem")),
+        params.signed_by(&key, &ca).unwrap().pem(),
+    )
+    .unwrap();
+    fs::write(dir.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+}
+
+fn with_client_ca(dir: &Path) -> Server {
+    let ca = dir.join("admin/ca.pem");
+    Server::start(
+        &dir.join("data"),
+        &["--tls-client-ca", ca.to_str().unwrap()],
+    )
+}
+
+/// Creates a topic with the certificate NAME.pem.
+fn create(server: &Server, name: &str, topic: &str) -> Result<(), Error> {
+    let [chain, key] = ["pem", "key"].map(|extension| {
+        server
+            .data_dir
+            .with_file_name(name)
+            .with_extension(extension)
+    });
+    Admin::connect_to(trusting(server, "admin/ca.pem").client_certificate(chain, key))?
+        .create(topic, None, &[])
+        .map(drop)
+}
+
+fn final_log(server: Server) -> String {
+    let path = server.data_dir.with_extension("stderr");
+    server.stop();
+    fs::read_to_string(path).unwrap()
+}
+
+fn stat(server: &Server, name: &str) -> u64 {
+    let stats = Admin::connect_to(trusting(server, "admin/ca.pem"))
+        .unwrap()
+        .stats()
+        .unwrap();
+    stats
+        .into_iter()
+        .find(|(other, _)| other == name)
+        .unwrap()
+        .1
+}
+
+/// A certificate of `secure` and no users.
+fn without_users(dir: &Path) {
+    succeeds(dir, "mb secure --data-dir old; mkdir data; mv old/tls data");
+}
+
+#[test]
+fn ssl_client_auth_required_admits_only_clients_with_a_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    without_users(dir);
+    issue(dir, "app", &params(&[(DnType::CommonName, "app")], 1));
+    let file = dir.join("server.properties");
+    let ca = dir.join("admin/ca.pem");
+    let text = format!(
+        "ssl.client.auth=required\nssl.truststore.type=PEM\nssl.truststore.location={}",
+        ca.display()
+    );
+    fs::write(&file, text).unwrap();
+    let server = Server::start(
+        &dir.join("data"),
+        &["--config-file", file.to_str().unwrap()],
+    );
+    create(&server, "app", "t").unwrap();
+    let anonymous = Admin::connect_to(trusting(&server, "admin/ca.pem"));
+    assert!(anonymous.and_then(|mut admin| admin.topics()).is_err());
+    assert!(
+        server
+            .client()
+            .ask("PUT t x")
+            .starts_with("ERR TLS_REQUIRED")
+    );
+    assert!(final_log(server).contains("presented no certificate"));
+}
+
+#[test]
+fn acls_apply_to_the_common_name_and_to_the_full_subject() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(
+        dir,
+        r#"mb secure --data-dir data; mb users add 'Order Service' --write 'own*' --data-dir data
+        subject='User:CN=Order Service,CN=Users,1.2.840.113549.1.9.1=#0c03614062,O=A\, Inc.,DC=com'
+        mb acls allow "$subject" create --topic more --data-dir data
+        mb acls deny "$subject" create --topic own-denied --data-dir data
+        mb acls check "$subject" create --topic own --data-dir data"#,
+    );
+    let oid = |oid: &[u64]| DnType::CustomDnType(oid.to_vec());
+    let mut subject = vec![
+        (oid(&[0, 9, 2342, 19_200_300, 100, 1, 25]), "com"),
+        (DnType::OrganizationName, "A, Inc."),
+        (oid(&[1, 2, 840, 113_549, 1, 9, 1]), "a@b"),
+        (oid(&[2, 5, 4, 3]), "Users"),
+        (DnType::CommonName, "Order Service"),
+    ];
+    issue(dir, "app", &params(&subject, 1));
+    subject.remove(1);
+    issue(dir, "other", &params(&subject, 1));
+    let server = with_client_ca(dir);
+    for (name, topic, is_allowed) in [
+        ("app", "own", true),
+        ("app", "own-denied", false),
+        ("other", "more", false),
+        ("app", "more", true),
+        ("other", "own-denied", true),
+    ] {
+        match create(&server, name, topic) {
+            Err(error) => assert!(
+                !is_allowed && error.to_string().contains("NOT_AUTHORIZED"),
+                "{name} {topic}: {error}"
+            ),
+            Ok(()) => assert!(is_allowed, "{name} {topic}"),
+        }
+    }
+}
+
+#[test]
+fn the_log_names_a_useless_client_certificate_and_the_cause() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(dir, "mb secure --data-dir data");
+    let server = with_client_ca(dir);
+    let named = |name, days| params(&[(DnType::CommonName, name)], days);
+    let (mut for_servers, mut critical) = (named("server", 1), named("critical", 1));
+    for_servers.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let mut extension =
+        CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 311, 21, 10], vec![0x30, 0]);
+    extension.set_criticality(true);
+    critical.custom_extensions.push(extension);
+    let two = [
+        (DnType::CustomDnType(vec![2, 5, 4, 3]), "x"),
+        (DnType::CommonName, "admin"),
+    ];
+    let cases = [
+        (named("no\nbody", 1), "'CN=no?body'", "users add"),
+        (
+            params(&[(DnType::OrganizationName, "A")], 1),
+            "'O=A'",
+            "no common name",
+        ),
+        (params(&two, 1), "'CN=admin,CN=x'", "or several"),
+        (named("admin", -1), "'CN=admin'", "has expired"),
+        (for_servers, "'CN=server'", "extendedKeyUsage"),
+    ];
+    for (params, _, _) in &cases {
+        issue(dir, "client", params);
+        create(&server, "client", "t").unwrap_err();
+    }
+    issue(dir, "client", &critical);
+    assert!(
+        create(&server, "client", "t")
+            .unwrap_err()
+            .to_string()
+            .contains("marked as critical")
+    );
+    let log = final_log(server);
+    for (_, name, cause) in cases {
+        assert!(
+            log.lines()
+                .any(|line| line.contains(name) && line.contains(cause)),
+            "{name}: {log}"
+        );
+    }
+}
+
+#[test]
+fn the_broker_renews_our_certificate_while_the_ca_key_is_there() {
+    const DAY_MS: u64 = 86_400_000;
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    without_users(dir);
+    let server = Server::start(&dir.join("data"), &[]);
+    assert_eq!(stat(&server, "certificate_lifetime_ms"), 824 * DAY_MS);
+    server.stop();
+    let ours = [(DnType::CommonName, "mini-broker broker 0123456789abcdef")];
+    issue(dir, "expired", &params(&ours, -1));
+    install(dir, "expired");
+    succeeds(dir, "mv data/tls/ca.key .");
+    let server = Server::start(&dir.join("data"), &[]);
+    let (code, status) = sh(dir, &format!("mb status -b {}", server.address));
+    assert!(
+        code == 1 && status.contains("certificate has expired"),
+        "{status}"
+    );
+    assert!(final_log(server).contains("has expired: put ca.key back"));
+    succeeds(dir, "mv ca.key data/tls");
+    let server = Server::start(&dir.join("data"), &[]);
+    assert_eq!(stat(&server, "certificate_lifetime_ms"), 824 * DAY_MS);
+    succeeds(dir, "cmp expired.key data/tls/server.key");
+}
+
+#[test]
+fn a_certificate_that_is_not_ours_stays_and_its_expiry_is_announced() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    without_users(dir);
+    let server = Server::start(&dir.join("data"), &[]);
+    for (days, is_announced) in [(60, false), (59, true)] {
+        issue(dir, "own", &params(&[(DnType::CommonName, "broker")], days));
+        install(dir, "own");
+        let status = succeeds(
+            dir,
+            &format!(
+                "MINI_BROKER_CA=admin/ca.pem mb status -b tls://{}",
+                server.address
+            ),
+        );
+        assert_eq!(
+            status.contains("certificate expires in"),
+            is_announced,
+            "{status}"
+        );
+    }
+    assert_eq!(final_log(server).matches("expires in").count(), 1);
+    fails(
+        dir,
+        "mb secure --data-dir data --host a.test",
+        "another issuer",
+    );
+    succeeds(
+        dir,
+        &format!("mb secure --data-dir data; cmp own.pem {SERVER}"),
+    );
+}
+
+#[test]
+#[ignore = "needs openssl; .ci/run includes it"]
+fn a_key_without_its_public_point_loads_only_with_its_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    for curve in ["prime256v1", "secp384r1"] {
+        // As keytool makes them.
+        succeeds(dir.path(), &format!("for name in a b; do openssl ecparam -genkey -name {curve} -out $name.key; cert $name; done
+            openssl ec -in a.key -no_public | openssl pkcs8 -topk8 -nocrypt -out short.key
+            mb --check --tls-cert a.pem --tls-key short.key"));
+        fails(
+            dir.path(),
+            "mb --check --tls-cert b.pem --tls-key short.key",
+            "does not match",
+        );
+    }
+}
