@@ -4,6 +4,8 @@
 
 #![forbid(unsafe_code)]
 
+mod login;
+
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -15,7 +17,7 @@ use memchr::memchr;
 use crate::addr::Address;
 
 use super::Error;
-use super::endpoint::{Endpoint, Stream, login};
+use super::endpoint::{Endpoint, Stream};
 use super::words::{numbers, unescape};
 
 /// How long a connection may take to be made.
@@ -119,11 +121,6 @@ impl Connection {
         connection.set_limit(None);
         connection.expect(Duration::ZERO);
         Ok(connection)
-    }
-
-    /// Whether the data leaves this machine.
-    pub(super) fn is_remote(&self) -> bool {
-        self.stream.is_remote()
     }
 
     /// Ends both sides, so that whoever writes to the connection gives up.

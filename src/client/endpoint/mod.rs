@@ -1,7 +1,6 @@
 //! Where a broker is, and how to secure and authenticate the connection.
 
 pub(crate) mod file;
-pub(super) mod login;
 mod stream;
 #[cfg(feature = "tls")]
 mod tls;

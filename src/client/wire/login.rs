@@ -4,14 +4,11 @@ use crate::api::ErrorCode;
 use crate::auth::sasl::ScramClient;
 use crate::auth::{Mechanism, Named, random_text};
 use crate::client::Error;
-use crate::client::wire::Connection;
+use crate::client::endpoint::Endpoint;
 
-use super::Endpoint;
+use super::Connection;
 
-pub(in crate::client) fn log_in(
-    connection: &mut Connection,
-    endpoint: &Endpoint,
-) -> Result<(), Error> {
+pub(super) fn log_in(connection: &mut Connection, endpoint: &Endpoint) -> Result<(), Error> {
     let Some((user, password)) = &endpoint.login else {
         return Ok(());
     };
@@ -51,7 +48,7 @@ fn auth(
     user: &str,
     password: &str,
 ) -> Result<(), Error> {
-    if !endpoint.is_tls && connection.is_remote() {
+    if !endpoint.is_tls && connection.stream.is_remote() {
         // A broker that requires TLS refuses this before the password crosses the network.
         connection.ask("VERSION")?;
     }
