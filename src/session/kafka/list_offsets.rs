@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use crate::api::{Request as Ask, RequestError, Response as Answer, Target, TimeSpec};
+use crate::auth::{Operation, Resource};
 use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::produce_fetch::{
@@ -123,6 +124,15 @@ pub(super) fn list_offsets<F: Fs>(
     })
 }
 
+/// Checks the permission before the epoch, or a refused client would retry forever.
+fn check_access<F: Fs>(topic: &str, epoch: i32, context: &Context<'_, F>) -> Result<(), ErrorCode> {
+    let allowed = context
+        .caller
+        .check(Operation::Describe, Resource::Topic(topic.as_bytes()));
+    allowed.map_err(|error| code_of(&error))?;
+    check_epoch(epoch, context.caller.leader_epoch())
+}
+
 /// [`look_up`] with the leader epoch of the offset. As in Kafka, the latest offset has the current one.
 fn look_up_with_epoch<F: Fs>(
     topic: &str,
@@ -131,7 +141,7 @@ fn look_up_with_epoch<F: Fs>(
 ) -> Result<Option<(i64, i64, i32)>, ErrorCode> {
     let target = target(topic, partition.partition_index);
     let current = context.caller.leader_epoch();
-    check_epoch(partition.current_leader_epoch, current)?;
+    check_access(topic, partition.current_leader_epoch, context)?;
     let Some((offset, timestamp)) = look_up(target, partition.timestamp, context)? else {
         return Ok(None);
     };
@@ -187,7 +197,6 @@ pub(super) fn leader_epochs<F: Fs>(
     request: &OffsetForLeaderEpochRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Served {
-    let current = context.caller.leader_epoch();
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();
@@ -196,11 +205,12 @@ pub(super) fn leader_epochs<F: Fs>(
                 partition: partition.partition,
                 ..EpochEndOffset::default()
             };
-            let end = check_epoch(partition.current_leader_epoch, current).and_then(|()| {
-                let target = target(topic.topic, partition.partition);
-                let end = context.caller.end_of_epoch(target, partition.leader_epoch);
-                end.map_err(|error| code_of(&error))
-            });
+            let end =
+                check_access(topic.topic, partition.current_leader_epoch, context).and_then(|()| {
+                    let target = target(topic.topic, partition.partition);
+                    let end = context.caller.end_of_epoch(target, partition.leader_epoch);
+                    end.map_err(|error| code_of(&error))
+                });
             match end {
                 Ok(Some(end)) => (result.leader_epoch, result.end_offset) = end,
                 Ok(None) => {}
