@@ -86,7 +86,12 @@ impl Acl {
         }
     }
 
-    fn is_wildcard(&self) -> bool {
+    /// Whether its name looks like a prefix, but is not one.
+    pub(crate) fn has_literal_star(&self) -> bool {
+        !self.is_prefix && !self.is_wildcard() && self.name.ends_with('*')
+    }
+
+    pub(crate) fn is_wildcard(&self) -> bool {
         !self.is_prefix && &*self.name == WILDCARD
     }
 
@@ -169,8 +174,19 @@ impl Acls {
         operation: Operation,
         resource: Resource<'_>,
     ) -> Option<&Acl> {
+        self.applicable(peer, operation, resource)
+            .min_by_key(|acl| acl.permission)
+    }
+
+    /// All allows and denies that match a request.
+    pub(super) fn applicable<'a>(
+        &'a self,
+        peer: Peer<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> impl Iterator<Item = &'a Acl> {
         let (kind, name) = (resource.kind(), resource.name());
-        let matching = self.matching(peer, operation, |acls| {
+        let matching = self.matching(peer, operation, move |acls| {
             let [literals, prefixes] = [false, true].map(|is_prefix| {
                 equal_range(acls, |acl| {
                     (acl.kind, acl.is_prefix).cmp(&(kind, is_prefix))
@@ -183,7 +199,21 @@ impl Acls {
                 .flatten()
                 .chain(prefixes.iter().filter(move |acl| acl.covers(name)))
         });
-        matching.min_by_key(|acl| acl.permission)
+        matching.filter(move |acl| {
+            !(acl.is_prefix && acl.permission == Permission::Allow && resource.is_named_by_broker())
+        })
+    }
+
+    /// Whether the peer may describe every resource of a type, whatever its name.
+    pub(super) fn describes_all(&self, peer: Peer<'_>, kind: ResourceType) -> bool {
+        let mut has_wildcard = false;
+        let mut matching = self.matching(peer, Operation::Describe, |acls| {
+            equal_range(acls, |acl| acl.kind.cmp(&kind)).iter()
+        });
+        matching.all(|acl| {
+            has_wildcard |= acl.is_wildcard();
+            acl.permission == Permission::Allow
+        }) && has_wildcard
     }
 
     /// An allow to write to topics that no deny cancels entirely.

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 mod acl;
+mod advice;
 mod credential;
 #[cfg(feature = "broker")]
 pub(crate) mod fuzz;
@@ -16,7 +17,9 @@ pub(crate) mod text;
 pub(crate) use acl::{ANONYMOUS, Acl, Peer, Permission, WILDCARD};
 pub(crate) use credential::{Credential, Mechanism, random_text, secrets_equal};
 pub(crate) use policy::{Change, Policy, Principal};
-pub(crate) use rights::{HIDDEN_TOPIC, Named, Operation, Resource};
+pub(crate) use rights::{
+    GENERATED_ID_PREFIX, HIDDEN_TOPIC, INTERNAL_TOPICS, Named, Operation, Resource,
+};
 
 #[cfg(test)]
 #[expect(clippy::unwrap_used, reason = "a test may panic")]

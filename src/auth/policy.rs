@@ -104,7 +104,7 @@ pub(crate) struct Policy {
     /// Random; makes the salts of unknown users stable and unpredictable.
     pub(crate) secret: String,
     users: BTreeMap<Rc<str>, User>,
-    acls: Acls,
+    pub(super) acls: Acls,
     quotas: Quotas,
     last_serial: u64,
 }
@@ -189,6 +189,18 @@ impl Policy {
                 .is_some_and(|user| user.is_admin || by_acl()),
             Principal::Anonymous => by_acl(),
         }
+    }
+
+    /// Whether [`Self::allows`] `describe` on every resource of a type. It depends on no name, so it reveals none.
+    pub(crate) fn describes_all(
+        &self,
+        principal: &Principal,
+        address: Option<IpAddr>,
+        kind: ResourceType,
+    ) -> bool {
+        matches!(principal, Principal::Owner | Principal::Monitor)
+            || self.user_of(principal).is_some_and(|user| user.is_admin)
+            || self.acls.describes_all(principal.peer(address), kind)
     }
 
     /// The ACL that decides for a user who is not an admin; without one the request is refused.

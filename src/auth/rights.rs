@@ -10,6 +10,12 @@ pub(crate) const CLUSTER_NAME: &str = "kafka-cluster";
 /// Replaces the name of a topic that a client identifies by id and may not describe. No ACL applies to it.
 pub(crate) const HIDDEN_TOPIC: &str = "(hidden)";
 
+/// Begins the id that the broker gives a transaction without a name.
+pub(crate) const GENERATED_ID_PREFIX: &str = "__txn-";
+
+/// The topics that hold the state of all users' groups and transactions.
+pub(crate) const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+
 /// An enum with a name in text and a code in Kafka's protocol.
 pub(crate) trait Named: Copy + PartialEq + 'static {
     const TABLE: &'static [(Self, &'static str, i8)];
@@ -157,6 +163,15 @@ impl<'a> Resource<'a> {
             Self::Group(_) => ResourceType::Group,
             Self::Cluster => ResourceType::Cluster,
             Self::TransactionalId(_) => ResourceType::TransactionalId,
+        }
+    }
+
+    /// Whether the broker chose the name. It belongs to no user, so allowing a prefix does not include it.
+    pub(super) fn is_named_by_broker(self) -> bool {
+        match self {
+            Self::Topic(name) => INTERNAL_TOPICS.iter().any(|topic| topic.as_bytes() == name),
+            Self::TransactionalId(name) => name.starts_with(GENERATED_ID_PREFIX.as_bytes()),
+            Self::Group(_) | Self::Cluster => false,
         }
     }
 

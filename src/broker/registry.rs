@@ -219,7 +219,7 @@ pub(super) fn check_name(name: &[u8]) -> Result<&str, ApiError> {
 /// Whether a topic of that name belongs to the broker. Kafka's clients know the same two names as internal, and use others that begin with `__`.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {
-    ["__consumer_offsets", "__transaction_state"].contains(&name)
+    crate::auth::INTERNAL_TOPICS.contains(&name)
 }
 
 /// The name, where a client may write to, create or delete such a topic.

@@ -4,10 +4,11 @@
 
 use std::time::Duration;
 
-use crate::api::{Asked, Histogram, Now, PartitionKey, Response, Times, Traffic};
+use crate::api::{Asked, Histogram, Now, PartitionHealth, PartitionKey, Response, Times, Traffic};
 use crate::fs::Fs;
 
 use super::Broker;
+use super::partition::Partition;
 
 /// What is counted as it happens. Sums start at 0 with the process.
 #[derive(Debug, Default)]
@@ -133,11 +134,10 @@ impl<F: Fs> Broker<F> {
         let is_ready = self.check_appends(now).is_ok();
         let stats = &self.stats;
         let uptime = now.mono.saturating_sub(stats.started.mono);
-        let read_only = self
-            .partitions
-            .iter()
-            .filter(|p| p.log.is_read_only())
-            .count();
+        let count = |is: fn(&&Partition<F>) -> bool| self.partitions.iter().filter(is).count();
+        let read_only = count(|p| p.log.is_read_only());
+        let damaged = count(|p| p.health() == PartitionHealth::Damaged);
+        let stored = self.partitions.iter().map(|p| p.log.bytes()).sum();
         let free = self.fs.free_bytes(&self.settings.data_dir).unwrap_or(0);
         let small = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
         let whole = |n: u128| u64::try_from(n).unwrap_or(u64::MAX);
@@ -193,6 +193,8 @@ impl<F: Fs> Broker<F> {
             ("queue_lost_total", queues.lost),
             ("buffer_bytes", small(stats.memory_bytes)),
             ("buffer_waiters", small(stats.memory_waiters)),
+            ("damaged_partitions", small(damaged)),
+            ("stored_bytes", stored),
             ("certificate_expiry_ms", stats.certificate_expiry_ms),
             ("certificate_lifetime_ms", stats.certificate_lifetime_ms),
         ])

@@ -59,6 +59,9 @@ struct Rule {
     operations: Vec<Operation>,
     #[command(flatten)]
     target: Target,
+    /// Take a final * as part of the name, as Kafka's tools do by default
+    #[arg(long)]
+    literal: bool,
     /// Only for clients at this IP address
     #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
@@ -121,7 +124,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         Action::List { json, location } => {
             let mut rows = Rows::new(*json);
             for acl in location.open()?.policy()?.acls() {
-                add_row(acl, &mut rows);
+                add_row(acl, *json, &mut rows);
             }
             rows.print()?;
         }
@@ -148,6 +151,9 @@ impl Rule {
 
     fn acl(&self, permission: Permission, operation: Operation) -> Acl {
         let mut acl = Acl::new(permission, &self.user, operation, self.resource());
+        if self.literal && std::mem::take(&mut acl.is_prefix) {
+            acl.name = format!("{}*", acl.name).into();
+        }
         if let Some(host) = self.host {
             acl.host = host.to_string().into();
         }
@@ -254,7 +260,7 @@ impl Rule {
                 (Permission::Deny, format!("there is no user {name}"))
             } else if let Some(acl) = policy.deciding_acl(peer, operation, resource) {
                 is_allowed &= acl.permission == Permission::Allow;
-                add_row(acl, &mut rows);
+                add_row(acl, false, &mut rows);
                 continue;
             } else {
                 (
@@ -273,10 +279,16 @@ impl Rule {
     }
 }
 
-fn add_row(acl: &Acl, rows: &mut Rows) {
+fn add_row(acl: &Acl, is_json: bool, rows: &mut Rows) {
     let principal = acl.principal();
-    let name = format!("{}{}", acl.name, if acl.is_prefix { "*" } else { "" });
-    let cells = [
+    let (pattern, suffix) = match acl {
+        _ if acl.is_prefix => ("prefix", "*"),
+        _ if acl.is_wildcard() => ("any", ""),
+        _ if acl.has_literal_star() && !is_json => ("literal", " (literal)"),
+        _ => ("literal", ""),
+    };
+    let name = format!("{}{suffix}", acl.name);
+    let mut cells = vec![
         ("permission", acl.permission.name()),
         (
             "user",
@@ -287,5 +299,10 @@ fn add_row(acl: &Acl, rows: &mut Rows) {
         ("name", &name),
         ("host", &acl.host),
     ];
-    rows.row(&cells.map(|(key, value)| (key, value.into())));
+    cells.extend(is_json.then_some(("pattern", pattern)));
+    let cells: Vec<_> = cells
+        .into_iter()
+        .map(|(key, value)| (key, value.into()))
+        .collect();
+    rows.row(&cells);
 }

@@ -104,6 +104,7 @@ fn problems(
             ));
         }
     }
+    let mut unnamed = stats.get("damaged_partitions").copied().unwrap_or(0);
     for TopicInfo { name, .. } in topics {
         let description = match admin.describe(name) {
             // It was deleted after the listing.
@@ -115,11 +116,18 @@ fn problems(
                 PartitionHealth::Ok => continue,
                 PartitionHealth::ReadOnly => "is read-only; check the disk and restart the broker",
                 PartitionHealth::Damaged => {
+                    unnamed = unnamed.saturating_sub(1);
                     "is damaged; see the broker's log and run `mini-broker verify`"
                 }
             };
             problems.push(format!("{name}/{} {what}", partition.partition));
         }
+    }
+    if unnamed > 0 {
+        problems.push(format!(
+            "damage in {} that this user may not describe; see the broker's log",
+            counted(unnamed, "partition")
+        ));
     }
     Ok(problems)
 }
@@ -145,7 +153,9 @@ fn summary(stats: &Stats<'_>, topics: &[TopicInfo], problems: &[String]) -> Stri
     let stat = |name: &str| stats.get(name).copied().unwrap_or(0);
     let count = |name: &str, noun: &str| counted(HumanCount(stat(name)), noun);
     let bytes = |name: &str| HumanBytes(stat(name));
-    let stored = HumanBytes(topics.iter().map(|topic| topic.bytes).sum());
+    let stored = stats.get("stored_bytes").copied();
+    // Older brokers have no total.
+    let stored = HumanBytes(stored.unwrap_or_else(|| topics.iter().map(|topic| topic.bytes).sum()));
     let mut text = format!(
         "status    {}\n\
          uptime    {}\n\

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::auth::Operation::{self, Create, DescribeConfigs, Write};
-use crate::auth::Resource::{Group, Topic};
+use crate::auth::Resource::{Cluster, Group, Topic, TransactionalId};
 use crate::auth::{Acl, Change, Permission};
 
 use super::acls::topic_pattern;
@@ -79,6 +79,9 @@ struct Grants {
     /// Allow everything
     #[arg(long)]
     admin: bool,
+    /// Allow describing the cluster and all topics, groups and transactions, as status and Prometheus need
+    #[arg(long)]
+    monitor: bool,
     /// Allow consuming this topic; a final * makes a prefix; repeat for more
     #[arg(long, value_name = "TOPIC", value_parser = topic_pattern)]
     read: Vec<String>,
@@ -183,6 +186,10 @@ impl Grants {
                 .iter()
                 .map(|group| allow(Operation::Read, Group(group.as_bytes()))),
         );
+        if self.monitor {
+            let all = [Cluster, Topic(b"*"), Group(b"*"), TransactionalId(b"*")];
+            acls.extend(all.map(|resource| allow(Operation::Describe, resource)));
+        }
         if self.group.is_empty() && !self.read.is_empty() {
             // A user's name is never a prefix, even with a final `*`.
             acls.push(Acl {

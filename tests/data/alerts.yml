@@ -57,6 +57,8 @@ tests:
         values: 1x180
       - series: mini_broker_disk_free_bytes{job="mini-broker", instance="a"}
         values: 19000000000-100000000x180
+      - series: mini_broker_metrics_omitted{job="mini-broker", instance="a", series_of="commits"}
+        values: 3x180
       - series: mini_broker_uncleanable_partitions{job="mini-broker", instance="a"}
         values: 1x180
       - series: mini_broker_certificate_expiry_timestamp_seconds{job="mini-broker", instance="a"}
@@ -104,6 +106,8 @@ tests:
           - labels: '{alertname="MiniBrokerGroupFallsBehind"}'
             value: 1
           - labels: '{alertname="MiniBrokerGroupStuck"}'
+            value: 1
+          - labels: '{alertname="MiniBrokerGroupsUnwatched"}'
             value: 1
           - labels: '{alertname="MiniBrokerNotCompacted"}'
             value: 1

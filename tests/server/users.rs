@@ -80,7 +80,7 @@ fn the_first_user_protects_a_running_broker() {
     assert!(server.stop().success());
     let log = fs::read_to_string(dir.with_extension("stderr")).unwrap();
     assert!(
-        log.contains("acls allow shop write --topic orders-eu") && !log.contains(&password),
+        log.contains("acls remove shop write --topic orders-eu") && !log.contains(&password),
         "{log}"
     );
 }
@@ -228,5 +228,136 @@ fn a_password_in_an_address_is_refused_and_not_repeated() {
             .parse::<mini_broker::client::Endpoint>()
             .unwrap_err();
         assert!(error.contains("no user or password") && !error.contains("hunter2"));
+    }
+}
+
+#[test]
+fn the_commands_in_the_log_make_a_refused_client_work() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let root = run(dir, "users add root --admin", 0);
+    let password = run(dir, "users add ann", 0);
+    // ACLs to begin with, the refused request, and what the client goes on to do.
+    for (acls, refused, then) in [
+        (&[][..], "PUT new x", "PUT new x"),
+        (&[], "DESCRIBE seen", "READ seen 0"),
+        (&[], "COMMIT g1 other 0", "COMMIT g1 other 0"),
+        (&[], "QUEUE g2", "TAKE g2 seen"),
+        (&["deny ann write --topic new"], "PUT new x", "PUT new x"),
+        (
+            &[
+                "deny * all --topic ne*",
+                "deny ann read --topic * --host 127.0.0.1",
+            ],
+            "READ new 0",
+            "READ new 0",
+        ),
+        (
+            &["deny ann all --group g*"],
+            "COMMIT g1 new 0",
+            "COMMIT g1 new 0",
+        ),
+    ] {
+        let server = Server::start(dir, &[]);
+        for line in ["PUT seen x", "PUT other x"] {
+            log_in(&server, "root", &root).ask(line);
+        }
+        for acl in acls {
+            run(dir, &format!("acls {acl}"), 0);
+        }
+        let mut ann = log_in(&server, "ann", &password);
+        ann.send(format!("{refused}\nQUIT\n"));
+        assert!(ann.rest().contains("ERR NOT_AUTHORIZED"), "{refused}");
+        assert!(server.stop().success());
+        let log = dir.with_extension("stderr");
+        for line in fs::read_to_string(&log).unwrap().lines() {
+            let last_purpose = line.rsplit("; to ").next().unwrap();
+            for command in last_purpose
+                .split('`')
+                .filter_map(|part| part.strip_prefix("mini-broker acls "))
+            {
+                run(dir, &format!("acls {}", command.replace('\'', "")), 0);
+            }
+        }
+        fs::remove_file(log).unwrap();
+        let server = Server::start(dir, &[]);
+        let response = log_in(&server, "ann", &password).ask(then);
+        assert!(response.starts_with("OK"), "{then}: {response}");
+    }
+}
+
+#[test]
+fn a_literal_star_is_listed_and_removed_apart_from_a_prefix() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path();
+    run(dir, "users add root --admin", 0);
+    run(dir, "acls deny * write --topic logs*", 0);
+    run(dir, "acls deny * write --topic logs* --literal", 0);
+    let prefix = "deny\t*\twrite\ttopic\tlogs*\t*";
+    assert_eq!(
+        run(dir, "acls list", 0),
+        format!("deny\t*\twrite\ttopic\tlogs* (literal)\t*\n{prefix}")
+    );
+    let json = run(dir, "acls list --json", 0);
+    assert!(json.contains(r#""pattern":"literal""#) && json.contains(r#""pattern":"prefix""#));
+    run(dir, "acls remove * write --topic logs* --literal", 0);
+    assert_eq!(run(dir, "acls list", 0), prefix);
+}
+
+#[test]
+fn every_failed_login_is_logged_even_if_its_connection_is_reset() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    run(dir, "users add root --admin", 0);
+    let server = Server::start(dir, &[]);
+    let mut reset = std::net::TcpStream::connect(server.address).unwrap();
+    std::io::Write::write_all(&mut reset, b"PING\nAUTH root first\n").unwrap();
+    // Closing with the PONG unread sends a reset.
+    reset.peek(&mut [0]).unwrap();
+    drop(reset);
+    for _ in 0..2 {
+        assert!(
+            server
+                .client()
+                .ask("AUTH root wrong")
+                .starts_with("ERR AUTH_FAILED")
+        );
+    }
+    assert!(server.stop().success());
+    let log = fs::read_to_string(dir.with_extension("stderr")).unwrap();
+    assert_eq!(log.matches("failed to log in as root").count(), 3, "{log}");
+}
+
+#[test]
+fn status_reports_damage_in_topics_that_its_user_may_not_describe() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let root = run(dir, "users add root --admin", 0);
+    let users = [("blind", "blind"), ("monitor", "monitor --monitor")]
+        .map(|(user, words)| (user, run(dir, &format!("users add {words}"), 0)));
+    run(dir, "acls allow blind describe --cluster", 0);
+    for is_damaged in [false, true] {
+        let server = Server::start(dir, &[]);
+        log_in(&server, "root", &root).ask("PUT orders x");
+        for (user, password) in &users {
+            let output = Command::new(BINARY)
+                .args(["status", "--connect", &server.address.to_string()])
+                .envs([
+                    ("MINI_BROKER_USER", *user),
+                    ("MINI_BROKER_PASSWORD", password),
+                ])
+                .output()
+                .unwrap();
+            let text = String::from_utf8(output.stdout).unwrap();
+            assert_eq!(output.status.code(), Some(is_damaged.into()), "{text}");
+            assert_eq!(
+                text.contains("orders"),
+                is_damaged && *user == "monitor",
+                "{text}"
+            );
+            assert!(!text.contains("disk      0 B"), "{text}");
+        }
+        assert!(server.stop().success());
+        fs::remove_dir_all(dir.join("orders-0")).unwrap();
     }
 }

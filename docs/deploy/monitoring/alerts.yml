@@ -29,12 +29,12 @@ groups:
           description: "A write or a sync failed. Check the disk, then restart the broker. mini_broker_partition_read_only names the partitions."
 
       - alert: MiniBrokerDamage
-        expr: mini_broker_corrupt_records_total > 0
+        expr: mini_broker_corrupt_records_total > 0 or mini_broker_damaged_partitions > 0 or mini_broker_offline_topics > 0
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} met damaged records"
-          description: "Readers skip them. List the damage with `mini-broker verify`. The alert ends with a restart after the repair."
+          summary: "{{ $labels.instance }} has damaged data"
+          description: "Readers skip it, or a partition is offline. List the damage with `mini-broker verify`. The alert ends with a restart after the repair."
 
       - alert: MiniBrokerDiskLow
         expr: mini_broker_disk_free_bytes < 2 * 1024 ^ 3
@@ -76,6 +76,15 @@ groups:
         annotations:
           summary: "Group {{ $labels.group }} reads {{ $labels.topic }}/{{ $labels.partition }} slower than it is written"
           description: "Add consumers, up to one for each partition."
+
+      - alert: MiniBrokerGroupsUnwatched
+        expr: mini_broker_metrics_omitted{series_of="commits"} > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} committed offsets of {{ $labels.instance }} have no series"
+          description: "The alerts on groups miss them. Scrape as a user from `mini-broker users add NAME --monitor`; above 10,000 offsets, delete unused groups."
 
       - alert: MiniBrokerSlowSync
         expr: histogram_quantile(0.99, rate(mini_broker_fsync_duration_seconds_bucket[5m])) > 0.25

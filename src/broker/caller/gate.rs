@@ -1,6 +1,6 @@
 //! The checks that precede every operation: permissions, and for changes that the data directory is ours and writable.
 
-use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, Run, Verdict};
+use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, ResourceType, Run, Verdict};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
@@ -127,6 +127,20 @@ impl<F: Fs> Caller<'_, F> {
         Err(self.refusal(operation, resource))
     }
 
+    /// Checks the permission on a group and on a topic. The log gets both refusals, so that one round of advice is enough.
+    pub(super) fn authorize_both(
+        &mut self,
+        operation: Operation,
+        group: &[u8],
+        topic: &[u8],
+    ) -> Result<(), RequestError> {
+        let on_topic = self.check(operation, Resource::Topic(topic));
+        let on_group = self.check(operation, Resource::Group(group));
+        on_group
+            .and(on_topic)
+            .inspect_err(|_| self.broker.add_errors(1))
+    }
+
     /// The broker, for an operation that writes nothing to the data directory.
     #[inline]
     pub(super) fn authorize(
@@ -185,6 +199,25 @@ impl<F: Fs> Caller<'_, F> {
         self.may(Operation::Describe, resource)
             || matches!(resource, Resource::Group(_))
                 && self.may(Operation::Describe, Resource::Cluster)
+    }
+
+    /// Whether listings show every resource of a type.
+    pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
+        let (policy, identity) = (&self.broker.security.policy, self.identity);
+        !policy.is_protected()
+            || policy.describes_all(&identity.principal, identity.address, kind)
+            || kind == ResourceType::Group && self.may(Operation::Describe, Resource::Cluster)
+    }
+
+    /// Whether listings may omit topics, groups or transactions.
+    pub(crate) fn is_filtered(&self) -> bool {
+        ![
+            ResourceType::Topic,
+            ResourceType::Group,
+            ResourceType::TransactionalId,
+        ]
+        .into_iter()
+        .all(|kind| self.sees_all(kind))
     }
 
     /// The broker, for facts that name no topic, group or transaction.

@@ -81,12 +81,21 @@ impl<F: Fs> Caller<'_, F> {
         if !self.is_admitted() {
             return self.login_required(kind);
         }
-        let (user, operation) = (principal.name().as_bytes(), operation.name());
-        let message = format!("{} needs {operation} on {resource}", quoted(user));
+        let peer = principal.peer(self.identity().address);
+        let message = format!(
+            "{} needs {} on {resource}",
+            quoted(peer.user.as_bytes()),
+            operation.name()
+        );
         self.log_refusal(|| {
-let name = match resource { Resource::Cluster => String::new(), _ => format!(" {}", shell_word(resource.name())) };
-format!("is refused: {message}; to allow it: mini-broker acls allow {} {operation} --{}{name}", shell_word(user), kind.name())
-});
+            let broker = self.general();
+            let exists = broker.partition_count(resource.name()).is_some();
+            let advice = broker
+                .security
+                .policy
+                .advice(peer, operation, resource, exists);
+            format!("is refused: {message}{advice}")
+        });
         match principal {
             Principal::Anonymous => {
                 if let Some(problem) = &self.identity().certificate_problem {
@@ -259,17 +268,4 @@ format!("is refused: {message}; to allow it: mini-broker acls allow {} {operatio
                 .unsigned_abs(),
         )
     }
-}
-
-/// A client's name in a suggested command. One that a shell or `acls` would read as anything else becomes a placeholder.
-fn shell_word(name: &[u8]) -> &str {
-    let is_plain = (1..=249).contains(&name.len())
-        && !name.starts_with(b"-")
-        && name
-            .iter()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"._-@:/+,".contains(byte));
-    std::str::from_utf8(name)
-        .ok()
-        .filter(|_| is_plain)
-        .unwrap_or("NAME")
 }

@@ -135,17 +135,17 @@ impl<F: Fs> Caller<'_, F> {
             Request::Tail(TailFrom::All(topic, _)) => self.authorize(Read, Topic(topic)),
             Request::Consume(consume) => {
                 let (connection, peer) = (self.connection(), self.identity().peer().to_owned());
-                self.authorize(Read, Group(consume.group))?;
+                self.authorize_both(Read, consume.group, consume.topic)?;
                 let broker = self.authorize(Read, Topic(consume.topic))?;
                 broker.introduce(connection, &peer);
                 Ok(broker)
             }
             Request::Commit { group, target, .. } => {
-                self.authorize(Read, Group(group))?;
+                self.authorize_both(Read, group, target.topic)?;
                 self.authorize_change(Read, Topic(target.topic))
             }
             Request::Committed { group, target } => {
-                self.authorize(Describe, Group(group))?;
+                self.authorize_both(Describe, group, target.topic)?;
                 self.authorize(Describe, Topic(target.topic))
             }
             Request::Forget(group) => self.authorize_change(Delete, Group(group)),

@@ -25,7 +25,7 @@ impl<F: Fs> Caller<'_, F> {
         group: &str,
         topic: &[u8],
     ) -> Result<&mut Broker<F>, RequestError> {
-        self.authorize(Read, Group(group.as_bytes()))?;
+        self.authorize_both(Read, group.as_bytes(), topic)?;
         if let Some(dead_letters) = self.general().groups.configs.dead_letter_topic(group) {
             self.check(Write, Topic(dead_letters.as_bytes()))?;
         }
@@ -55,7 +55,6 @@ impl<F: Fs> Caller<'_, F> {
             self.now(),
             self.identity().peer().to_owned(),
         );
-        // A larger response would pause the connection, and with it the acknowledgements, until the locks expire.
         let max_bytes = self.fetch_allowance("").unwrap_or(u64::MAX);
         let broker = self.authorize_worker(take.queue, take.topic)?;
         broker.introduce(connection, &peer);
@@ -157,9 +156,9 @@ impl<F: Fs> Caller<'_, F> {
         Ok(())
     }
 
-    /// The topic to authorize. The broker itself reports an unknown id.
+    /// The topic to authorize; a refusal must not name a hidden one. The broker itself reports an unknown id.
     fn name_for_check(&self, topic_id: [u8; 16]) -> Option<Box<str>> {
-        Some(self.general().topics.find_uuid(topic_id)?.name.clone())
+        self.topic_name(topic_id).map(Box::from)
     }
 
     /// Acknowledges ascending ranges of one partition, all or none. [`Self::await_share_flush`] must follow.

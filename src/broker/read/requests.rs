@@ -282,7 +282,14 @@ impl<F: Fs> Broker<F> {
     /// SYNC, once its round is over.
     fn try_sync(&self, round: u64) -> Result<Option<Response>, ApiError> {
         if self.durability.rounds.is_over(round) {
-            self.sync_result().map(|()| Some(Response::Done))
+            // Any user may sync, and the cause may name any topic.
+            match self.sync_result() {
+                Err(error) if self.is_protected() => Err(ApiError::new(
+                    error.code,
+                    "not all partitions could be made durable; see `mini-broker status` and the broker's log",
+                )),
+                result => result.map(|()| Some(Response::Done)),
+            }
         } else {
             Ok(None)
         }

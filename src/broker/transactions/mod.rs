@@ -183,6 +183,17 @@ impl Transactions {
                 TxnOutcome::Commit => self.counters.committed += 1,
                 TxnOutcome::Abort => self.counters.aborted += 1,
             }
+            // Nothing of an empty transaction without a name is stored: any user may begin one.
+            if txn.partitions.is_empty()
+                && txn.groups.is_empty()
+                && txn.offsets.is_empty()
+                && id == generated_id(decision.producer)
+                && !self.unsettled.contains_key(&id)
+            {
+                self.open_memory -= txn.size.memory;
+                self.open.remove(&id);
+                return self.remove(&id);
+            }
         }
         self.unsettled.entry(id).or_default().is_dirty = true;
     }

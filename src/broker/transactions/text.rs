@@ -6,11 +6,12 @@ use std::time::Duration;
 use super::Transactions;
 use super::transaction::Transaction;
 use crate::api::{ConnectionId, ErrorCode, Now, RequestError, TxnError};
+use crate::auth::GENERATED_ID_PREFIX;
 use crate::record::{ProducerEpoch, TxnOutcome};
 
 /// The id of a transaction that has no name.
 pub(in crate::broker) fn generated_id(producer: ProducerEpoch) -> Rc<str> {
-    format!("txn-{:x}-{}", producer.id, producer.epoch).into()
+    format!("{GENERATED_ID_PREFIX}{:x}-{}", producer.id, producer.epoch).into()
 }
 
 impl Transactions {

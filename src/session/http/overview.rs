@@ -50,7 +50,8 @@ pub(super) fn broker<F: Fs>(
             .number("started", caller.started().wall_ms)
             .number("now", now.wall_ms)
             .number("uptime_ms", uptime)
-            .text("advertised", advertised);
+            .text("advertised", advertised)
+            .flag("filtered", caller.is_filtered());
         let Some(Response::Stats(stats)) = stats else {
             return;
         };

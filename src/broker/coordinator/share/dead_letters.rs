@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ApiError, ErrorCode, Now, Payload, Run, Target, quoted};
+use crate::auth::Named;
+use crate::auth::Operation::{Create, Read, Write};
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::cache::Kind;
 use crate::broker::groups::share::spans::{ShareId, Span};
@@ -108,6 +110,24 @@ impl<F: Fs> Broker<F> {
         }
     }
 
+    /// Copies are made on behalf of the user who chose the topic, and stop when that user loses a permission.
+    fn check_setter(&self, source: &SharePartition, topic: &str) -> Result<(), ApiError> {
+        let is_missing = self.partition_count(topic.as_bytes()).is_none();
+        let lacking = [(Read, &*source.topic), (Write, topic)]
+            .into_iter()
+            .chain(is_missing.then_some((Create, topic)))
+            .find(|&(operation, topic)| {
+                !self.dead_letter_setter_may(&source.group, operation, topic)
+            });
+        lacking.map_or(Ok(()), |(operation, topic)| {
+            let message = format!(
+                "the user who set {DEAD_LETTER_TOPIC} lacks {} on topic {topic}; allow it, or set the config again as another user",
+                operation.name()
+            );
+            Err(ApiError::new(ErrorCode::InvalidConfig, message))
+        })
+    }
+
     /// Appends the span's records to the dead-letter topic. One that is refused does not hold up the others.
     fn copy_failed(
         &mut self,
@@ -116,12 +136,9 @@ impl<F: Fs> Broker<F> {
         copies: &mut Copies,
         now: Now,
     ) -> Result<(), ApiError> {
-        let topic = self
-            .groups
-            .configs
-            .dead_letter_topic(&source.group)
-            .ok_or_else(errors::topic_is_gone)?
-            .to_owned();
+        let topic = self.groups.configs.dead_letter_topic(&source.group);
+        let topic = topic.ok_or_else(errors::topic_is_gone)?.to_owned();
+        self.check_setter(source, &topic)?;
         self.prepare_dead_letters(&source.group, &topic, false, now)?;
         let partitions = self.find_topic(topic.as_bytes())?.1.partition_count();
         let target = Target {

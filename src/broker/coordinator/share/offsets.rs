@@ -73,7 +73,7 @@ impl<F: Fs> Broker<F> {
             "every acknowledgement adds a record to it".to_owned()
         } else if self.groups.configs.dead_letter_topic(group) == Some(topic) {
             format!("it is the group's {DEAD_LETTER_TOPIC}; use another group")
-        } else if !self.may_copy_dead_letters(group, topic) {
+        } else if !self.dead_letter_setter_may(group, Operation::Read, topic) {
             format!(
                 "the user who set its {DEAD_LETTER_TOPIC} may not read that topic; set it again as one who may"
             )
@@ -89,8 +89,13 @@ impl<F: Fs> Broker<F> {
         ))
     }
 
-    /// Whether the user who chose the group's dead-letter topic, if any did, may read this source.
-    fn may_copy_dead_letters(&self, group: &str, topic: &str) -> bool {
+    /// Whether the user who chose the group's dead-letter topic, if any did, has a permission now.
+    pub(super) fn dead_letter_setter_may(
+        &self,
+        group: &str,
+        operation: Operation,
+        topic: &str,
+    ) -> bool {
         let policy = &self.security.policy;
         let setter = self
             .groups
@@ -104,7 +109,7 @@ impl<F: Fs> Broker<F> {
             policy.allows(
                 &principal,
                 address,
-                Operation::Read,
+                operation,
                 Resource::Topic(topic.as_bytes()),
             )
         })

@@ -12,7 +12,7 @@ mod process;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use crate::api::{Asked, Request as Ask, Response, Times};
+use crate::api::{Asked, Request as Ask, ResourceType, Response, Times};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::prometheus::{Kind, histogram, metric, number, seconds};
@@ -107,12 +107,7 @@ impl Scrape {
         write_stats(stats, &mut begun);
         write_times(caller.times(), &mut begun);
         let partitions = stats.get("partitions").copied().unwrap_or_default();
-        write_omitted(
-            limits,
-            partitions,
-            caller.lag_counts(limits.commits),
-            &mut begun,
-        );
+        write_omitted(limits, partitions, caller, &mut begun);
         process::write(caller.started().wall_ms, &mut begun);
         Self {
             begun,
@@ -354,20 +349,35 @@ fn write_times(times: Times<'_>, out: &mut Vec<u8>) {
     }
 }
 
-fn write_omitted(
+fn write_omitted<F: Fs>(
     limits: Limits,
     partitions: u64,
-    (groups, commits): (usize, usize),
+    caller: &Caller<'_, F>,
     out: &mut Vec<u8>,
 ) {
+    let (groups, commits) = caller.lag_counts(limits.commits);
+    let (shown_partitions, shown_commits) = if caller.sees_all(ResourceType::Topic) {
+        (limits.partitions, limits.commits)
+    } else {
+        (
+            caller
+                .partitions_from("", 0)
+                .take(limits.partitions)
+                .count(),
+            caller
+                .commits_from(b"", "", 0, true)
+                .take(limits.commits)
+                .count(),
+        )
+    };
     metric(OMITTED.name, OMITTED.kind, OMITTED.help, out);
     for (what, count, max) in [
         (
             "partitions",
             usize::try_from(partitions).unwrap_or(usize::MAX),
-            limits.partitions,
+            shown_partitions,
         ),
-        ("commits", commits, limits.commits),
+        ("commits", commits, shown_commits),
         ("groups", groups, limits.commits),
     ] {
         let omitted = count.saturating_sub(max);

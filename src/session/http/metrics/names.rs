@@ -118,6 +118,16 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "Partitions that refuse records after a disk error.",
     ),
     gauge(
+        "damaged_partitions",
+        "mini_broker_damaged_partitions",
+        "Partitions that are offline, or in which damage was found.",
+    ),
+    gauge(
+        "stored_bytes",
+        "mini_broker_stored_bytes",
+        "Size of the logs of all partitions.",
+    ),
+    gauge(
         "ready",
         "mini_broker_ready",
         "1 while the broker accepts writes. /health has the reason for a 0.",
@@ -349,11 +359,11 @@ pub(super) const QUEUE_RECORDS: Metric<()> = gauge(
     "Unfinished records of a queue: ready, locked, delayed, or failed and waiting for their dead letter.",
 );
 
-/// What has no series of its own, because there are too many.
+/// What has no series of its own, because there are too many or it is hidden.
 pub(super) const OMITTED: Metric<()> = gauge(
     (),
     "mini_broker_metrics_omitted",
-    "Partitions, committed offsets and groups beyond the limit, which have no series of their own. The totals of the broker include them.",
+    "Partitions, committed offsets and groups without series of their own: beyond the limit, or hidden from this user. The totals of the broker include them.",
 );
 
 /// Times, each a histogram.

@@ -13,6 +13,7 @@ import { topics } from './topics.js';
 import { transactions } from './transactions.js';
 
 const main = document.getElementById('main');
+const filtered = h('p.quiet', { hidden: true }, 'You see only the topics, groups and transactions that you may describe.');
 
 /** Figures of the whole broker, new every two seconds: a view listens for `news`. */
 const broker = Object.assign(new EventTarget(), { info: null, rates: new Rates(2) });
@@ -43,7 +44,7 @@ function route() {
   const isFirst = shown.path === null;
   shown.end.abort();
   shown = { path, end: new AbortController(), update: null };
-  main.replaceChildren();
+  main.replaceChildren(filtered);
   for (const each of document.querySelectorAll('.top nav a')) {
     const isHere = each.hash === `#/${{ topic: '', group: 'groups' }[parts[0]] ?? parts[0] ?? ''}`;
     if (isHere) each.setAttribute('aria-current', 'page');
@@ -103,6 +104,7 @@ route();
 
 poll(new AbortController().signal, 2000, null, async () => {
   broker.info = await get(['broker']);
+  filtered.hidden = !broker.info.filtered;
   const { stats, now } = broker.info;
   if (stats) broker.rates.add(now, [stats.records_in_total, stats.records_out_total]);
   broker.dispatchEvent(new Event('news'));

@@ -5,14 +5,16 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::{PASSWORD, basic, scenario};
+use super::{PASSWORD, basic, scenario, scenario_in};
 use crate::fs::{File, Fs, OpenMode, read_file};
 use crate::protocol::line::table::TABLE;
 use crate::protocol::wire::tests::Samples;
 use crate::protocol::wire::{APIS, Api, Call, ErrorCode, Request};
 use crate::sim::batch::{self, Message};
 use crate::sim::connection::{Connection, Error};
+use crate::sim::world::Crash;
 use crate::sim::world::Sim;
+use crate::storage::FsyncPolicy;
 
 /// What a user without permissions finds in the response, by API.
 const KAFKA: &[(&str, &str)] = &[
@@ -52,7 +54,7 @@ const ANY_USER: &str = "any user";
 #[rustfmt::skip]
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "SCRAM SCRAM-SHA-256 n,,n=ann,r=x", "/health"]),
-    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT"]),
+    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
     // Unknown receipts name no resource. Real ones are tested in revocation.rs.
     (ANY_USER, &["ACCEPT 0000000000000000", "RELEASE 0000000000000000", "REJECT 0000000000000000", "RENEW 0000000000000000"]),
     (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/api/transactions", "/none"]),
@@ -108,6 +110,60 @@ async fn populate(root: &mut Connection) {
     root.sim.sleep(120_000).await;
 }
 
+/// The states of the disk in which refusals are checked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Healthy,
+    /// A record of each topic is corrupt, and a reader has met it.
+    Damaged,
+    /// The segment of each topic cannot be opened.
+    OfflinePartitions,
+    /// The file of each topic cannot be read.
+    OfflineTopics,
+}
+
+/// Runs a client for each condition, against a populated broker.
+fn in_each_condition(client: impl AsyncFnOnce(Sim, Connection) + Copy + 'static) {
+    use Condition::{Damaged, Healthy, OfflinePartitions, OfflineTopics};
+    for condition in [Healthy, Damaged, OfflinePartitions, OfflineTopics] {
+        println!("{condition:?}");
+        let sim = Sim::new(0);
+        // SYNC then depends on every partition.
+        sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+        scenario_in(&sim, async move |sim, mut root| {
+            populate(&mut root).await;
+            sim.crash(Crash::Kill);
+            let files = sim.disk.borrow().files.clone();
+            for topic in ["named", "secret"] {
+                let segment = PathBuf::from(format!("/data/{topic}-0/{:020}.log", 0));
+                match condition {
+                    Healthy => {}
+                    Damaged => files
+                        .open(&segment, OpenMode::Write)
+                        .unwrap()
+                        .write_all_at(b"!!", 30)
+                        .unwrap(),
+                    OfflinePartitions | OfflineTopics => {
+                        let path = if condition == OfflineTopics {
+                            Path::new("/data/topics").join(topic)
+                        } else {
+                            segment
+                        };
+                        files.remove_file(&path).unwrap();
+                        files.create_dir(&path).unwrap();
+                    }
+                }
+            }
+            let mut root = sim.text_user("root").await;
+            for line in ["READ named 0", "READ secret 0"] {
+                assert_eq!(root.listing(line).await.is_ok(), condition == Healthy);
+            }
+            sim.sleep(120_000).await;
+            client(sim, root).await;
+        });
+    }
+}
+
 /// All files, and what an admin sees.
 async fn state(root: &mut Connection) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut state = BTreeMap::new();
@@ -122,7 +178,7 @@ async fn state(root: &mut Connection) -> BTreeMap<PathBuf, Vec<u8>> {
     ] {
         state.insert(
             line.into(),
-            root.listing(line).await.unwrap().concat().into_bytes(),
+            format!("{:?}", root.listing(line).await).into_bytes(),
         );
     }
     let (files, mut directories) = (
@@ -239,8 +295,7 @@ fn every_verb_and_path_has_a_row() {
 
 #[test]
 fn text_and_http_need_a_login_and_a_permission() {
-    scenario(async |sim, mut root| {
-        populate(&mut root).await;
+    in_each_condition(async |sim, mut root| {
         let before = state(&mut root).await;
         for (needs, request) in requests() {
             for request in [request, &request.replace("named", "ghost")] {
@@ -270,8 +325,7 @@ fn text_and_http_need_a_login_and_a_permission() {
 
 #[test]
 fn every_kafka_api_needs_a_login_and_a_permission() {
-    scenario(async |sim, mut root| {
-        populate(&mut root).await;
+    in_each_condition(async |sim, mut root| {
         let before = state(&mut root).await;
         let mut wrong = Vec::new();
         for api in APIS {
@@ -353,5 +407,85 @@ fn no_request_changes_a_directory_that_another_broker_has_taken() {
             }
         }
         assert_unchanged(&before, &mut root).await;
+    });
+}
+
+#[test]
+fn a_user_with_rights_on_one_name_learns_no_other_and_loses_all_with_them() {
+    in_each_condition(async |sim, mut root| {
+        let acls = ["topic", "group", "transactional-id"]
+            .map(|kind| format!("acl allow User:ann all {kind} literal named *"));
+        root.must(&format!("SECURITY {}", acls.join(" "))).await;
+        // FETCH returns no text, and a record's value is no name.
+        for (_, request) in requests().filter(|(needs, _)| *needs != "read on topic") {
+            if !["CONSUME", "TAKE", "DELETE"]
+                .iter()
+                .any(|verb| request.starts_with(verb))
+            {
+                let response = exchange(&sim, Some("ann"), request).await;
+                assert!(!response.contains("secret"), "{request}: {response}");
+            }
+        }
+        for api in APIS
+            .iter()
+            .filter(|api| !api.name.ends_with("Fetch") || api.name == "OffsetFetch")
+        {
+            let version = *api.advertised.end();
+            let responses = call_variants(sim.kafka_user("ann").await, api, version, "named").await;
+            assert!(!responses.contains("secret"), "{}: {responses}", api.name);
+        }
+        for (needs, request) in requests()
+            .filter(|(needs, request)| needs.contains(" on ") && !request.starts_with('/'))
+        {
+            root.must(&format!("SECURITY {}", acls.join(" "))).await;
+            let mut ann = sim.text_user("ann").await;
+            root.must(&format!("SECURITY remove-{}", acls.join(" remove-")))
+                .await;
+            let refusal = ann.command(request).await.unwrap_err();
+            assert!(
+                format!("{refusal:?}").contains(&format!("ann needs {needs}")),
+                "{request}: {refusal:?}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_monitor_gets_the_count_of_what_it_may_not_name() {
+    in_each_condition(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann describe cluster literal kafka-cluster *")
+            .await;
+        let unhealthy = |metrics: &str| {
+            ["damaged_partitions", "offline_topics"].map(|name| {
+                let line = metrics
+                    .lines()
+                    .find(|line| line.starts_with(&format!("mini_broker_{name} ")));
+                !line.unwrap().ends_with(" 0")
+            })
+        };
+        let is_healthy = root.listing("READ named 0").await.is_ok();
+        let metrics = exchange(&sim, Some("ann"), "/metrics").await;
+        assert_eq!(unhealthy(&metrics) == [false; 2], is_healthy);
+        assert!(!metrics.contains("topic=\""));
+        for (is_filtered, acls) in [
+            (true, "acl allow User:ann describe topic prefix n *"),
+            (
+                false,
+                "acl allow User:ann describe topic literal * * acl allow User:ann describe transactional-id literal * *",
+            ),
+            (true, "acl deny User:* all topic literal secret *"),
+        ] {
+            root.must(&format!("SECURITY {acls}")).await;
+            let broker = exchange(&sim, Some("ann"), "/api/broker").await;
+            assert!(
+                broker.contains(&format!("\"filtered\":{is_filtered}")),
+                "{acls}"
+            );
+            let metrics = exchange(&sim, Some("ann"), "/metrics").await;
+            for series in ["partitions", "commits"].into_iter().filter(|_| is_healthy) {
+                let none = format!("mini_broker_metrics_omitted{{series_of=\"{series}\"}} 0\n");
+                assert_eq!(metrics.contains(&none), !is_filtered, "{acls}: {series}");
+            }
+        }
     });
 }

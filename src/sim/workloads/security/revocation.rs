@@ -3,6 +3,9 @@
 use super::{PASSWORD, basic, credential, scenario};
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::produce_fetch::{FetchPartition, FetchRequest, FetchTopic};
+use crate::protocol::wire::messages::share_groups::{
+    AcknowledgementBatch, ShareFetchRequest, SharePartition, ShareTopic,
+};
 use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 
 const TOPIC: &str = "acl allow User:ann read topic literal t *";
@@ -221,5 +224,119 @@ fn a_dead_letter_topic_reveals_nothing_that_its_setter_may_not_read() {
                 .unwrap_err()
                 .has_code("NOT_AUTHORIZED")
         );
+    });
+}
+
+#[test]
+fn dead_letters_wait_while_their_setter_lacks_a_permission() {
+    const DEAD: &str = "acl allow User:ann write topic literal dead *";
+    for revoked in [TOPIC, DEAD] {
+        scenario(async move |sim, mut root| {
+            root.must("PUT t secret").await;
+            root.must("CREATE dead").await;
+            root.must(&format!(
+                "SECURITY acl allow User:ann all group literal g * {TOPIC} {DEAD}"
+            ))
+            .await;
+            let mut ann = sim.text_user("ann").await;
+            ann.listing("QUEUE g errors.deadletterqueue.topic.name=dead")
+                .await
+                .unwrap();
+            let job = root.listing("TAKE g t").await.unwrap().concat();
+            root.must(&format!("SECURITY remove-{revoked}")).await;
+            root.must(&format!("REJECT {}", &job[..16])).await;
+            assert!(
+                root.listing("READ dead 0 wait=20000")
+                    .await
+                    .unwrap()
+                    .is_empty()
+            );
+            root.must(&format!("SECURITY {revoked}")).await;
+            assert_eq!(
+                root.listing("READ dead 0 wait=20000").await.unwrap().len(),
+                1
+            );
+        });
+    }
+}
+
+#[test]
+fn a_share_request_by_id_does_not_name_a_hidden_topic() {
+    scenario(async |sim, mut root| {
+        root.must("CREATE secret").await;
+        root.must(&format!("SECURITY {GROUP}")).await;
+        let all = MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        };
+        let topic_id = sim
+            .kafka_user("root")
+            .await
+            .call(12, &all)
+            .await
+            .unwrap()
+            .topics[0]
+            .topic_id;
+        let mut ann = sim.kafka_user("ann").await;
+        for share_session_epoch in [0, 1] {
+            let mut partition = SharePartition::default();
+            if share_session_epoch > 0 {
+                partition.acknowledgement_batches = vec![AcknowledgementBatch {
+                    acknowledge_types: vec![1],
+                    ..Default::default()
+                }];
+            }
+            let request = ShareFetchRequest {
+                group_id: Some("g"),
+                member_id: Some("m"),
+                share_session_epoch,
+                max_records: 1,
+                topics: vec![ShareTopic {
+                    topic_id,
+                    partitions: vec![partition],
+                }],
+                ..Default::default()
+            };
+            let response = format!("{:?}", ann.call(1, &request).await.unwrap());
+            assert!(
+                response.contains("TOPIC_AUTHORIZATION_FAILED") && !response.contains("secret"),
+                "{response}"
+            );
+        }
+    });
+}
+
+#[test]
+fn a_prefix_allows_no_name_that_the_broker_chose() {
+    scenario(async |sim, mut root| {
+        for line in ["PUT t x", "COMMIT g t 1", "TXN BEGIN", "PUT t y"] {
+            root.must(line).await;
+        }
+        let open = root.listing("TXN LIST").await.unwrap().concat();
+        let id = open.split('\t').next().unwrap();
+        let acls = format!(
+            "acl allow User:ann all topic prefix _ * acl allow User:ann all transactional-id prefix {} *",
+            &id[..1]
+        );
+        sim.text_user("root")
+            .await
+            .must(&format!("SECURITY {acls}"))
+            .await;
+        let mut ann = sim.text_user("ann").await;
+        assert!(ann.listing("TXN LIST").await.unwrap().is_empty());
+        for line in [
+            "READ __consumer_offsets 0",
+            &format!("TXN ABORT id={id}"),
+            &format!("TXN BEGIN id={id}"),
+        ] {
+            assert!(
+                ann.command(line)
+                    .await
+                    .unwrap_err()
+                    .has_code("NOT_AUTHORIZED"),
+                "{line}"
+            );
+        }
+        root.must("TXN COMMIT").await;
     });
 }

@@ -1,0 +1,153 @@
+//! The `acls` commands that make a refused client work.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+
+use super::acl::{Acl, Peer, Permission, WILDCARD};
+use super::policy::Policy;
+use super::rights::Operation::{self, Create, Describe, IdempotentWrite, Read, Write};
+use super::rights::{HIDDEN_TOPIC, Named, Resource};
+
+/// So many denies are named for one purpose.
+const DENIES_MAX: usize = 3;
+
+impl Policy {
+    /// The end of the log line for a refusal. `exists` is false for a topic that a producer would have to create.
+    pub(crate) fn advice(
+        &self,
+        peer: Peer<'_>,
+        operation: Operation,
+        resource: Resource<'_>,
+        exists: bool,
+    ) -> String {
+        let produce = (
+            "to let it produce",
+            if exists {
+                &[Write][..]
+            } else {
+                &[Write, Create]
+            },
+        );
+        let consume = ("to let it consume", &[Read][..]);
+        let exactly = ("to allow it", &[operation][..]);
+        // Clients look a resource up before they use it, so a refused `describe` does not show what they need.
+        let purposes = match (operation, resource) {
+            (_, Resource::Topic(name)) if name == HIDDEN_TOPIC.as_bytes() => {
+                return ", which it named by id".to_owned();
+            }
+            (Describe, Resource::Topic(_)) => vec![exactly, produce, consume],
+            (Describe, Resource::Group(_)) => vec![exactly, consume],
+            (Describe, Resource::TransactionalId(_)) => vec![exactly, (produce.0, &[Write])],
+            (Write, Resource::Topic(_)) => vec![produce],
+            (IdempotentWrite, _) => {
+                let user = shell_word(peer.user.as_bytes());
+                return format!(
+                    "; to let it produce: `mini-broker acls allow {user} write --topic NAME`"
+                );
+            }
+            _ => vec![exactly],
+        };
+        let parts = purposes.into_iter().filter_map(|(purpose, operations)| {
+            let commands = self.commands(peer, operations, resource);
+            (!commands.is_empty())
+                .then(|| ["; ", purpose, ": ", &commands.join(", then ")].concat())
+        });
+        parts.collect()
+    }
+
+    /// Removes the denies of these operations, and allows what no remaining ACL does.
+    fn commands(
+        &self,
+        peer: Peer<'_>,
+        operations: &[Operation],
+        resource: Resource<'_>,
+    ) -> Vec<String> {
+        // Every client describes first, and an allow does not override a deny of that.
+        let mut denies: Vec<_> = operations
+            .iter()
+            .chain((resource != Resource::Cluster).then_some(&Describe))
+            .flat_map(|&operation| self.acls.applicable(peer, operation, resource))
+            .filter(|acl| acl.permission == Permission::Deny)
+            .collect();
+        denies.sort();
+        denies.dedup();
+        denies.truncate(DENIES_MAX);
+        // `acls remove` takes the allow with the same words too.
+        let remains = |acl: &Acl| {
+            acl.permission == Permission::Allow
+                && denies
+                    .iter()
+                    .all(|deny| rule_words(deny) != rule_words(acl))
+        };
+        let missing: Vec<_> = operations
+            .iter()
+            .filter(|&&operation| !self.acls.applicable(peer, operation, resource).any(remains))
+            .map(|operation| operation.name())
+            .collect();
+        let mut commands: Vec<_> = denies
+            .iter()
+            .map(|deny| {
+                let host = deny
+                    .host
+                    .parse()
+                    .map_or_else(|_| String::new(), |host: IpAddr| format!(" --host {host}"));
+                format!(
+                    "remove the deny with `mini-broker acls remove {}{host}`",
+                    rule_words(deny)
+                )
+            })
+            .collect();
+        if !missing.is_empty() {
+            let name = match resource {
+                Resource::Cluster => String::new(),
+                _ => format!(" {}", shell_word(resource.name())),
+            };
+            commands.push(format!(
+                "`mini-broker acls allow {} {} --{}{name}`",
+                shell_word(peer.user.as_bytes()),
+                missing.join(","),
+                resource.kind().name()
+            ));
+        }
+        commands
+    }
+}
+
+/// The user, operation and resource of an ACL as arguments of `acls`.
+fn rule_words(acl: &Acl) -> String {
+    let user = if &*acl.user == WILDCARD {
+        "'*'".into()
+    } else {
+        shell_word(acl.user.as_bytes())
+    };
+    let starred = |stem: &str| match stem {
+        "" => " '*'".to_owned(),
+        _ => format!(" '{}*'", shell_word(stem.as_bytes()).trim_matches('\'')),
+    };
+    let name = match acl.name.strip_suffix('*') {
+        _ if acl.kind == Resource::Cluster.kind() => String::new(),
+        _ if acl.is_prefix => starred(&acl.name),
+        Some(stem) if acl.has_literal_star() => starred(stem) + " --literal",
+        Some(stem) => starred(stem),
+        None => format!(" {}", shell_word(acl.name.as_bytes())),
+    };
+    format!(
+        "{user} {} --{}{name}",
+        acl.operation.name(),
+        acl.kind.name()
+    )
+}
+
+/// A name in a suggested command. One that a shell or `acls` would read as anything else becomes a placeholder.
+fn shell_word(name: &[u8]) -> Cow<'_, str> {
+    let only = |others: &[u8]| {
+        name.iter()
+            .all(|byte| byte.is_ascii_alphanumeric() || others.contains(byte))
+    };
+    match std::str::from_utf8(name) {
+        _ if !(1..=249).contains(&name.len()) || name.starts_with(b"-") => "NAME".into(),
+        Ok(name) if only(b"._-@:/+,") => name.into(),
+        Ok(name) if only(b"._-@:/+,= ") => format!("'{name}'").into(),
+        _ => "NAME".into(),
+    }
+}
