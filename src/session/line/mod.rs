@@ -42,9 +42,7 @@ impl Session {
                 Parsed::Request {
                     request: LineRequest::Api(request),
                     ..
-                } if self.awaits_quota(&request, turn) || self.awaits_topic(&request, turn) => {
-                    break;
-                }
+                } if self.must_wait(&request, turn) => break,
                 Parsed::Request {
                     request: LineRequest::Api(Request::Append(target, payload)),
                     used,
@@ -53,9 +51,8 @@ impl Session {
                     let following = pending.get(used..).unwrap_or_default();
                     let is_encoded = matches!(payload, Payload::Encoded { .. });
                     let used = used + self.append(target, payload, (pending, following), turn);
-                    turn.gate
-                        .caller(&self.identity)
-                        .charge(Direction::Produce, "", used as u64);
+                    let mut caller = turn.gate.caller(&self.identity);
+                    caller.charge(Direction::Produce, "", used as u64);
                     done += used;
                     if is_encoded {
                         turn.gate.take_unpacked_bytes();
@@ -224,6 +221,11 @@ impl Session {
         }
         self.note_owed();
         !is_pending
+    }
+
+    #[inline]
+    fn must_wait<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
+        self.awaits_quota(request, turn) || self.awaits_topic(request, turn)
     }
 
     /// Whether the request stays in the input until its turn under a quota.
