@@ -164,7 +164,7 @@ impl<F: Fs> Broker<F> {
         sync_opened(fs, root, opened.collect(), now_ms);
     }
 
-    /// Opens the topics that were found. One whose sync fails shows no more than what was durable before. If it failed because the disk turned
+    /// Opens the topics that were found. A partition whose unsynced records cannot be synced is offline. If that is because the disk turned
     /// read-only, nothing waits for a sync any more, and all are opened anew for reading.
     ///
     /// # Errors

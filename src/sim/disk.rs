@@ -50,10 +50,6 @@ pub(super) struct Disk {
     pub(super) has_failed: bool,
     /// The last start of the broker after which the disk was full; 0 for none.
     pub(super) last_full_start: u32,
-    /// A change or sync has failed since the last start began.
-    pub(super) has_failed_to_write: bool,
-    /// That happened during the start.
-    pub(super) is_recovery_unsynced: bool,
     /// The last start that had a fault, and may have left a log unopened; 0 for none.
     pub(super) last_faulty_start: u32,
     pub(super) losses: Vec<Loss>,
@@ -98,7 +94,6 @@ impl Sim {
         self.sometimes("failed read", operation.is_read());
         if !matches!(kind, FaultKind::Short(_)) {
             self.disk.borrow_mut().has_failed = true;
-            self.disk.borrow_mut().has_failed_to_write |= !operation.is_read();
             if self.sometimes("failed sync", operation == Operation::Sync) {
                 self.allow_loss();
             }

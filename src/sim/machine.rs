@@ -102,7 +102,6 @@ impl Machine {
         let files = sim.disk.borrow().files.clone();
         let misses_file = sim.disk.borrow().hidden_file.is_some();
         sim.disk.borrow_mut().has_failed = misses_file;
-        sim.disk.borrow_mut().has_failed_to_write = false;
         let journal = sim.settings.borrow().data_dir.join("journal.0");
         sim.sometimes(
             "start with a journal",
@@ -132,8 +131,6 @@ impl Machine {
                 }
                 self.server = Some(server);
                 self.deadline = sim.time();
-                let is_unsynced = sim.disk.borrow().has_failed_to_write;
-                sim.disk.borrow_mut().is_recovery_unsynced = is_unsynced;
                 if sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
                     sim.disk.borrow_mut().last_faulty_start = sim.starts.get();
                 } else {

@@ -111,7 +111,6 @@ impl Run {
         let end = log.log_end_offset();
         self.pending.retain(|offset, _| *offset < end);
         self.is_uncertain |= log.is_read_only();
-        // After a start that could not sync, the log itself is not sure of what was durable before.
         assert!(
             log.durable_offset() >= self.durable || self.is_uncertain,
             "the durable end went back"
@@ -168,13 +167,7 @@ impl Run {
         };
         let (found, damage) = read_all(&mut world.log);
         assert!(damage.is_empty(), "{damage:?}");
-        // A start that could not sync shows only what it knows to be durable.
-        let end = if world.log.is_read_only() {
-            world.log.high_watermark()
-        } else {
-            i64::MAX
-        };
-        let expected = self.acknowledged.range(..end);
+        let expected = self.acknowledged.iter();
         assert!(
             found
                 .iter()

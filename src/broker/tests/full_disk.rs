@@ -16,6 +16,12 @@ fn full_rig(fsync: FsyncPolicy) -> Rig {
     rig
 }
 
+/// Moves all recovery points to the ends of their logs.
+fn checkpoint(rig: &mut Rig) {
+    rig.sync();
+    rig.later(RETRY * 2);
+}
+
 fn refused(rig: &mut Rig, value: &str) -> ErrorCode {
     let error = match rig.append("a", None, value) {
         Err(error) => error,
@@ -73,7 +79,7 @@ fn records_that_were_acknowledged_before_the_disk_was_full_are_written_anew() {
 }
 
 #[test]
-fn what_was_acknowledged_comes_back_after_a_start_on_a_full_disk() {
+fn a_synced_log_is_served_whole_after_a_start_on_a_full_disk() {
     for fsync in [FsyncPolicy::Always, FsyncPolicy::EveryMs(100)] {
         let mut rig = Rig::new(fsync);
         rig.create("a", 1, &[("segment.bytes", "200")]);
@@ -81,6 +87,7 @@ fn what_was_acknowledged_comes_back_after_a_start_on_a_full_disk() {
         for value in &values {
             rig.put("a", value);
         }
+        checkpoint(&mut rig);
         let fs = FaultFs::new(rig.mem.kill());
         fs.arm(Fault {
             at: 0,
@@ -90,9 +97,9 @@ fn what_was_acknowledged_comes_back_after_a_start_on_a_full_disk() {
         });
         let mut rig = Rig::start_on(fs, rig.settings.clone(), 1_000_000).unwrap();
         assert_eq!(refused(&mut rig, "refused"), ErrorCode::DiskFull);
+        assert_eq!(rig.values("a"), values, "{fsync:?}");
         rig.fs.disarm();
         rig.later(RETRY);
-        assert_eq!(rig.values("a"), values, "{fsync:?}");
         assert_eq!(rig.put("a", "next"), (0, 20));
         rig.sync();
         assert_eq!(rig.crashed().values("a").len(), 21);
@@ -132,6 +139,7 @@ fn what_groups_had_committed_comes_back_after_a_start_on_a_full_disk() {
         };
         assert!(matches!(rig.handle(ALICE, &commit), Outcome::Commit(Ok(_))));
         rig.turn();
+        checkpoint(&mut rig);
         let fs = FaultFs::new(rig.mem.kill());
         fs.arm(Fault {
             at: 0,
@@ -211,31 +219,39 @@ fn a_torn_end_is_put_aside_though_the_disk_is_full_at_a_sync_of_the_start() {
 }
 
 #[test]
-fn unsynced_records_stay_hidden_when_the_recovery_point_is_before_the_first_segment() {
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", 1, &[("segment.ms", "1000")]);
-    rig.put("a", "trimmed");
-    rig.pass(RETRY * 2);
-    rig.put("a", "kept");
-    rig.trim("a/0", 1);
-    rig.later(RETRY * 100);
-    let files = rig.mem.kill();
-    files
-        .remove_file(Path::new("/data/recovery-point"))
-        .unwrap();
-    let fs = FaultFs::new(files);
-    fs.arm(Fault {
-        at: 0,
-        from_then_on: true,
-        kind: FaultKind::NoSpaceAtSync,
-        reads: false,
-    });
-    let mut rig = Rig::start_on(fs, rig.settings.clone(), rig.now().wall_ms).unwrap();
-    assert_eq!(rig.offsets("a"), [(0, 1, 1)]);
-    assert_eq!(refused(&mut rig, "refused"), ErrorCode::DiskFull);
-    rig.fs.disarm();
-    rig.later(RETRY);
-    assert_eq!(rig.offsets("a"), [(0, 1, 2)]);
+fn a_partition_is_offline_if_startup_cannot_sync_its_newest_records() {
+    for kind in [FaultKind::NoSpaceAtSync, FaultKind::Io] {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        rig.create("a", 2, &[]);
+        rig.put("a/0", "old");
+        rig.put("a/1", "old");
+        checkpoint(&mut rig);
+        rig.put("a/1", "new");
+        let mut offline = 0;
+        for at in 0..30 {
+            let fs = FaultFs::new(rig.mem.kill());
+            fs.inner().ignore_sync_all();
+            fs.arm(Fault {
+                at,
+                from_then_on: false,
+                kind,
+                reads: false,
+            });
+            let Ok(mut after) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
+                continue;
+            };
+            after.fs.disarm();
+            match after.reply(&read("a/1", OffsetSpec::Offset(0), 0)) {
+                Response::Error(error) => {
+                    assert_eq!(error.code, ErrorCode::Storage, "{kind:?} at {at}");
+                    offline += u32::from(error.message.contains("sync"));
+                }
+                records => assert_eq!(values(&records), ["old", "new"], "{kind:?} at {at}"),
+            }
+            assert_eq!(after.killed().values("a/1"), ["old", "new"]);
+        }
+        assert!(offline > 0, "{kind:?}");
+    }
 }
 
 #[test]

@@ -212,7 +212,7 @@ fn a_disk_that_turns_read_only_during_a_start_is_served_whole() {
     for at in 1.. {
         let (rig, values) = filled("2");
         let mem = rig.mem.kill();
-        // Without a recovery point, a log whose sync fails would show nothing.
+        // Without a recovery point, a log whose sync fails would be offline.
         let point = Path::new("/data/recovery-point");
         if mem.exists(point).unwrap() {
             mem.remove_file(point).unwrap();

@@ -30,16 +30,13 @@ pub(in crate::storage) struct Marks {
 }
 
 impl Marks {
-    /// The marks of a log that was just opened: everything up to `end` is written and shown, everything below `durable` is on the disk.
-    pub(in crate::storage) fn new(end: Mark, durable: i64) -> Self {
+    /// The marks of a log that was just opened: everything up to `end` is durable and visible.
+    pub(in crate::storage) fn new(end: Mark) -> Self {
         Self {
             opened_at: end.offset,
             next: end.offset,
             written: end,
-            durable: Mark {
-                offset: durable,
-                ..end
-            },
+            durable: end,
             journaled_from: None,
             published: end,
         }
@@ -64,12 +61,6 @@ impl Marks {
     /// The end of what a crash leaves.
     pub(in crate::storage) fn durable(&self) -> Mark {
         self.durable
-    }
-
-    /// Whether everything above the durable end is known not to be acknowledged. After a start that could not sync, that end is only the last one
-    /// that was written down.
-    pub(in crate::storage) fn is_durable_end_exact(&self) -> bool {
-        self.durable.offset >= self.opened_at
     }
 
     /// The end of what readers may see.
@@ -166,12 +157,6 @@ impl Marks {
     pub(in crate::storage) fn show_below(&mut self, end: Mark) {
         self.published = end;
     }
-
-    /// Hides everything from `end` on: a start could not make it durable.
-    pub(in crate::storage) fn hide_from(&mut self, end: Mark) {
-        self.durable = end;
-        self.published = end;
-    }
 }
 
 #[cfg(test)]
@@ -197,7 +182,7 @@ mod tests {
 
     #[test]
     fn under_always_readers_see_only_what_is_durable() {
-        let mut marks = Marks::new(mark(5, 0, 50), 5);
+        let mut marks = Marks::new(mark(5, 0, 50));
         marks.advance(3);
         assert_eq!(offsets(&marks), [5, 5, 5, 8]);
         marks.note_written(0, 80);
@@ -213,7 +198,7 @@ mod tests {
     #[test]
     fn without_a_sync_readers_see_what_is_written_and_nothing_of_the_buffer() {
         for fsync in [FsyncPolicy::Never, FsyncPolicy::EveryMs(10)] {
-            let mut marks = Marks::new(mark(0, 0, 0), 0);
+            let mut marks = Marks::new(mark(0, 0, 0));
             marks.advance(2);
             marks.note_written(0, 20);
             marks.advance(1);
@@ -226,7 +211,9 @@ mod tests {
 
     #[test]
     fn a_sealed_segment_that_is_synced_late_takes_nothing_back() {
-        let mut marks = Marks::new(mark(10, 4, 60), 4);
+        let mut marks = Marks::new(mark(4, 4, 0));
+        marks.advance(6);
+        marks.note_written(7, 60);
         assert!(!marks.note_durable_below(4));
         assert!(marks.note_durable_below(7));
         assert_eq!(marks.durable(), mark(7, 7, 0));
@@ -236,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_cut_takes_the_durable_end_along_and_leaves_what_readers_saw() {
-        let mut marks = Marks::new(mark(6, 0, 60), 6);
+        let mut marks = Marks::new(mark(6, 0, 60));
         marks.advance(10);
         marks.note_written(9, 70);
         marks.note_durable();

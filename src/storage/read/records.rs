@@ -41,10 +41,6 @@ impl<F: Fs> Log<F> {
     pub(crate) fn check_range(&self, offset: i64) -> Result<(), Error> {
         self.check_online()?;
         let (earliest, latest) = (self.earliest, self.marks.published().offset);
-        if offset > latest && offset <= self.marks.opened_at() {
-            // Hidden after a failed sync at startup. `OutOfRange` would make consumers reset their offsets.
-            return Err(self.refusal());
-        }
         if offset < earliest || offset > latest {
             return Err(Error::OutOfRange {
                 offset,
@@ -149,7 +145,7 @@ impl<F: Fs> Log<F> {
         Ok((ReadOutcome { next_offset }, give.rest()))
     }
 
-    /// As [`Log::read`], of everything that is written: also of what a start could not sync and readers do not see.
+    /// As [`Log::read`], of everything that is written, also above the high watermark.
     ///
     /// # Errors
     /// As [`Log::read`].

@@ -1,47 +1,18 @@
-//! The end of a log that was just opened: what readers may see of it, and where appends go on.
+//! The end of a log that was just opened: where appends go on.
 
 #![forbid(unsafe_code)]
 
-use crate::api::CrcMode;
 use crate::format::Layout;
 use crate::fs::Fs;
 
 use crate::storage::Error;
 use crate::storage::log::Log;
-use crate::storage::log::marks::Mark;
-use crate::storage::segment::lookup::Look;
 
 impl<F: Fs> Log<F> {
-    /// After a start whose fsync failed, readers see what was durable before, and no more.
-    fn hide_unsynced(&mut self) {
-        // Retention or compaction may have removed the record at the recovery point.
-        let mut durable = self.marks.durable().offset.max(self.first_base());
-        // The high watermark cannot be below the log start, which a trim may have put inside a batch.
-        if durable < self.earliest {
-            durable = match self.locate(self.earliest, Look::Inside(CrcMode::Skip)) {
-                Ok(Some((_, found))) if found.head.first_offset < self.earliest => {
-                    found.head.last_offset + 1
-                }
-                _ => self.earliest,
-            };
-        }
-        if let Ok(Some((base, found))) = self.locate(durable, Look::Inside(CrcMode::Skip))
-            && found.head.first_offset >= durable
-        {
-            let mark = Mark {
-                offset: found.head.first_offset,
-                base,
-                position: found.position,
-            };
-            self.marks.hide_from(mark);
-        }
-    }
-
     /// Cuts off the torn end of a log that was just opened, unless that `is_put_off`, or rolls where nothing may be appended to its last segment. A full disk
     /// puts both off.
     pub(super) fn cut_or_roll(&mut self, now_ms: i64, is_put_off: bool) -> Result<(), Error> {
         if self.health.is_read_only {
-            self.hide_unsynced();
             return Ok(());
         }
         let is_behind = self.marks.next() > self.active.base && self.active.now.bytes == 0;

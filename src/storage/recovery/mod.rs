@@ -104,6 +104,8 @@ struct Opening<'o, F: Fs> {
     short: Vec<Short>,
     /// Whether a scanned segment holds batches, and so may have producers.
     has_batches: bool,
+    /// The first sync that failed.
+    failed_sync: Option<Error>,
     report: OpenReport,
     health: Health,
 }
@@ -166,14 +168,16 @@ impl<F: Fs> Opening<'_, F> {
             if is_read_only(&error) {
                 return Err(Error::io("fsync", &self.dir)(error));
             }
-            log::error!(
-                "{} is read-only until a restart: fsync of {} failed: {error}",
-                self.label(),
-                self.dir.display()
-            );
-            self.health.is_read_only = true;
+            self.fail_sync("fsync", &self.dir.clone(), error);
         }
         Ok(())
+    }
+
+    fn fail_sync(&mut self, operation: &'static str, path: &Path, error: io::Error) {
+        if self.failed_sync.is_none() {
+            self.health.note_failed_sync(&error);
+            self.failed_sync = Some(Error::io(operation, path)(error));
+        }
     }
 
     fn create_first(&mut self, floor: i64) -> Result<Last<F>, Error> {
@@ -281,14 +285,7 @@ impl<F: Fs> Opening<'_, F> {
         match synced {
             Ok(()) => file.drop_cache(),
             Err(error) if is_read_only(&error) => return Err(error),
-            Err(error) => {
-                log::error!(
-                    "{} refuses appends: fdatasync of {} failed: {error}",
-                    self.label(),
-                    path.display()
-                );
-                self.health.note_failed_sync(&error);
-            }
+            Err(error) => self.fail_sync("fdatasync", path, error),
         }
         Ok(())
     }
@@ -429,11 +426,6 @@ impl<F: Fs> Opening<'_, F> {
             base: active_base,
             position: last.active.written.bytes,
         };
-        let durable = if self.health.is_read_only && !self.health.is_unwritable {
-            self.recovery_point
-        } else {
-            next_offset
-        };
         let mut health = self.health;
         health.obstacle = (listing.has_strange_manifest).then_some(Obstacle::StrangeManifest);
         let mut log = Log {
@@ -446,7 +438,7 @@ impl<F: Fs> Opening<'_, F> {
             earliest: log_start.max(first_base),
             segments,
             active: last.active,
-            marks: Marks::new(end, durable),
+            marks: Marks::new(end),
             epochs: EpochHistory::new(context.checkpoints.leader_epoch()),
             buffer: Vec::new(),
             open_batch: None,

@@ -27,7 +27,7 @@ impl<F: Fs> Log<F> {
     /// directory without segments becomes a log with one empty segment.
     ///
     /// # Errors
-    /// Where the system refuses; never because of what the files hold.
+    /// Where the system refuses, also a sync of records above the recovery point; never because of what the files hold.
     pub fn open(
         context: &Rc<LogContext<F>>,
         data_dir: &Path,
@@ -52,7 +52,7 @@ impl<F: Fs> Log<F> {
             ..Opening::new(context, (topic, partition), dir.clone(), config, now_ms)
         };
         let is_known = context.checkpoints.is_read_only();
-        match opening(is_known).run(context, start.is_clean, 0) {
+        match opening(is_known).run(context, start.is_clean, None) {
             Err(error) if error.is_read_only() && !is_known => {
                 // A partition can be a link to another disk.
                 if !context.checkpoints.find_read_only() {
@@ -61,7 +61,7 @@ impl<F: Fs> Log<F> {
                         dir.display()
                     );
                 }
-                opening(true).run(context, start.is_clean, 0)
+                opening(true).run(context, start.is_clean, None)
             }
             opened => opened,
         }
@@ -118,8 +118,7 @@ impl<F: Fs> Log<F> {
 
     /// Lets a log take appends again in which a sync found the disk full ([`Log::is_full`]), if there is room now.
     ///
-    /// The system may have dropped what it could not write, and a later sync would not tell. So records that were refused are cut off, and others are written anew,
-    /// as are all where a start could not sync: it does not know which ones were refused.
+    /// The system may have dropped what it could not write, and a later sync would not tell. So records that were refused are cut off, and others are written anew.
     /// Then the log is opened as after a crash, from what the disk has. Returns whether acknowledged records are lost.
     ///
     /// # Errors
@@ -140,8 +139,7 @@ impl<F: Fs> Log<F> {
 
     fn write_anew(&mut self) -> Result<(), Error> {
         let (durable, active) = (self.marks.durable(), self.active.base);
-        let is_exact = self.marks.is_durable_end_exact();
-        if self.context.fsync == FsyncPolicy::Always && is_exact {
+        if self.context.fsync == FsyncPolicy::Always {
             let path = segment_file(&self.dir, active, "log");
             let log = &self.active.log;
             // Before a torn end is cut off nothing is appended, and none may go without a copy.
@@ -160,7 +158,7 @@ impl<F: Fs> Log<F> {
         let mut left = REWRITE_BYTES_MAX;
         for base in bases {
             let path = segment_file(&self.dir, base, "log");
-            let from = if base == durable.base && is_exact {
+            let from = if base == durable.base {
                 durable.position
             } else {
                 0
@@ -180,7 +178,7 @@ impl<F: Fs> Log<F> {
         self.context.handles.forget_log(self.id);
         let name = (self.topic.as_str(), self.partition);
         let opening = Opening::new(&self.context, name, self.dir.clone(), self.config, now_ms);
-        let (mut log, report) = opening.run(&self.context, false, end)?;
+        let (mut log, report) = opening.run(&self.context, false, Some(end))?;
         if log.health.is_read_only {
             return Err(log.refusal());
         }
@@ -219,17 +217,18 @@ impl<'o, F: Fs> Opening<'o, F> {
             appended_ms: BTreeMap::new(),
             short: Vec::new(),
             has_batches: false,
+            failed_sync: None,
             report: OpenReport::default(),
             health: Health::default(),
         }
     }
 
-    /// `end` is an offset below which none is given again.
+    /// `reopened_at` is the high watermark of a log that is open already. No offset below it is assigned again.
     fn run(
         mut self,
         context: &Rc<LogContext<F>>,
         is_clean: bool,
-        end: i64,
+        reopened_at: Option<i64>,
     ) -> Result<(Log<F>, OpenReport), Error> {
         let mut listing = Listing::take(&context.fs, &self.dir, self.health.is_unwritable)
             .map_err(Error::io("read", &self.dir))?;
@@ -240,7 +239,10 @@ impl<'o, F: Fs> Opening<'o, F> {
         if is_clean && self.recovery_point == 0 {
             // Only the checkpoint is lost. A clean stop synced everything, so missing records are damage, not the work of a power cut.
             self.unsure = Unsure::Nothing;
-        } else if end == 0 && point.is_some() && context.checkpoints.has_loaded_recovery_points() {
+        } else if reopened_at.is_none()
+            && point.is_some()
+            && context.checkpoints.has_loaded_recovery_points()
+        {
             self.unsure = Unsure::AfterRecoveryPoint;
         }
         let log_start = context.checkpoints.log_start(self.topic, self.partition);
@@ -248,8 +250,19 @@ impl<'o, F: Fs> Opening<'o, F> {
             Some(_) => self.recovery_point,
             None => self.recovery_point.max(log_start),
         };
-        let floor = floor.max(end);
+        let floor = floor.max(reopened_at.unwrap_or(0));
         let last = self.open_segments(&listing, floor, is_clean)?;
+        if let Some(error) = self.failed_sync.take() {
+            if reopened_at.is_some() {
+                return Err(error);
+            }
+            if self.next_offset(&last, floor) > self.recovery_point {
+                // A power cut could still take records that readers would see. This concerns one partition, also on a full disk.
+                let cause = io::Error::other(error.to_string());
+                return Err(Error::io("recovery", &self.dir)(cause));
+            }
+            log::error!("{} refuses appends: {error}", self.label());
+        }
         self.finish(context, listing, last, floor)
     }
 }

@@ -220,10 +220,6 @@ impl History {
     /// A request sent in step `requested` returned this high watermark.
     pub(super) fn ends_at(&self, partition: i32, end: i64, requested: Step) {
         let (sim, name) = (&self.sim, self.name);
-        if sim.disk.borrow().is_recovery_unsynced {
-            // Readers see only what is known to be durable: see "Not guaranteed" in docs/RELIABILITY.md.
-            return;
-        }
         for ((_, offset), message) in self.log.range((partition, end)..=(partition, i64::MAX)) {
             let seen = self.sent[message]
                 .seen

@@ -98,8 +98,6 @@ fn start_clients(sim: &Sim) {
             match read(&mut sim.connect("txn reader").await, partition, from).await {
                 _ if may_be_torn(&sim) => return,
                 Ok(records) => drop(history.observe(partition, &records)),
-                // A start that cannot sync hides the end of a log.
-                Err(error) if sim.disk_has_failed() => drop(error),
                 Err(error) => sim.expect_fault(&error),
             }
             sim.sleep(sim.random(1..300)).await;
