@@ -13,7 +13,7 @@ use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
 use crate::storage::journal::Replayed;
-use crate::storage::{Error, Log, LogContext, StartFrom, sync_opened};
+use crate::storage::{Error, FsyncPolicy, Log, LogContext, StartFrom, sync_opened};
 
 use super::configs::{Config, Defaults, InForce, Overrides};
 use super::coordinator::suspension::Suspension;
@@ -387,6 +387,13 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.checkpoint(clock.now().mono);
+        // A log that stayed offline since a crash is neither checked nor synced. Only a weak policy has acknowledged unsynced records.
+        let offline = self.check_all_online().err();
+        let unrecovered = offline.filter(|_| !self.data_dir.was_clean());
+        let is_recovered = unrecovered.is_none();
+        if self.settings.fsync != FsyncPolicy::Always {
+            failure = failure.or(unrecovered.map(|error| error.message));
+        }
         if let Some(failure) = failure {
             return Err(format!(
                 "the shutdown is not clean, so the next startup checks the ends of all logs: {failure}"
@@ -396,7 +403,7 @@ impl<F: Fs> Broker<F> {
         let written = checkpoints.write_recovery_point();
         written
             .and_then(|()| checkpoints.write_log_start())
-            .and_then(|()| self.data_dir.write_clean_marker())
+            .and_then(|()| if is_recovered { self.data_dir.write_clean_marker() } else { Ok(()) })
             .map_err(|error| {
                 format!("the shutdown is not clean, so the next startup checks the ends of all logs: {error}")
             })

@@ -50,8 +50,6 @@ pub(super) struct Disk {
     pub(super) has_failed: bool,
     /// The last start of the broker after which the disk was full; 0 for none.
     pub(super) last_full_start: u32,
-    /// The last start that had a fault, and may have left a log unopened; 0 for none.
-    pub(super) last_faulty_start: u32,
     pub(super) losses: Vec<Loss>,
     /// Writes acknowledged before this step are durable.
     durable_before: Step,

@@ -131,9 +131,7 @@ impl Machine {
                 }
                 self.server = Some(server);
                 self.deadline = sim.time();
-                if sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
-                    sim.disk.borrow_mut().last_faulty_start = sim.starts.get();
-                } else {
+                if !sim.sometimes("start with a disk fault", sim.disk_has_failed()) {
                     sim.mark_recovered();
                 }
             }
@@ -213,8 +211,6 @@ impl Machine {
         sim.trace(format_args!("STOP {result:?}"));
         if sim.up.get() {
             match result {
-                // Shutdown does not sync a log that is offline.
-                Ok(()) if sim.disk.borrow().last_faulty_start == sim.starts.get() => {}
                 Ok(()) => sim.mark_durable(sim.step() + 1),
                 Err(error) => assert!(sim.disk_has_failed(), "shutdown failed: {error}"),
             }

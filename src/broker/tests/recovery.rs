@@ -109,3 +109,25 @@ fn sync_fails_while_a_log_that_may_be_unsynced_is_offline() {
         assert!(matches!(rig.sync(), Response::Error(_)), "{partitions}");
     }
 }
+
+#[test]
+fn shutdown_is_not_clean_while_a_log_is_offline_since_a_crash() {
+    use FsyncPolicy::{Always, Never};
+    for (fsync, is_crash) in [(Never, true), (Always, true), (Never, false)] {
+        let mut rig = Rig::new(fsync);
+        rig.create("a", 2, &[]);
+        rig.put("a/0", "x");
+        if !is_crash {
+            rig.broker.close(&rig.clock).unwrap();
+        }
+        let mem = rig.mem.kill();
+        let log = Path::new("/data/a-0/00000000000000000000.log");
+        mem.rename(log, Path::new("/data/a-0/saved")).unwrap();
+        mem.create_dir(log).unwrap();
+        let mut rig = Rig::start(mem, rig.settings.clone()).unwrap();
+        let closed = rig.broker.close(&rig.clock);
+        assert_eq!(closed.is_err(), fsync == Never && is_crash, "{closed:?}");
+        let is_clean = rig.mem.exists(Path::new("/data/clean-shutdown")).unwrap();
+        assert_eq!(is_clean, !is_crash, "{fsync:?}");
+    }
+}

@@ -232,23 +232,30 @@ impl<F: Fs> Broker<F> {
             return Err(error.clone());
         }
         // A log that could not be opened may hold acknowledged records that were never synced.
-        let is_weak = self.settings.fsync != FsyncPolicy::Always;
+        if self.settings.fsync != FsyncPolicy::Always {
+            self.check_all_online()?;
+        }
+        let mut partitions = self.partitions.iter();
+        match partitions.find(|partition| partition.log.is_full()) {
+            Some(full) => Err(errors::of_append(&full.log.refusal())),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if a topic or partition could not be opened.
+    pub(in crate::broker) fn check_all_online(&self) -> Result<(), ApiError> {
         // Without a file and a recovery point, it is more likely a stray copy of a partition.
         let is_stray = |name: &str| {
             let file = self.settings.data_dir.join(TOPICS).join(name);
             self.context.checkpoints.recovery_point(name, 0).is_none()
                 && matches!(self.context.fs.exists(&file), Ok(false))
         };
-        if is_weak
-            && let Some((name, reason)) = self.unserved.iter().find(|(name, _)| !is_stray(name))
-        {
+        if let Some((name, reason)) = self.unserved.iter().find(|(name, _)| !is_stray(name)) {
             return Err(errors::unserved_topic(name, reason));
         }
         let mut partitions = self.partitions.iter();
-        match partitions
-            .find(|partition| partition.log.is_full() || is_weak && partition.log.is_offline())
-        {
-            Some(full) => Err(errors::of_append(&full.log.refusal())),
+        match partitions.find(|partition| partition.log.is_offline()) {
+            Some(offline) => Err(errors::of_append(&offline.log.refusal())),
             None => Ok(()),
         }
     }

@@ -94,6 +94,7 @@ pub struct DataDir<F: Fs> {
     root: PathBuf,
     fs: F,
     identity: Option<Identity>,
+    was_clean: bool,
     checkpoints: Rc<Checkpoints<F>>,
     /// What LOCK says while this broker has the directory.
     mark: String,
@@ -172,6 +173,7 @@ impl<F: Fs> DataDir<F> {
             root: root.to_owned(),
             fs,
             identity,
+            was_clean: false,
             checkpoints,
             mark: String::new(),
             lock: RefCell::new(lock),
@@ -234,7 +236,13 @@ impl<F: Fs> DataDir<F> {
             self.sync(&topics)?;
             self.sync_root()?;
         }
+        self.was_clean = is_clean;
         Ok(is_clean)
+    }
+
+    /// Whether [`DataDir::begin`] found that the last shutdown was clean.
+    pub(crate) fn was_clean(&self) -> bool {
+        self.was_clean
     }
 
     /// A directory that has the name of a text file would be in the way of every one that is written.
