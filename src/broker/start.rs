@@ -266,6 +266,9 @@ impl<F: Fs> Broker<F> {
             self.ownership.refuse(refusal);
         } else {
             self.sync_opened(now.wall_ms);
+            if let Err(error) = self.context.checkpoints.restore_recovery_points() {
+                log::warn!("{error}");
+            }
         }
         let (topics, partitions) = (self.topics.len(), self.partitions.len());
         log::info!("opened topics={topics} partitions={partitions} clean={is_clean}");

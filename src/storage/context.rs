@@ -117,6 +117,13 @@ impl<F: Fs> LogContext<F> {
         Ok(self.replayed.get_or_init(|| replayed))
     }
 
+    /// The offset up to which startup replayed the journal into a partition; 0 if it did not.
+    pub(super) fn replayed_end(&self, topic: &str, partition: u32) -> i64 {
+        let replayed = self.replayed.get();
+        let end = replayed.and_then(|replayed| replayed.ends.get(&(topic.to_owned(), partition)));
+        end.copied().unwrap_or(0)
+    }
+
     pub(super) fn syncs_at_once(&self) -> bool {
         self.syncs_at_once.get()
     }

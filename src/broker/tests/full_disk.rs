@@ -118,6 +118,7 @@ fn an_offset_that_was_acknowledged_is_not_given_again_though_its_record_is_lost(
     rig.fs.disarm();
     rig.later(RETRY);
     assert_eq!(rig.put("a", "next"), (0, 2));
+    assert_eq!(rig.values("a"), ["good", "next"]);
     assert!(
         matches!(rig.sync(), Response::Error(e) if e.code == ErrorCode::Storage),
         "SYNC tells of the loss"

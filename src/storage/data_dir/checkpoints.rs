@@ -118,6 +118,17 @@ impl<F: Fs> Checkpoints<F> {
         self.recovery.borrow().was_loaded
     }
 
+    /// Writes recovery-point if startup found it missing or wrong, so that the next one can tell unsynced records from damage.
+    pub(crate) fn restore_recovery_points(&self) -> Result<(), Error> {
+        let mut table = self.recovery.borrow_mut();
+        if table.was_loaded && table.removed.is_empty() {
+            return Ok(());
+        }
+        table.is_dirty = true;
+        drop(table);
+        self.write_recovery_point()
+    }
+
     /// Whether no partition has a recovery point.
     pub(super) fn has_no_recovery_point(&self) -> bool {
         self.recovery.borrow().offsets.is_empty()

@@ -35,6 +35,8 @@ pub(crate) struct Replayed {
     pub(crate) kept: Option<Failures>,
     /// If synced entries are damaged, the partitions that have an entry after them. Their own logs show what they lost.
     pub(crate) after_damage: Option<Partitions>,
+    /// The end offset of each partition's replayed entries.
+    pub(crate) ends: BTreeMap<(String, u32), i64>,
 }
 
 impl Replayed {
@@ -79,8 +81,10 @@ pub(crate) fn recover<F: Fs>(
         log::error!("{DAMAGED}");
     }
     let mut kept: Option<Failures> = None;
+    let mut ends = BTreeMap::new();
     for redo in contents.partitions(checkpoints) {
         let applied = redo.apply_at_startup(checkpoints).map(|end| {
+            ends.extend(end.map(|end| ((redo.topic.to_owned(), redo.partition), end)));
             // Recovery reports what is missing below the recovery point, and does not reuse those offsets.
             if let Some(end) = end.filter(|_| contents.has_damage) {
                 checkpoints.set_recovery_point(redo.topic, redo.partition, end);
@@ -109,7 +113,11 @@ pub(crate) fn recover<F: Fs>(
         log::warn!("the journal stays until the next startup: {error}");
         kept = Some(Failures::new());
     }
-    Ok(Replayed { kept, after_damage })
+    Ok(Replayed {
+        kept,
+        after_damage,
+        ends,
+    })
 }
 
 impl<'a, F: Fs> Contents<'a, F> {

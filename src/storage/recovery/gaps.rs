@@ -28,15 +28,33 @@ pub(super) enum Unsure {
     Everything,
 }
 
-/// A sealed segment that lacks its unsynced end.
+/// A segment that lacks its unsynced end, whose offsets are not assigned again.
 pub(super) struct Short {
-    base: i64,
+    pub(super) base: i64,
     /// The bytes of its `.log` that are entries, and its length.
     bytes: (u64, u64),
     missing: Range<i64>,
+    /// Whether compaction cannot explain the gap.
+    is_certain: bool,
 }
 
 impl<F: Fs> Opening<'_, F> {
+    /// The offset from which a crash may have left sectors unwritten, if that is known.
+    pub(super) fn unsynced_from(&self) -> Option<i64> {
+        let replayed = self.context.replayed_end(self.topic, self.partition);
+        (self.unsure == Unsure::AfterRecoveryPoint).then(|| self.recovery_point.max(replayed))
+    }
+
+    /// Remembers that a failed sync took visible records from the last segment, which has `bytes` left.
+    pub(super) fn note_unsynced_end(&mut self, base: i64, bytes: u64, missing: Range<i64>) {
+        self.short.push(Short {
+            base,
+            bytes: (bytes, bytes),
+            missing,
+            is_certain: true,
+        });
+    }
+
     /// Remembers a scanned sealed segment if it does not reach the end of `offsets`, and was not synced.
     pub(super) fn note_if_short(&mut self, offsets: Range<i64>, size: u64, scanned: &Scanned) {
         let last_damage = scanned.damaged.last();
@@ -47,6 +65,7 @@ impl<F: Fs> Opening<'_, F> {
                 base: offsets.start,
                 bytes: (scanned.torn_from.unwrap_or(size), size),
                 missing: scanned.end..offsets.end,
+                is_certain: scanned.torn_from.is_some(),
             });
         }
     }
@@ -105,7 +124,7 @@ impl<F: Fs> Opening<'_, F> {
         let may_have_gaps = self.config.cleanup.compacts() || cleaned.is_there();
         for short in std::mem::take(&mut self.short) {
             let (good, length) = short.bytes;
-            if good == length && (may_have_gaps || cleaned.is_short(short.base)) {
+            if !short.is_certain && (may_have_gaps || cleaned.is_short(short.base)) {
                 continue;
             }
             let Range { start, end } = short.missing;
@@ -114,7 +133,7 @@ impl<F: Fs> Opening<'_, F> {
             self.report.torn_bytes += length - good;
             self.health.is_damaged |= self.unsure == Unsure::Everything;
             log::error!(
-                "{}: offsets {start} to {} were not on disk when the power failed, and are lost; readers continue at {end}",
+                "{}: offsets {start} to {} had not reached the disk, and are lost; readers continue at {end}",
                 self.label(),
                 end - 1
             );

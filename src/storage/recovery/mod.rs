@@ -1,7 +1,7 @@
 //! Opening a log. After an orderly stop that takes the same time for any size; otherwise everything that may not be durable is scanned.
 //!
 //! docs/format.md, "Start-up and recovery", has the rules. In short: nothing below the recovery point is read; beyond it every entry is checked. A torn end
-//! of the last segment is copied to a `.torn` file and cut off. Damage anywhere else stays and is named in the log. The next offset never
+//! is copied to a `.torn` file and cut off, and so is everything from an unwritten sector on. Damage anywhere else stays and is named in the log. The next offset never
 //! goes back over a durable record.
 
 #![forbid(unsafe_code)]
@@ -300,11 +300,21 @@ impl<F: Fs> Opening<'_, F> {
             recovery_point: self.recovery_point,
             is_last: upper == i64::MAX,
             may_be_short: self.unsure != Unsure::Nothing,
+            unsynced_from: self.unsynced_from(),
             new_layout: self.config.record_version,
         };
         let scanned = scan.run(&file)?;
         self.has_batches |= scanned.layout == Layout::V3;
         self.report.scanned_bytes += scanned.read_bytes;
+        if let Some(offsets) = &scanned.discarded {
+            log::error!(
+                "{}: {base:020}.log ends at offset {}, because a sector was never written; the valid records from {} to {} after it were not synced, and are cut off",
+                self.label(),
+                scanned.end,
+                offsets.start,
+                offsets.end - 1
+            );
+        }
         for damage in &scanned.damaged {
             self.report.damaged += 1;
             let stretch = (damage.offset, damage.next_offset);
@@ -367,7 +377,9 @@ impl<F: Fs> Opening<'_, F> {
         let keeps_all = scanned.has_damage_to_keep && !is_lost;
         let cut_at = scanned.torn_from.filter(|_| !keeps_all);
         let bytes = cut_at.unwrap_or(size);
-        if is_lost {
+        if is_lost && scanned.end >= self.recovery_point {
+            self.note_unsynced_end(base, bytes, scanned.end..floor);
+        } else if is_lost {
             self.note_missing_end(base, bytes, scanned.end..floor.max(scanned.cut_end));
         }
         let cut = (cut_at.is_some() || is_lost).then_some(PendingCut::at(bytes));
@@ -413,7 +425,11 @@ impl<F: Fs> Opening<'_, F> {
         let next_offset = self.next_offset(&last, floor);
         let log_start = self.believed_log_start(next_offset);
         let active_base = last.active.base;
-        let gap = (next_offset > last.end).then_some(last.active.written.bytes);
+        let is_short = self
+            .short
+            .last()
+            .is_some_and(|short| short.base == active_base);
+        let gap = (next_offset > last.end && !is_short).then_some(last.active.written.bytes);
         let cleaned = self.record_gaps(&mut listing.logs, (active_base, gap), next_offset);
         let append_times = self.append_times(&listing.logs);
         let sealed = listing.logs.into_iter();

@@ -236,12 +236,15 @@ impl<'o, F: Fs> Opening<'o, F> {
         let last_base = listing.logs.last_key_value().map(|(base, _)| *base);
         let point = self.believed_recovery_point(last_base);
         self.recovery_point = point.unwrap_or(0);
-        if is_clean && self.recovery_point == 0 {
+        let checkpoints = &context.checkpoints;
+        let has_line = checkpoints
+            .recovery_point(self.topic, self.partition)
+            .is_some();
+        if is_clean && !has_line {
             // Only the checkpoint is lost. A clean stop synced everything, so missing records are damage, not the work of a power cut.
             self.unsure = Unsure::Nothing;
-        } else if reopened_at.is_none()
-            && point.is_some()
-            && context.checkpoints.has_loaded_recovery_points()
+        } else if point.is_some()
+            && (reopened_at.is_some() || checkpoints.has_loaded_recovery_points())
         {
             self.unsure = Unsure::AfterRecoveryPoint;
         }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 
 use crate::format::Layout;
@@ -23,6 +24,9 @@ const LOOK_CHUNK_BYTES: usize = 512;
 /// Bytes that a look at many heads in a row reads at once.
 const HEADS_CHUNK_BYTES: u64 = 8 * 1024;
 
+/// The smallest unit that a disk writes whole.
+const SECTOR_BYTES: u64 = 512;
+
 /// What is scanned, and how.
 pub(in crate::storage) struct Scan<'s, F: Fs> {
     pub(in crate::storage) fs: &'s F,
@@ -32,6 +36,8 @@ pub(in crate::storage) struct Scan<'s, F: Fs> {
     pub(in crate::storage) is_last: bool,
     /// Whether a sealed segment may have lost its unsynced end in a power cut.
     pub(in crate::storage) may_be_short: bool,
+    /// From this offset on, an unwritten sector ends the segment. `None` if it is unknown what was synced.
+    pub(in crate::storage) unsynced_from: Option<i64>,
     /// The layout of a segment that holds no entry.
     pub(in crate::storage) new_layout: Layout,
 }
@@ -46,6 +52,8 @@ pub(in crate::storage) struct Scanned {
     pub(in crate::storage) torn_from: Option<u64>,
     /// One past the highest good offset behind `torn_from`; 0 where there is none.
     pub(in crate::storage) cut_end: i64,
+    /// The offsets of the valid entries after an unwritten sector, which are cut off with it.
+    pub(in crate::storage) discarded: Option<Range<i64>>,
     pub(in crate::storage) damaged: Vec<Stretch>,
     /// Damage beyond the recovery point that a good entry follows: nothing is cut, and the next append rolls.
     pub(in crate::storage) has_damage_to_keep: bool,
@@ -168,6 +176,7 @@ impl<F: Fs> Scan<'_, F> {
             end: base,
             torn_from: None,
             cut_end: 0,
+            discarded: None,
             damaged: Vec::new(),
             has_damage_to_keep: false,
             first_timestamp: None,
@@ -197,6 +206,15 @@ impl<F: Fs> Scan<'_, F> {
                     scanned.cut_end = good_end(&bounds, window, bad.position)?;
                     break;
                 }
+                Step::Damage(bad)
+                    if self.unsynced_from.is_some_and(|from| bad.offset >= from)
+                        && !scanned.has_damage_to_keep
+                        && has_unwritten_sector(bounds.layout, window, &bad)? =>
+                {
+                    scanned.torn_from = Some(bad.position);
+                    scanned.discarded = remaining_offsets(walk, window, rows)?;
+                    break;
+                }
                 Step::Damage(bad) => {
                     old.damage_was_met();
                     scanned.has_damage_to_keep |=
@@ -211,6 +229,46 @@ impl<F: Fs> Scan<'_, F> {
         }
         scanned.max_timestamp = scanned.builder.max_timestamp;
         Ok(scanned)
+    }
+}
+
+/// Whether damage includes a sector that a power cut left unwritten. It reads as zeros, apart from the entries that were in it before.
+fn has_unwritten_sector(
+    layout: Layout,
+    window: &mut Window<'_>,
+    bad: &Stretch,
+) -> io::Result<bool> {
+    // A batch begins with its offset, whose leading zeros prove nothing.
+    let expected_zeros = match layout {
+        Layout::V3 => u64::from(bad.offset.leading_zeros() / 8),
+        Layout::V1 | Layout::V2 => 0,
+    };
+    let mut position = bad.position;
+    while position < bad.next_position {
+        let len = SECTOR_BYTES - position % SECTOR_BYTES;
+        if len > expected_zeros && window.slice(position, len)?.iter().all(|byte| *byte == 0) {
+            return Ok(true);
+        }
+        position += len;
+    }
+    Ok(false)
+}
+
+/// The offsets from the first to the last valid entry of the rest of a walk.
+fn remaining_offsets(
+    mut walk: Walk,
+    window: &mut Window<'_>,
+    rows: &dyn OffsetRows,
+) -> io::Result<Option<Range<i64>>> {
+    let mut offsets = None;
+    loop {
+        match walk.step(window, rows)? {
+            Step::Entry { head, .. } => {
+                offsets.get_or_insert(head.first_offset..0).end = head.last_offset + 1;
+            }
+            Step::Damage(_) => {}
+            Step::End => return Ok(offsets),
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 //! The log of the table: offsets 0 to 29, 80 bytes each, 12 in a segment (bases 0, 12, 24), an index row for every second entry.
 
 mod damage;
+mod holes;
 mod indexes;
 mod starts;
 mod table;
