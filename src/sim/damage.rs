@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::world::{Crash, Sim};
+use crate::dump::directory::{self, Finding, What};
 use crate::fs::mem::MemFs;
 use crate::fs::{File, Fs, OpenMode, read_file};
 
@@ -59,7 +60,14 @@ fn corrupt_checkpoint(sim: &Sim) {
     let offset = sim.pick(&[1 << 40, i64::MAX]);
     let (name, text) = match sim.random(0..3) {
         0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),
-        1 => ("recovery-point".to_owned(), format!("{topic} 0 {offset}\n")),
+        1 => {
+            // Without this file, an unwritten sector counts as damage: see "Not guaranteed" in docs/RELIABILITY.md.
+            if sim.disk.borrow().may_have_holes {
+                return;
+            }
+            sync_segments(&files);
+            ("recovery-point".to_owned(), format!("{topic} 0 {offset}\n"))
+        }
         _ => {
             // The existing lines stay: they are the only record of a TRIM.
             let old = read_file(&files, Path::new("/data/log-start-offset"), 1 << 20);
@@ -75,6 +83,34 @@ fn corrupt_checkpoint(sim: &Sim) {
     };
     sim.trace(format_args!("FAULT {name} says {text:?}"));
     overwrite(&files, &Path::new("/data").join(name), &text);
+}
+
+fn sync_segments(files: &MemFs) {
+    files.set_capacity(None);
+    for dir in list(files, Path::new("/data")) {
+        for path in list(files, &dir).filter(|path| has_suffix(path, "log")) {
+            if let Ok(file) = files.open(&path, OpenMode::Write) {
+                file.sync_data().unwrap();
+            }
+        }
+    }
+}
+
+/// Fails if `mini-broker verify` would find fault with a segment or an index. Only the faults of this module affect the other files.
+pub(super) fn verify_segments(sim: &Sim) {
+    let files = sim.disk.borrow().files.kill();
+    let mut check = |finding: &Finding| {
+        assert!(matches!(finding.what, What::File(_)), "{finding:?}");
+        Ok(())
+    };
+    directory::check(
+        &files,
+        Path::new("/data"),
+        &|_| Vec::new(),
+        &|| {},
+        &mut check,
+    )
+    .unwrap();
 }
 
 pub(super) fn overwrite(files: &MemFs, path: &Path, content: impl AsRef<[u8]>) {

@@ -50,6 +50,8 @@ pub(super) struct Disk {
     pub(super) has_failed: bool,
     /// The last start of the broker after which the disk was full; 0 for none.
     pub(super) last_full_start: u32,
+    /// A power cut or failed sync has happened since the last start without a fault.
+    pub(super) may_have_holes: bool,
     pub(super) losses: Vec<Loss>,
     /// Writes acknowledged before this step are durable.
     durable_before: Step,
@@ -117,6 +119,7 @@ impl Sim {
     }
 
     pub(super) fn allow_loss(&self) {
+        self.disk.borrow_mut().may_have_holes = true;
         if self.settings.borrow().fsync != FsyncPolicy::Always {
             let mut disk = self.disk.borrow_mut();
             let writes = disk.durable_before..Step::MAX;
@@ -143,6 +146,7 @@ impl Sim {
     pub(super) fn mark_recovered(&self) {
         let next = self.step() + 1;
         self.mark_durable(next);
+        self.disk.borrow_mut().may_have_holes = false;
         if let Some(loss) = self.disk.borrow_mut().losses.last_mut() {
             loss.writes.end = loss.writes.end.min(next);
         }

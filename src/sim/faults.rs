@@ -58,6 +58,8 @@ pub(super) struct Faults {
     crashes: bool,
     damage: Vec<fn(&Sim)>,
     busy_step_ms: i64,
+    /// The mean number of steps for which a full or failing disk stays so.
+    fault_steps: u32,
 }
 
 impl Faults {
@@ -98,7 +100,13 @@ impl Faults {
                 .filter(|_| sim.one_in(4))
                 .collect(),
             busy_step_ms: sim.pick(&[3, 20, 60]),
+            fault_steps: sim.pick(&[20, 20, 20, 200, 2000]),
         }
+    }
+
+    /// How many steps have faults: enough for the long ones to end by themselves.
+    pub(super) fn steps(&self, sim: &Sim) -> u32 {
+        sim.random(200..1500 + 2 * self.fault_steps)
     }
 
     /// Injects the faults of one step.
@@ -108,7 +116,7 @@ impl Faults {
         if machine.server.is_none() {
             return self.inject_at_start(&sim);
         }
-        if sim.one_in(20) {
+        if sim.one_in(self.fault_steps) {
             sim.disk.borrow_mut().bursts.clear();
             machine.fs.inner().set_capacity(None);
         }
@@ -120,7 +128,7 @@ impl Faults {
             schedule_crash(&sim, 10);
         }
         // Many disk errors leave a partition read-only until an operator restarts the broker.
-        if sim.disk_has_failed() && sim.one_in(120) {
+        if sim.disk_has_failed() && sim.one_in(6 * self.fault_steps) {
             sim.crash(random_crash(&sim));
         }
         for (interval, inject) in &self.injectors {

@@ -253,6 +253,7 @@ impl Machine {
         assert!(is_idle, "the loop does not become idle");
         let connections = self.server.as_ref().unwrap().connection_count();
         assert_eq!(connections, 0, "connections are leaked");
+        super::damage::verify_segments(&sim);
         self.stop();
         sim.report.take()
     }

@@ -66,7 +66,7 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
             sim.pick(&[4096, 1 << 16, 1 << 20]),
         ));
     }
-    for _ in 0..sim.random(200..1500) {
+    for _ in 0..faults.steps(&sim) {
         faults.inject(&mut machine);
         machine.step();
     }

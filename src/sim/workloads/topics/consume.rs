@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::RangeInclusive;
 
 use super::commits::Change;
-use super::readers::{expect_damage, expect_offline, parse_streamed};
+use super::readers::{expect_offline, parse_streamed};
 use super::{Group, Topic};
 use crate::sim::connection::{Connection, Error, Result, numbers};
 use crate::sim::world::Step;
@@ -168,8 +168,9 @@ impl Consumer<'_> {
             Some("assigned") => self.assign(&numbers),
             Some("inflight") => assert_eq!(usize::try_from(numbers[0]), Ok(self.max_inflight)),
             Some("offline") => expect_offline(self.topic),
-            Some("corrupt") => expect_damage(self.topic),
-            Some("reset") if numbers[1] > numbers[2] => expect_damage(self.topic),
+            Some("reset") if numbers[1] > numbers[2] => {
+                assert!(self.topic.sim.may_be_lost_since(0), "{line}");
+            }
             Some("reset") => self
                 .topic
                 .history

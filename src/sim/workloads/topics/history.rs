@@ -15,7 +15,7 @@ pub(super) const RETENTION_MS: i64 = 2000;
 pub(super) const RETENTION_BYTES: usize = 2000;
 
 /// The most that a record format adds to a key and value.
-const RECORD_OVERHEAD: usize = 80;
+pub(super) const RECORD_OVERHEAD: usize = 80;
 
 /// A reason for the broker to remove records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,6 +3,7 @@
 mod admin;
 mod classic;
 mod commits;
+mod compaction;
 mod consume;
 mod history;
 mod producers;
@@ -30,6 +31,8 @@ struct Topic {
     sim: Sim,
     name: &'static str,
     partitions: Cell<i32>,
+    /// How many idempotent producers have begun to write.
+    producer_count: Cell<usize>,
     history: RefCell<History>,
     commits: RefCell<Commits>,
     ownership: RefCell<Ownership>,
@@ -58,6 +61,7 @@ impl Topic {
             sim: sim.clone(),
             name,
             partitions: Cell::new(partitions),
+            producer_count: Cell::new(0),
             history: RefCell::new(History::new(sim, name)),
             commits: RefCell::new(Commits::new(sim)),
             ownership: RefCell::default(),
@@ -200,5 +204,5 @@ async fn final_check(topic: &Topic, groups: &[Group]) -> Result {
         }
     }
     topic.check();
-    Ok(())
+    compaction::check_that_it_finishes(topic).await
 }

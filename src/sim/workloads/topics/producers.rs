@@ -181,6 +181,7 @@ pub(super) async fn produce_batches(
 ) -> Result {
     let (sim, partition) = (&topic.sim, choose_partition(topic));
     let (id, began) = (client.init_producer_id().await?, sim.step());
+    topic.producer_count.update(|count| count + 1);
     let (mut pending, mut sequence, mut last_offset) = (VecDeque::new(), 0, -1);
     for _ in 0..batches {
         let messages = new_messages(topic, partition, true);

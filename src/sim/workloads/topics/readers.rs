@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use super::{Topic, is_out_of_range};
-use crate::protocol::wire::ErrorCode;
 use crate::sim::batch::{self, Message};
 use crate::sim::connection::{Connection, Error, Result, numbers};
 use crate::sim::requests::Fetched;
@@ -38,16 +37,6 @@ pub(super) fn parse_streamed(line: &str) -> (i32, (i64, Message)) {
     (partition.parse().unwrap(), parse_record(record))
 }
 
-/// Only a loss that `--fsync` allows may leave damage.
-pub(super) fn expect_damage(topic: &Topic) {
-    assert!(
-        topic.sim.may_be_lost_since(0),
-        "{:?}: {} is damaged",
-        topic.sim,
-        topic.name
-    );
-}
-
 /// A partition may be offline only when a storage error is allowed.
 pub(super) fn expect_offline(topic: &Topic) {
     topic.expect_fault(&Error::Text("STORAGE the partition is offline".into()));
@@ -70,7 +59,7 @@ pub(super) async fn offsets(
     Ok(row[1]..row[2])
 }
 
-/// Reads once, from an offset that the log has reached. Skips an offset that is deleted or damaged.
+/// Reads once, from an offset that the log has reached. Skips an offset that is deleted.
 pub(super) async fn read(
     client: &mut Connection,
     topic: &Topic,
@@ -93,13 +82,10 @@ pub(super) async fn read(
         Protocol::LineRead => line_read(client, &arguments).await,
     };
     let fetched = result.or_else(|error| {
-        if error.is("CORRUPT", ErrorCode::CORRUPT_MESSAGE) {
-            expect_damage(topic);
-        } else if is_out_of_range(&error) {
-            topic.history.borrow_mut().missing(partition, 0..offset);
-        } else {
+        if !is_out_of_range(&error) {
             return Err(error);
         }
+        topic.history.borrow_mut().missing(partition, 0..offset);
         Ok(Fetched {
             records: Vec::new(),
             next_offset: offset + 1,
@@ -236,10 +222,7 @@ pub(super) async fn tail_from(client: &mut Connection, topic: &Topic, from: &str
                 expect_offline(topic);
                 continue;
             }
-            if line.starts_with("# corrupt") {
-                expect_damage(topic);
-                continue;
-            }
+            assert!(!line.starts_with('#'), "{sim:?}: {line}");
             let (partition, record) = parse_streamed(&line);
             let first = if from == "earliest" { 0 } else { record.0 };
             let position = positions.insert(partition, record.0 + 1).unwrap_or(first);

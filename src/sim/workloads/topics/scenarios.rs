@@ -1,5 +1,6 @@
 //! Short scripts for cases that random runs seldom reach, most with a disk error at every file operation.
 
+use std::path::Path;
 use std::rc::Rc;
 
 use super::history::Rule;
@@ -8,15 +9,20 @@ use super::readers::{Protocol, offsets, read, tail_from};
 use super::{Topic, admin, final_check};
 use crate::fs::fault::FaultKind;
 use crate::sim::connection::Result;
+use crate::sim::damage::list;
 use crate::sim::disk::Burst;
 use crate::sim::fail_at_every_operation;
 use crate::sim::machine::Machine;
-use crate::sim::world::Sim;
+use crate::sim::world::{Crash, Sim};
+use crate::storage::FsyncPolicy;
 
 /// Runs a script on a new topic, and checks the topic after a restart.
 fn on_topic(sim: &Sim, script: impl AsyncFnOnce(&Sim, &Topic) -> Result + 'static) {
     let topic = Rc::new(Topic::new(sim, "a", 1));
     let checked = Rc::clone(&topic);
+    sim.configure("file.delete.delay.ms", "500");
+    sim.configure("log.initial.task.delay.ms", "100");
+    sim.configure("log.cleaner.backoff.ms", "300");
     sim.spawn("script", async move |sim| {
         sim.retry("script", async |client| {
             client.ensure_topic("a segment.bytes=600").await
@@ -105,6 +111,12 @@ fn a_refused_batch_stays_invisible_if_its_rollback_fails_on_a_full_disk() {
 fn a_rollback_that_is_interrupted_leaves_no_gap() {
     for skip in 0..8 {
         fail_at_every_operation(FaultKind::Io, 1, |sim| {
+            sim.finally("gap check", async |sim| {
+                let mut client = sim.connect("reader").await;
+                let records = client.listing("READ a 0 max=20").await.unwrap();
+                let next = client.command("READ a latest").await.unwrap()[1];
+                assert_eq!(usize::try_from(next), Ok(records.len()));
+            });
             on_topic(sim, async move |sim, topic| {
                 let messages: Vec<_> = (0..12)
                     .map(|_| topic.history.borrow_mut().new_message(0, true))
@@ -120,12 +132,6 @@ fn a_rollback_that_is_interrupted_leaves_no_gap() {
                 send_unencoded(&client, "a", &messages);
                 client.read_ok().await.map(drop)
             });
-            sim.finally("gap check", async |sim| {
-                let mut client = sim.connect("reader").await;
-                let records = client.listing("READ a 0 max=20").await.unwrap();
-                let next = client.command("PUT a x").await.unwrap()[1];
-                assert_eq!(usize::try_from(next), Ok(records.len()));
-            });
         });
     }
 }
@@ -133,9 +139,7 @@ fn a_rollback_that_is_interrupted_leaves_no_gap() {
 #[test]
 fn tails_get_each_record_once_when_compaction_has_emptied_another_partition() {
     let sim = Sim::new(0);
-    sim.configure("log.initial.task.delay.ms", "100");
     sim.configure("log.retention.check.interval.ms", "900");
-    sim.configure("log.cleaner.backoff.ms", "300");
     on_topic(&sim, async |sim, topic| {
         let client = &mut sim.connect("script").await;
         client.command("PARTITIONS a 2").await?;
@@ -162,4 +166,40 @@ fn tails_get_each_record_once_when_compaction_has_emptied_another_partition() {
     let mut machine = Machine::new(&sim);
     machine.run_clients();
     machine.finish();
+}
+
+/// Crashes while a write of several pages is not synced, and returns whether that left a `.torn` file.
+fn crash_in_a_large_write(fsync: FsyncPolicy, operations: u64, crash: Crash) -> bool {
+    let sim = Sim::new(0);
+    sim.settings.borrow_mut().fsync = fsync;
+    sim.configure("segment.index.bytes", "1200");
+    sim.configure("index.interval.bytes", "500");
+    on_topic(&sim, async move |sim, topic| {
+        let client = &mut sim.connect("script").await;
+        client.command("ALTER a segment.bytes=100000").await?;
+        produce_batches(&mut sim.connect("producer").await, topic, 2, 1, &[0]).await?;
+        let messages: Vec<_> = (0..200)
+            .map(|_| topic.history.borrow_mut().new_message(0, true))
+            .collect();
+        sim.disk.borrow_mut().crash = Some((operations, crash));
+        send_unencoded(client, "a", &messages);
+        // Under `never`, only this request syncs.
+        client.send_line("SYNC");
+        client.read_ok().await?;
+        client.read_ok().await.map(drop)
+    });
+    let mut machine = Machine::new(&sim);
+    machine.run_clients();
+    machine.finish();
+    let files = sim.disk.borrow().files.clone();
+    list(&files, Path::new("/data/a-0")).any(|path| path.to_string_lossy().ends_with(".torn"))
+}
+
+#[test]
+fn a_power_cut_in_a_large_write_stops_neither_readers_nor_compaction() {
+    for fsync in [FsyncPolicy::Always, FsyncPolicy::Never] {
+        let runs =
+            (0..12).map(|seed| crash_in_a_large_write(fsync, 1 + seed % 3, Crash::PowerCut(seed)));
+        assert!(runs.filter(|is_torn| *is_torn).count() > 0, "{fsync:?}");
+    }
 }

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::rc::{Rc, Weak};
 
-use super::readers::{Protocol, expect_damage, offsets, read};
+use super::readers::{Protocol, offsets, read};
 use super::{Slot, Topic, is_out_of_range};
 use crate::format::batch::BatchHead;
 use crate::protocol::wire::ErrorCode;
@@ -25,7 +25,7 @@ struct Consumer {
     last_epoch: Option<i32>,
     /// The leader epoch in which the position was last validated.
     leader_epoch: i32,
-    /// It skipped deleted or damaged records below this offset.
+    /// It skipped deleted records below this offset.
     floor: i64,
     received: BTreeSet<(i64, Message)>,
 }
@@ -64,10 +64,6 @@ impl Consumer {
             match self.fetch(client, topic).await {
                 Err(error) if error.is("", ErrorCode::FENCED_LEADER_EPOCH) => {
                     self.validate(client, topic).await?;
-                }
-                Err(error) if error.is("", ErrorCode::CORRUPT_MESSAGE) => {
-                    expect_damage(topic);
-                    self.skip_to(self.position + 1);
                 }
                 Err(error) if is_out_of_range(&error) => {
                     // This connection speaks Kafka's protocol, and tells afterwards that the broker is still the same.
