@@ -233,3 +233,37 @@ fn a_compacted_topic_that_0_3_0_left_with_a_torn_write_opens_whole() {
     let filler = "y".repeat(950);
     assert_eq!(table, [("bob", "kept"), ("filler", &filler)].into());
 }
+
+#[test]
+fn compaction_resumes_in_a_topic_that_0_3_0_left_with_a_torn_write() {
+    let (directory, data) = copy_of_0_3_0("torn");
+    let broker = Broker::builder()
+        .directory(&data)
+        .config("log.cleaner.backoff.ms", "1")
+        .config("log.initial.task.delay.ms", "0")
+        .start()
+        .unwrap();
+    let mut client = crate::harness::Client::connect(broker.addr().parse().unwrap());
+    let deadline = std::time::Instant::now() + Duration::from_secs(120);
+    let has_deleted_key = |row: &String| row.contains("\tanna\t");
+    while client
+        .list("READ users earliest")
+        .1
+        .iter()
+        .any(has_deleted_key)
+    {
+        assert!(
+            std::time::Instant::now() < deadline,
+            "the deleted key stays"
+        );
+        // A tombstone expires only in a round that has new records.
+        client.ask(&format!("PUT users:filler {}", "y".repeat(950)));
+    }
+    broker.stop().unwrap();
+    let backup = std::process::Command::new(env!("CARGO_BIN_EXE_mini-broker"))
+        .arg("backup")
+        .args([data, directory.path().join("copy")])
+        .output()
+        .unwrap();
+    assert!(backup.status.success(), "{backup:?}");
+}
