@@ -93,15 +93,24 @@ fn problems(
         problems.push("offsets, queues and transactions cannot change: an internal topic cannot be written. If the disk is full, free some space; otherwise fix the cause in the broker's log and restart the broker".to_owned());
     }
     for (name, noun, what) in [
-        ("offline_topics", "topic", "could not be opened"),
-        ("read_only_partitions", "partition", "cannot be written"),
-        ("uncleanable_partitions", "partition", "cannot be compacted"),
+        (
+            "offline_topics",
+            "topic",
+            "could not be opened; fix the cause in the broker's log, and restart the broker",
+        ),
+        (
+            "read_only_partitions",
+            "partition",
+            "cannot be written; see the broker's log",
+        ),
+        (
+            "uncleanable_partitions",
+            "partition",
+            "cannot be compacted; if the disk is not full, run `mini-broker repair DIR` and restart the broker",
+        ),
     ] {
         if let Some(&count @ 1..) = stats.get(name) {
-            problems.push(format!(
-                "{} {what}; see the broker's log",
-                counted(count, noun)
-            ));
+            problems.push(format!("{} {what}", counted(count, noun)));
         }
     }
     let mut unnamed = stats.get("damaged_partitions").copied().unwrap_or(0);
@@ -114,10 +123,12 @@ fn problems(
         for partition in description.partitions {
             let what = match partition.health {
                 PartitionHealth::Ok => continue,
-                PartitionHealth::ReadOnly => "is read-only; check the disk and restart the broker",
+                PartitionHealth::ReadOnly => {
+                    "is read-only; free some space, or check the disk and restart the broker"
+                }
                 PartitionHealth::Damaged => {
                     unnamed = unnamed.saturating_sub(1);
-                    "is damaged; see the broker's log and run `mini-broker verify`"
+                    "is damaged or offline; see the broker's log, run `mini-broker repair DIR`, and restart the broker"
                 }
             };
             problems.push(format!("{name}/{} {what}", partition.partition));

@@ -189,7 +189,8 @@ impl<F: Fs> Log<F> {
             let refused = self.marks.durable().offset;
             log.producers.await_refused(&self.producers, refused);
         }
-        log.health.is_damaged |= self.health.is_damaged;
+        // SYNC fails from now on if records are lost, so the partition must not look healthy.
+        log.health.is_damaged |= self.health.is_damaged || report.damaged > 0;
         *self = log;
         Ok(report.damaged > 0)
     }
