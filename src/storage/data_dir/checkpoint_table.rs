@@ -1,13 +1,13 @@
 //! The contents of recovery-point or log-start-offset in memory and as text.
 //!
-//! A long log-start-offset continues after a line `changes` with one checksummed line for each later write. A crash can tear only the last of them.
+//! log-start-offset begins with a checksum of its table, and continues after a line `changes` with one checksummed line for each later write. A crash can tear only the last of them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::io;
 use std::path::Path;
 
-use super::checksum::checksum;
+use super::checksum::{checksum, has_checksum, verified};
 use super::{TEXT_BYTES_MAX, is_topic_name};
 use crate::fs::{Fs, may_be_transient, read_file};
 
@@ -119,7 +119,15 @@ fn read_table<F: Fs>(fs: &F, path: &Path) -> io::Result<Table> {
     }
     let text = String::from_utf8_lossy(&bytes);
     let (lines, changes) = text.split_once(CHANGES).unwrap_or((&text, ""));
-    table.offsets = parse(lines).map_err(io::Error::other)?;
+    // recovery-point has none, and neither has a log-start-offset from before format 4.
+    let lines = if has_checksum(lines) {
+        verified(lines)?
+    } else {
+        lines
+    };
+    if !lines.is_empty() {
+        table.offsets = parse(lines).map_err(io::Error::other)?;
+    }
     let mut changes = changes.split('\n').map(parse_change);
     for (topic, partition, offset) in changes.by_ref().map_while(|change| change).flatten() {
         table.raise(topic, partition, offset);

@@ -10,10 +10,9 @@ use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
 
 use super::checkpoint_table::{CHANGES, Table, change_line, load_table};
+use super::checksum::with_checksum;
 use super::leader_epochs::LeaderEpochs;
-use super::{
-    FORMAT_3, FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, PROPERTIES, properties, read_text,
-};
+use super::{FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, PROPERTIES, properties, read_text};
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
 pub(super) const LOG_START: &str = "log-start-offset";
@@ -24,8 +23,8 @@ const SPARE_BYTES: u64 = 64 * 1024;
 /// The work of rewriting one byte of a text file.
 const TEXT_BYTE_COST: usize = 8;
 
-/// A log-start-offset with more lines gets its changes appended. A shorter one takes about one disk block either way.
-const REWRITTEN_LINES_MAX: usize = if cfg!(test) { 2 } else { 256 };
+/// Changes are appended to log-start-offset until it has grown fourfold, and at least up to this size.
+const APPENDED_BYTES_MIN: u64 = if cfg!(test) { 0 } else { 4096 };
 
 /// Whether to rewrite a text file that may lag behind, after `changes` changes and `data_bytes` of records. Short files are always rewritten.
 /// For long ones, the bytes written stay proportional to the changes and the data.
@@ -450,18 +449,15 @@ impl<F: Fs> Checkpoints<F> {
         }
         let mut table = table.borrow_mut();
         let (mut text, lines) = (table.text(), table.lines());
-        let takes_changes = name == LOG_START
-            && lines > REWRITTEN_LINES_MAX
-            && self
-                .raise_format(FORMAT_3, "a long log-start-offset")
-                .is_ok();
+        let takes_changes = name == LOG_START;
         if takes_changes {
-            text.push_str(CHANGES);
+            self.raise_format(FORMAT_4, "the checksum of log-start-offset")?;
+            text = with_checksum(&text) + CHANGES;
         }
         table.appendable = None;
         self.replace_text(&self.root.join(name), &text)?;
         let len = text.len() as u64;
-        table.appendable = takes_changes.then_some((len, 4 * len));
+        table.appendable = takes_changes.then_some((len, APPENDED_BYTES_MIN.max(4 * len)));
         (table.is_dirty, table.is_unconfirmed) = (false, false);
         table.removed.clear();
         table.written_lines = lines;

@@ -14,6 +14,15 @@ pub(super) fn with_checksum(text: &str) -> String {
     format!("{PREFIX}{}\n{text}", checksum(text))
 }
 
+/// Whether the first line has the form of a checksum line. That of a topic named `crc32c` has one more word.
+pub(super) fn has_checksum(text: &str) -> bool {
+    let digits = text
+        .lines()
+        .next()
+        .and_then(|line| line.strip_prefix(PREFIX));
+    digits.is_some_and(|digits| !digits.contains(' '))
+}
+
 /// The text after a correct checksum line.
 ///
 /// # Errors

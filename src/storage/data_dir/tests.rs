@@ -281,7 +281,10 @@ fn checkpoints_never_go_back_and_come_back_from_the_disk() {
     points.write_recovery_point().unwrap();
     points.write_log_start().unwrap();
     assert_eq!(text(&fs, "recovery-point"), "a 0 5\nb.c-d 11 0\n");
-    assert_eq!(text(&fs, "log-start-offset"), "a 0 2\n");
+    assert_eq!(
+        text(&fs, "log-start-offset"),
+        checksum::with_checksum("a 0 2\n") + "changes\n"
+    );
     drop(dir);
     let (dir, _, _) = start(fs.crash(&mut |_| 0));
     let points = dir.checkpoints();

@@ -18,7 +18,7 @@ fn trimmed<F: Fs>(fs: F) -> DataDir<F> {
 fn single_trims_rarely_rewrite_the_file_and_keep_it_short() {
     let fs = MemFs::new();
     let dir = trimmed(fs.clone());
-    assert!(text(&fs, PROPERTIES).starts_with("format=3\n"));
+    assert!(text(&fs, PROPERTIES).starts_with("format=4\n"));
     let work = Budget::new(0);
     for offset in 2..1002 {
         dir.checkpoints()
@@ -85,4 +85,44 @@ fn only_the_last_change_may_be_torn() {
             expected
         );
     }
+}
+
+#[test]
+fn a_wrong_digit_or_a_missing_line_is_damage() {
+    let fs = MemFs::new();
+    drop(trimmed(fs.clone()));
+    let whole = text(&fs, FILE);
+    let truncated = whole.split_once("t 4 1").unwrap().0;
+    for damaged in [&whole.replace("t 2 1", "t 2 7"), truncated] {
+        put(&fs, &path(FILE), damaged.as_bytes());
+        let error = read_checkpoint(&fs, &path(FILE)).unwrap_err();
+        assert_eq!(error, "its checksum is wrong");
+    }
+}
+
+#[test]
+fn a_file_without_a_checksum_or_without_a_line_is_read() {
+    let fs = MemFs::new();
+    let dir = trimmed(fs.clone());
+    dir.checkpoints().remove_topic("t").unwrap();
+    assert_eq!(read_checkpoint(&fs, &path(FILE)), Ok(Offsets::new()));
+    put(&fs, &path(FILE), b"crc32c 0 12345678\n");
+    let offsets = read_checkpoint(&fs, &path(FILE)).unwrap();
+    assert_eq!(offsets["crc32c"][&0], 12_345_678);
+}
+
+#[test]
+fn a_trim_of_a_short_file_appends_only_its_own_entries() {
+    let fs = MemFs::new();
+    let (dir, ..) = start(fs.clone());
+    dir.checkpoints().move_log_start("t", 0, 1).unwrap();
+    let (before, syncs) = (text(&fs, FILE), fs.syncs());
+    dir.checkpoints().move_log_start("t", 1, 1).unwrap();
+    assert!(
+        text(&fs, FILE)
+            .strip_prefix(&before)
+            .unwrap()
+            .starts_with("t 1 1 ")
+    );
+    assert_eq!(fs.syncs(), syncs + 1);
 }
