@@ -131,3 +131,38 @@ fn shutdown_is_not_clean_while_a_log_is_offline_since_a_crash() {
         assert_eq!(is_clean, !is_crash, "{fsync:?}");
     }
 }
+
+#[test]
+fn a_sealed_time_index_that_lacks_any_entry_is_rebuilt() {
+    const INDEX: &str = "/data/a-0/00000000000000000000.timeindex";
+    let timestamps = [10, 1, 20, 1, 30, 1, 40, 1, 1, 1, 1];
+    for missing in 0..4 {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        let configs = [("index.interval.bytes", "1"), ("segment.bytes", "380")];
+        rig.create("a", 1, &configs);
+        for timestamp in timestamps {
+            let payload = Payload::Record {
+                timestamp: Some(timestamp),
+                key: None,
+                value: Some(b"x"),
+                headers: &[],
+            };
+            let now = rig.now();
+            rig.broker.append(target_of("a"), &payload, now).unwrap();
+            rig.turn();
+        }
+        assert_eq!(rig.segments("a"), [0, 10]);
+        let mut rig = restart(rig, |mem| {
+            edit(mem, INDEX, |rows| {
+                rows.drain(missing * 12..missing * 12 + 12);
+            });
+        });
+        let log = &mut rig.broker.partitions.iter_mut().next().unwrap().log;
+        let (offset, timestamp) = (i64::try_from(2 * missing).unwrap(), timestamps[2 * missing]);
+        assert_eq!(
+            log.offset_at_time(timestamp).unwrap(),
+            Some((offset, timestamp))
+        );
+        assert_eq!(read_file(&rig.mem, Path::new(INDEX), 99).unwrap().len(), 48);
+    }
+}

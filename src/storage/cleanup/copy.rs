@@ -471,6 +471,7 @@ impl<F: Fs> Log<F> {
         // `append-times` has a line for each source, and startup counts them all for the merged segment.
         self.segments
             .insert(base, bytes, last_append_ms.unwrap_or(now_ms));
+        self.trust_time_index(&self.sealed_name(base), &files);
         self.note_records(merge);
         self.renames.begin_replacement(fs, &self.dir, bases, files);
         merge.stage = Stage::Conclude;

@@ -1,8 +1,9 @@
-//! The time of the last append to each sealed segment, by the broker's clock. Retention by time needs it.
+//! The time of the last append to each sealed segment, by the broker's clock. Retention by time needs it. The same file has the checksums of
+//! their time indexes, which must stay in Kafka's format.
 
 #![forbid(unsafe_code)]
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -12,7 +13,7 @@ use super::checkpoints::{Checkpoints, is_worth_rewriting};
 use crate::storage::names::APPEND_TIMES;
 use crate::storage::{Error, LogConfig};
 
-/// No file of ours is larger: 26 bytes for each of two million segments.
+/// No file of ours is larger: up to 54 bytes for each of a million segments.
 const FILE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The last append to a segment, as its file tells: when it was last written. Whoever restored the file may have given it any time: one from before
@@ -45,11 +46,7 @@ pub fn append_time_faults<F: Fs>(
     let text = read_file(fs, &dir.join(APPEND_TIMES), FILE_BYTES_MAX).unwrap_or_default();
     let text = String::from_utf8_lossy(&text);
     let fault = |line: &str| {
-        let parsed = line.split_once(' ').and_then(|(base, ms)| {
-            let (base, ms) = (base.parse::<i64>().ok()?, ms.parse::<i64>().ok()?);
-            Some((base, ms))
-        });
-        let Some((base, ms)) = parsed else {
+        let Some((base, ms, _)) = parse_line(line) else {
             return Some(format!("'{line}' is not a valid line, and is ignored"));
         };
         let &(newest, written) = segments.get(&base)?;
@@ -64,11 +61,27 @@ pub fn append_time_faults<F: Fs>(
     text.lines().filter_map(fault).collect()
 }
 
-/// The text file `append-times` of a partition: a line `<base> <ms>` for each sealed segment.
+/// The size of a segment's log, and the checksum of its time index. The size tells it from a segment of the same name that compaction replaced.
+type IndexChecksum = (u64, u32);
+
+fn parse_line(line: &str) -> Option<(i64, i64, Option<IndexChecksum>)> {
+    let mut words = line.splitn(3, ' ');
+    let (base, ms) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+    let Some(rest) = words.next() else {
+        return Some((base, ms, None));
+    };
+    let (bytes, crc) = rest.split_once(' ')?;
+    let checksum = (bytes.parse().ok()?, u32::from_str_radix(crc, 16).ok()?);
+    Some((base, ms, Some(checksum)))
+}
+
+/// The text file `append-times` of a partition: a line `<base> <ms> [<bytes> <crc>]` for each sealed segment.
 #[derive(Debug, Default)]
 pub(in crate::storage) struct AppendTimes {
     by_base: BTreeMap<i64, i64>,
-    /// Rolls since the last write that did not rewrite the file.
+    /// A reader that rebuilds an index changes them.
+    checksums: RefCell<BTreeMap<i64, IndexChecksum>>,
+    /// Rolls and rebuilds since the last write that did not rewrite the file.
     deferred: Cell<usize>,
 }
 
@@ -78,13 +91,14 @@ impl AppendTimes {
     pub(in crate::storage) fn read<F: Fs>(fs: &F, dir: &Path, logs: &BTreeMap<i64, u64>) -> Self {
         let text = read_file(fs, &dir.join(APPEND_TIMES), FILE_BYTES_MAX).unwrap_or_default();
         let mut times = Self::default();
-        for line in String::from_utf8_lossy(&text).lines() {
-            let Some((base, ms)) = line.split_once(' ') else {
-                continue;
-            };
-            if let (Ok(base), Ok(ms)) = (base.parse::<i64>(), ms.parse::<i64>())
-                && let Some((&base, _)) = logs.range(..=base).next_back()
-            {
+        for (base, ms, checksum) in String::from_utf8_lossy(&text)
+            .lines()
+            .filter_map(parse_line)
+        {
+            if let Some(checksum) = checksum.filter(|(bytes, _)| logs.get(&base) == Some(bytes)) {
+                times.checksums.get_mut().insert(base, checksum);
+            }
+            if let Some((&base, _)) = logs.range(..=base).next_back() {
                 times.insert(base, times.get(base).map_or(ms, |other| other.max(ms)));
             }
         }
@@ -100,7 +114,21 @@ impl AppendTimes {
     }
 
     pub(in crate::storage) fn remove(&mut self, base: i64) -> Option<i64> {
+        self.checksums.get_mut().remove(&base);
         self.by_base.remove(&base)
+    }
+
+    /// The checksum that the time index of a segment must have, if it is known.
+    pub(in crate::storage) fn index_checksum(&self, base: i64) -> Option<u32> {
+        self.checksums.borrow().get(&base).map(|(_, crc)| *crc)
+    }
+
+    /// Remembers the checksum of a time index. One that replaces another is written at the shutdown, or earlier.
+    pub(in crate::storage) fn set_index_checksum(&self, base: i64, checksum: IndexChecksum) {
+        let before = self.checksums.borrow_mut().insert(base, checksum);
+        if before.is_some_and(|before| before != checksum) {
+            self.deferred.set(self.deferred.get() + 1);
+        }
     }
 
     /// Counts a roll, and returns whether the file should be rewritten for it. Startup takes a missing line from the segment's files.
@@ -115,10 +143,14 @@ impl AppendTimes {
 
     /// What the file is to say.
     pub(in crate::storage) fn text(&self) -> String {
+        let checksums = self.checksums.borrow();
         let lines = self
             .by_base
             .iter()
-            .map(|(base, ms)| format!("{base} {ms}\n"));
+            .map(|(base, ms)| match checksums.get(base) {
+                Some((bytes, crc)) => format!("{base} {ms} {bytes} {crc:08x}\n"),
+                None => format!("{base} {ms}\n"),
+            });
         lines.collect::<String>()
     }
 

@@ -74,11 +74,11 @@ impl<F: Fs> Log<F> {
         let opened = self.active.hold_open().map_err(Error::io("open", &path))?;
         let created = self
             .active
-            .trim()
+            .seal()
             .map_err(Error::io("seal", &path))
-            .and_then(|()| self.create_segment(now_ms));
-        let mut active = match created {
-            Ok(active) => active,
+            .and_then(|checksum| Ok((self.create_segment(now_ms)?, checksum)));
+        let (mut active, checksum) = match created {
+            Ok(created) => created,
             Err(error) => {
                 if let Err(error) = self.active.cut_back(extent, &self.config) {
                     self.turn_read_only("reopen the active segment after a failed roll", &error);
@@ -96,6 +96,8 @@ impl<F: Fs> Log<F> {
         );
         self.segments
             .insert(base, extent.bytes, active.last_append_ms);
+        let times = self.segments.append_times();
+        times.set_index_checksum(base, (extent.bytes, checksum));
         self.marks.note_written(next_base, 0);
         if self.context.fsync == FsyncPolicy::Always {
             self.sync_indexes(&active.index, &active.time);

@@ -218,9 +218,26 @@ impl<F: Fs> Log<F> {
         if let Some(files) = self.renames.files_of(base) {
             return Ok((files, name.size));
         }
-        let open = || SealedFiles::open(&self.context.fs, &name);
+        let open = || {
+            let checksum = self.segments.append_times().index_checksum(base);
+            SealedFiles::open(&self.context.fs, &name, checksum)
+                .inspect(|files| self.trust_time_index(&name, files))
+        };
         let get = || self.context.handles.get(self.id, base, open);
         Ok((self.context.files.with_descriptors(get)?, name.size))
+    }
+
+    /// Remembers the checksum of a sealed segment's time index that was checked or rebuilt.
+    pub(in crate::storage) fn trust_time_index(
+        &self,
+        name: &SealedName<'_>,
+        files: &SealedFiles<F>,
+    ) {
+        // After a failed rebuild it has no rows, and the file is still wrong.
+        if files.time.len() > 0 {
+            let times = self.segments.append_times();
+            times.set_index_checksum(name.base, (name.size, files.time.checksum()));
+        }
     }
 
     /// Rebuilds the indexes of a segment that misled a lookup, once for each segment; the next lookup opens them anew. Returns whether it
@@ -241,7 +258,9 @@ impl<F: Fs> Log<F> {
             if let Some(known) = self.segments.known_mut(base) {
                 *known = Known::default();
             }
-            self.rebuild_indexes(&self.sealed_name(base)).map(drop)
+            let name = self.sealed_name(base);
+            let rebuilt = self.rebuild_indexes(&name);
+            rebuilt.map(|files| self.trust_time_index(&name, &files))
         };
         if let Err(error) = &result {
             log::error!("{}: index of segment {base}: {error}", self.label());

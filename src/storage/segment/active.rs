@@ -281,6 +281,14 @@ impl<F: Fs> Active<F> {
         self.time.trim()
     }
 
+    /// [`Self::trim`] for a roll. Returns the checksum of the complete time index.
+    pub(in crate::storage) fn seal(&mut self) -> io::Result<u32> {
+        self.note_time();
+        self.write(&[])?;
+        let checksum = self.time.checksum();
+        self.trim().map(|()| checksum)
+    }
+
     /// Whether an entry has to go into a new segment.
     pub(in crate::storage) fn must_roll_for(
         &self,

@@ -46,9 +46,15 @@ type Opened<F> = (
 );
 
 impl<F: Fs> SealedFiles<F> {
-    /// Opens the files and checks the indexes: all of their rows, and few records. An index that does not pass is rebuilt from the log first. Where that fails (on a full disk, say) lookups scan: an index makes answers fast, it is not needed for them.
-    pub(in crate::storage) fn open(fs: &F, name: &SealedName<'_>) -> io::Result<Self> {
-        if let Some(files) = Self::open_checked(fs, name)? {
+    /// Opens the files and checks the indexes: all of their rows, few records, and the checksum of the time index if it is known. An index that does not pass is rebuilt from the log first. Where that fails (on a full disk, say) lookups scan: an index makes answers fast, it is not needed for them.
+    pub(in crate::storage) fn open(
+        fs: &F,
+        name: &SealedName<'_>,
+        checksum: Option<u32>,
+    ) -> io::Result<Self> {
+        if let Some(files) = Self::open_checked(fs, name)?
+            && checksum.is_none_or(|checksum| checksum == files.time.checksum())
+        {
             return Ok(files);
         }
         Self::rebuild(fs, name).or_else(|error| {

@@ -229,6 +229,15 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         }
     }
 
+    /// The CRC-32C of the rows that lookups see.
+    pub(in crate::storage) fn checksum(&self) -> u32 {
+        let mut bytes = Vec::with_capacity(self.rows * R::BYTES);
+        for row in (0..self.rows).filter_map(|number| self.get(number)) {
+            row.encode(&mut bytes);
+        }
+        crc32c::crc32c(&bytes)
+    }
+
     /// The last row, gathered ones included.
     pub(in crate::storage) fn last(&self) -> Option<R> {
         self.last
