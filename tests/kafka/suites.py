@@ -16,6 +16,7 @@ import share
 import streams
 import tools
 import transactions
+import truncation
 
 
 class Suite:
@@ -50,6 +51,7 @@ ALL = {
     "share-together": Suite(share.together),
     "kill-librdkafka": Suite(kills.librdkafka),
     "kill-java": Suite(kills.java),
+    "truncation": Suite(truncation.run),
     "transactions": Suite(transactions.librdkafka),
     "transactions-consumer": Suite(lambda: transactions.librdkafka("consumer")),
     "transactions-tool": Suite(transactions.tool),

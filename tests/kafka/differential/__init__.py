@@ -67,13 +67,18 @@ def run():
         sides = Side(kafka.address), Side(ours.address)
         admins = security.add_admins(sides[0], sasl_address, protected)
 
+        def learn_epochs():
+            sides[1].first_epoch, admins[1].first_epoch = leader_epoch(ours), leader_epoch(protected)
+
         def restart():
             # Ours are down for as long as Kafka, so that no session times out on one side only.
             for step in (ours.kill, protected.kill, kafka.stop, kafka.start, ours.restart, protected.restart):
                 step()
             for side in sides + admins:
                 side.await_coordinators()
+            learn_epochs()
 
+        learn_epochs()
         sides[0].await_coordinators()
         for seed in seeds:
             done = []
@@ -129,6 +134,11 @@ def episodes(sides, admins, chance, rounds, restart):
     yield from across_restart((play(*plan) for plan in plans), restart)
     while deck:
         yield play(Episode, chance.choice(families), deck)
+
+
+def leader_epoch(running):
+    with open(os.path.join(running.directory, "data", "leader-epochs"), encoding="utf-8") as file:
+        return int(re.search(r"^epoch (\d+)$", file.read(), re.MULTILINE)[1])
 
 
 def across_restart(played, restart):

@@ -8,7 +8,7 @@ import re
 import time
 from dataclasses import dataclass
 
-from . import compare, generate, share
+from . import compare, epochs, generate, share
 from .known import HARMLESS, KNOWN
 
 STEPS = 15
@@ -46,6 +46,7 @@ class Episode:
     def __init__(self, sides, versions, random):
         self.sides, self.versions, self.random = sides, versions, random
         self.prefix = f"episode{random.randrange(10**9)}-"
+        self.first_epochs = [side.first_epoch for side in sides]
         self.history, self.differences, self.sent = [], [], []
         # The difference after which the brokers have different states.
         self.ended_by = None
@@ -184,7 +185,8 @@ class Episode:
         if api in ("AlterShareGroupOffsets", "DeleteShareGroupOffsets", "DeleteGroups"):
             for side in sides:
                 share.end_idle_sessions(side, request.get("GroupsNames", [request.get("GroupId")]))
-        responses, lines = [side.call(api, version, request) for side in sides], []
+        requests = [epochs.absolute(request, first) for first in self.first_epochs]
+        responses, lines = [side.call(api, version, own) for side, own in zip(sides, requests, strict=True)], []
         if api == "ShareGroupHeartbeat" and all(response.get("MemberEpoch", 0) > 0 for response in responses):
             share.await_assignment(sides[0], request, responses[0])
         if api == "ShareFetch":
@@ -207,7 +209,8 @@ class Episode:
         return share.check_first_response(request, first, share.delivery_counts(responses[1]))
 
     def normalize(self, responses):
-        return [compare.normalize(response, self.prefix, side.topic_names) for side, response in zip(self.sides, responses, strict=True)]
+        each = zip(self.sides, responses, self.first_epochs, strict=True)
+        return [compare.normalize(epochs.relative(response, first), self.prefix, side.topic_names) for side, response, first in each]
 
     def describe(self, api, version, request, kafka):
         errors = sorted(set(re.findall(r"(?:ErrorCode|Connection)': '(\w+)", repr(kafka))) - {"NONE"})
@@ -245,8 +248,7 @@ class Episode:
 
     def state_differences(self, cause, history):
         """Returns the first ones that are not harmless."""
-        # Version 3 of ListOffsets has no leader epoch, which differs after a restart.
-        calls = [(api, 3 if api == "ListOffsets" else min(9, self.versions[api][-1]), request) for api, request in self.state_requests().items()]
+        calls = [(api, min(9, self.versions[api][-1]), request) for api, request in self.state_requests().items()]
         for side in self.sides:
             for call in calls:
                 side.connection().send(*call)

@@ -255,7 +255,7 @@ KNOWN = {
         Known(r"\w*OffsetCommit\S+: GROUP_ID_NOT_FOUND / ILLEGAL_GENERATION", cause=r"DeleteGroups .*('\w+').*NONE$[\s\S]*GroupId=\1 .*\Z"),
     ],
     "Leader epoch": [
-        Known(r"(then )?\S+(LeaderEpoch: [12] / 0|: FENCED_LEADER_EPOCH / \w+|NodeEndpoints: present / absent)", earlier=r"restart"),
+        Known(r"(then )?\S+NodeEndpoints: present / absent", earlier=r"restart"),
     ],
     "Appending an empty value to a list setting": [
         Known(r"IncrementalAlterConfigs.*: INVALID_CONFIG / NONE", r"ConfigOperation=2 Value=''"),

@@ -27,11 +27,13 @@ class Side:
         self.learned = {}
         self.topic_names = {}
         self.metadata_offset = None
+        # The leader epoch of a new partition.
+        self.first_epoch = 0
 
     def another(self, client="test", login=None):
         """A client with connections of its own, which starts with what this one has learned."""
         other = Side(self.address, client, login)
-        other.learned, other.topic_names = self.learned.copy(), self.topic_names
+        other.learned, other.topic_names, other.first_epoch = self.learned.copy(), self.topic_names, self.first_epoch
         return other
 
     def connection(self, share_group=None):
