@@ -35,11 +35,14 @@ pub(super) struct Args {
     /// Keep copying new records, topics and partitions, and wait out outages
     #[arg(long)]
     follow: bool,
+    /// Copy the rest, then give the copies the settings of their sources: the last step of a move
+    #[arg(long, conflicts_with = "follow")]
+    finish: bool,
     /// Print the plan and write nothing
     #[arg(long)]
     dry_run: bool,
-    /// Compare the records of both sides and write nothing
-    #[arg(long, conflicts_with_all = ["dry_run", "follow", "groups"])]
+    /// Compare the records of both sides, with --groups also the positions, and write nothing
+    #[arg(long, conflicts_with_all = ["dry_run", "follow", "finish"])]
     verify: bool,
     /// Print one JSON object for each topic
     #[arg(long)]
@@ -79,44 +82,51 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             .to_owned(),
         groups: args.groups,
         follow: args.follow && !args.dry_run,
+        finish: args.finish,
     };
     let failed = |error: mirror::Error| Failure::Failed(error.to_string());
     let mut rows = Rows::new(args.json);
     if args.dry_run {
-        for plan in mirror::plan(&options).map_err(failed)? {
+        let (plans, report) = mirror::plan(&options).map_err(failed)?;
+        for plan in plans {
             let action = match plan.existing {
                 0 => "create",
                 existing if existing < plan.partitions => "extend",
                 _ => "continue",
             };
-            let settings: Vec<_> = plan
-                .settings
-                .0
-                .iter()
-                .map(|(name, value)| format!("{name}={value}"))
-                .collect();
             rows.row(&[
                 ("source", plan.source.as_str().into()),
                 ("target", plan.target.as_str().into()),
                 ("action", action.into()),
                 ("partitions", i64::from(plan.partitions).into()),
-                ("settings", settings.join(" ").as_str().into()),
+                ("settings", plan.settings.to_string().as_str().into()),
             ]);
         }
-        return rows.print().map(|()| ExitCode::SUCCESS);
+        rows.print()?;
+        return exit_code(&report, "some topics cannot be copied");
     }
-    let (column, report) = if args.verify {
-        ("verified", mirror::verify(&options))
+    let (column, failure, report) = if args.verify {
+        (
+            "verified",
+            "the copy differs from the source",
+            mirror::verify(&options),
+        )
     } else {
-        ("copied", copy(&options))
+        ("copied", "the copy is incomplete", copy(&options))
     };
     let report = report.map_err(failed)?;
     for (topic, &count) in &report.records {
         rows.row(&[("target", topic.as_str().into()), (column, count.into())]);
     }
     rows.print()?;
-    if report.has_losses {
-        return Err(Failure::Failed("the copy lacks records that the source had deleted; raise its retention, or mirror more often".to_owned()));
+    exit_code(&report, failure)
+}
+
+fn exit_code(report: &Report, failure: &str) -> Result<ExitCode, Failure> {
+    if report.has_failures {
+        return Err(Failure::Failed(format!(
+            "{failure}; see the messages above"
+        )));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -2,10 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
+use std::hash::Hasher;
 use std::ops::Range;
 
+use siphasher::sip::SipHasher13;
+
 use super::cluster::Partition;
-use super::error::{Error, Result};
+use super::error::{Error, Refusal, Result};
 use super::offset_map::OffsetMap;
 use crate::format::DecodeError;
 use crate::format::batch::{self, BatchBuilder, BatchHead, UNPACKED_BYTES_MAX};
@@ -24,12 +27,89 @@ const BATCH_BYTES: usize = 512 << 10;
 /// What a record's deltas and length can add to its size as the only one in a batch.
 const DELTA_BYTES_MAX: usize = 16;
 
+/// What a target topic admits.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) batch_bytes: usize,
+    pub(super) needs_key: bool,
+}
+
+impl Limits {
+    pub(super) const NONE: Self = Self {
+        batch_bytes: usize::MAX,
+        needs_key: false,
+    };
+}
+
+/// A record, reduced to what comparisons need.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Digest {
+    pub(super) offset: i64,
+    pub(super) is_tombstone: bool,
+    pub(super) is_append_time: bool,
+    timestamp: i64,
+    /// The hashes of key, value and headers; 0 for null.
+    fields: [u64; 3],
+}
+
+/// The journal stores these hashes, so the function must not change.
+fn hash(parts: &[&[u8]]) -> u64 {
+    let mut hasher = SipHasher13::new();
+    for part in parts {
+        hasher.write(part);
+    }
+    hasher.finish().max(1)
+}
+
+impl Digest {
+    fn new(head: &BatchHead, offset: i64, record: &Record<'_>, headers: &[u8]) -> Self {
+        Self {
+            offset,
+            is_tombstone: record.value.is_none(),
+            is_append_time: head.attributes.is_append_time(),
+            timestamp: record.timestamp,
+            fields: [record.key, record.value, Some(headers)]
+                .map(|field| field.map_or(0, |bytes| hash(&[bytes]))),
+        }
+    }
+
+    pub(super) fn key(&self) -> Option<u64> {
+        Some(self.fields[0]).filter(|key| *key != 0)
+    }
+
+    pub(super) fn hash(&self) -> u64 {
+        let fields = self.fields.map(u64::to_be_bytes);
+        hash(&[fields.as_flattened(), &self.timestamp.to_be_bytes()])
+    }
+
+    /// The first field in which `copy` differs. A mini-broker target gives a record without a timestamp its time of arrival.
+    pub(super) fn difference(&self, copy: &Self) -> Option<&'static str> {
+        let fields = ["key", "value", "headers"].into_iter();
+        let differing = fields
+            .zip(self.fields.iter().zip(&copy.fields))
+            .find(|(_, (a, b))| a != b);
+        let is_same_time = self.timestamp == copy.timestamp || self.timestamp == -1;
+        differing
+            .map(|(field, _)| field)
+            .or((!is_same_time).then_some("timestamp"))
+    }
+}
+
+/// Batches without gaps, where their records will be, and the source offsets that the target does not admit.
+pub(super) struct Repacked {
+    pub(super) map: OffsetMap,
+    pub(super) batches: Vec<Batch>,
+    pub(super) refused: Vec<(i64, Refusal)>,
+}
+
 /// The committed records of one partition in a fetch response.
 pub(super) struct Fetched<'a> {
     partition: &'a Partition,
     batches: Vec<(BatchHead, &'a [u8])>,
     /// The part of the wanted offsets that the response covers.
     pub(super) range: Range<i64>,
+    /// Whether compaction has removed records there.
+    pub(super) has_gaps: bool,
 }
 
 impl<'a> Fetched<'a> {
@@ -45,6 +125,7 @@ impl<'a> Fetched<'a> {
             partition,
             batches: Vec::new(),
             range: wanted.start..wanted.start,
+            has_gaps: false,
         };
         let mut rest = result.records.bytes();
         while !rest.is_empty() && fetched.range.end < wanted.end {
@@ -67,6 +148,7 @@ impl<'a> Fetched<'a> {
             } else if !is_aborted && !head.attributes.is_control() && head.count > 0 {
                 fetched.batches.push((head, bytes));
             }
+            fetched.has_gaps |= head.base_offset > fetched.range.end || !is_dense(&head);
             fetched.range.end = head
                 .last_offset()
                 .saturating_add(1)
@@ -92,6 +174,43 @@ impl<'a> Fetched<'a> {
             .try_for_each(|(head, bytes)| self.decode(head, bytes, &mut visit))
     }
 
+    pub(super) fn digests(&self, mut visit: impl FnMut(Digest)) -> Result<()> {
+        self.batches.iter().try_for_each(|(head, bytes)| {
+            self.decode(head, bytes, |offset, record, headers| {
+                visit(Digest::new(head, offset, record, headers));
+                Ok(())
+            })
+        })
+    }
+
+    /// `None` also if the last record's batch cannot be decoded, which does not keep it from being copied whole.
+    pub(super) fn last(&self) -> Option<Digest> {
+        let mut last = None;
+        for (head, bytes) in self.batches.iter().rev() {
+            let last_offset = head.last_offset().min(self.range.end - 1);
+            self.decode(head, bytes, |offset, record, headers| {
+                if offset == last_offset || !is_dense(head) {
+                    last = Some(Digest::new(head, offset, record, headers));
+                }
+                Ok(())
+            })
+            .ok()?;
+            if last.is_some() {
+                break;
+            }
+        }
+        last
+    }
+
+    fn has_keys(&self, head: &BatchHead, bytes: &[u8]) -> Result<bool> {
+        let mut has_keys = true;
+        self.decode(head, bytes, |_, record, _| {
+            has_keys &= record.key.is_some();
+            Ok(())
+        })?;
+        Ok(has_keys)
+    }
+
     fn decode(
         &self,
         head: &BatchHead,
@@ -110,13 +229,14 @@ impl<'a> Fetched<'a> {
             .try_for_each(|(stored, headers)| visit(stored.offset, &stored.record, headers))
     }
 
-    /// The records before offset `end` as one batch, if they fit.
-    pub(super) fn into_batch(mut self, end: i64, max_bytes: usize) -> Result<Option<Batch>> {
-        self.range.end = end;
-        self.batches.retain(|(head, _)| head.base_offset < end);
+    /// The records of `map` as one batch, if they fit.
+    pub(super) fn into_batch(mut self, map: &OffsetMap, limits: Limits) -> Result<Option<Batch>> {
+        self.range.end = map.source_end;
+        self.batches
+            .retain(|(head, _)| head.base_offset < map.source_end);
         let mut packer = Packer {
-            max_bytes,
-            ..Packer::new(max_bytes)
+            fill_bytes: limits.batch_bytes,
+            ..Packer::new(limits)
         };
         let mut codecs = self
             .batches
@@ -125,25 +245,29 @@ impl<'a> Fetched<'a> {
         packer.codec = codecs
             .find(|codec| *codec != Codec::None)
             .unwrap_or(Codec::None);
-        self.for_each(|_, record, headers| packer.push(record, Some(headers)))?;
-        let mut batches = packer.finish();
-        Ok(batches.pop().filter(|_| batches.is_empty()))
+        self.for_each(|offset, record, headers| {
+            if map.to_source(map.to_target(offset)) == offset {
+                packer.push(record, Some(headers))?;
+            }
+            Ok(())
+        })?;
+        let count = map.target_end - map.target_start();
+        Ok(packer.finish().pop().filter(|batch| batch.count == count))
     }
 
-    /// Batches without gaps for a target that ends at `target_end`, and where their records will be.
-    pub(super) fn repack(
-        &self,
-        target_end: i64,
-        max_bytes: usize,
-    ) -> Result<(OffsetMap, Vec<Batch>)> {
+    /// For a target that ends at `target_end`.
+    pub(super) fn repack(&self, target_end: i64, limits: Limits) -> Result<Repacked> {
         let mut map = OffsetMap::at(self.range.start, target_end);
-        let mut packer = Packer::new(max_bytes);
+        let mut packer = Packer::new(limits);
+        let mut refused = Vec::new();
+        let mut end = self.range.end;
         for (head, bytes) in &self.batches {
             if packer.batches.len() >= BATCHES_MAX {
-                return Ok((map, packer.finish()));
+                end = end.min(head.base_offset);
+                break;
             }
             let codec = head.attributes.codec().unwrap_or(Codec::None);
-            let is_whole = head.count - 1 == head.last_offset_delta
+            let is_whole = is_dense(head)
                 && self.range.contains(&head.base_offset)
                 && self.range.contains(&head.last_offset());
             let is_broker_stamped =
@@ -154,7 +278,12 @@ impl<'a> Fetched<'a> {
                 } else {
                     MERGE_COMPRESSED_BELOW_BYTES
                 };
-            if is_whole && !is_broker_stamped && !is_small && bytes.len() <= max_bytes {
+            if is_whole
+                && !is_broker_stamped
+                && !is_small
+                && bytes.len() <= limits.batch_bytes
+                && (!limits.needs_key || self.has_keys(head, bytes)?)
+            {
                 packer.flush();
                 packer.batches.push(Batch {
                     bytes: bytes.to_vec(),
@@ -167,13 +296,25 @@ impl<'a> Fetched<'a> {
                 packer.codec = codec;
             }
             self.decode(head, bytes, |offset, record, headers| {
-                map.push(offset, 1);
-                packer.push(record, Some(headers))
+                match packer.push(record, Some(headers))? {
+                    None => map.push(offset, 1),
+                    Some(refusal) => refused.push((offset, refusal)),
+                }
+                Ok(())
             })?;
         }
-        map.source_end = self.range.end;
-        Ok((map, packer.finish()))
+        map.source_end = end;
+        Ok(Repacked {
+            map,
+            batches: packer.finish(),
+            refused,
+        })
     }
+}
+
+/// Whether a batch has a record for each of its offsets.
+fn is_dense(head: &BatchHead) -> bool {
+    head.count - 1 == head.last_offset_delta
 }
 
 pub(super) struct Batch {
@@ -187,45 +328,62 @@ pub(super) struct Packer {
     builder: Option<BatchBuilder>,
     buffer: Vec<u8>,
     codec: Codec,
-    max_bytes: usize,
+    limits: Limits,
+    fill_bytes: usize,
 }
 
 impl Packer {
-    pub(super) fn new(max_bytes: usize) -> Self {
+    pub(super) fn new(limits: Limits) -> Self {
         Self {
             batches: Vec::new(),
             builder: None,
             buffer: Vec::new(),
             codec: Codec::None,
-            max_bytes: max_bytes.min(BATCH_BYTES),
+            limits,
+            fill_bytes: limits.batch_bytes.min(BATCH_BYTES),
         }
     }
 
-    /// Adds the timestamp, key and value of a record, with these headers.
-    pub(super) fn push(&mut self, record: &Record<'_>, raw_headers: Option<&[u8]>) -> Result<()> {
+    /// Adds the timestamp, key and value of a record, with these headers, unless the limits refuse it.
+    pub(super) fn push(
+        &mut self,
+        record: &Record<'_>,
+        raw_headers: Option<&[u8]>,
+    ) -> Result<Option<Refusal>> {
+        if self.limits.needs_key && record.key.is_none() {
+            return Ok(Some(Refusal::Key));
+        }
         let record = &Record {
             headers: &[],
             ..*record
         };
         let len = batch::encoded_len(record).map_err(|error| Error::Fatal(error.to_string()))?;
         let len = len as usize + raw_headers.map_or(0, <[u8]>::len);
-        if self.buffer.len() + len + DELTA_BYTES_MAX > self.max_bytes {
+        if self.buffer.len() + len + DELTA_BYTES_MAX > self.fill_bytes {
             self.flush();
         }
         let builder = self
             .builder
             .get_or_insert_with(|| BatchBuilder::new(0, record.timestamp, &mut self.buffer));
-        if builder.push_with(
+        if !builder.push_with(
             builder.count().into(),
             record,
             raw_headers,
             &mut self.buffer,
         ) {
-            return Ok(());
+            return Err(Error::Fatal(format!(
+                "a record of size {len} does not fit in a batch"
+            )));
         }
-        Err(Error::Fatal(format!(
-            "a record of size {len} does not fit in a batch"
-        )))
+        // Such a record is alone in its batch, and may fit once that is compressed.
+        if len + DELTA_BYTES_MAX > self.limits.batch_bytes {
+            self.flush();
+            let refused = self
+                .batches
+                .pop_if(|batch| batch.bytes.len() > self.limits.batch_bytes);
+            return Ok(refused.map(|_| Refusal::Size));
+        }
+        Ok(None)
     }
 
     fn flush(&mut self) {

@@ -13,6 +13,9 @@ use crate::client::endpoint::Endpoint;
 use crate::protocol::wire::Uuid;
 use crate::protocol::wire::messages::topics::MetadataRequest;
 
+pub(super) const SOURCE: &str = "the source";
+pub(super) const TARGET: &str = "the target";
+
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Partition {
     pub(super) topic: Rc<str>,
@@ -37,15 +40,15 @@ impl fmt::Display for Partition {
 pub(super) struct Topic {
     id: Uuid,
     leaders: BTreeMap<i32, i32>,
+    is_replicated: bool,
 }
 
 /// Values for partitions, grouped by topic as requests need them.
 pub(super) type ByTopic<'a, T> = Vec<(&'a str, Uuid, Vec<T>)>;
 
 pub(super) struct Cluster {
-    /// "the source" or "the target", for messages.
+    /// [`SOURCE`] or [`TARGET`].
     pub(super) side: &'static str,
-    pub(super) id: Option<String>,
     pub(super) controller: i32,
     pub(super) nodes: BTreeMap<i32, String>,
     /// Without the broker's internal topics.
@@ -73,7 +76,6 @@ impl Cluster {
             };
             let mut cluster = Self {
                 side,
-                id: None,
                 controller: -1,
                 nodes: BTreeMap::new(),
                 topics: BTreeMap::new(),
@@ -100,7 +102,6 @@ impl Cluster {
             ..Default::default()
         })?;
         let response = frame.response_to::<MetadataRequest>()?;
-        self.id = response.cluster_id.map(str::to_owned);
         self.controller = response.controller_id;
         self.nodes.clear();
         for node in &response.brokers {
@@ -124,7 +125,15 @@ impl Cluster {
                 .iter()
                 .map(|p| (p.partition_index, p.leader_id))
                 .collect();
-            self.topics.insert(name.to_owned(), Topic { id, leaders });
+            let is_replicated = topic.partitions.iter().any(|p| p.replica_nodes.len() > 1);
+            self.topics.insert(
+                name.to_owned(),
+                Topic {
+                    id,
+                    leaders,
+                    is_replicated,
+                },
+            );
             self.names.insert(id, name.to_owned());
         }
         Ok(())
@@ -160,6 +169,17 @@ impl Cluster {
             .get(topic)
             .map(|topic| topic.id)
             .unwrap_or_default()
+    }
+
+    /// Topics of Kafka before 2.8 have no ids.
+    pub(super) fn has_topic_id(&self, id: Uuid) -> bool {
+        id != Uuid::default() && self.names.contains_key(&id)
+    }
+
+    pub(super) fn is_replicated(&self, topic: &str) -> bool {
+        self.topics
+            .get(topic)
+            .is_some_and(|topic| topic.is_replicated)
     }
 
     /// A topic's id, and which of its partitions have a leader.

@@ -1,21 +1,25 @@
 //! The copy loop. Each round fetches, records in the journal where the records will go, and then produces them.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::Session;
-use super::batches::{Batch, Fetched};
-use super::cluster::Partition;
-use super::error::{Error, Result};
+use super::batches::{Batch, Fetched, Repacked};
+use super::cluster::{Partition, TARGET};
+use super::error::{Cause, Error, Refusal, Result};
 use super::offset_map::OffsetMap;
-use super::placement::{InFlight, Placement};
+use super::placement::{History, InFlight, Placement};
 use super::requests::Bound;
-use super::topics::{self, foreign_records};
+use super::state::State;
+use super::topics::{TopicPlan, foreign_records};
 use crate::protocol::wire::Uuid;
 
 /// Rounds start small and double, so that a link that often breaks still completes some.
 const ROUND_BYTES_MIN: usize = 128 << 10;
 const ROUND_BYTES_MAX: usize = 8 << 20;
+/// Every broker accepts a request of this size.
+const REQUEST_BYTES_SAFE: usize = 1 << 20;
 const IDLE_WAIT_MS: u16 = 200;
 /// How often groups are synchronized and new topics are looked for.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -34,7 +38,15 @@ pub(super) struct Cursor {
     /// The source offset to stop at.
     pub(super) goal: i64,
     pub(super) target_end: i64,
-    pub(super) max_batch_bytes: usize,
+    pub(super) plan: Rc<TopicPlan>,
+    /// The kinds of refusal that the mirror has already done what it can about.
+    pub(super) accepted_refusals: Vec<Refusal>,
+    /// The source's log start offset when the session resumed.
+    pub(super) source_start: i64,
+    /// When the copy was empty, until it has caught up for the first time.
+    pub(super) empty_at: Option<Instant>,
+    /// Whether the last fetch reached the last stable offset.
+    pub(super) is_at_end: bool,
     pub(super) written_at: Option<Instant>,
     /// When a fetch last returned records, or found that there are none.
     pub(super) served_at: Option<Instant>,
@@ -42,11 +54,23 @@ pub(super) struct Cursor {
     pub(super) is_blocked: bool,
 }
 
+impl Cursor {
+    /// Whether a tombstone for a key in the copy can have expired. Its retention begins when compaction removes the key's other
+    /// records, which is after the mirror has read one of them.
+    fn can_miss_tombstones(&self) -> bool {
+        let retention = Duration::from_millis(self.plan.source_settings.tombstone_retention_ms());
+        self.target_end > 0 && self.empty_at.is_none_or(|at| at.elapsed() >= retention)
+    }
+}
+
 /// What one round copies of one partition.
 pub(super) struct Chunk {
     pub(super) source: Partition,
     pub(super) map: OffsetMap,
     pub(super) batches: Vec<Batch>,
+    pub(super) history: History,
+    /// The source offsets that are skipped because the target cannot store them.
+    pub(super) refused: Vec<(i64, Refusal)>,
 }
 
 impl Chunk {
@@ -58,22 +82,69 @@ impl Chunk {
         placement: &Placement,
         can_fetch_more: bool,
     ) -> Result<Option<Self>> {
-        let (mut map, mut batches) = fetched.repack(cursor.target_end, cursor.max_batch_bytes)?;
+        let limits = cursor.plan.settings.limits();
+        let Repacked {
+            mut map,
+            mut batches,
+            mut refused,
+        } = fetched.repack(cursor.target_end, limits)?;
+        let is_stamped = !batches.is_empty() && cursor.plan.settings.replaces_timestamps();
+        let stamped = is_stamped.then_some((fetched.range.start, Refusal::Timestamp));
+        let mut refusals = refused.iter().chain(&stamped);
+        if let Some((offset, refusal)) =
+            refusals.find(|(_, refusal)| !cursor.accepted_refusals.contains(refusal))
+        {
+            let message = format!("the target's settings refuse offset {offset} of {source}");
+            return Err(refusal.error(TARGET, &cursor.target.topic, message));
+        }
+        let mut history = placement.history;
+        history.note_read(fetched.last().as_ref(), fetched.range.end);
+        history.may_lack_tombstones |= fetched.has_gaps && cursor.can_miss_tombstones();
         if !batches.is_empty() && placement.conflicts_with(&map) {
             if let Some(alternative) = placement.find_alternative(&map)
-                && let Some(batch) =
-                    fetched.into_batch(alternative.source_end, cursor.max_batch_bytes)?
+                && let Some(batch) = fetched.into_batch(&alternative, limits)?
             {
                 (map, batches) = (alternative, vec![batch]);
             } else if can_fetch_more {
                 return Ok(None);
             }
         }
+        refused.retain(|(offset, _)| *offset < map.source_end);
+        if let Some((offset, _)) = refused.last() {
+            history.skipped_end = history.skipped_end.max(offset + 1);
+        }
         Ok(Some(Self {
             source: source.clone(),
             map,
             batches,
+            history,
+            refused,
         }))
+    }
+
+    /// A message for each range of records that do not arrive as they are.
+    fn losses(&self, cursor: &Cursor) -> Vec<String> {
+        let (source, settings) = (&self.source, &cursor.plan.settings);
+        let mut messages = Vec::new();
+        for run in self.refused.chunk_by(|a, b| (a.0 + 1, a.1) == *b) {
+            let (Some((first, refusal)), Some((last, _))) = (run.first(), run.last()) else {
+                continue;
+            };
+            let offsets = if first == last {
+                format!("offset {first}")
+            } else {
+                format!("offsets {first} to {last}")
+            };
+            messages.push(if *refusal == Refusal::Size {
+                format!(
+                    "skipped {offsets} of {source}: max.message.bytes and segment.bytes of the copy limit the size of a batch to {}",
+                    settings.limits().batch_bytes
+                )
+            } else {
+                format!("skipped {offsets} of {source}: a compacted topic takes no record without a key")
+            });
+        }
+        messages
     }
 }
 
@@ -95,6 +166,7 @@ impl Session<'_> {
                 progress(left);
                 if left == 0 {
                     self.checkpoint()?;
+                    self.check_tombstones()?;
                     return self
                         .paused
                         .first()
@@ -123,7 +195,9 @@ impl Session<'_> {
         self.source.refresh()?;
         self.target.refresh()?;
         self.state.journal.catch_up(&mut self.target)?;
-        if self.layout() != before || self.has_target_moved()? {
+        let has_changed = self.layout() != before;
+        let is_retrying = self.options.follow && self.state.retry_stopped(has_changed);
+        if has_changed || is_retrying || self.has_target_moved()? {
             self.resume()?;
         }
         for reason in &self.paused {
@@ -138,7 +212,11 @@ impl Session<'_> {
                 ));
             }
         }
-        self.checkpoint()
+        self.checkpoint()?;
+        if self.options.follow {
+            self.check_tombstones()?;
+        }
+        Ok(())
     }
 
     /// Whether a target partition has changed without this session: by another writer, a delayed request or a loss.
@@ -154,8 +232,7 @@ impl Session<'_> {
 
     /// Changes when a selected topic or its copy is created, deleted or extended, or a partition loses or regains its leader.
     fn layout(&self) -> Vec<[(Uuid, Vec<bool>); 2]> {
-        let names = topics::select(self.options, &self.source, &self.target);
-        names
+        self.selected()
             .iter()
             .map(|name| {
                 [
@@ -199,6 +276,7 @@ impl Session<'_> {
                     let fetched = Fetched::parse(source, result, cursor.position..cursor.goal)?;
                     let is_at_end = cursor.position >= result.last_stable_offset;
                     cursor.is_blocked = is_at_end && cursor.position < result.high_watermark;
+                    cursor.is_at_end = fetched.range.end >= result.last_stable_offset;
                     if is_at_end || !fetched.range.is_empty() {
                         cursor.served_at = Some(Instant::now());
                     }
@@ -211,9 +289,25 @@ impl Session<'_> {
                             max_bytes < ROUND_BYTES_MAX,
                         )?);
                     }
+                    cursor.empty_at.take_if(|_| cursor.is_at_end);
                 }
                 Ok(())
             })?;
+        for chunk in &chunks {
+            let Some(cursor) = self.cursors.get(&chunk.source) else {
+                continue;
+            };
+            for message in chunk.losses(cursor) {
+                log::warn!("{message}");
+                self.state.report.has_failures = true;
+            }
+            if !chunk.batches.is_empty() && cursor.plan.settings.replaces_timestamps() {
+                self.state.fail(format!(
+                    "{} on the target replaces the timestamps of copied records; set message.timestamp.type=CreateTime",
+                    cursor.plan.target
+                ));
+            }
+        }
         Ok(chunks)
     }
 
@@ -268,7 +362,13 @@ impl Session<'_> {
                 };
                 chunk.map.clone()
             };
-            entries.extend(placement.entries(partition, producer, &tail, &in_flight));
+            entries.extend(placement.entries(
+                partition,
+                producer,
+                &tail,
+                &in_flight,
+                chunk.history,
+            ));
         }
         self.state.journal.append(&mut self.target, entries)
     }
@@ -288,6 +388,7 @@ impl Session<'_> {
                     producer,
                     winner,
                     &InFlight::default(),
+                    placement.history,
                 ));
                 cursor.written_at = None;
             }
@@ -335,15 +436,57 @@ impl Session<'_> {
         // A broker accepts any sequence number from a producer that it does not know, so a second batch could overtake a refused first one.
         let (first, rest) = waves.split_at(usize::from(!is_known));
         for waves in [first, rest] {
-            self.target.produce(waves, |partition, offset| {
-                let next = expected.get_mut(partition).and_then(VecDeque::pop_front);
-                let (_, count) = next
-                    .filter(|(planned, _)| *planned == offset)
-                    .ok_or_else(|| foreign_records(partition))?;
-                self.state.advance(partition, offset + count);
-                Ok(())
-            })?;
+            self.produce(waves, &mut expected)?;
         }
         self.adopt_alternatives()
+    }
+
+    /// `expected` has the offset and the number of records of each batch.
+    fn produce(
+        &mut self,
+        waves: &[Vec<(Partition, Vec<u8>)>],
+        expected: &mut BTreeMap<Partition, VecDeque<(i64, i64)>>,
+    ) -> Result<()> {
+        let source_offset = |state: &State, partition: &Partition, offset| {
+            let placement = state.journal.placements.get(partition);
+            placement.map_or(offset, |placement| placement.map.to_source(offset))
+        };
+        let result = self.target.produce(waves, |partition, mut result| {
+            let next = expected.get_mut(partition).and_then(VecDeque::pop_front);
+            let (planned, count) = next.ok_or_else(|| foreign_records(partition))?;
+            if let Err(Error::Topics(errors)) = &mut result {
+                for error in errors
+                    .iter_mut()
+                    .filter(|error| error.cause != Cause::Transient)
+                {
+                    let offset = source_offset(self.state, partition, planned);
+                    error.message = format!(
+                        "{}; the copy stops before source offset {offset}",
+                        error.message
+                    );
+                }
+            }
+            if result? != planned {
+                return Err(foreign_records(partition));
+            }
+            self.state.advance(partition, planned + count);
+            Ok(())
+        });
+        // A broker closes the connection for a request above its limit, which must not stop the other topics.
+        let largest = waves.iter().flatten().max_by_key(|(_, batch)| batch.len());
+        let huge = largest.filter(|(_, batch)| batch.len() > REQUEST_BYTES_SAFE);
+        match (result, huge) {
+            (Err(Error::Retriable(message)), Some((partition, batch))) => {
+                let next = expected.get(partition).and_then(VecDeque::front);
+                let offset =
+                    source_offset(self.state, partition, next.map_or(i64::MAX, |next| next.0));
+                Err(Error::Retriable(format!(
+                    "{message} during the write of a batch of size {} to {partition}, at source offset {offset}; check the target's limit for requests",
+                    batch.len()
+                ))
+                .in_topic(TARGET, &partition.topic))
+            }
+            (result, _) => result,
+        }
     }
 }

@@ -1,4 +1,4 @@
-//! Failures, divided by whether a new session can get past them.
+//! Failures, divided by whether a new session can get past them, and by how much they stop.
 
 use std::fmt::{self, Display};
 
@@ -10,14 +10,117 @@ pub(crate) enum Error {
     Retriable(String),
     /// The user has to act.
     Fatal(String),
+    /// The other topics can continue.
+    Topics(Vec<TopicError>),
+}
+
+#[derive(Debug)]
+pub(crate) struct TopicError {
+    pub(super) side: &'static str,
+    /// The name on that side.
+    pub(super) topic: String,
+    pub(super) cause: Cause,
+    pub(super) message: String,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    Transient,
+    Permanent,
+    Refused(Refusal),
+}
+
+/// What a target topic's settings have against a record.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Refusal {
+    Size,
+    Key,
+    Timestamp,
+}
+
+impl Refusal {
+    pub(super) const ALL: [Self; 3] = [Self::Size, Self::Key, Self::Timestamp];
+
+    pub(super) fn of(code: ErrorCode) -> Option<Self> {
+        match code {
+            ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => Some(Self::Size),
+            ErrorCode::INVALID_RECORD => Some(Self::Key),
+            ErrorCode::INVALID_TIMESTAMP => Some(Self::Timestamp),
+            _ => None,
+        }
+    }
+
+    pub(super) fn error(self, side: &'static str, topic: &str, message: String) -> Error {
+        Error::topic(side, topic, Cause::Refused(self), message)
+    }
 }
 
 pub(super) type Result<T> = std::result::Result<T, Error>;
 
+impl Error {
+    fn topic(side: &'static str, topic: &str, cause: Cause, message: String) -> Self {
+        Self::Topics(vec![TopicError {
+            side,
+            topic: topic.to_owned(),
+            cause,
+            message,
+        }])
+    }
+
+    /// Confines the error to one topic.
+    pub(super) fn in_topic(self, side: &'static str, topic: &str) -> Self {
+        match self {
+            Self::Retriable(message) => Self::topic(side, topic, Cause::Transient, message),
+            fatal => fatal.fatal_in_topic(side, topic),
+        }
+    }
+
+    /// For a step whose retriable errors may be those of the connection.
+    pub(super) fn fatal_in_topic(self, side: &'static str, topic: &str) -> Self {
+        match self {
+            Self::Fatal(message) => Self::topic(side, topic, Cause::Permanent, message),
+            other => other,
+        }
+    }
+
+    pub(super) fn is_permanent(&self) -> bool {
+        match self {
+            Self::Retriable(_) => false,
+            Self::Fatal(_) => true,
+            Self::Topics(errors) => errors.iter().all(|error| error.cause != Cause::Transient),
+        }
+    }
+}
+
 impl Display for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Retriable(message) | Self::Fatal(message)) = self;
-        f.write_str(message)
+        f.write_str(match self {
+            Self::Retriable(message) | Self::Fatal(message) => message,
+            Self::Topics(errors) => errors.first().map_or("", |error| &error.message),
+        })
+    }
+}
+
+/// Collects the topic errors of one step, so that they cost one new session together.
+#[derive(Default)]
+pub(super) struct Failures(Vec<TopicError>);
+
+impl Failures {
+    /// Returns only errors that are not confined to topics.
+    pub(super) fn note(&mut self, result: Result<()>) -> Result<()> {
+        let Err(Error::Topics(errors)) = result else {
+            return result;
+        };
+        self.0.extend(errors);
+        Ok(())
+    }
+
+    pub(super) fn into_result(self) -> Result<()> {
+        if self.0.is_empty() {
+            Ok(())
+        } else {
+            Err(Error::Topics(self.0))
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use super::cluster::{Cluster, Partition};
 use super::connection::Connection;
 use super::error::{Error, Result, check};
 use super::journal::{Key, Value};
+use super::requests::Bound;
 use super::{STATE_PREFIX, Session};
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
@@ -49,6 +50,45 @@ impl Session<'_> {
     }
 
     pub(super) fn copy_groups(&mut self) -> Result<()> {
+        self.for_each_group(|session, group, commits, is_active| {
+            if is_active || !session.copy_group(group, commits)? {
+                session.state.warn_once(format!(
+                    "group {group:?} is active on the target; its offsets are left alone"
+                ));
+            }
+            Ok(())
+        })
+    }
+
+    /// Reports each group that would not continue at the same records on the target.
+    pub(super) fn verify_groups(&mut self) -> Result<()> {
+        let (_, targets) = self.partitions();
+        let starts = self.target.offsets(&targets, Bound::Start)?;
+        let starts: BTreeMap<_, _> = targets.into_iter().zip(starts).collect();
+        self.for_each_group(|session, group, commits, _| {
+            let current = session.target.committed(group)?;
+            for (partition, (expected, _)) in commits {
+                // All deleted offsets are the same position.
+                let start = starts.get(&partition).copied().unwrap_or_default();
+                let found = match current.get(&partition) {
+                    Some((offset, _)) if start.max(*offset) == start.max(expected) => continue,
+                    Some((offset, _)) => format!("is at offset {offset}"),
+                    None => "has no offset".to_owned(),
+                };
+                return Err(Error::Fatal(format!(
+                    "group {group:?} {found} in {partition} on the target, but its position on the source is offset {expected} there"
+                )));
+            }
+            Ok(())
+        })
+    }
+
+    /// `visit` gets each source group's positions as target offsets, and whether it has members on the target.
+    /// A group that fails does not stop the others.
+    fn for_each_group(
+        &mut self,
+        mut visit: impl FnMut(&mut Self, &str, Commits, bool) -> Result<()>,
+    ) -> Result<()> {
         let on_target = self.target.groups()?;
         let on_source = self.source.groups()?;
         for cluster in [&mut self.source, &mut self.target] {
@@ -68,30 +108,35 @@ impl Session<'_> {
                 ));
                 continue;
             }
-            let mut commits = Commits::new();
-            for (source, (offset, metadata)) in self.source.committed(&group)? {
-                if let Some(cursor) = self.cursors.get(&source)
-                    && let Some(placement) = self.state.journal.placements.get(&cursor.target)
-                {
-                    commits.insert(
-                        cursor.target.clone(),
-                        (
-                            placement.map.to_target(offset).min(cursor.target_end),
-                            metadata,
-                        ),
-                    );
+            let is_active = on_target.get(&group) == Some(&GroupKind::Active);
+            let result = self.translate(&group).and_then(|commits| {
+                if commits.is_empty() {
+                    return Ok(());
                 }
-            }
-            if !commits.is_empty()
-                && (on_target.get(&group) == Some(&GroupKind::Active)
-                    || !self.copy_group(&group, commits)?)
-            {
-                self.state.warn_once(format!(
-                    "group {group:?} is active on the target; its offsets are left alone"
-                ));
+                visit(self, &group, commits, is_active)
+            });
+            match result {
+                Err(Error::Fatal(message)) => self.state.fail(message),
+                result => result?,
             }
         }
         Ok(())
+    }
+
+    fn translate(&mut self, group: &str) -> Result<Commits> {
+        let mut commits = Commits::new();
+        for (source, (offset, metadata)) in self.source.committed(group)? {
+            if let Some(cursor) = self.cursors.get(&source)
+                && let Some(placement) = self.state.journal.placements.get(&cursor.target)
+            {
+                let offset = placement.map_at(cursor.target_end).to_target(offset);
+                commits.insert(
+                    cursor.target.clone(),
+                    (offset.min(cursor.target_end), metadata),
+                );
+            }
+        }
+        Ok(commits)
     }
 
     /// Returns false if the group has members.

@@ -5,11 +5,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
-use super::batches::{Fetched, Packer};
+use super::batches::{Fetched, Limits, Packer};
 use super::cluster::{Cluster, Partition};
 use super::error::{Error, Result};
 use super::offset_map::OffsetMap;
-use super::placement::{InFlight, Placement, Producer};
+use super::placement::{History, InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
 use crate::protocol::wire::Uuid;
 use crate::record::Record;
@@ -18,6 +18,15 @@ use crate::record::Record;
 const ENTRY_RUNS_MAX: usize = 2048;
 
 impl Placement {
+    /// The entries that replace only the history; none if it is unchanged.
+    pub(super) fn history_entries(&self, partition: &Partition, history: History) -> Vec<Entry> {
+        if history == self.history {
+            return Vec::new();
+        }
+        let tail = OffsetMap::at(self.map.source_end, self.map.target_end);
+        self.entries(partition, self.producer, &tail, &self.in_flight, history)
+    }
+
     /// The entries that splice `tail` into the map.
     pub(super) fn entries(
         &self,
@@ -25,6 +34,7 @@ impl Placement {
         producer: Producer,
         tail: &OffsetMap,
         in_flight: &InFlight,
+        history: History,
     ) -> Vec<Entry> {
         // Starting at the previous run gives a partition without gaps a single key, which compaction keeps once.
         let start = tail.target_start();
@@ -43,6 +53,7 @@ impl Placement {
                     producer,
                     map,
                     in_flight: in_flight.clone(),
+                    history,
                     ..*self
                 })),
             )
@@ -74,6 +85,19 @@ pub(super) enum Key {
     Placement(String, i32, i64),
     /// Group, target topic and partition.
     Commit(String, String, i32),
+    /// Target topic.
+    Origin(String),
+    /// The id of a source topic that descends from one on the target.
+    Skipped(Uuid),
+}
+
+/// What a target topic is a copy of.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Origin {
+    /// The ids of the source topic and, if that is a copy too, of its ancestors.
+    pub(super) ancestors: Vec<Uuid>,
+    /// `None` while it is being created.
+    pub(super) id: Option<Uuid>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -84,6 +108,9 @@ pub(super) enum Value {
     Placement(Placement),
     /// A group's offset before and after the mirror's last commit, which may not have arrived.
     Commit([i64; 2]),
+    Origin(Origin),
+    /// The id of the journal on the source that says so.
+    Skipped(Uuid),
 }
 
 pub(super) type Entry = (Key, Option<Value>);
@@ -93,6 +120,8 @@ pub(super) struct Journal {
     /// By target partition.
     pub(super) placements: BTreeMap<Partition, Placement>,
     pub(super) commits: BTreeMap<Key, [i64; 2]>,
+    origins: BTreeMap<String, Origin>,
+    pub(super) skipped: BTreeMap<Uuid, Uuid>,
     /// The offsets in the keys of each partition's entries.
     starts: BTreeMap<Partition, BTreeSet<i64>>,
     process: String,
@@ -108,6 +137,8 @@ impl Journal {
             partition: Partition::new(topic, 0),
             placements: BTreeMap::new(),
             commits: BTreeMap::new(),
+            origins: BTreeMap::new(),
+            skipped: BTreeMap::new(),
             starts: BTreeMap::new(),
             process,
             owner: None,
@@ -122,6 +153,20 @@ impl Journal {
         self.placements
             .get(partition)
             .filter(|placement| placement.target_id == target.topic_id(&partition.topic))
+    }
+
+    /// Any placement of a topic, unless it was deleted since.
+    pub(super) fn first_placement(&self, target: &Cluster, topic: &str) -> Option<&Placement> {
+        self.placements
+            .range(Partition::new(topic, 0)..=Partition::new(topic, i32::MAX))
+            .find_map(|(partition, _)| self.placement(target, partition))
+    }
+
+    /// The origin of a topic, unless it was deleted since.
+    pub(super) fn origin(&self, target: &Cluster, topic: &str) -> Option<&Origin> {
+        self.origins
+            .get(topic)
+            .filter(|origin| origin.id.is_none_or(|id| id == target.topic_id(topic)))
     }
 
     /// Reads new entries. Fails if another process has taken over from this one.
@@ -211,7 +256,7 @@ impl Journal {
             .duration_since(UNIX_EPOCH)
             .unwrap_or_default();
         let timestamp = i64::try_from(now.as_millis()).unwrap_or_default();
-        let mut packer = Packer::new(usize::MAX);
+        let mut packer = Packer::new(Limits::NONE);
         for (key, value) in entries {
             let value = value.as_ref().map(encode).transpose()?;
             packer.push(
@@ -229,7 +274,7 @@ impl Journal {
             let count = batch.count;
             let wave = vec![(self.partition.clone(), producer.stamp(batch, end))];
             target.produce(&[wave], |_, offset| {
-                if offset == end {
+                if offset? == end {
                     Ok(())
                 } else {
                     Err(self.contended())
@@ -257,6 +302,12 @@ impl Journal {
             }
             (key, Some(Value::Commit(offsets))) => {
                 self.commits.insert(key, offsets);
+            }
+            (Key::Origin(topic), Some(Value::Origin(origin))) => {
+                self.origins.insert(topic, origin);
+            }
+            (Key::Skipped(id), Some(Value::Skipped(journal))) => {
+                self.skipped.insert(id, journal);
             }
             (Key::Placement(topic, index, start), Some(Value::Placement(new))) => {
                 let partition = Partition::new(&topic, index);

@@ -6,7 +6,8 @@
 //!    determines where to resume, whatever the source has compacted since.
 //! 2. All sessions write a partition as the same idempotent producer, with sequence numbers derived from target offsets. Of a
 //!    killed mirror's delayed request and its successor's, the broker appends only one, and both hold the same records.
-//! 3. No request is retried. Any failure ends the session, and the next one resumes as after a crash.
+//! 3. No request is retried. Any failure ends the session, and the next one resumes as after a crash, without the topics that
+//!    cannot continue.
 //!
 //! If planned records have vanished from the source, their offsets must go to others, so two requests may hold different records.
 //! The mirror then sends one *alternative* batch with the same sequence number, and a length that makes it end where no batch in
@@ -19,24 +20,30 @@ mod batches;
 mod cluster;
 mod connection;
 mod copy;
+mod divergence;
 mod error;
 mod groups;
 mod journal;
 mod offset_map;
+mod origins;
 mod placement;
+mod reader;
 mod requests;
 mod resume;
+mod settings;
+mod state;
 mod topics;
 mod verify;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cluster::{Cluster, Partition};
+use cluster::{Cluster, Partition, SOURCE, TARGET};
 pub(crate) use connection::Bootstrap;
 pub(crate) use error::Error;
 use error::Result;
 use journal::Journal;
+use state::State;
 use topics::TopicPlan;
 
 /// With the mirror's name, this is the journal's topic on the target and the group on the source.
@@ -58,11 +65,22 @@ pub(crate) struct Options {
     pub(crate) name: String,
     pub(crate) groups: bool,
     pub(crate) follow: bool,
+    pub(crate) finish: bool,
 }
 
 impl Options {
     fn target_name(&self, topic: &str) -> String {
         format!("{}{topic}", self.prefix)
+    }
+
+    fn selects(&self, name: &str) -> bool {
+        let is_user_topic = !(name.starts_with("__") || name.starts_with(STATE_PREFIX));
+        is_user_topic && self.topics.is_empty()
+            || self.topics.iter().any(|pattern| {
+                pattern.strip_suffix('*').map_or(pattern == name, |prefix| {
+                    is_user_topic && name.starts_with(prefix)
+                })
+            })
     }
 }
 
@@ -70,55 +88,68 @@ impl Options {
 pub(crate) struct Report {
     /// Records copied or verified, by target topic.
     pub(crate) records: BTreeMap<String, i64>,
-    /// Whether the source deleted records before they were copied.
-    pub(crate) has_losses: bool,
+    /// Whether a topic, a group or a record was reported as not copied, or as different.
+    pub(crate) has_failures: bool,
 }
 
 /// Returns what [`copy`] would do; writes nothing.
-#[expect(
-    clippy::redundant_closure_for_method_calls,
-    reason = "the method is not generic over the lifetime"
-)]
-pub(crate) fn plan(options: &Options) -> Result<Vec<TopicPlan>> {
-    run(options, |session| session.plan())
+pub(crate) fn plan(options: &Options) -> Result<(Vec<TopicPlan>, Report)> {
+    run(options, |session| {
+        let mut plans = session.plan()?;
+        for plan in plans.iter_mut().filter(|_| options.finish) {
+            [plan.settings, _] = plan.source_settings.for_finish();
+        }
+        Ok(plans)
+    })
 }
 
-/// Fails at the first difference; writes nothing.
+/// Writes nothing.
 #[expect(
     clippy::redundant_closure_for_method_calls,
     reason = "the method is not generic over the lifetime"
 )]
 pub(crate) fn verify(options: &Options) -> Result<Report> {
-    run(options, |session| session.verify())
+    run(options, |session| session.verify()).map(|((), report)| report)
 }
 
 /// `progress` gets the number of source offsets that are left.
 pub(crate) fn copy(options: &Options, progress: &mut dyn FnMut(u64)) -> Result<Report> {
-    run(options, |session| {
+    let job = |session: &mut Session<'_>| {
         session.copy(progress)?;
-        Ok(std::mem::take(&mut session.state.report))
-    })
+        if options.finish {
+            session.finish()?;
+        }
+        Ok(())
+    };
+    run(options, job).map(|((), report)| report)
 }
 
 /// Runs `job` in new sessions until it ends or cannot succeed.
-fn run<T>(options: &Options, mut job: impl FnMut(&mut Session<'_>) -> Result<T>) -> Result<T> {
+fn run<T>(
+    options: &Options,
+    mut job: impl FnMut(&mut Session<'_>) -> Result<T>,
+) -> Result<(T, Report)> {
     let process = crate::auth::random_text().map_err(|error| Error::Fatal(error.to_string()))?;
-    let mut state = State {
-        journal: Journal::new(&format!("{STATE_PREFIX}{}", options.name), process),
-        goals: BTreeMap::new(),
-        checked: BTreeMap::new(),
-        report: Report::default(),
-        warnings: BTreeSet::new(),
-        outage: None,
-    };
+    let mut state = State::new(Journal::new(
+        &format!("{STATE_PREFIX}{}", options.name),
+        process,
+    ));
     let mut has_connected = false;
     loop {
         let result = Session::open(options, &mut state).and_then(|mut session| {
             has_connected = true;
             job(&mut session)
         });
-        let Err(Error::Retriable(message)) = result else {
-            return result;
+        let error = match result {
+            Ok(value) => return Ok((value, state.report)),
+            Err(Error::Topics(errors)) => match state.isolate(options, errors) {
+                Ok(()) => continue,
+                Err(error) => error,
+            },
+            Err(error) => error,
+        };
+        let Error::Retriable(message) = error else {
+            return Err(error);
         };
         let (since, reported) = state
             .outage
@@ -132,47 +163,6 @@ fn run<T>(options: &Options, mut job: impl FnMut(&mut Session<'_>) -> Result<T>)
             *reported = message;
         }
         std::thread::sleep((duration / 2).clamp(BACKOFF_MIN, BACKOFF_MAX));
-    }
-}
-
-/// What outlives a session.
-struct State {
-    journal: Journal,
-    /// Where the source partitions ended at the start.
-    goals: BTreeMap<Partition, i64>,
-    /// The offsets up to which target partitions are known to hold no foreign records.
-    checked: BTreeMap<Partition, i64>,
-    report: Report,
-    warnings: BTreeSet<String>,
-    /// When the current outage began, and the last message about it.
-    outage: Option<(Instant, String)>,
-}
-
-impl State {
-    /// Notes that the mirror's records reach `end`. Counting by offsets includes those whose response was lost.
-    fn advance(&mut self, partition: &Partition, end: i64) {
-        if let Some(before) = self.checked.insert(partition.clone(), end)
-            && let Some(records) = self.report.records.get_mut(&*partition.topic)
-        {
-            *records += end - before;
-        }
-    }
-
-    fn warn_once(&mut self, message: String) {
-        if !self.warnings.contains(&message) {
-            log::warn!("{message}");
-            self.warnings.insert(message);
-        }
-    }
-
-    fn end_outage(&mut self) {
-        if self
-            .outage
-            .take()
-            .is_some_and(|(_, reported)| !reported.is_empty())
-        {
-            log::warn!("copying again");
-        }
     }
 }
 
@@ -196,51 +186,12 @@ impl<'a> Session<'a> {
         Ok(Self {
             options,
             state,
-            source: Cluster::connect("the source", &options.from)?,
-            target: Cluster::connect("the target", &options.to)?,
+            source: Cluster::connect(SOURCE, &options.from)?,
+            target: Cluster::connect(TARGET, &options.to)?,
             cursors: BTreeMap::new(),
             paused: Vec::new(),
             published: BTreeMap::new(),
             started_at: Instant::now(),
         })
-    }
-
-    /// Makes the checks that precede the first write.
-    fn plan(&mut self) -> Result<Vec<TopicPlan>> {
-        self.state.journal.catch_up(&mut self.target)?;
-        let plans = topics::plan(
-            self.options,
-            &mut self.source,
-            &mut self.target,
-            &self.state.journal,
-        )?;
-        for warning in plans.iter().flat_map(|plan| &plan.warnings) {
-            self.state.warn_once(warning.clone());
-        }
-        let all = ["*".to_owned()];
-        let patterns = if self.options.topics.is_empty() {
-            &all[..]
-        } else {
-            &self.options.topics
-        };
-        for pattern in patterns {
-            if !plans.iter().any(|plan| {
-                pattern
-                    .strip_suffix('*')
-                    .map_or(plan.source == *pattern, |prefix| {
-                        plan.source.starts_with(prefix)
-                    })
-            }) {
-                let message = format!(
-                    "no topic on the source matches {pattern:?}; check the name and the user's permissions"
-                );
-                if !self.options.follow {
-                    return Err(Error::Fatal(message));
-                }
-                self.state.warn_once(message);
-            }
-        }
-        topics::check_unused(&plans, &mut self.target, &self.state.journal)?;
-        Ok(plans)
     }
 }

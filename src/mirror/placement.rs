@@ -1,10 +1,11 @@
 //! Where records go in a target partition, and which writes may still arrive there.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::batches::Batch;
+use super::batches::{Batch, Digest};
 use super::cluster::Cluster;
 use super::error::{Result, check};
 use super::offset_map::OffsetMap;
@@ -79,6 +80,50 @@ pub(super) struct InFlight {
     pub(super) alternatives: Vec<OffsetMap>,
 }
 
+/// The source had a record with this hash at `offset`, and no later one before `end`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LastRead {
+    pub(super) offset: i64,
+    pub(super) hash: u64,
+    pub(super) end: i64,
+}
+
+impl LastRead {
+    pub(super) fn new(record: &Digest, end: i64) -> Self {
+        Self {
+            offset: record.offset,
+            hash: record.hash(),
+            end,
+        }
+    }
+}
+
+/// What the mirror has seen of a source partition, whether or not the copy still shows it.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct History {
+    pub(super) last_read: Option<LastRead>,
+    /// The source offset after the last record that was reported as not copied.
+    pub(super) skipped_end: i64,
+    /// The source was found to be another log. Only the record of `last_read` disproves that.
+    pub(super) has_diverged: bool,
+    /// Compaction removed offsets before they were read, and the keys have not been found equal since.
+    pub(super) may_lack_tombstones: bool,
+}
+
+impl History {
+    /// Notes a read up to `end`, which may repeat an earlier one.
+    pub(super) fn note_read(&mut self, last: Option<&Digest>, end: i64) {
+        let end = self.last_read.map_or(end, |read| read.end.max(end));
+        let reads = last
+            .map(|record| LastRead::new(record, end))
+            .into_iter()
+            .chain(self.last_read);
+        self.last_read = reads
+            .max_by_key(|read| read.offset)
+            .map(|read| LastRead { end, ..read });
+    }
+}
+
 /// What a target partition holds, or will hold once the batches in flight have arrived.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Placement {
@@ -87,6 +132,9 @@ pub(super) struct Placement {
     pub(super) producer: Producer,
     pub(super) map: OffsetMap,
     pub(super) in_flight: InFlight,
+    /// Version 0.3.0 wrote none.
+    #[serde(default)]
+    pub(super) history: History,
 }
 
 impl Placement {
@@ -104,6 +152,15 @@ impl Placement {
             .alternatives
             .iter()
             .find(|map| map.target_end == end && !map.runs.is_empty())
+    }
+
+    /// The map of a partition that ends at `end`.
+    pub(super) fn map_at(&self, end: i64) -> Cow<'_, OffsetMap> {
+        let mut map = Cow::Borrowed(&self.map);
+        if let Some(winner) = self.winner(end) {
+            map.to_mut().splice(winner);
+        }
+        map
     }
 
     /// Where to continue on the source; `None` if no write of the mirror explains `end`.

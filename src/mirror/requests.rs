@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::cluster::{Cluster, Partition};
 use super::connection::REQUEST_TIMEOUT_MS;
-use super::error::{Error, Result, check};
+use super::error::{Error, Failures, Refusal, Result, check};
 use crate::protocol::wire::messages::produce_fetch::{
     FetchPartition, FetchPartitionResult, FetchRequest, FetchTopic, ListOffsetsPartition,
     ListOffsetsRequest, ListOffsetsTopic, ProducePartition, ProduceRequest, ProduceTopic,
@@ -38,6 +38,7 @@ impl Cluster {
             )
         });
         let mut offsets = BTreeMap::new();
+        let mut failures = Failures::default();
         for (node, topics) in self.route(wanted)? {
             let frame = self.node(node)?.call(&ListOffsetsRequest {
                 replica_id: -1,
@@ -51,15 +52,18 @@ impl Cluster {
             for topic in frame.response_to::<ListOffsetsRequest>()?.topics {
                 for result in topic.partitions {
                     let partition = Partition::new(topic.name, result.partition_index);
-                    check(
+                    let checked = check(
                         result.error_code,
                         None,
                         format_args!("list the offsets of {partition} on {}", self.side),
-                    )?;
+                    );
+                    failures
+                        .note(checked.map_err(|error| error.in_topic(self.side, topic.name)))?;
                     offsets.insert(partition, result.offset);
                 }
             }
         }
+        failures.into_result()?;
         partitions
             .iter()
             .map(|p| offsets.get(p).copied().ok_or_else(|| self.omitted(p)))
@@ -82,10 +86,23 @@ impl Cluster {
         positions: &[(Partition, i64)],
         max_bytes: usize,
         max_wait_ms: i32,
+        visit: impl FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let partition_bytes = max_bytes / positions.len().min(max_bytes / FETCH_BYTES).max(1);
+        self.fetch_each(positions, max_bytes, partition_bytes, max_wait_ms, visit)
+    }
+
+    /// As [`Self::fetch`], with about `partition_bytes` of each partition.
+    pub(super) fn fetch_each(
+        &mut self,
+        positions: &[(Partition, i64)],
+        max_bytes: usize,
+        partition_bytes: usize,
+        max_wait_ms: i32,
         mut visit: impl FnMut(&Partition, &FetchPartitionResult<'_>) -> Result<()>,
     ) -> Result<()> {
         let share = |count: usize| i32::try_from(max_bytes / count.max(1)).unwrap_or(i32::MAX);
-        let partition_max_bytes = share(positions.len().min(max_bytes / FETCH_BYTES));
+        let partition_max_bytes = i32::try_from(partition_bytes).unwrap_or(i32::MAX);
         let routes = self.route(positions.iter().map(|(p, offset)| {
             (
                 p,
@@ -116,6 +133,7 @@ impl Cluster {
                 ..Default::default()
             })?;
         }
+        let mut failures = Failures::default();
         for node in nodes {
             let frame = self.node(node)?.receive()?;
             let response = frame.response_to::<FetchRequest>()?;
@@ -128,24 +146,27 @@ impl Cluster {
                 for result in &topic.partitions {
                     let partition =
                         self.resolve(topic.topic, topic.topic_id, result.partition_index);
-                    check(
+                    let visited = check(
                         result.error_code,
                         None,
                         format_args!("read {partition} on {}", self.side),
+                    )
+                    .and_then(|()| visit(&partition, result));
+                    failures.note(
+                        visited.map_err(|error| error.in_topic(self.side, &partition.topic)),
                     )?;
-                    visit(&partition, result)?;
                 }
             }
         }
-        Ok(())
+        failures.into_result()
     }
 
     /// Writes waves of batches without waiting in between; a wave has at most one batch for each partition.
-    /// `acknowledge` gets the base offset of each batch, in order within a partition.
+    /// `acknowledge` gets the base offset or the error of each batch, in order within a partition.
     pub(super) fn produce(
         &mut self,
         waves: &[Vec<(Partition, Vec<u8>)>],
-        mut acknowledge: impl FnMut(&Partition, i64) -> Result<()>,
+        mut acknowledge: impl FnMut(&Partition, Result<i64>) -> Result<()>,
     ) -> Result<()> {
         let mut requests = VecDeque::new();
         let mut in_flight = 0;
@@ -198,22 +219,29 @@ impl Cluster {
     fn receive_acks(
         &mut self,
         node: i32,
-        acknowledge: &mut impl FnMut(&Partition, i64) -> Result<()>,
+        acknowledge: &mut impl FnMut(&Partition, Result<i64>) -> Result<()>,
     ) -> Result<usize> {
         let frame = self.node(node)?.receive()?;
-        let mut count = 0;
+        let (mut count, mut failures) = (0, Failures::default());
         for topic in frame.response_to::<ProduceRequest>()?.responses {
             for result in topic.partition_responses {
                 let partition = self.resolve(topic.name, topic.topic_id, result.index);
-                check(
+                let checked = check(
                     result.error_code,
                     result.error_message,
                     format_args!("write to {partition} on {}", self.side),
-                )?;
-                acknowledge(&partition, result.base_offset)?;
+                )
+                .map_err(|error| match Refusal::of(result.error_code) {
+                    Some(refusal) => refusal.error(self.side, &partition.topic, error.to_string()),
+                    None => error.in_topic(self.side, &partition.topic),
+                });
+                failures.note(acknowledge(
+                    &partition,
+                    checked.map(|()| result.base_offset),
+                ))?;
                 count += 1;
             }
         }
-        Ok(count)
+        failures.into_result().map(|()| count)
     }
 }

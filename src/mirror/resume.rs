@@ -1,47 +1,44 @@
 //! The start of a session: finds out from the brokers alone where each partition continues.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Instant;
 
 use super::Session;
 use super::cluster::Partition;
 use super::copy::{Chunk, Cursor};
-use super::error::{Error, Result};
+use super::error::{Failures, Refusal, Result};
 use super::offset_map::OffsetMap;
-use super::placement::{InFlight, Placement, Producer};
+use super::placement::{History, InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
-use super::topics::{self, TopicPlan, foreign_records};
+use super::topics::{TopicPlan, foreign_records};
 use crate::format::batch::BatchHead;
 
 impl Session<'_> {
     pub(super) fn resume(&mut self) -> Result<()> {
-        let plans = self.plan()?;
-        topics::create_missing(&plans, &mut self.target, &self.state.journal)?;
-        self.state.journal.claim(&mut self.target)?;
-        self.open_cursors(&plans);
+        let mut plans = self.plan()?;
+        self.prepare_target(&mut plans)?;
+        self.open_cursors(plans);
         let (sources, targets) = self.partitions();
         let starts = self.source.offsets(&sources, Bound::Start)?;
         let ends = self.target.offsets(&targets, Bound::End)?;
         self.register(&starts, &ends)?;
-        for (cursor, end) in self.cursors.values_mut().zip(ends) {
+        let mut failures = Failures::default();
+        for (cursor, (&start, end)) in self.cursors.values_mut().zip(starts.iter().zip(ends)) {
             let placement = self.state.journal.placements.get(&cursor.target);
-            cursor.position = placement
-                .and_then(|placement| placement.position(end))
-                .ok_or_else(|| foreign_records(&cursor.target))?;
-            cursor.target_end = end;
+            match placement.and_then(|placement| placement.position(end)) {
+                Some(position) => cursor.position = position,
+                None => failures.note(Err(foreign_records(&cursor.target)))?,
+            }
+            (cursor.source_start, cursor.target_end) = (start, end);
+            cursor.empty_at = (end == 0).then(Instant::now);
         }
+        failures.into_result()?;
         self.check_last_batches(&targets)?;
         self.adopt_alternatives()?;
-        for ((source, cursor), end) in self
-            .cursors
-            .iter_mut()
-            .zip(self.source.offsets(&sources, Bound::End)?)
-        {
-            if end < cursor.position {
-                return Err(Error::Fatal(format!(
-                    "{source} ends at offset {end} on the source but was copied up to {}: the source has lost records; delete the copy, or use another --prefix",
-                    cursor.position
-                )));
-            }
+        let source_ends = self.source.offsets(&sources, Bound::End)?;
+        self.check_sources(&source_ends)?;
+        for ((source, cursor), end) in self.cursors.iter_mut().zip(source_ends) {
             self.state.advance(&cursor.target, cursor.target_end);
             if !self.options.follow {
                 cursor.goal = *self.state.goals.entry(source.clone()).or_insert(end);
@@ -53,7 +50,7 @@ impl Session<'_> {
                 self.state.journal.partition.topic
             ));
         }
-        self.skip_deleted(&starts)
+        self.skip_deleted()
     }
 
     /// All source partitions and all target partitions, in the order of the cursors.
@@ -64,10 +61,18 @@ impl Session<'_> {
             .unzip()
     }
 
-    fn open_cursors(&mut self, plans: &[TopicPlan]) {
+    pub(super) fn open_cursors(&mut self, plans: Vec<TopicPlan>) {
         self.cursors.clear();
         self.paused.clear();
-        for plan in plans {
+        for plan in plans.into_iter().map(Rc::new) {
+            let accepted = Refusal::ALL.into_iter();
+            let accepted: Vec<_> = accepted
+                .filter(|refusal| {
+                    self.state
+                        .refusals
+                        .contains(&(plan.target.clone(), *refusal))
+                })
+                .collect();
             self.state
                 .report
                 .records
@@ -79,7 +84,11 @@ impl Session<'_> {
                     position: 0,
                     goal: i64::MAX,
                     target_end: 0,
-                    max_batch_bytes: plan.settings.max_batch_bytes(),
+                    plan: plan.clone(),
+                    accepted_refusals: accepted.clone(),
+                    source_start: 0,
+                    empty_at: None,
+                    is_at_end: false,
                     written_at: None,
                     served_at: None,
                     is_blocked: false,
@@ -129,6 +138,7 @@ impl Session<'_> {
                     producer,
                     &OffsetMap::at(start, 0),
                     &InFlight::default(),
+                    History::default(),
                 ));
             }
         }
@@ -180,20 +190,28 @@ impl Session<'_> {
     }
 
     /// Reports and skips what the source deleted before it was copied.
-    fn skip_deleted(&mut self, starts: &[i64]) -> Result<()> {
+    fn skip_deleted(&mut self) -> Result<()> {
         let mut chunks = Vec::new();
-        for ((source, cursor), &start) in self.cursors.iter().zip(starts) {
-            if cursor.position < start {
-                log::warn!(
-                    "the source deleted offsets {} to {} of {source} before they were copied",
+        for (source, cursor) in &self.cursors {
+            let start = cursor.source_start;
+            if cursor.position < start
+                && let Some(placement) = self.state.journal.placements.get(&cursor.target)
+            {
+                let history = History {
+                    skipped_end: start,
+                    ..placement.history
+                };
+                self.state.fail(format!(
+                    "the source deleted offsets {} to {} of {source} before they were copied; raise its retention, or mirror more often",
                     cursor.position,
                     start - 1
-                );
-                self.state.report.has_losses = true;
+                ));
                 chunks.push(Chunk {
                     source: source.clone(),
                     map: OffsetMap::at(start, cursor.target_end),
                     batches: Vec::new(),
+                    history,
+                    refused: Vec::new(),
                 });
             }
         }

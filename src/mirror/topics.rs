@@ -1,109 +1,17 @@
 //! Which topics are copied, and what the target needs for them.
 
-use std::collections::BTreeMap;
-
-use super::cluster::{Cluster, Partition};
+use super::Session;
+use super::cluster::{Cluster, Partition, TARGET};
 use super::connection::REQUEST_TIMEOUT_MS;
-use super::error::{Error, Result, check};
-use super::journal::Journal;
+use super::error::{Error, Failures, Refusal, Result, check};
+use super::reader::Reader;
 use super::requests::Bound;
-use super::{Options, STATE_PREFIX};
-use crate::protocol::wire::ErrorCode;
-use crate::protocol::wire::messages::configs::{DescribeConfigsRequest, DescribeConfigsResource};
+use super::settings::{Settings, first_accepted};
 use crate::protocol::wire::messages::topics::{
     CreatableTopic, CreatableTopicConfig, CreatePartitionsRequest, CreatePartitionsTopic,
     CreateTopicsRequest,
 };
-
-const POLICY: &str = "cleanup.policy";
-const MAX_BYTES: &str = "max.message.bytes";
-const TIMESTAMP_TYPE: &str = "message.timestamp.type";
-const MAX_AGE: &str = "message.timestamp.before.max.ms";
-const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
-/// Only mini-broker has it. A topic that sets an older format itself refuses Kafka producers.
-const RECORD_VERSION: &str = "record.version";
-const SETTINGS: [&str; 14] = [
-    RECORD_VERSION,
-    POLICY,
-    MAX_BYTES,
-    TIMESTAMP_TYPE,
-    MAX_AGE,
-    MAX_AHEAD,
-    "retention.ms",
-    "retention.bytes",
-    "segment.bytes",
-    "segment.ms",
-    "delete.retention.ms",
-    "min.compaction.lag.ms",
-    "max.compaction.lag.ms",
-    "min.cleanable.dirty.ratio",
-];
-const KAFKA_SEGMENT_BYTES_MIN: u64 = 1 << 20;
-const SET_ON_TOPIC: i8 = 1;
-const TOPIC_RESOURCE: i8 = 2;
-
-/// A topic's effective settings.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Settings(pub(crate) BTreeMap<&'static str, String>);
-
-impl Settings {
-    fn get(&self, name: &str) -> &str {
-        self.0.get(name).map_or("", String::as_str)
-    }
-
-    /// A negative or missing value is no limit.
-    fn limit(&self, name: &str) -> u64 {
-        self.get(name).parse().unwrap_or(i64::MAX.unsigned_abs())
-    }
-
-    pub(super) fn is_compacted(&self) -> bool {
-        self.get(POLICY).contains("compact")
-    }
-
-    pub(super) fn max_batch_bytes(&self) -> usize {
-        usize::try_from(self.limit(MAX_BYTES).min(self.limit("segment.bytes")))
-            .unwrap_or(usize::MAX)
-    }
-
-    /// A copy must keep timestamps, and accept them at any age.
-    fn for_copy(mut self) -> Self {
-        self.0.remove(RECORD_VERSION);
-        self.0.insert(TIMESTAMP_TYPE, "CreateTime".to_owned());
-        self.0.insert(MAX_AGE, i64::MAX.to_string());
-        if self.limit("segment.bytes") < KAFKA_SEGMENT_BYTES_MIN {
-            self.0
-                .insert("segment.bytes", KAFKA_SEGMENT_BYTES_MIN.to_string());
-        }
-        self
-    }
-
-    /// The changes that keep this topic from deleting, changing or refusing what one with `wanted` holds.
-    fn fixes(&self, wanted: &Self) -> Vec<String> {
-        let deletes = self.get(POLICY).contains("delete");
-        let is_harmful = |name: &&str| match *name {
-            POLICY | TIMESTAMP_TYPE => self
-                .get(name)
-                .split(',')
-                .any(|part| !wanted.get(name).contains(part.trim())),
-            "retention.ms" | "retention.bytes" => deletes && self.limit(name) < wanted.limit(name),
-            "delete.retention.ms" | "min.compaction.lag.ms" => {
-                self.is_compacted() && self.limit(name) < wanted.limit(name)
-            }
-            MAX_BYTES | MAX_AGE | MAX_AHEAD => self.limit(name) < wanted.limit(name),
-            _ => false,
-        };
-        let format = (self.limit(RECORD_VERSION) < 3)
-            .then(|| format!("{RECORD_VERSION}=3 (now {})", self.get(RECORD_VERSION)));
-        wanted
-            .0
-            .keys()
-            .copied()
-            .filter(is_harmful)
-            .map(|name| format!("{name}={} (now {})", wanted.get(name), self.get(name)))
-            .chain(format)
-            .collect()
-    }
-}
+use crate::protocol::wire::{ErrorCode, Uuid};
 
 /// One topic to copy.
 #[derive(Debug)]
@@ -115,191 +23,283 @@ pub(crate) struct TopicPlan {
     pub(crate) existing: i32,
     /// What the target topic has, or will be created with.
     pub(crate) settings: Settings,
-    pub(super) warnings: Vec<String>,
-}
-
-/// The source topics that the options select.
-pub(super) fn select(options: &Options, source: &Cluster, target: &Cluster) -> Vec<String> {
-    let is_selected = |name: &&String| {
-        let is_own_copy = source.id == target.id
-            && !options.prefix.is_empty()
-            && name.starts_with(&options.prefix);
-        let is_user_topic =
-            !(name.starts_with("__") || name.starts_with(STATE_PREFIX) || is_own_copy);
-        let mut prefixes = options
-            .topics
-            .iter()
-            .filter_map(|pattern| pattern.strip_suffix('*'));
-        options.topics.contains(name)
-            || is_user_topic
-                && (options.topics.is_empty() || prefixes.any(|prefix| name.starts_with(prefix)))
-    };
-    source.topics.keys().filter(is_selected).cloned().collect()
-}
-
-/// Reads both sides' settings; writes nothing.
-pub(super) fn plan(
-    options: &Options,
-    source: &mut Cluster,
-    target: &mut Cluster,
-    journal: &Journal,
-) -> Result<Vec<TopicPlan>> {
-    let names = select(options, source, target);
-    let copies = names.iter().map(|name| options.target_name(name));
-    let copies: Vec<_> = copies
-        .filter(|name| target.partition_count(name) > 0)
-        .collect();
-    let mut actual = describe(target, &copies)?;
-    let mut plans = Vec::new();
-    for (name, settings) in describe(source, &names)? {
-        let copy = options.target_name(&name);
-        if source.id == target.id && copy == name && source.nodes == target.nodes {
-            return Err(Error::Fatal(
-                "--from and --to are the same cluster; use --prefix to copy within it".to_owned(),
-            ));
-        }
-        let wanted = settings.for_copy();
-        let settings = actual.remove(&copy).unwrap_or_else(|| wanted.clone());
-        let (partitions, existing) = (source.partition_count(&name), target.partition_count(&copy));
-        let placement = (0..existing)
-            .find_map(|index| journal.placement(target, &Partition::new(&copy, index)));
-        if placement.is_some_and(|placement| placement.source_id != source.topic_id(&name)) {
-            return Err(Error::Fatal(format!(
-                "{name} was re-created on the source, or {copy} on the target is the copy of another topic; delete the copy, or use another --prefix"
-            )));
-        }
-        let mut warnings = Vec::new();
-        if existing > partitions {
-            warnings.push(format!("{copy} has more partitions on the target ({existing}) than on the source ({partitions}), so producers will assign keys differently there"));
-        }
-        let fixes = settings.fixes(&wanted).join(", ");
-        if !fixes.is_empty() {
-            let message = format!(
-                "{copy} on the target would delete, change or refuse records that the source keeps; set {fixes}"
-            );
-            // After the first copy, a difference is somebody's decision.
-            if placement.is_none() {
-                return Err(Error::Fatal(message));
-            }
-            warnings.push(message);
-        }
-        plans.push(TopicPlan {
-            partitions,
-            existing,
-            source: name,
-            target: copy,
-            settings,
-            warnings,
-        });
-    }
-    Ok(plans)
-}
-
-/// Refuses existing target partitions that have records but no entry in the journal.
-pub(super) fn check_unused(
-    plans: &[TopicPlan],
-    target: &mut Cluster,
-    journal: &Journal,
-) -> Result<()> {
-    let existing = plans.iter().flat_map(|plan| {
-        (0..plan.existing.min(plan.partitions)).map(|index| Partition::new(&plan.target, index))
-    });
-    let unknown: Vec<_> = existing
-        .filter(|partition| {
-            journal.placement(target, partition).is_none() && target.leader(partition).is_ok()
-        })
-        .collect();
-    let used = unknown
-        .iter()
-        .zip(target.offsets(&unknown, Bound::End)?)
-        .find(|(_, end)| *end > 0);
-    used.map_or(Ok(()), |(partition, _)| Err(foreign_records(partition)))
+    pub(super) source_settings: Settings,
+    /// The ids of the source topic and of those that it is a copy of.
+    pub(super) ancestors: Vec<Uuid>,
 }
 
 pub(super) fn foreign_records(partition: &Partition) -> Error {
     Error::Fatal(format!(
         "{partition} on the target has records that this mirror did not write; check --name, copy to another --prefix, or delete the topic there"
     ))
+    .in_topic(TARGET, &partition.topic)
 }
 
-fn describe(cluster: &mut Cluster, names: &[String]) -> Result<BTreeMap<String, Settings>> {
-    let mut described = BTreeMap::new();
-    for names in names.chunks(200) {
-        let resources = names.iter().map(|name| DescribeConfigsResource {
-            resource_type: TOPIC_RESOURCE,
-            resource_name: name,
-            configuration_keys: Some(SETTINGS.to_vec()),
+impl Session<'_> {
+    /// The source topics whose names the options select.
+    pub(super) fn selected(&self) -> Vec<String> {
+        let names = self.source.topics.keys();
+        names
+            .filter(|name| self.options.selects(name))
+            .cloned()
+            .collect()
+    }
+
+    /// Makes the checks that precede the first write.
+    pub(super) fn plan(&mut self) -> Result<Vec<TopicPlan>> {
+        self.state.journal.catch_up(&mut self.target)?;
+        let mut names = self.selected();
+        self.check_patterns(&names)?;
+        let selected = names.len();
+        names.retain(|name| {
+            !self
+                .state
+                .stopped
+                .contains_key(&self.options.target_name(name))
         });
-        let frame = cluster.any.call(&DescribeConfigsRequest {
-            resources: resources.collect(),
-            ..Default::default()
-        })?;
-        for result in frame.response_to::<DescribeConfigsRequest>()?.results {
-            let topic = result.resource_name;
-            check(
-                result.error_code,
-                result.error_message,
-                format_args!("read the settings of {topic} on {}", cluster.side),
-            )?;
-            let relevant = result.configs.iter().filter(|config| {
-                config.name != RECORD_VERSION || config.config_source == SET_ON_TOPIC
-            });
-            let values = relevant.filter_map(|config| {
-                Some((
-                    SETTINGS.into_iter().find(|name| *name == config.name)?,
-                    config.value?.to_owned(),
-                ))
-            });
-            described.insert(topic.to_owned(), Settings(values.collect()));
+        let is_any_stopped = names.len() < selected;
+        let traced = self.trace(&names)?;
+        if traced.is_empty()
+            && is_any_stopped
+            && self.state.stopped.values().all(|stop| stop.is_permanent)
+        {
+            return Err(Error::Fatal("every topic has failed".to_owned()));
         }
+        let names: Vec<_> = traced.keys().cloned().collect();
+        let copies = names.iter().map(|name| self.options.target_name(name));
+        let copies: Vec<_> = copies
+            .filter(|name| self.target.partition_count(name) > 0)
+            .collect();
+        let mut on_target = self.target.settings(&copies)?;
+        let mut on_source = self.source.settings(&names)?;
+        let (mut plans, mut failures) = (Vec::new(), Failures::default());
+        for (source, ancestors) in traced {
+            let target = self.options.target_name(&source);
+            let source_settings = on_source.remove(&source).unwrap_or_default();
+            let [for_copy, ..] = source_settings.for_copy();
+            let plan = TopicPlan {
+                partitions: self.source.partition_count(&source),
+                existing: self.target.partition_count(&target),
+                settings: on_target.remove(&target).unwrap_or(for_copy),
+                source,
+                target,
+                source_settings,
+                ancestors,
+            };
+            failures.note(self.check_plan(&plan))?;
+            plans.push(plan);
+        }
+        failures.into_result()?;
+        self.check_unused(&plans)?;
+        Ok(plans)
     }
-    Ok(described)
-}
 
-/// Creates the journal's topic and whatever the plans miss.
-pub(super) fn create_missing(
-    plans: &[TopicPlan],
-    target: &mut Cluster,
-    journal: &Journal,
-) -> Result<()> {
-    // The journal's timestamps must not depend on the clock of the mirror's machine.
-    let settings = [
-        (POLICY, "compact"),
-        ("segment.bytes", "8388608"),
-        (MAX_BYTES, "1048588"),
-        (TIMESTAMP_TYPE, "LogAppendTime"),
-    ];
-    let settings = Settings(
-        settings
-            .map(|(name, value)| (name, value.to_owned()))
-            .into(),
-    );
-    ensure(target, &journal.partition.topic, 1, &settings)?;
-    for plan in plans {
-        ensure(target, &plan.target, plan.partitions, &plan.settings)?;
+    fn check_patterns(&mut self, names: &[String]) -> Result<()> {
+        let all = ["*".to_owned()];
+        let patterns = if self.options.topics.is_empty() {
+            &all[..]
+        } else {
+            &self.options.topics
+        };
+        for pattern in patterns {
+            let prefix = pattern.strip_suffix('*');
+            if !names
+                .iter()
+                .any(|name| prefix.map_or(name == pattern, |prefix| name.starts_with(prefix)))
+            {
+                let message = format!(
+                    "no topic on the source matches {pattern:?}; check the name and the user's permissions"
+                );
+                if !self.options.follow {
+                    return Err(Error::Fatal(message));
+                }
+                self.state.warn_once(message);
+            }
+        }
+        Ok(())
     }
-    target.refresh()
-}
 
-fn ensure(target: &mut Cluster, name: &str, count: i32, settings: &Settings) -> Result<()> {
-    let existing = target.partition_count(name);
-    if existing == 0 {
-        let configs = settings
-            .0
-            .iter()
-            .map(|(name, value)| CreatableTopicConfig {
-                name,
-                value: Some(value),
+    fn check_plan(&mut self, plan: &TopicPlan) -> Result<()> {
+        let (name, copy) = (&plan.source, &plan.target);
+        let id = self.source.topic_id(name);
+        if id == self.target.topic_id(copy) && self.source.nodes == self.target.nodes {
+            return Err(Error::Fatal(
+                "--from and --to are the same cluster; use --prefix to copy within it".to_owned(),
+            ));
+        }
+        let failed = |message| Err(Error::Fatal(message).in_topic(TARGET, copy));
+        let placement = self.state.journal.first_placement(&self.target, copy);
+        if placement.is_some_and(|placement| placement.source_id != id) {
+            return failed(format!(
+                "{name} was re-created on the source, or {copy} on the target is the copy of another topic; delete the copy, or use another --prefix"
+            ));
+        }
+        let next = Partition::new(copy, plan.partitions);
+        if self.state.journal.placement(&self.target, &next).is_some() {
+            return failed(format!(
+                "{name} has fewer partitions than were copied, so the source was restored from a backup; delete the copy, or use another --prefix"
+            ));
+        }
+        let has_begun = placement.is_some();
+        // The limits of a source that is itself a copy say nothing about its records.
+        let checks_admission = !has_begun && plan.ancestors.len() == 1;
+        let fixes = plan.settings.fixes(&plan.source_settings, checks_admission);
+        if !fixes.is_empty() {
+            let message = format!(
+                "{copy} on the target would delete, change or refuse records that the source keeps; set {}",
+                fixes.join(", ")
+            );
+            // After the first copy, a difference is somebody's decision.
+            if !has_begun {
+                return failed(message);
+            }
+            self.state.warn_once(message);
+        }
+        let (existing, partitions) = (plan.existing, plan.partitions);
+        if existing > partitions {
+            self.state.warn_once(format!("{copy} has more partitions on the target ({existing}) than on the source ({partitions}), so producers will assign keys differently there"));
+        }
+        Ok(())
+    }
+
+    /// Refuses existing target partitions that have records but no entry in the journal.
+    fn check_unused(&mut self, plans: &[TopicPlan]) -> Result<()> {
+        let existing = plans.iter().flat_map(|plan| {
+            (0..plan.existing.min(plan.partitions)).map(|index| Partition::new(&plan.target, index))
+        });
+        let unknown: Vec<_> = existing
+            .filter(|partition| {
+                self.state
+                    .journal
+                    .placement(&self.target, partition)
+                    .is_none()
+                    && self.target.leader(partition).is_ok()
             })
             .collect();
+        let mut failures = Failures::default();
+        for (partition, end) in unknown
+            .iter()
+            .zip(self.target.offsets(&unknown, Bound::End)?)
+        {
+            if end > 0 {
+                failures.note(Err(foreign_records(partition)))?;
+            }
+        }
+        failures.into_result()
+    }
+
+    /// Claims the journal, and creates or changes whatever the plans miss.
+    pub(super) fn prepare_target(&mut self, plans: &mut [TopicPlan]) -> Result<()> {
+        let journal = self.state.journal.partition.topic.clone();
+        if self.target.partition_count(&journal) == 0 {
+            self.target.create(&journal, 1, &Settings::for_journal())?;
+            self.target.refresh()?;
+        }
+        let mut failures = Failures::default();
+        for plan in plans.iter_mut().filter(|plan| plan.existing > 0) {
+            let changed = self.target.extend(plan).and_then(|()| self.relax(plan));
+            failures.note(changed.map_err(|error| error.fatal_in_topic(TARGET, &plan.target)))?;
+        }
+        failures.into_result()?;
+        self.state.journal.claim(&mut self.target)?;
+        // A mirror in the other direction must never find a copy that the journal does not list.
+        self.record_origins(plans)?;
+        let mut failures = Failures::default();
+        for plan in plans.iter_mut().filter(|plan| plan.existing == 0) {
+            let created = first_accepted(plan.source_settings.for_copy(), |settings| {
+                self.target.create(&plan.target, plan.partitions, settings)
+            });
+            let created = created.map(|settings| plan.settings = settings);
+            failures.note(created.map_err(|error| error.fatal_in_topic(TARGET, &plan.target)))?;
+        }
+        failures.into_result()?;
+        self.target.refresh()?;
+        self.record_origins(plans)
+    }
+
+    /// Changes the settings that have refused a record, if the target allows that.
+    fn relax(&mut self, plan: &mut TopicPlan) -> Result<()> {
+        for refusal in Refusal::ALL {
+            if !self
+                .state
+                .refusals
+                .contains(&(plan.target.clone(), refusal))
+            {
+                continue;
+            }
+            let choices = plan.source_settings.for_copy();
+            let choices = choices
+                .iter()
+                .map(|wanted| plan.settings.relaxation(wanted, refusal));
+            let choices = choices.filter(|changes| !changes.0.is_empty());
+            match first_accepted(choices, |changes| self.target.alter(&plan.target, changes)) {
+                Ok(changes) if changes.0.is_empty() => {}
+                Ok(changes) => {
+                    log::warn!(
+                        "set {changes} for {} on the target, to admit the source's records",
+                        plan.target
+                    );
+                    plan.settings.0.extend(changes.0);
+                }
+                Err(Error::Fatal(message)) => self.state.warn_once(message),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives each complete copy the settings of its source.
+    pub(super) fn finish(&mut self) -> Result<()> {
+        let (sources, _) = self.partitions();
+        let ends = self.source.offsets(&sources, Bound::End)?;
+        let mut failures = Failures::default();
+        for ((source, cursor), end) in self.cursors.iter().zip(ends) {
+            if end > cursor.position {
+                // The markers of transactions that the copy has waited for do not count.
+                let mut reader = Reader::open(&mut self.source, source)?;
+                if reader.stored.end < end || reader.seek(cursor.position)?.is_some() {
+                    let message = format!(
+                        "{source} still receives records; stop its producers, and run --finish again"
+                    );
+                    failures.note(Err(
+                        Error::Fatal(message).in_topic(TARGET, &cursor.target.topic)
+                    ))?;
+                }
+            }
+        }
+        failures.into_result()?;
+        for cursor in self
+            .cursors
+            .values()
+            .filter(|cursor| cursor.target.index == 0)
+        {
+            let plan = &cursor.plan;
+            let choices = plan.source_settings.for_finish();
+            match first_accepted(choices, |settings| {
+                self.target.alter(&plan.target, settings)
+            }) {
+                Err(Error::Fatal(message)) => self.state.fail(message),
+                result => drop(result?),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Cluster {
+    fn create(&mut self, name: &str, count: i32, settings: &Settings) -> Result<()> {
+        let configs = settings.0.iter().map(|(name, value)| CreatableTopicConfig {
+            name,
+            value: Some(value),
+        });
         let topics = vec![CreatableTopic {
             name,
             num_partitions: count,
             replication_factor: -1,
             assignments: Vec::new(),
-            configs,
+            configs: configs.collect(),
         }];
-        let frame = target.node(target.controller)?.call(&CreateTopicsRequest {
+        let frame = self.node(self.controller)?.call(&CreateTopicsRequest {
             topics,
             timeout_ms: REQUEST_TIMEOUT_MS,
             validate_only: false,
@@ -309,21 +309,30 @@ fn ensure(target: &mut Cluster, name: &str, count: i32, settings: &Settings) -> 
                 result.error_code,
                 result.error_message,
                 format_args!("create {name} on the target"),
-            )?;
+            )
+            .map_err(|error| match error {
+                // The caller may try other settings.
+                Error::Fatal(_) => error,
+                _ => error.in_topic(TARGET, name),
+            })?;
         }
-    } else if existing < count {
+        Ok(())
+    }
+
+    fn extend(&mut self, plan: &TopicPlan) -> Result<()> {
+        if plan.existing >= plan.partitions {
+            return Ok(());
+        }
         let topics = vec![CreatePartitionsTopic {
-            name,
-            count,
+            name: &plan.target,
+            count: plan.partitions,
             assignments: None,
         }];
-        let frame = target
-            .node(target.controller)?
-            .call(&CreatePartitionsRequest {
-                topics,
-                timeout_ms: REQUEST_TIMEOUT_MS,
-                validate_only: false,
-            })?;
+        let frame = self.node(self.controller)?.call(&CreatePartitionsRequest {
+            topics,
+            timeout_ms: REQUEST_TIMEOUT_MS,
+            validate_only: false,
+        })?;
         for result in frame.response_to::<CreatePartitionsRequest>()?.results {
             // Stale metadata: the partitions exist already.
             if result.error_code != ErrorCode::INVALID_PARTITIONS
@@ -334,10 +343,11 @@ fn ensure(target: &mut Cluster, name: &str, count: i32, settings: &Settings) -> 
                 check(
                     result.error_code,
                     result.error_message,
-                    format_args!("add partitions to {name} on the target"),
-                )?;
+                    format_args!("add partitions to {} on the target", plan.target),
+                )
+                .map_err(|error| error.in_topic(TARGET, &plan.target))?;
             }
         }
+        Ok(())
     }
-    Ok(())
 }

@@ -1,153 +1,154 @@
-//! Compares each committed source record with its copy.
+//! Compares each committed source record with its copy, and the final state of compacted topics.
 
-use std::collections::VecDeque;
-use std::hash::{BuildHasher, RandomState};
-use std::ops::Range;
+use std::collections::HashMap;
 
-use super::batches::Fetched;
-use super::cluster::{Cluster, Partition};
+use super::Session;
+use super::cluster::{Partition, TARGET};
+use super::divergence::Comparison;
 use super::error::{Error, Result};
-use super::requests::{Bound, FETCH_BYTES};
-use super::topics::{TopicPlan, foreign_records};
-use super::{Report, Session};
-
-const FIELDS: [&str; 4] = ["key", "value", "headers", "timestamp"];
-
-/// Reads a partition as offsets with a hash for each of [`FIELDS`], so that memory does not depend on the compression ratio.
-struct Reader<'a> {
-    cluster: &'a mut Cluster,
-    partition: &'a Partition,
-    hasher: &'a RandomState,
-    unread: Range<i64>,
-    records: VecDeque<(i64, [u64; 4])>,
-}
-
-impl<'a> Reader<'a> {
-    fn open(
-        cluster: &'a mut Cluster,
-        partition: &'a Partition,
-        hasher: &'a RandomState,
-    ) -> Result<Self> {
-        let unread =
-            cluster.offset(partition, Bound::Start)?..cluster.offset(partition, Bound::Stable)?;
-        Ok(Self {
-            cluster,
-            partition,
-            hasher,
-            unread,
-            records: VecDeque::new(),
-        })
-    }
-
-    /// The first record at or after `offset`.
-    fn seek(&mut self, offset: i64) -> Result<Option<(i64, [u64; 4])>> {
-        self.records
-            .drain(..self.records.partition_point(|record| record.0 < offset));
-        self.unread.start = self.unread.start.max(offset);
-        while self.records.is_empty() && !self.unread.is_empty() {
-            self.cluster.fetch(
-                &[(self.partition.clone(), self.unread.start)],
-                FETCH_BYTES,
-                500,
-                |partition, result| {
-                    let fetched = Fetched::parse(partition, result, self.unread.clone())?;
-                    self.unread.start = fetched.range.end;
-                    fetched.for_each(|offset, record, headers| {
-                        let fields = [
-                            record.key,
-                            record.value,
-                            Some(headers),
-                            Some(&record.timestamp.to_be_bytes()),
-                        ];
-                        self.records
-                            .push_back((offset, fields.map(|field| self.hasher.hash_one(field))));
-                        Ok(())
-                    })
-                },
-            )?;
-        }
-        Ok(self.records.front().copied())
-    }
-}
+use super::reader::Reader;
+use super::requests::Bound;
+use super::topics::foreign_records;
 
 impl Session<'_> {
-    pub(super) fn verify(&mut self) -> Result<Report> {
-        let mut report = Report::default();
-        for plan in self.plan()? {
-            let counts = (0..plan.partitions).map(|index| self.verify_partition(&plan, index));
-            report
-                .records
-                .insert(plan.target.clone(), counts.sum::<Result<i64>>()?);
+    /// Reports the first difference of each topic.
+    pub(super) fn verify(&mut self) -> Result<()> {
+        let plans = self.plan()?;
+        self.state.report.records.clear();
+        let (copied, missing): (Vec<_>, Vec<_>) = plans
+            .into_iter()
+            .partition(|plan| plan.existing >= plan.partitions);
+        for plan in missing {
+            let partition = Partition::new(&plan.source, plan.existing);
+            self.state.fail(format!("{partition} has not been copied"));
         }
-        Ok(report)
+        self.open_cursors(copied);
+        for partition in self.partitions().0 {
+            let topic = self.options.target_name(&partition.topic);
+            if self.state.stopped.contains_key(&topic) {
+                continue;
+            }
+            match self.verify_partition(&partition) {
+                Ok(count) => *self.state.report.records.entry(topic).or_default() += count,
+                Err(Error::Topics(errors)) => {
+                    self.state.isolate(self.options, errors)?;
+                    self.state.report.records.remove(&topic);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if let Some(reason) = self.paused.pop() {
+            return Err(Error::Retriable(reason));
+        }
+        if self.options.groups {
+            self.cursors
+                .retain(|_, cursor| !self.state.stopped.contains_key(&cursor.plan.target));
+            self.verify_groups()?;
+        }
+        Ok(())
     }
 
     /// Returns the number of equal records.
-    fn verify_partition(&mut self, plan: &TopicPlan, index: i32) -> Result<i64> {
-        let (source, target) = (
-            Partition::new(&plan.source, index),
-            Partition::new(&plan.target, index),
-        );
-        let not_copied = || Error::Fatal(format!("{source} has not been copied"));
-        if index >= plan.existing {
-            return Err(not_copied());
-        }
-        let hasher = RandomState::new();
-        let end = self.source.offset(&source, Bound::End)?;
-        let mut originals = Reader::open(&mut self.source, &source, &hasher)?;
-        let mut copies = Reader::open(&mut self.target, &target, &hasher)?;
-        let stored = copies.unread.clone();
-        self.state.journal.catch_up(copies.cluster)?;
+    fn verify_partition(&mut self, partition: &Partition) -> Result<i64> {
+        let Some(cursor) = self.cursors.get_mut(partition) else {
+            return Ok(0);
+        };
+        let topic = cursor.target.topic.clone();
+        let differs = |message| Error::Fatal(message).in_topic(TARGET, &topic);
+        let not_copied = || differs(format!("{partition} has not been copied"));
+        // A running mirror extends the journal before the copy, and the copy after the source.
+        let source_end = self.source.offset(partition, Bound::End)?;
+        let stable_end = self.source.offset(partition, Bound::Stable)?;
+        cursor.target_end = self.target.offset(&cursor.target, Bound::End)?;
+        self.state.journal.catch_up(&mut self.target)?;
         let placement = self
             .state
             .journal
-            .placement(copies.cluster, &target)
+            .placement(&self.target, &cursor.target)
             .ok_or_else(not_copied)?;
-        let mut map = placement.map.clone();
-        if let Some(winner) = placement.winner(stored.end) {
-            map.splice(winner);
+        let position = placement.position(cursor.target_end);
+        cursor.position = position.unwrap_or(placement.map.source_end);
+        let mut comparison = Comparison {
+            source: &mut self.source,
+            target: &mut self.target,
+            partition,
+            cursor,
+            placement,
+        };
+        let equal = comparison.compare_records(stable_end)?.map_err(differs)?;
+        if position.is_none() {
+            return Err(foreign_records(&comparison.cursor.target));
         }
-        // A mini-broker target gives such a record its time of arrival.
-        let no_timestamp = (
-            "timestamp",
-            hasher.hash_one(Some((-1_i64).to_be_bytes().as_slice())),
-        );
-        let (mut next, mut equal) = (0, 0);
-        while let Some((offset, original)) = originals.seek(next)? {
-            next = offset + 1;
-            let at = map.to_target(offset);
-            let is_copied = stored.contains(&at) && map.to_source(at) == offset;
-            match copies.seek(at)? {
-                Some((found, copy)) if is_copied && found == at => {
-                    if let Some((field, _)) = FIELDS
-                        .iter()
-                        .zip(original.iter().zip(&copy))
-                        .find(|&(&field, (a, b))| a != b && (field, *a) != no_timestamp)
-                    {
-                        return Err(Error::Fatal(format!(
-                            "offset {offset} of {source} differs in its {field} from offset {at} of {target} on the target"
-                        )));
-                    }
-                    equal += 1;
-                }
-                // The two sides compact at different times.
-                _ if is_copied && plan.settings.is_compacted() => {}
-                _ => {
-                    return Err(Error::Fatal(format!(
-                        "offset {offset} of {source} is missing on the target"
-                    )));
-                }
-            }
+        comparison.check_continuity(&mut { placement.history })?;
+        let plan = &comparison.cursor.plan;
+        if (plan.source_settings.is_compacted()
+            || plan.settings.is_compacted()
+            || placement.history.may_lack_tombstones)
+            && let Some(message) = comparison.find_deleted_keys()?
+        {
+            return Err(differs(message));
         }
-        if stored.end > map.target_end {
-            return Err(foreign_records(&target));
-        }
-        if originals.unread.end < end {
-            return Err(Error::Fatal(format!(
-                "an open transaction hides {source} from offset {} on; run the mirror again, which waits for it",
-                originals.unread.end
+        if stable_end < source_end {
+            return Err(differs(format!(
+                "an open transaction hides {partition} from offset {stable_end} on; run the mirror again, which waits for it"
             )));
         }
         Ok(equal)
+    }
+}
+
+impl Comparison<'_> {
+    /// The number of equal records before the source offset `end`, or the first difference.
+    fn compare_records(&mut self, end: i64) -> Result<std::result::Result<i64, String>> {
+        let (source, cursor) = (self.partition, self.cursor);
+        let target = &cursor.target;
+        let missing = |offset| format!("offset {offset} of {source} is missing on the target");
+        let map = self.placement.map_at(cursor.target_end);
+        let mut originals = Reader::open(self.source, source)?;
+        let mut copies = Reader::open(self.target, target)?;
+        // The two sides compact at different times, so the copy may lack a record if the source has a later one with its key.
+        let mut compacted = HashMap::new();
+        let (mut next, mut equal) = (0, 0);
+        while let Some(original) = originals.seek(next)?.filter(|record| record.offset < end) {
+            let offset = original.offset;
+            next = offset + 1;
+            let at = map.to_target(offset);
+            if !(copies.stored.start..cursor.target_end).contains(&at)
+                || map.to_source(at) != offset
+            {
+                return Ok(Err(missing(offset)));
+            }
+            if let Some(key) = original.key() {
+                compacted.remove(&key);
+            }
+            if let Some(copy) = copies.seek(at)?.filter(|copy| copy.offset == at) {
+                if let Some(field) = original.difference(&copy) {
+                    return Ok(Err(format!(
+                        "offset {offset} of {source} differs in its {field} from offset {at} of {target} on the target"
+                    )));
+                }
+                equal += 1;
+            } else if !(cursor.plan.settings.is_compacted()
+                || cursor.plan.source_settings.is_compacted())
+            {
+                return Ok(Err(missing(offset)));
+            } else if let Some(key) = original.key() {
+                if !original.is_tombstone {
+                    compacted.insert(key, offset);
+                }
+            } else if !cursor.plan.source_settings.is_compacted() {
+                return Ok(Err(missing(offset)));
+            }
+        }
+        if !compacted.is_empty() {
+            // A running mirror may have copied later records meanwhile.
+            Reader::open(originals.cluster, source)?.scan(end..i64::MAX, |record| {
+                record.key().and_then(|key| compacted.remove(&key));
+            })?;
+        }
+        Ok(compacted
+            .into_values()
+            .min()
+            .map_or(Ok(equal), |offset| Err(missing(offset))))
     }
 }

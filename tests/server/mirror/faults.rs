@@ -1,4 +1,5 @@
-//! Random faults at the mirror's writes, while the source and the journal are compacted.
+//! Random faults at the mirror's writes, while the source and the journal are compacted, settings change, tombstones expire and the
+//! source is restored.
 //!
 //! The seed determines the faults, but not when the brokers compact.
 
@@ -6,15 +7,16 @@ use std::io::Write;
 use std::time::{Duration, Instant};
 
 use super::link::deliver;
-use super::{Pair, Running, TIMEOUT, run};
+use super::{COMPACT_SOON, Pair, Running, TIMEOUT, feed, run};
 use crate::harness::{Server, seed};
 
-const COMPACT_SOON: &str = "--config segment.ms=1 --config min.cleanable.dirty.ratio=0";
+/// The copy is not compacted, so it would keep duplicates. Small segments divide a round into several batches.
+const COPY_SETTINGS: &str = "--config retention.ms=-1 --config segment.bytes=300";
 
 struct History {
     pair: Pair,
     rng: fastrand::Rng,
-    /// Each value is its offset on the source.
+    /// Each value is its offset on the source, until that is restored.
     produced: usize,
     /// Requests that may arrive at any time, also repeatedly.
     delayed: Vec<Vec<u8>>,
@@ -33,7 +35,9 @@ impl History {
         let pair = Pair::start();
         run(
             &pair.source,
-            &format!("topics create c --config cleanup.policy=compact,delete {COMPACT_SOON}"),
+            &format!(
+                "topics create c --config cleanup.policy=compact,delete --config delete.retention.ms=0 {COMPACT_SOON}"
+            ),
         );
         run(
             &pair.target,
@@ -41,11 +45,7 @@ impl History {
                 "topics create _mirror.default --config cleanup.policy=compact {COMPACT_SOON}"
             ),
         );
-        // The copy is not compacted, so it would keep duplicates. Small segments divide a round into several batches.
-        run(
-            &pair.target,
-            "topics create c --config retention.ms=-1 --config segment.bytes=300",
-        );
+        run(&pair.target, &format!("topics create c {COPY_SETTINGS}"));
         Self {
             pair,
             rng: fastrand::Rng::with_seed(seed),
@@ -84,8 +84,84 @@ impl History {
         }
     }
 
-    /// Runs a mirror until it is killed or exits; returns whether it has copied everything.
-    fn mirror(&mut self, may_kill: bool) -> bool {
+    fn produce_one(&mut self, key: &str) {
+        feed(
+            &self.pair.source,
+            "c -K :",
+            &format!("{key}:{}\n", self.produced),
+        );
+        self.produced += 1;
+    }
+
+    /// Adds a record that neither side admits afterwards.
+    fn tighten_settings(&mut self) {
+        let alter = |server, settings: &str| run(server, &format!("topics alter c {settings}"));
+        alter(&self.pair.source, "--config max.message.bytes=default");
+        let key = format!("{:0>1$}", self.produced, self.rng.usize(1000..2000));
+        feed(
+            &self.pair.source,
+            "c -K :",
+            &format!("{key}:{}\n", self.produced),
+        );
+        self.produced += 1;
+        alter(&self.pair.source, "--config max.message.bytes=990");
+        let settings = [
+            COPY_SETTINGS,
+            "--config max.message.bytes=900",
+            "--config message.timestamp.before.max.ms=0",
+        ];
+        alter(&self.pair.target, self.rng.choice(settings).unwrap());
+    }
+
+    fn expire_a_tombstone(&mut self) {
+        self.produce_one("gone");
+        self.finish_mirror().output(0);
+        let (source, produced) = (&self.pair.source, &mut self.produced);
+        *produced += 1;
+        self.pair.delete_without_trace("c", || {
+            feed(source, "c -K :", &format!("0:{produced}\n"));
+            *produced += 1;
+        });
+        self.finish_mirror().fails_with("tombstones expired");
+        self.pair
+            .mirror("--topic c --verify")
+            .fails_with("tombstones expired");
+        self.produce_one("gone");
+    }
+
+    /// The source loses records that were copied, and then gets fewer or more new ones.
+    fn restore_source(&mut self) {
+        let backup = self.pair.back_up_source();
+        self.produce_one("lost");
+        let lost = self.rng.usize(..40);
+        self.produce(lost);
+        self.finish_mirror().output(0);
+        self.pair.restore_source(&backup);
+        for _ in 0..2 {
+            if self.rng.bool() {
+                self.produce_and_compact();
+            } else {
+                let count = self.rng.usize(..40);
+                self.produce(count);
+            }
+            self.finish_mirror().fails_with("restored");
+        }
+        self.delayed.clear();
+        run(&self.pair.target, "topics delete c");
+        run(
+            &self.pair.target,
+            &format!("topics create c {COPY_SETTINGS}"),
+        );
+        self.finish_mirror().output(0);
+    }
+
+    /// Returns the first mirror that is not killed.
+    fn finish_mirror(&mut self) -> Running {
+        self.mirror(true).or_else(|| self.mirror(false)).unwrap()
+    }
+
+    /// Runs a mirror until it is killed, or returns it when it has exited.
+    fn mirror(&mut self, may_kill: bool) -> Option<Running> {
         let deadline = Instant::now() + TIMEOUT;
         let mut trap = self.pair.link.trap("");
         let mut mirror = self.pair.mirror("--topic c --groups");
@@ -117,11 +193,10 @@ impl History {
             }
             self.delayed.extend(request.into_frames());
             if kills {
-                return false;
+                return None;
             }
         }
-        mirror.output(0);
-        true
+        Some(mirror)
     }
 
     fn check(&self) {
@@ -139,7 +214,7 @@ impl History {
 }
 
 #[test]
-fn each_record_arrives_once_despite_kills_delays_lost_responses_and_compaction() {
+fn each_record_arrives_once_or_the_mirror_fails_despite_faults_and_changes_on_both_sides() {
     let first = seed();
     let rounds = if std::env::var_os("LONG").is_some() {
         4
@@ -148,11 +223,22 @@ fn each_record_arrives_once_despite_kills_delays_lost_responses_and_compaction()
     };
     for round in 0..rounds {
         let mut history = History::start(first.wrapping_add(round));
-        for _ in 0..12 {
+        let expiry_step = history.rng.usize(..10);
+        // Before the first copy, a target topic with tighter settings is refused.
+        let mut has_begun = false;
+        for step in 0..10 {
             history.produce_and_compact();
-            if history.mirror(true) {
-                history.check();
+            if step == expiry_step {
+                history.expire_a_tombstone();
+            } else if has_begun && history.rng.u8(..3) == 0 {
+                history.tighten_settings();
             }
+            if let Some(mirror) = history.mirror(true) {
+                mirror.output(0);
+                history.check();
+                has_begun = true;
+            }
+            has_begun |= step == expiry_step;
             if history.rng.u8(..6) == 0 {
                 history.pair = history.pair.kill_target();
             }
@@ -160,7 +246,7 @@ fn each_record_arrives_once_despite_kills_delays_lost_responses_and_compaction()
         let position = history.rng.usize(..history.produced);
         let commit = format!("COMMIT g c/0 {position}");
         assert!(history.pair.source.client().ask(&commit).starts_with("OK"));
-        history.mirror(false);
+        history.finish_mirror().output(0);
         for frame in &history.delayed {
             deliver(frame, history.pair.target.address);
         }
@@ -168,5 +254,7 @@ fn each_record_arrives_once_despite_kills_delays_lost_responses_and_compaction()
         let mut unread = values(&history.pair.target, "");
         unread.retain(|value| *value >= position);
         assert_eq!(values(&history.pair.target, "-g g"), unread);
+        history.restore_source();
+        history.check();
     }
 }

@@ -1,11 +1,15 @@
 //! `mini-broker mirror` between two brokers.
 
+mod admission;
+mod divergence;
 mod faults;
 mod link;
 mod permissions;
+mod topics;
 
 use std::io::{BufRead, BufReader, Write};
 use std::ops::Range;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,6 +19,12 @@ use link::{Held, Link};
 
 const TIMEOUT: Duration = Duration::from_mins(2);
 const FAST_CLEANER: &str = "--config=log.cleaner.backoff.ms=20";
+const COMPACT_SOON: &str = "--config segment.ms=1 --config min.cleanable.dirty.ratio=0";
+const SOURCE_FLAGS: [&str; 3] = [
+    "--fsync=never",
+    "--config=retention.ms=7776000000",
+    FAST_CLEANER,
+];
 
 /// A command that is killed when dropped.
 struct Running(Child);
@@ -76,37 +86,57 @@ fn produce(server: &Server, topic: &str, numbers: Range<i32>) {
     running.output(0);
 }
 
+/// Gives `lines` to `produce` with these arguments.
+fn feed(server: &Server, arguments: &str, lines: &str) {
+    let mut running = Running::start(&format!("produce {arguments} -b {}", server.address));
+    running
+        .0
+        .stdin
+        .as_mut()
+        .unwrap()
+        .write_all(lines.as_bytes())
+        .unwrap();
+    running.output(0);
+}
+
+#[track_caller]
+fn wait_until(mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + TIMEOUT;
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out");
+    }
+}
+
 struct Pair {
     source: Server,
     target: Server,
     link: Arc<Link>,
     to: String,
-    _directory: tempfile::TempDir,
+    directory: tempfile::TempDir,
 }
 
 impl Pair {
     /// The source has five records in `t`.
     fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let flags = [
-            "--fsync=never",
-            "--config=retention.ms=7776000000",
-            FAST_CLEANER,
-        ];
-        let source = Server::start(&directory.path().join("source"), &flags);
+        let source = Server::start(&directory.path().join("source"), &SOURCE_FLAGS);
+        produce(&source, "t", 0..5);
+        Self::with_source(source, directory)
+    }
+
+    fn with_source(source: Server, directory: tempfile::TempDir) -> Self {
         let (link, to) = Link::start();
         let target = Server::start(
             &directory.path().join("target"),
             &["--fsync=never", FAST_CLEANER, "--advertise", &to],
         );
         *link.target.lock().unwrap() = Some(target.address);
-        produce(&source, "t", 0..5);
         Self {
             source,
             target,
             link,
             to,
-            _directory: directory,
+            directory,
         }
     }
 
@@ -127,6 +157,38 @@ impl Pair {
             "mirror --from {} --to {} {flags}",
             self.source.address, self.to
         ))
+    }
+
+    fn mirror_back(&self, flags: &str) -> Running {
+        Running::start(&format!(
+            "mirror --from {} --to {} {flags}",
+            self.to, self.source.address
+        ))
+    }
+
+    fn back_up_source(&self) -> PathBuf {
+        let backup = self.directory.path().join("backup");
+        let source = self.source.data_dir.display();
+        Running::start(&format!("backup {source} {}", backup.display())).output(0);
+        backup
+    }
+
+    /// Returns the former source, which still runs.
+    fn restore_source(&mut self, backup: &Path) -> Server {
+        std::mem::replace(&mut self.source, Server::start(backup, &SOURCE_FLAGS))
+    }
+
+    /// Deletes the key `gone` on the source, and calls `append` until compaction has removed the tombstone too.
+    fn delete_without_trace(&self, topic: &str, mut append: impl FnMut()) {
+        feed(
+            &self.source,
+            &format!("{topic} --json"),
+            "{\"key\":\"gone\",\"value\":null}\n",
+        );
+        wait_until(|| {
+            append();
+            !run(&self.source, &format!("consume {topic} --json")).contains("gone")
+        });
     }
 
     /// Starts a mirror and holds its first request that contains `text`.

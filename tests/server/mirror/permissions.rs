@@ -7,6 +7,29 @@ fn administer(server: &Server, line: &str) {
     Running::start(&format!("{line} --data-dir {}", server.data_dir.display())).output(0);
 }
 
+/// Leaves the mirror what it needs on a target, which does not include changing settings.
+pub(super) fn restrict(target: &Server) {
+    administer(target, "users add admin --admin");
+    for operation in ["create", "read", "write", "describe-configs"] {
+        administer(
+            target,
+            &format!("acls allow ANONYMOUS {operation} --topic *"),
+        );
+    }
+}
+
+#[test]
+fn a_group_that_may_not_be_written_stops_no_other() {
+    let pair = Pair::start();
+    for group in ["denied", "granted"] {
+        run(&pair.source, &format!("consume t -g {group} --count 4"));
+    }
+    restrict(&pair.target);
+    administer(&pair.target, "acls allow ANONYMOUS read --group granted");
+    pair.mirror("--groups").fails_with("group \"denied\"");
+    assert_eq!(run(&pair.target, "consume t -g granted"), "value-4\n");
+}
+
 #[test]
 fn the_documented_permissions_suffice_and_a_missing_one_is_reported() {
     let pair = Pair::start();

@@ -1,0 +1,314 @@
+//! Finds what the source has lost or deleted without the copy's knowledge: records, after a restore, and keys whose tombstones expired.
+
+use std::collections::{BTreeMap, HashMap};
+
+use super::Session;
+use super::batches::{Digest, Fetched};
+use super::cluster::{Cluster, Partition, SOURCE};
+use super::copy::Cursor;
+use super::error::{Error, Failures, Result};
+use super::placement::{History, LastRead, Placement};
+use super::reader::Reader;
+use super::requests::{Bound, FETCH_BYTES};
+
+/// The first attempt reads this much of each partition, so that one response covers many.
+const PROBE_BYTES_MIN: usize = 16 << 10;
+/// A message lists at most this many offsets.
+const LISTED_MAX: usize = 10;
+
+/// Whether a source partition is still the log that was copied.
+enum Continuity {
+    /// It has the newest record that was read.
+    Proven(LastRead),
+    /// Retention or compaction has removed that record, and nothing else differs. An older record may take its place.
+    Plausible(Option<LastRead>),
+    Broken(String),
+}
+
+/// A source partition with its copy.
+pub(super) struct Comparison<'a> {
+    pub(super) source: &'a mut Cluster,
+    pub(super) target: &'a mut Cluster,
+    pub(super) partition: &'a Partition,
+    pub(super) cursor: &'a Cursor,
+    pub(super) placement: &'a Placement,
+}
+
+impl Comparison<'_> {
+    /// Fails unless the source is still the log that was copied, and notes the result in `history`.
+    pub(super) fn check_continuity(&mut self, history: &mut History) -> Result<()> {
+        let reason = match self.continuity()? {
+            Continuity::Proven(last_read) => {
+                (history.last_read, history.has_diverged) = (Some(last_read), false);
+                return Ok(());
+            }
+            Continuity::Plausible(older) if !history.has_diverged => {
+                history.last_read = older.or(history.last_read);
+                // Compaction may have removed all that would show a restore, but not its effect on the keys.
+                history.may_lack_tombstones |= self.cursor.plan.source_settings.is_compacted();
+                return Ok(());
+            }
+            Continuity::Plausible(_) => "differed from its copy in an earlier run".to_owned(),
+            Continuity::Broken(reason) => reason,
+        };
+        history.has_diverged = true;
+        let message = format!(
+            "{} {reason}: the source has lost records, or was restored from a backup; delete the copy, or use another --prefix",
+            self.partition
+        );
+        Err(Error::Fatal(message).in_topic(SOURCE, &self.partition.topic))
+    }
+
+    /// The last record that the source has among the offsets that were read must be the one that was read there.
+    fn continuity(&mut self) -> Result<Continuity> {
+        let (partition, position) = (self.partition, self.cursor.position);
+        let last_read = self.placement.history.last_read;
+        let read_end = last_read.map_or(position, |read| read.end);
+        let end = self.source.offset(partition, Bound::End)?;
+        if end < read_end.max(position) {
+            return Ok(Continuity::Broken(format!(
+                "ends at offset {end} on the source but was copied up to {}",
+                read_end.max(position)
+            )));
+        }
+        // Replicas compact independently, so a new leader may have a record where the old one had a gap.
+        let are_gaps_final = !(self.cursor.plan.source_settings.is_compacted()
+            && self.source.is_replicated(&partition.topic));
+        let mut originals = Reader::open(self.source, partition)?;
+        if originals.stored.end < read_end {
+            let message =
+                format!("an open transaction hides records of {partition} that were copied");
+            return Err(Error::Retriable(message).in_topic(SOURCE, &partition.topic));
+        }
+        let mut last = originals.last_before(read_end)?;
+        if let Some(read) = last_read {
+            if let Some(record) = last.filter(|record| record.offset > read.offset) {
+                if are_gaps_final {
+                    return Ok(changed(&record));
+                }
+                last = originals.last_before(read.offset + 1)?;
+            }
+            match last.filter(|record| record.offset == read.offset) {
+                Some(record) if record.hash() == read.hash => return Ok(Continuity::Proven(read)),
+                Some(record) => return Ok(changed(&record)),
+                None => {}
+            }
+        }
+        if last.is_some_and(|record| record.offset >= position) {
+            last = originals.last_before(position)?;
+        }
+        last.map_or(Ok(Continuity::Plausible(None)), |record| {
+            self.compare_with_copy(&record, are_gaps_final)
+        })
+    }
+
+    fn compare_with_copy(&mut self, original: &Digest, are_gaps_final: bool) -> Result<Continuity> {
+        let Self {
+            cursor, placement, ..
+        } = *self;
+        let map = placement.map_at(cursor.target_end);
+        let at = map.to_target(original.offset);
+        let mut copies = Reader::open(self.target, &cursor.target)?;
+        let differs = if at >= cursor.target_end || map.to_source(at) != original.offset {
+            // The map is pruned below the start of the copy.
+            are_gaps_final
+                && at > copies.stored.start
+                && original.offset >= placement.history.skipped_end
+        } else if let Some(copy) = copies.seek(at)?.filter(|copy| copy.offset == at) {
+            let differs = original
+                .difference(&copy)
+                .is_some_and(|field| field != "timestamp" || !copy.is_append_time);
+            if !differs {
+                let read = LastRead::new(original, cursor.position);
+                let is_newest =
+                    placement.history.last_read.is_none() && at + 1 == cursor.target_end;
+                return Ok(if is_newest {
+                    Continuity::Proven(read)
+                } else {
+                    Continuity::Plausible(Some(read))
+                });
+            }
+            differs
+        } else {
+            // The target has compacted it for a later record, which the source must then have too.
+            copies.stored.contains(&at) && original.key().is_some() && !original.is_tombstone
+        };
+        Ok(if differs {
+            changed(original)
+        } else {
+            Continuity::Plausible(None)
+        })
+    }
+
+    /// Reads both sides whole. Returns a message if the copy has keys that the source has deleted.
+    pub(super) fn find_deleted_keys(&mut self) -> Result<Option<String>> {
+        let map = self.placement.map_at(self.cursor.target_end);
+        // The source offset of each key's last record.
+        let mut live = HashMap::new();
+        Reader::open(self.target, &self.cursor.target)?.scan(0..i64::MAX, |record| {
+            match record.key() {
+                Some(key) if record.is_tombstone => live.remove(&key),
+                Some(key) => live.insert(key, map.to_source(record.offset)),
+                None => None,
+            };
+        })?;
+        let mut start = 0;
+        // During a pass, compaction may remove a record for one that was appended since, which the next pass finds.
+        while !live.is_empty() {
+            let mut originals = Reader::open(self.source, self.partition)?;
+            originals.scan(start..i64::MAX, |record| {
+                if let Some(key) = record.key()
+                    && live
+                        .get(&key)
+                        .is_some_and(|&offset| offset <= record.offset)
+                {
+                    live.remove(&key);
+                }
+            })?;
+            start = originals.stored.end;
+            if !originals.has_gaps {
+                break;
+            }
+        }
+        // What retention has deleted needed no tombstone.
+        let log_start = self.source.offset(self.partition, Bound::Start)?;
+        let mut offsets: Vec<_> = live
+            .into_values()
+            .filter(|offset| *offset >= log_start)
+            .collect();
+        offsets.sort_unstable();
+        let listed = offsets.iter().take(LISTED_MAX);
+        let listed: Vec<_> = listed
+            .map(|&offset| map.to_target(offset).to_string())
+            .collect();
+        Ok((!listed.is_empty()).then(|| {
+            format!(
+                "{} on the target keeps keys that the source has deleted ({} in all; see offset {}): their tombstones expired before they were copied, or the source was restored; delete the copy, and mirror more often than delete.retention.ms",
+                self.cursor.target,
+                offsets.len(),
+                listed.join(", ")
+            )
+        }))
+    }
+}
+
+fn changed(record: &Digest) -> Continuity {
+    Continuity::Broken(format!(
+        "has a record at offset {} that is not what was copied",
+        record.offset
+    ))
+}
+
+impl Session<'_> {
+    /// Checks that each source partition is still the log that was copied. Their ends are in the order of the cursors.
+    pub(super) fn check_sources(&mut self, ends: &[i64]) -> Result<()> {
+        let unchanged = self.probe(ends)?;
+        let (mut entries, mut failures) = (Vec::new(), Failures::default());
+        for ((partition, cursor), &end) in self.cursors.iter().zip(ends) {
+            let Some(placement) = self.state.journal.placements.get(&cursor.target) else {
+                continue;
+            };
+            let mut history = placement.history;
+            let read_end = history.last_read.map_or(cursor.position, |read| read.end);
+            let is_deleted = read_end <= cursor.source_start && cursor.position <= end;
+            if !history.has_diverged && (is_deleted || unchanged.get(partition) == Some(&true)) {
+                continue;
+            }
+            // Version 0.3.0 did not look for gaps.
+            history.may_lack_tombstones |= history.last_read.is_none()
+                && cursor.target_end > 0
+                && cursor.plan.source_settings.is_compacted();
+            let mut comparison = Comparison {
+                source: &mut self.source,
+                target: &mut self.target,
+                partition,
+                cursor,
+                placement,
+            };
+            failures.note(comparison.check_continuity(&mut history))?;
+            entries.extend(placement.history_entries(&cursor.target, history));
+        }
+        self.state.journal.append(&mut self.target, entries)?;
+        failures.into_result()
+    }
+
+    /// The usual case, for many partitions at once: whether what was read still ends with the same record.
+    fn probe(&mut self, ends: &[i64]) -> Result<BTreeMap<Partition, bool>> {
+        let mut pending = BTreeMap::new();
+        for ((partition, cursor), &end) in self.cursors.iter().zip(ends) {
+            if let Some(placement) = self.state.journal.placements.get(&cursor.target)
+                && let Some(read) = placement.history.last_read
+                && read.offset >= cursor.source_start
+                && read.end.max(cursor.position) <= end
+            {
+                pending.insert(partition.clone(), read);
+            }
+        }
+        let mut results = BTreeMap::new();
+        let mut bytes = PROBE_BYTES_MIN;
+        while !pending.is_empty() {
+            let positions = pending
+                .iter()
+                .map(|(partition, read)| (partition.clone(), read.offset));
+            let positions: Vec<_> = positions.collect();
+            self.source
+                .fetch_each(&positions, FETCH_BYTES, bytes, 0, |partition, result| {
+                    if let Some(&read) = pending.get(partition) {
+                        let fetched = Fetched::parse(partition, result, read.offset..read.end)?;
+                        if !fetched.range.is_empty() {
+                            let found = fetched
+                                .last()
+                                .map(|last| LastRead::new(&last, fetched.range.end));
+                            results.insert(partition.clone(), found == Some(read));
+                            pending.remove(partition);
+                        }
+                    }
+                    Ok(())
+                })?;
+            if pending.len() == positions.len() {
+                break;
+            }
+            // Few partitions have responded if their batches are larger.
+            if (positions.len() - pending.len()) * bytes < FETCH_BYTES / 8 {
+                bytes *= 2;
+            }
+        }
+        Ok(results)
+    }
+
+    /// Compares the keys of partitions that have caught up after compaction overtook the mirror.
+    pub(super) fn check_tombstones(&mut self) -> Result<()> {
+        let mut entries = Vec::new();
+        for (partition, cursor) in &self.cursors {
+            let Some(placement) = self.state.journal.placements.get(&cursor.target) else {
+                continue;
+            };
+            let copy = (placement.target_id, partition.index);
+            if !placement.history.may_lack_tombstones
+                || !(cursor.is_at_end || cursor.position >= cursor.goal)
+                || self.state.stale.contains(&copy)
+            {
+                continue;
+            }
+            let mut comparison = Comparison {
+                source: &mut self.source,
+                target: &mut self.target,
+                partition,
+                cursor,
+                placement,
+            };
+            if let Some(message) = comparison.find_deleted_keys()? {
+                // The journal stays as it is, so every later run reports them too.
+                self.state.stale.insert(copy);
+                self.state.fail(message);
+            } else {
+                let history = History {
+                    may_lack_tombstones: false,
+                    ..placement.history
+                };
+                entries.extend(placement.history_entries(&cursor.target, history));
+            }
+        }
+        self.state.journal.append(&mut self.target, entries)
+    }
+}

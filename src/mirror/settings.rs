@@ -1,0 +1,288 @@
+//! Topic settings: what a copy needs, and the requests that read and change them.
+//!
+//! Settings that admit records describe today's writes, not what a topic holds. A copy therefore admits more than its source
+//! until `--finish`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use super::batches::Limits;
+use super::cluster::Cluster;
+use super::error::{Error, Failures, Refusal, Result, check};
+use crate::protocol::wire::messages::configs::{
+    ConfigChange, DescribeConfigsRequest, DescribeConfigsResource, IncrementalAlterConfigsRequest,
+    IncrementalAlterConfigsResource,
+};
+
+const POLICY: &str = "cleanup.policy";
+const MAX_BYTES: &str = "max.message.bytes";
+const SEGMENT_BYTES: &str = "segment.bytes";
+const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+const MAX_AGE: &str = "message.timestamp.before.max.ms";
+const MAX_AHEAD: &str = "message.timestamp.after.max.ms";
+const RETENTION_MS: &str = "retention.ms";
+const RETENTION_BYTES: &str = "retention.bytes";
+const TOMBSTONE_MS: &str = "delete.retention.ms";
+/// Only mini-broker has it. A topic that sets an older format itself refuses Kafka producers.
+const RECORD_VERSION: &str = "record.version";
+/// Read wherever their values come from.
+const EFFECTIVE: [&str; 13] = [
+    POLICY,
+    MAX_BYTES,
+    SEGMENT_BYTES,
+    TIMESTAMP_TYPE,
+    MAX_AGE,
+    MAX_AHEAD,
+    RETENTION_MS,
+    RETENTION_BYTES,
+    TOMBSTONE_MS,
+    "segment.ms",
+    "min.compaction.lag.ms",
+    "max.compaction.lag.ms",
+    "min.cleanable.dirty.ratio",
+];
+/// Read only if the topic itself sets them. Those for replication and tiered storage describe a cluster, and are not read.
+const OVERRIDES: [&str; 12] = [
+    RECORD_VERSION,
+    "compression.type",
+    "compression.gzip.level",
+    "compression.lz4.level",
+    "compression.zstd.level",
+    "file.delete.delay.ms",
+    "flush.messages",
+    "flush.ms",
+    "index.interval.bytes",
+    "preallocate",
+    "segment.index.bytes",
+    "segment.jitter.ms",
+];
+/// The batch sizes that a copy should admit: what fits in a request of 100 MiB, or less if the target has a policy against that.
+const COPY_BATCH_BYTES: [u64; 2] = [99 << 20, 8 << 20];
+const KAFKA_SEGMENT_BYTES_MIN: u64 = 1 << 20;
+const SET_ON_TOPIC: i8 = 1;
+const TOPIC_RESOURCE: i8 = 2;
+
+/// A topic's settings, or changes to them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Settings(pub(super) BTreeMap<&'static str, String>);
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let pairs = self.0.iter().map(|(name, value)| format!("{name}={value}"));
+        f.write_str(&pairs.collect::<Vec<_>>().join(" "))
+    }
+}
+
+impl Settings {
+    /// The journal's timestamps must not depend on the clock of the mirror's machine.
+    pub(super) fn for_journal() -> Self {
+        let settings = [
+            (POLICY, "compact"),
+            (SEGMENT_BYTES, "8388608"),
+            (MAX_BYTES, "1048588"),
+            (TIMESTAMP_TYPE, "LogAppendTime"),
+        ];
+        Self(
+            settings
+                .map(|(name, value)| (name, value.to_owned()))
+                .into(),
+        )
+    }
+
+    fn get(&self, name: &str) -> &str {
+        self.0.get(name).map_or("", String::as_str)
+    }
+
+    /// A negative or missing value is no limit.
+    fn limit(&self, name: &str) -> u64 {
+        self.get(name).parse().unwrap_or(i64::MAX.unsigned_abs())
+    }
+
+    fn at_least(mut self, name: &'static str, limit: u64) -> Self {
+        if self.limit(name) < limit {
+            self.0.insert(name, limit.to_string());
+        }
+        self
+    }
+
+    pub(super) fn is_compacted(&self) -> bool {
+        self.get(POLICY).contains("compact")
+    }
+
+    pub(super) fn replaces_timestamps(&self) -> bool {
+        self.get(TIMESTAMP_TYPE) == "LogAppendTime"
+    }
+
+    pub(super) fn tombstone_retention_ms(&self) -> u64 {
+        self.limit(TOMBSTONE_MS)
+    }
+
+    pub(super) fn limits(&self) -> Limits {
+        let bytes = self.limit(MAX_BYTES).min(self.limit(SEGMENT_BYTES));
+        Limits {
+            batch_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
+            needs_key: self.is_compacted(),
+        }
+    }
+
+    /// What a copy needs for the records that this topic admits today: it must keep timestamps, and accept them at any age.
+    fn minimum_for_copy(&self) -> Self {
+        let mut copy = self.clone();
+        copy.0.retain(|name, _| EFFECTIVE.contains(name));
+        copy.0.insert(TIMESTAMP_TYPE, "CreateTime".to_owned());
+        copy.0.insert(MAX_AGE, i64::MAX.to_string());
+        copy.at_least(SEGMENT_BYTES, KAFKA_SEGMENT_BYTES_MIN)
+    }
+
+    /// The settings for a copy of this topic, best first.
+    pub(super) fn for_copy(&self) -> [Self; 3] {
+        let [best, second] = COPY_BATCH_BYTES.map(|bytes| {
+            self.minimum_for_copy()
+                .at_least(MAX_BYTES, bytes)
+                .at_least(SEGMENT_BYTES, bytes)
+                .at_least(MAX_AHEAD, i64::MAX.unsigned_abs())
+        });
+        [best, second, self.minimum_for_copy()]
+    }
+
+    /// The settings for a finished copy of this topic, best first.
+    pub(super) fn for_finish(&self) -> [Self; 2] {
+        let mut exact = self.clone();
+        exact.0.remove(RECORD_VERSION);
+        let for_kafka = exact
+            .clone()
+            .at_least(SEGMENT_BYTES, KAFKA_SEGMENT_BYTES_MIN);
+        [exact, for_kafka]
+    }
+
+    /// The part of `wanted` that removes the cause of a refusal from this topic. It lowers no limit.
+    pub(super) fn relaxation(&self, wanted: &Self, refusal: Refusal) -> Self {
+        let names: &[&str] = match refusal {
+            Refusal::Size => &[MAX_BYTES, SEGMENT_BYTES],
+            Refusal::Timestamp => &[TIMESTAMP_TYPE, MAX_AGE, MAX_AHEAD],
+            Refusal::Key if self.is_compacted() && !wanted.is_compacted() => {
+                &[POLICY, RETENTION_MS, RETENTION_BYTES]
+            }
+            Refusal::Key => &[],
+        };
+        let mut changes = wanted.clone();
+        changes.0.retain(|&name, value| {
+            names.contains(&name)
+                && match name {
+                    POLICY | TIMESTAMP_TYPE => self.get(name) != value,
+                    _ => self.limit(name) < wanted.limit(name),
+                }
+        });
+        changes
+    }
+
+    /// The changes that keep this topic from deleting, changing or refusing what `source` holds. Without `checks_admission`,
+    /// settings that the mirror relaxes when a record needs it are left out.
+    pub(super) fn fixes(&self, source: &Self, checks_admission: bool) -> Vec<String> {
+        let wanted = source.minimum_for_copy();
+        let deletes = self.get(POLICY).contains("delete");
+        let is_lower = |name| self.limit(name) < wanted.limit(name);
+        let is_harmful = |name: &&'static str| match *name {
+            POLICY => self
+                .get(name)
+                .split(',')
+                .any(|part| !wanted.get(name).contains(part.trim())),
+            RETENTION_MS | RETENTION_BYTES => deletes && is_lower(*name),
+            TOMBSTONE_MS | "min.compaction.lag.ms" => self.is_compacted() && is_lower(*name),
+            TIMESTAMP_TYPE => checks_admission && self.replaces_timestamps(),
+            MAX_BYTES | MAX_AGE | MAX_AHEAD => checks_admission && is_lower(*name),
+            _ => false,
+        };
+        let format = (self.limit(RECORD_VERSION) < 3)
+            .then(|| format!("{RECORD_VERSION}=3 (now {})", self.get(RECORD_VERSION)));
+        wanted
+            .0
+            .keys()
+            .copied()
+            .filter(is_harmful)
+            .map(|name| format!("{name}={} (now {})", wanted.get(name), self.get(name)))
+            .chain(format)
+            .collect()
+    }
+}
+
+/// Returns the first choice that the target accepts, or its reason against the last.
+pub(super) fn first_accepted(
+    choices: impl IntoIterator<Item = Settings>,
+    mut apply: impl FnMut(&Settings) -> Result<()>,
+) -> Result<Settings> {
+    let mut result = Ok(Settings::default());
+    for choice in choices {
+        result = apply(&choice).map(|()| choice);
+        if !matches!(result, Err(Error::Fatal(_))) {
+            break;
+        }
+    }
+    result
+}
+
+impl Cluster {
+    pub(super) fn settings(&mut self, topics: &[String]) -> Result<BTreeMap<String, Settings>> {
+        let known = [&EFFECTIVE[..], &OVERRIDES].concat();
+        let mut described = BTreeMap::new();
+        let mut failures = Failures::default();
+        for topics in topics.chunks(200) {
+            let resources = topics.iter().map(|name| DescribeConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: name,
+                configuration_keys: Some(known.clone()),
+            });
+            let frame = self.any.call(&DescribeConfigsRequest {
+                resources: resources.collect(),
+                ..Default::default()
+            })?;
+            for result in frame.response_to::<DescribeConfigsRequest>()?.results {
+                let topic = result.resource_name;
+                let checked = check(
+                    result.error_code,
+                    result.error_message,
+                    format_args!("read the settings of {topic} on {}", self.side),
+                );
+                failures.note(checked.map_err(|error| error.in_topic(self.side, topic)))?;
+                let relevant = result.configs.iter().filter(|config| {
+                    EFFECTIVE.contains(&config.name) || config.config_source == SET_ON_TOPIC
+                });
+                let values = relevant.filter_map(|config| {
+                    Some((
+                        *known.iter().find(|name| **name == config.name)?,
+                        config.value?.to_owned(),
+                    ))
+                });
+                described.insert(topic.to_owned(), Settings(values.collect()));
+            }
+        }
+        failures.into_result().map(|()| described)
+    }
+
+    pub(super) fn alter(&mut self, topic: &str, changes: &Settings) -> Result<()> {
+        let configs = changes.0.iter().map(|(name, value)| ConfigChange {
+            name,
+            config_operation: 0,
+            value: Some(value),
+        });
+        let frame = self.any.call(&IncrementalAlterConfigsRequest {
+            resources: vec![IncrementalAlterConfigsResource {
+                resource_type: TOPIC_RESOURCE,
+                resource_name: topic,
+                configs: configs.collect(),
+            }],
+            validate_only: false,
+        })?;
+        for result in frame
+            .response_to::<IncrementalAlterConfigsRequest>()?
+            .responses
+        {
+            check(
+                result.error_code,
+                result.error_message,
+                format_args!("set {changes} for {topic} on {}", self.side),
+            )?;
+        }
+        Ok(())
+    }
+}

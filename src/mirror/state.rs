@@ -1,0 +1,159 @@
+//! What outlives a session, and which topics are stopped so that the others can continue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use super::cluster::{Partition, SOURCE};
+use super::error::{Cause, Error, Refusal, Result, TopicError};
+use super::journal::Journal;
+use super::origins::Lineage;
+use super::{OUTAGE_MAX, Options, Report};
+use crate::protocol::wire::Uuid;
+
+/// How long one topic may hold up the others, as during a leader election or until a changed setting takes effect.
+const TOPIC_OUTAGE_MAX: Duration = Duration::from_secs(5);
+/// When `--follow` tries a stopped topic again.
+const RETRY_TRANSIENT: Duration = Duration::from_secs(10);
+const RETRY_PERMANENT: Duration = Duration::from_mins(1);
+
+pub(super) struct Stop {
+    pub(super) is_permanent: bool,
+    retry_at: Instant,
+}
+
+pub(super) struct State {
+    pub(super) journal: Journal,
+    /// Where the source partitions ended at the start.
+    pub(super) goals: BTreeMap<Partition, i64>,
+    /// The offsets up to which target partitions are known to hold no foreign records.
+    pub(super) checked: BTreeMap<Partition, i64>,
+    /// By the id of the source topic.
+    pub(super) lineages: BTreeMap<Uuid, Lineage>,
+    /// Target topics whose settings were in the way of a record. Each session tries to relax them before it skips one.
+    pub(super) refusals: BTreeSet<(String, Refusal)>,
+    /// The target partitions whose deleted keys were reported.
+    pub(super) stale: BTreeSet<(Uuid, i32)>,
+    /// By target topic.
+    pub(super) stopped: BTreeMap<String, Stop>,
+    /// Stopped topics that are being tried again. Their first error stops them.
+    pub(super) on_trial: BTreeSet<String>,
+    pub(super) report: Report,
+    warnings: BTreeSet<String>,
+    /// When the current outage began, and the last message about it.
+    pub(super) outage: Option<(Instant, String)>,
+}
+
+impl State {
+    pub(super) fn new(journal: Journal) -> Self {
+        Self {
+            journal,
+            goals: BTreeMap::new(),
+            checked: BTreeMap::new(),
+            lineages: BTreeMap::new(),
+            refusals: BTreeSet::new(),
+            stale: BTreeSet::new(),
+            stopped: BTreeMap::new(),
+            on_trial: BTreeSet::new(),
+            report: Report::default(),
+            warnings: BTreeSet::new(),
+            outage: None,
+        }
+    }
+
+    /// Notes that the mirror's records reach `end`. Counting by offsets includes those whose response was lost.
+    pub(super) fn advance(&mut self, partition: &Partition, end: i64) {
+        if let Some(before) = self.checked.insert(partition.clone(), end)
+            && let Some(records) = self.report.records.get_mut(&*partition.topic)
+        {
+            *records += end - before;
+        }
+    }
+
+    pub(super) fn warn_once(&mut self, message: String) {
+        if !self.warnings.contains(&message) {
+            log::warn!("{message}");
+            self.warnings.insert(message);
+        }
+    }
+
+    /// Reports something that makes the exit code 1.
+    pub(super) fn fail(&mut self, message: String) {
+        self.report.has_failures = true;
+        self.warn_once(message);
+    }
+
+    pub(super) fn end_outage(&mut self) {
+        if self
+            .outage
+            .take()
+            .is_some_and(|(_, reported)| !reported.is_empty())
+        {
+            log::warn!("copying again");
+        }
+    }
+
+    /// Stops the topics that cannot continue. Returns a retriable error if one is still worth waiting for.
+    pub(super) fn isolate(&mut self, options: &Options, errors: Vec<TopicError>) -> Result<()> {
+        let outage = self.outage.as_ref().map(|(since, _)| since.elapsed());
+        let known = self.refusals.clone();
+        let mut handled = BTreeSet::new();
+        let mut result = Ok(());
+        for error in errors {
+            let is_permanent = error.cause != Cause::Transient;
+            let topic = if error.side == SOURCE {
+                options.target_name(&error.topic)
+            } else if *error.topic == *self.journal.partition.topic {
+                return Err(if is_permanent {
+                    Error::Fatal(error.message)
+                } else {
+                    Error::Retriable(error.message)
+                });
+            } else {
+                error.topic
+            };
+            let patience = match error.cause {
+                Cause::Refused(refusal) if !known.contains(&(topic.clone(), refusal)) => {
+                    self.refusals.insert((topic, refusal));
+                    continue;
+                }
+                _ if handled.contains(&topic) => continue,
+                // Stopping it has not helped.
+                _ if self.stopped.contains_key(&topic) => Duration::MAX,
+                Cause::Permanent => Duration::ZERO,
+                _ if self.on_trial.contains(&topic) => Duration::ZERO,
+                Cause::Transient if !options.follow => OUTAGE_MAX,
+                Cause::Transient | Cause::Refused(_) => TOPIC_OUTAGE_MAX,
+            };
+            if outage.unwrap_or_default() < patience {
+                result = Err(Error::Retriable(error.message));
+                continue;
+            }
+            self.fail(error.message);
+            handled.insert(topic.clone());
+            let delay = if is_permanent {
+                RETRY_PERMANENT
+            } else {
+                RETRY_TRANSIENT
+            };
+            let retry_at = Instant::now() + delay;
+            self.stopped.insert(
+                topic,
+                Stop {
+                    is_permanent,
+                    retry_at,
+                },
+            );
+        }
+        result
+    }
+
+    /// Puts stopped topics on trial if their time has come, or `all` of them. Returns whether there are any.
+    pub(super) fn retry_stopped(&mut self, all: bool) -> bool {
+        let now = Instant::now();
+        let due = self
+            .stopped
+            .extract_if(.., |_, stop| all || stop.retry_at <= now);
+        self.on_trial = due.map(|(topic, _)| topic).collect();
+        !self.on_trial.is_empty()
+    }
+}

@@ -1,0 +1,128 @@
+//! Records that a topic holds but would not admit today, and `--finish`.
+
+use super::permissions::restrict;
+use super::{Pair, feed, produce, run};
+
+fn record(bytes: usize) -> String {
+    "x".repeat(bytes) + "\n"
+}
+
+/// Without the column that says where a value comes from.
+fn settings(server: &crate::harness::Server) -> Vec<String> {
+    let description = run(server, "topics describe t");
+    let rows = description
+        .lines()
+        .filter(|row| row.starts_with("config") && !row.contains("record.version"));
+    rows.map(|row| row.rsplit_once('\t').unwrap().0.to_owned())
+        .collect()
+}
+
+#[test]
+fn history_arrives_under_tighter_settings_without_the_right_to_change_them() {
+    let pair = Pair::start();
+    feed(&pair.source, "t", &record(1 << 20));
+    run(
+        &pair.source,
+        "topics alter t --config max.message.bytes=3000000 --config message.timestamp.after.max.ms=9000000000000",
+    );
+    feed(&pair.source, "t", &record(2 << 20));
+    feed(
+        &pair.source,
+        "t --json",
+        "{\"value\":\"future\",\"timestamp\":8000000000000}\n",
+    );
+    run(
+        &pair.source,
+        "topics alter t --config max.message.bytes=100 --config segment.bytes=100 --config message.timestamp.after.max.ms=0",
+    );
+    restrict(&pair.target);
+    assert_eq!(pair.mirror("").output(0), "t\t8\n");
+    pair.assert_equal("t");
+    pair.mirror("--finish")
+        .fails_with("TOPIC_AUTHORIZATION_FAILED");
+}
+
+#[test]
+fn finish_gives_the_copy_the_sources_settings_and_a_later_run_still_keeps_timestamps() {
+    let pair = Pair::start();
+    run(
+        &pair.source,
+        "topics alter t --config message.timestamp.type=LogAppendTime --config message.timestamp.before.max.ms=5 --config segment.bytes=9000 --config flush.messages=7",
+    );
+    pair.mirror("").output(0);
+    let plan = pair.mirror("--finish --dry-run").output(0);
+    assert!(plan.contains("type=LogAppendTime"), "{plan}");
+    assert_ne!(settings(&pair.target), settings(&pair.source));
+    for first in [5, 6] {
+        produce(&pair.source, "t", first..first + 1);
+        assert_eq!(pair.mirror("--finish").output(0), "t\t1\n");
+        assert_eq!(settings(&pair.target), settings(&pair.source));
+        pair.assert_equal("t");
+    }
+}
+
+#[test]
+fn finish_fails_while_the_source_receives_records() {
+    let pair = Pair::start();
+    let trap = pair.link.trap("value-");
+    let mirror = pair.mirror("--finish");
+    let request = trap.recv_timeout(super::TIMEOUT).unwrap();
+    produce(&pair.source, "t", 5..6);
+    request.release();
+    mirror.fails_with("t/0 still receives records");
+}
+
+#[test]
+fn a_target_setting_that_refuses_a_record_is_relaxed_even_during_the_write() {
+    for setting in [
+        "max.message.bytes=70",
+        "segment.bytes=70",
+        "message.timestamp.before.max.ms=0",
+        "cleanup.policy=compact",
+    ] {
+        let pair = Pair::start();
+        feed(
+            &pair.source,
+            "t --json",
+            "{\"value\":\"old and keyless\",\"timestamp\":1700000000000}\n",
+        );
+        let (mirror, request) = pair.hold("value-");
+        run(&pair.target, &format!("topics alter t --config {setting}"));
+        request.release();
+        assert_eq!(mirror.output(0), "t\t6\n");
+        pair.assert_equal("t");
+    }
+}
+
+#[test]
+fn records_that_the_target_cannot_store_are_reported_and_the_rest_arrives() {
+    let pair = Pair::start();
+    feed(&pair.source, "t", "no key\nneither\n");
+    feed(&pair.source, "t -K :", "a:after\n");
+    run(
+        &pair.source,
+        "topics alter t --config cleanup.policy=compact",
+    );
+    pair.mirror("").fails_with("skipped offsets 5 to 6 of t/0");
+    run(
+        &pair.target,
+        "topics alter t --config max.message.bytes=500",
+    );
+    restrict(&pair.target);
+    feed(
+        &pair.source,
+        "t -K :",
+        &format!("b:{0}c:last\nd:{0}", record(600)),
+    );
+    let message = pair.mirror("").output(1);
+    for offset in [8, 10] {
+        assert!(
+            message.contains(&format!("skipped offset {offset} of t/0")),
+            "{message}"
+        );
+    }
+    assert_eq!(run(&pair.target, "consume t --from 5"), "after\nlast\n");
+    assert_eq!(pair.mirror("").output(0), "t\t0\n");
+    pair.mirror("--verify")
+        .fails_with("offset 5 of t/0 is missing");
+}

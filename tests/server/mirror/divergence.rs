@@ -1,0 +1,181 @@
+//! Sources that were restored or compacted while the mirror was away, and what `--verify` finds.
+
+use std::path::Path;
+
+use super::{COMPACT_SOON, Pair, feed, produce, run, wait_until};
+use crate::harness::Server;
+
+const RESTORED: &str = "restored from a backup";
+
+#[test]
+fn a_restored_source_is_refused_however_far_it_has_grown_and_the_original_is_not() {
+    for is_copy_deleted in [false, true] {
+        let mut pair = Pair::start();
+        let backup = pair.back_up_source();
+        produce(&pair.source, "t", 5..7);
+        pair.mirror("").output(0);
+        if is_copy_deleted {
+            run(&pair.target, "topics trim t --before latest");
+        }
+        let original = pair.restore_source(&backup);
+        // The same values at the same offsets, but at other times.
+        produce(&pair.source, "t", 5..9);
+        pair.mirror("--verify").output(1);
+        pair.mirror("")
+            .fails_with("offset 6 that is not what was copied");
+        run(&pair.source, "topics trim t --before 7");
+        pair.mirror("").fails_with("in an earlier run");
+        pair.source = original;
+        produce(&pair.source, "t", 7..8);
+        assert_eq!(pair.mirror("").output(0), "t\t1\n");
+    }
+}
+
+#[test]
+fn a_restore_is_found_if_the_source_lost_only_a_marker_or_a_partition() {
+    let mut pair = Pair::start();
+    let backup = pair.back_up_source();
+    let mut client = pair.source.client();
+    for line in ["TXN BEGIN", "PUT t aborted", "TXN ABORT"] {
+        assert!(client.ask(line).starts_with("OK"), "{line}");
+    }
+    pair.mirror("").output(0);
+    run(&pair.source, "topics alter t --partitions 2");
+    pair.mirror("").output(0);
+    pair.restore_source(&backup);
+    pair.mirror("").fails_with("fewer partitions");
+    run(&pair.source, "topics alter t --partitions 2");
+    pair.mirror("--verify").fails_with("ends at offset 5");
+    produce(&pair.source, "t/0", 5..8);
+    pair.mirror("").fails_with(RESTORED);
+}
+
+#[test]
+fn a_restore_is_found_after_compaction_has_removed_the_last_copied_offset() {
+    let mut pair = Pair::start();
+    let backup = pair.back_up_source();
+    feed(&pair.source, "t -K :", "a:lost\nb:lost\n");
+    pair.mirror("").output(0);
+    pair.restore_source(&backup);
+    run(
+        &pair.source,
+        &format!("topics alter t --config cleanup.policy=compact,delete {COMPACT_SOON}"),
+    );
+    feed(&pair.source, "t -K :", "a:new\nb:superseded\n");
+    wait_until(|| {
+        feed(&pair.source, "t -K :", "b:new\n");
+        !run(&pair.source, "consume t").contains("superseded")
+    });
+    pair.mirror("")
+        .fails_with("offset 5 that is not what was copied");
+}
+
+#[test]
+fn a_key_whose_tombstone_expired_is_reported_until_the_copy_agrees_again() {
+    let pair = Pair::start();
+    run(
+        &pair.source,
+        &format!("topics alter t --config cleanup.policy=compact {COMPACT_SOON}"),
+    );
+    feed(&pair.source, "t -K :", "gone:1\n");
+    pair.mirror("").output(0);
+    // The setting is back to normal by the time the mirror sees it.
+    run(
+        &pair.source,
+        "topics alter t --config delete.retention.ms=0",
+    );
+    pair.delete_without_trace("t", || feed(&pair.source, "t -K :", "0:filler\n"));
+    run(
+        &pair.source,
+        "topics alter t --config delete.retention.ms=default",
+    );
+    let mut follower = pair.mirror("--follow");
+    follower.wait_for_message("keeps keys that the source has deleted (1 in all");
+    drop(follower);
+    for flags in ["", "--verify"] {
+        pair.mirror(flags).fails_with("tombstones expired");
+    }
+    feed(
+        &pair.source,
+        "t --json",
+        "{\"key\":\"gone\",\"value\":null}\n",
+    );
+    for flags in ["", "--verify"] {
+        pair.mirror(flags).output(0);
+    }
+}
+
+#[test]
+fn verify_misses_no_record_that_the_target_has_compacted_without_a_successor() {
+    let pair = Pair::start();
+    feed(&pair.source, "t", "keyless\n");
+    pair.mirror("").output(0);
+    run(
+        &pair.target,
+        &format!("topics alter t --config cleanup.policy=compact {COMPACT_SOON}"),
+    );
+    wait_until(|| {
+        produce(&pair.source, "t", 0..1);
+        pair.mirror("").output(0);
+        !run(&pair.target, "consume t").contains("keyless")
+    });
+    pair.mirror("--verify")
+        .fails_with("offset 5 of t/0 is missing");
+}
+
+#[test]
+fn verify_compares_positions_with_groups() {
+    let pair = Pair::start();
+    run(&pair.source, "topics trim t --before 1");
+    run(&pair.source, "consume t -g g --count 1");
+    pair.mirror("").output(0);
+    pair.mirror("--verify --groups")
+        .fails_with("\"g\" has no offset in t/0");
+    pair.mirror("--groups").output(0);
+    assert_eq!(pair.mirror("--verify --groups").output(0), "t\t4\n");
+    run(&pair.source, "consume t -g g --count 2");
+    pair.mirror("--verify --groups")
+        .fails_with("\"g\" is at offset 1 in t/0");
+    pair.mirror("--verify").output(0);
+}
+
+/// Release 1d36c5a copied the first two records of `t` and stopped at the third, which its copy refuses. It missed the deletion
+/// of the key `leaves` in `users`.
+fn begun_by_0_3_0() -> Pair {
+    let fixture = Path::new(concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/data/mirror-0.3.0"
+    ));
+    let directory = tempfile::tempdir().unwrap();
+    for side in ["source", "target"] {
+        crate::old_data::copy(&fixture.join(side), &directory.path().join(side));
+    }
+    let source = Server::start(
+        &directory.path().join("source"),
+        &["--config=retention.ms=-1"],
+    );
+    Pair::with_source(source, directory)
+}
+
+#[test]
+fn a_mirror_that_0_3_0_began_resumes_and_reports_what_that_missed() {
+    let pair = begun_by_0_3_0();
+    assert_eq!(pair.mirror("--topic t").output(0), "t\t2\n");
+    assert_eq!(
+        run(&pair.target, "consume t"),
+        run(&pair.source, "consume t")
+    );
+    assert_eq!(pair.mirror("--topic t --verify").output(0), "t\t4\n");
+    pair.mirror("")
+        .fails_with("users/0 on the target keeps keys");
+}
+
+#[test]
+fn the_copies_of_0_3_0_are_not_copied_back() {
+    let pair = begun_by_0_3_0();
+    produce(&pair.target, "own", 0..1);
+    assert_eq!(
+        pair.mirror_back("--prefix back.").output(0),
+        "back.own\t1\n"
+    );
+}

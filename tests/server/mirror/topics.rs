@@ -1,0 +1,146 @@
+//! Which topics are copied, and that one of them does not stop the others.
+
+use super::{Pair, Running, TIMEOUT, feed, produce, run};
+use crate::harness::Server;
+
+fn topics(server: &Server) -> Vec<String> {
+    let list = run(server, "topics list");
+    let names = list.lines().filter_map(|row| row.split('\t').next());
+    names
+        .filter(|name| !name.starts_with('_'))
+        .map(str::to_owned)
+        .collect()
+}
+
+fn mirror(from: &Server, to: &Server, flags: &str) -> Running {
+    Running::start(&format!(
+        "mirror --from {} --to {} {flags}",
+        from.address, to.address
+    ))
+}
+
+#[test]
+fn two_mirrors_do_not_copy_each_others_copies_even_after_the_original_is_deleted() {
+    let pair = Pair::start();
+    // An original whose name looks like a copy's.
+    produce(&pair.target, "east.own", 0..1);
+    for round in 0..3 {
+        if round == 2 {
+            run(&pair.source, "topics delete t");
+        }
+        pair.mirror("--prefix east. --name one").output(0);
+        pair.mirror_back("--prefix west. --name two").output(0);
+    }
+    assert_eq!(topics(&pair.source), ["west.east.own"]);
+    assert_eq!(topics(&pair.target), ["east.own", "east.t"]);
+    let named = pair.mirror_back("--prefix west. --name two --topic east.t");
+    assert_eq!(named.output(0), "west.east.t\t5\n");
+}
+
+#[test]
+fn a_copy_is_known_from_the_moment_of_its_creation() {
+    let pair = Pair::start();
+    let trap = pair.link.trap("placement");
+    let _interrupted = (
+        pair.mirror("--prefix east."),
+        trap.recv_timeout(TIMEOUT).unwrap(),
+    );
+    assert_eq!(topics(&pair.target), ["east.t"]);
+    assert_eq!(pair.mirror_back("--prefix west.").output(0), "");
+}
+
+#[test]
+fn a_chain_passes_copies_on_and_a_ring_ends_before_the_original() {
+    let pair = Pair::start();
+    let third = Server::start(&pair.directory.path().join("third"), &["--fsync=never"]);
+    for _ in 0..2 {
+        pair.mirror("--prefix a.").output(0);
+        mirror(&pair.target, &third, "--prefix b.").output(0);
+        mirror(&third, &pair.source, "--prefix c.").output(0);
+    }
+    assert_eq!(
+        [&pair.source, &pair.target, &third].map(topics),
+        [["t"], ["a.t"], ["b.a.t"]]
+    );
+}
+
+#[test]
+fn within_one_cluster_only_real_copies_are_left_out() {
+    let pair = Pair::start();
+    let server = &pair.source;
+    produce(server, "payments", 0..1);
+    run(server, "topics create pt");
+    mirror(server, server, "").fails_with("the same cluster");
+    mirror(server, server, "--prefix p").output(0);
+    run(server, "topics delete payments");
+    mirror(server, server, "--prefix p").output(0);
+    assert_eq!(topics(server), ["ppayments", "pt", "t"]);
+}
+
+#[test]
+fn brokers_that_share_a_cluster_id_are_not_taken_for_one() {
+    let mut pair = Pair::start();
+    let backup = pair.back_up_source();
+    let twin = pair.restore_source(&backup);
+    produce(&pair.source, "hub.own", 0..1);
+    let copied = mirror(&pair.source, &twin, "--prefix hub.").output(0);
+    assert_eq!(copied, "hub.hub.own\t1\nhub.t\t5\n");
+}
+
+#[test]
+fn going_back_to_the_original_fails_instead_of_skipping_it() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    produce(&pair.target, "t", 5..6);
+    pair.mirror_back("").fails_with("did not write");
+}
+
+#[test]
+fn a_record_above_the_targets_request_limit_stops_only_its_topic() {
+    let pair = Pair::start();
+    let flags = ["memory", "batch", "fetch"].map(|limit| format!("--max-{limit}-bytes=1048576"));
+    let small = Server::start(
+        &pair.directory.path().join("small"),
+        &flags.each_ref().map(String::as_str),
+    );
+    run(
+        &pair.source,
+        "topics create large --config max.message.bytes=4000000",
+    );
+    feed(&pair.source, "large", &("x".repeat(3 << 20) + "\n"));
+    let mut follower = mirror(&pair.source, &small, "--follow");
+    follower.wait_for_message("to large/0, at source offset 0");
+    produce(&pair.source, "t", 5..6);
+    run(&small, "consume t --follow --count 6 --timeout 120000");
+}
+
+#[test]
+fn a_failing_topic_stops_no_other_and_continues_once_its_copy_is_deleted() {
+    let pair = Pair::start();
+    let arrives = |topic, count| {
+        run(
+            &pair.target,
+            &format!("consume {topic} --follow --count {count} --timeout 120000"),
+        );
+    };
+    for topic in ["foreign", "recreated"] {
+        produce(&pair.source, topic, 0..1);
+    }
+    let mut follower = pair.mirror("--follow");
+    for topic in ["foreign", "recreated"] {
+        arrives(topic, 1);
+    }
+    produce(&pair.target, "foreign", 0..1);
+    follower.wait_for_message("did not write");
+    run(&pair.source, "topics delete recreated");
+    produce(&pair.source, "recreated", 0..3);
+    follower.wait_for_message("was re-created");
+    produce(&pair.source, "t", 5..6);
+    arrives("t", 6);
+    run(&pair.target, "topics delete recreated");
+    arrives("recreated", 3);
+    drop(follower);
+    produce(&pair.source, "t", 6..7);
+    pair.mirror("").fails_with("foreign/0");
+    pair.assert_equal("t");
+}
