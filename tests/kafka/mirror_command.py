@@ -3,6 +3,8 @@
 import contextlib
 import os
 import pathlib
+import shutil
+import time
 
 import broker
 import installs
@@ -30,6 +32,10 @@ def run():
         ours.run("topics", "create", "secure-out", "--partitions", "3", "--connect", our_file)
         copy_with_kills(secured, nodes[1], our_file, kafka_file, "secure-out")
         copy_with_kills(secured, nodes[2], kafka_file, our_file, "secure-in")
+        finish_in_both_directions(ours, kafka)
+        copy_both_ways(ours, kafka)
+        miss_a_tombstone(ours, kafka)
+        restore_the_source(ours, kafka)
         copy_without_a_leader(ours, nodes[1], kafka)
 
 
@@ -51,8 +57,83 @@ def copy_with_kills(ours, leader, source, target, topic):
                 mirror.wait_for("a complete copy", lambda: installs.finish([ours.program, *words[:-1], "--verify"]).returncode == 0, 300)
             mirror.process.kill()
     ours.run(*words)
+    ours.run(*words, "--verify")
     compare(source, topic, target, topic)
     restart(leader)
+
+
+def finish_in_both_directions(ours, kafka):
+    """Each source holds a record above its present limit, with timestamps that the broker has set."""
+    for source, target, topic in ((kafka, ours.address, "history-in"), (ours.address, kafka, "history-out")):
+        client(source, "history", topic)
+        words = ["mirror", "--from", source, "--to", target, "--topic", topic]
+        for _ in range(2):
+            ours.run(*words, "--finish")
+            expected = client(source, "settings", topic)
+            wait_until(f"the settings of {topic}", lambda target=target, topic=topic, expected=expected: client(target, "settings", topic) == expected)
+            ours.run(*words, "--verify")
+            compare_records(source, target, topic)
+            # The finished copy refuses this one until the mirror has relaxed its settings.
+            client(source, "history", topic)
+
+
+def copy_both_ways(ours, kafka):
+    ours.run("produce", "site-ours", text="1\n")
+    client(kafka, "fill", "site-kafka")
+    for _ in range(2):
+        out = ours.run("mirror", "--from", ours.address, "--to", kafka, "--topic", "site-*", "--prefix", "site-a.")
+        back = ours.run("mirror", "--from", kafka, "--to", ours.address, "--topic", "site-*", "--prefix", "site-b.")
+        copies = [row.split("\t")[0] for row in out + back]
+        if copies != ["site-a.site-ours", "site-b.site-kafka"]:
+            raise AssertionError(f"two mirrors made the copies {copies}")
+
+
+def miss_a_tombstone(ours, kafka):
+    words = ["mirror", "--from", kafka, "--to", ours.address, "--topic", "table"]
+    client(kafka, "table", "table")
+    ours.run(*words)
+    client(kafka, "tombstone", "table")
+
+    def has_expired():
+        client(kafka, "fill", "table")
+        return not any("gone" in row for row in client(kafka, "read_committed", "table"))
+
+    wait_until("the expiry of the tombstone", has_expired)
+    for flags in ([], ["--verify"]):
+        expect_failure(ours, [*words, *flags], "keeps keys that the source has deleted (1 in all")
+
+
+def restore_the_source(ours, kafka):
+    words = ["--to", kafka, "--topic", "restored"]
+    ours.run("produce", "restored", text="1\n")
+    restored = broker.Broker()
+    with restored:
+        restored.kill()
+        shutil.rmtree(f"{restored.directory}/data")
+        ours.run("backup", f"{ours.directory}/data", f"{restored.directory}/data")
+        restored.restart()
+        ours.run("produce", "restored", text="lost\n")
+        ours.run("mirror", "--from", ours.address, *words)
+        restored.run("produce", "restored", text="2\n3\n")
+        expect_failure(ours, ["mirror", "--from", restored.address, *words], "offset 1 that is not what was copied")
+
+
+def expect_failure(ours, words, message):
+    done = installs.finish([ours.program, *words])
+    if done.returncode != 1 or message not in done.stderr:
+        raise AssertionError(f"{' '.join(words)}: exit code {done.returncode} without {message!r}: {done.stderr[-600:]}")
+
+
+def wait_until(event, condition):
+    deadline = time.monotonic() + 300
+    while not condition():
+        if time.monotonic() > deadline:
+            raise AssertionError(f"timed out waiting for {event}")
+
+
+def compare_records(source, target, topic):
+    if client(source, "read_committed", topic) != client(target, "read_uncommitted", topic):
+        raise AssertionError(f"the copy of {topic} differs")
 
 
 def copy_without_a_leader(ours, node, kafka):
@@ -109,6 +190,7 @@ def start_cluster(stack, directory, tls):
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": keystore,
             "log.dirs": directory / f"kafka{number}",
+            "log.cleaner.backoff.ms": 500,
             "log.cleaner.dedupe.buffer.size": 4 << 20,
             "default.replication.factor": 3,
             "min.insync.replicas": 2,
