@@ -309,6 +309,14 @@ impl InForce<'_> {
         }
     }
 
+    /// Whether `--retention-total-bytes` may delete segments of the topic.
+    pub(crate) fn allows_deletion(&self) -> bool {
+        let config = self.log_config();
+        config.cleanup.deletes()
+            && !config.keeps_all
+            && self.value(Config::CleanupPolicy) != NO_CLEANUP
+    }
+
     /// How old the timestamp of a new record may be; `None` for no limit.
     pub(super) fn max_age_ms(&self) -> Option<i64> {
         let is_create_time = self.value(Config::TimestampType) == 0;

@@ -14,10 +14,10 @@ use crate::broker::{KEEPS_ALL, is_internal};
 use crate::clock::{Clock, SystemClock};
 use crate::config::{RETENTION_TOTAL_BYTES, parse_config};
 use crate::fs::disk::DiskFs;
+use crate::storage::Error;
 use crate::storage::cleanup::forecast::{Forecast, forecast, forecast_total};
 use crate::storage::cleanup::retention::{Reason, SegmentFacts};
 use crate::storage::data_dir::{Checkpoints, partition_dir_name, topics_of};
-use crate::storage::{Error, LogConfig};
 
 use super::target::check_directory;
 use super::{Failure, say};
@@ -98,7 +98,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             let dir = args.dir.join(partition_dir_name(&topic.name, partition));
             let log_start = checkpoints.log_start(&topic.name, partition);
             match forecast(&DiskFs, &dir, log_start, &config, now_ms) {
-                Ok(forecast) => found.add(&topic.name, partition, &config, forecast),
+                Ok(forecast) => found.add(&topic.name, partition, in_force, forecast),
                 // A broker deletes topics and segments while this looks.
                 Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(failed(error)),
@@ -133,7 +133,7 @@ struct Found {
 }
 
 impl Found {
-    fn add(&mut self, topic: &str, partition: u32, config: &LogConfig, forecast: Forecast) {
+    fn add(&mut self, topic: &str, partition: u32, in_force: InForce<'_>, forecast: Forecast) {
         for (segment, bytes, reason) in forecast.taken {
             self.lines.push(Line {
                 topic: topic.to_owned(),
@@ -144,8 +144,8 @@ impl Found {
             });
         }
         self.bytes += forecast.bytes;
-        // The broker's own topics count, and lose nothing; nor do those whose configs nobody knows.
-        if !is_internal(topic) && !config.keeps_all {
+        // The broker's own topics count, and lose nothing; nor do those with unknown configs or without the policy `delete`.
+        if !is_internal(topic) && in_force.allows_deletion() {
             self.places.push((topic.to_owned(), partition));
             self.left.push(forecast.left);
         }

@@ -281,6 +281,24 @@ fn a_trim_that_fails_moves_nothing_now_or_later() {
 }
 
 #[test]
+fn the_total_limit_deletes_only_from_topics_whose_policy_has_delete() {
+    let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "-1")]);
+    rig.broker.settings.retention_total_bytes = 1;
+    for (topic, policy, kept) in [
+        ("a", "compact", 3),
+        ("b", "", 3),
+        ("c", "compact,delete", 1),
+    ] {
+        rig.create(topic, 1, &[("cleanup.policy", policy)]);
+        for key in ["x", "y", "z"] {
+            rig.put_keyed(topic, key, Some("value"));
+        }
+        rig.later(second());
+        assert_eq!(rig.values(topic).len(), kept, "{policy}");
+    }
+}
+
+#[test]
 fn the_oldest_segments_of_all_topics_go_over_the_total() {
     let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "-1")]);
     for topic in ["a", "b"] {

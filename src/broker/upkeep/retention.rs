@@ -1,7 +1,7 @@
 //! Retention: passes over all partitions, a bounded slice a turn, that remove expired segments. The rules are in [`crate::storage::cleanup::retention`].
 //!
 //! A pass begins every `log.retention.check.interval.ms`; ALTER asks for a look at single partitions before that, and TRIM at what it left of
-//! them: it makes no other record go sooner. When every partition was looked at, the limit of the whole broker is: the oldest sealed segment of all topics goes until what is left is
+//! them: it makes no other record go sooner. When every partition was looked at, the limit of the whole broker is: the oldest sealed segment of all topics with the policy `delete` goes until what is left is
 //! within it.
 
 #![forbid(unsafe_code)]
@@ -235,8 +235,13 @@ impl<F: Fs> Broker<F> {
 
     /// The age of a partition's oldest sealed segment counts from here. One that nobody knows the time of goes first.
     fn oldest_time(&mut self, key: PartitionKey) -> Option<i64> {
-        let log = &mut self.partitions.get_mut(key)?.log;
-        if log.is_read_only() || log.config().keeps_all {
+        let partition = self.partitions.get_mut(key)?;
+        let in_force = InForce {
+            broker: &self.defaults,
+            topic: Some(&self.topics.get(partition.topic)?.overrides),
+        };
+        let log = &mut partition.log;
+        if log.is_read_only() || !in_force.allows_deletion() {
             return None;
         }
         match log.oldest_sealed() {
