@@ -48,10 +48,14 @@ pub(super) struct Disk {
     /// A file that the broker misses until the faults end.
     pub(super) hidden_file: Option<HiddenFile>,
     pub(super) has_failed: bool,
-    /// The last start of the broker after which the disk was full; 0 for none.
-    pub(super) last_full_start: u32,
     /// A power cut or failed sync has happened since the last start without a fault.
     pub(super) may_have_holes: bool,
+    /// A change or sync has failed since the last start began.
+    pub(super) has_failed_to_write: bool,
+    /// That happened during the start.
+    pub(super) is_recovery_unsynced: bool,
+    /// The last start that had a fault, and may have left a log unopened; 0 for none.
+    pub(super) last_faulty_start: u32,
     pub(super) losses: Vec<Loss>,
     /// Writes acknowledged before this step are durable.
     durable_before: Step,
@@ -85,9 +89,6 @@ impl Sim {
         }
         let kind = burst.kind;
         burst.failures -= 1;
-        if matches!(kind, FaultKind::NoSpace | FaultKind::NoSpaceAtSync) {
-            disk.last_full_start = self.starts.get();
-        }
         disk.bursts.pop_front_if(|burst| burst.failures == 0);
         drop(disk);
         self.trace(format_args!("FAULT {operation:?} {kind:?}"));

@@ -199,7 +199,6 @@ fn disturb_connection(Machine { sim, budgets, .. }: &mut Machine) {
 
 fn fill_disk(Machine { sim, fs, .. }: &mut Machine) {
     sim.trace(format_args!("FAULT the disk is full"));
-    sim.disk.borrow_mut().last_full_start = sim.starts.get();
     sim.disk.borrow_mut().has_failed = true;
     fs.inner()
         .set_capacity(Some(fs.inner().used_bytes() + sim.random(0..10_000)));

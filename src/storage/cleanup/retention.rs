@@ -361,9 +361,9 @@ impl<F: Fs> Log<F> {
         Ok(())
     }
 
-    /// Removes the indexes of segments that are below `offset`, to make room on a full disk for the new log start. Returns whether it
+    /// Removes the indexes of segments that are below `offset`, to make room on a full disk for a small file. Returns whether it
     /// removed any. Indexes can be rebuilt.
-    fn drop_doomed_indexes(&mut self, offset: i64) -> bool {
+    pub(in crate::storage) fn drop_doomed_indexes(&mut self, offset: i64) -> bool {
         if self.end_replacement().is_err() {
             return false;
         }

@@ -43,9 +43,9 @@ pub(in crate::storage) struct Snapshots {
     taken: VecDeque<(i64, Snapshot)>,
     /// The offset of the text that is being written.
     writing: Option<(i64, Task<Result<(), Error>>)>,
-    /// The offset of the last text that was written, or that the disk had no room for: retention has to go on then, for it makes room.
-    settled: i64,
-    /// The last write failed for another reason than a full disk.
+    /// The offset of the snapshot on disk.
+    pub(in crate::storage) stored: i64,
+    /// Whether the last write failed.
     has_failed: bool,
     /// The `.txnindex` files are complete below this offset.
     pub(in crate::storage) indexed: i64,
@@ -92,23 +92,19 @@ impl Snapshots {
     /// Waits for the write that is under way, if there is one.
     pub(super) fn wait(&mut self) {
         if let Some((end, work)) = self.writing.take() {
-            let written = work.wait();
-            self.has_failed = written.as_ref().is_err_and(|error| !error.is_disk_full());
-            if !self.has_failed {
-                self.settled = end;
-            }
-            if written.is_ok() {
-                self.indexed = end;
-            }
-            self.note_written(&written);
+            self.note_written(end, &work.wait());
         }
     }
 
     /// The old file stays where a write fails: a start reads more of the log then.
-    fn note_written(&mut self, written: &Result<(), Error>) {
-        if let Err(error) = written {
-            log::warn!("{error}; a start will read more of the log instead");
-            self.bytes = self.bytes.max(1);
+    fn note_written(&mut self, end: i64, written: &Result<(), Error>) {
+        self.has_failed = written.is_err();
+        match written {
+            Ok(()) => (self.stored, self.indexed) = (end, end),
+            Err(error) => {
+                log::warn!("{error}; a start will read more of the log instead");
+                self.bytes = self.bytes.max(1);
+            }
         }
     }
 }
@@ -164,11 +160,43 @@ impl<F: Fs> Log<F> {
         }
         // Poll once: the write can fail between two polls.
         let is_idle = !self.snapshots.is_writing() && self.snapshots.taken.is_empty();
-        if is_idle && self.snapshots.has_failed && self.buffer.is_empty() {
-            // The next retention pass writes it again.
-            self.take_producers_below(self.marks.next());
+        self.snapshots.stored >= below
+            || is_idle && (!self.snapshots.has_failed || self.retry_snapshot(below))
+    }
+
+    /// Repeats a failed write for retention, and returns whether the segments below `below` may be deleted. On a full disk it makes room first. It
+    /// blocks, so that no append can take that room.
+    fn retry_snapshot(&mut self, below: i64) -> bool {
+        if self.producers.is_empty() {
+            return true;
         }
-        self.snapshots.settled >= below || is_idle && !self.snapshots.has_failed
+        if !self.buffer.is_empty() || self.sync_written().is_err() {
+            return false;
+        }
+        let mut written = self.write_snapshot();
+        if written.as_ref().is_err_and(Error::is_disk_full) {
+            self.drop_doomed_indexes(below);
+            let freed = self.context.checkpoints.remove_spare();
+            written = freed.and_then(|()| self.write_snapshot());
+        }
+        if let Err(error) = &written {
+            log::error!(
+                "retention of {} waits for its producer snapshot: {error}",
+                self.label()
+            );
+        }
+        written.is_ok()
+    }
+
+    /// Writes a snapshot at once. The whole log is durable.
+    fn write_snapshot(&mut self) -> Result<(), Error> {
+        self.snapshots.wait();
+        self.snapshots.taken.clear();
+        self.snapshots.bytes = 0;
+        let end = self.marks.next();
+        let written = write(&self.context.fs, &self.dir, &self.snapshot(end));
+        self.snapshots.note_written(end, &written);
+        written
     }
 
     /// Whether the disk is busy with the file.
@@ -179,13 +207,9 @@ impl<F: Fs> Log<F> {
     /// Writes the producers of a log that is being closed; everything else is durable.
     pub(super) fn close_producers(&mut self) {
         self.snapshots.wait();
-        let is_behind = !self.snapshots.taken.is_empty();
-        self.snapshots.taken.clear();
-        if is_behind || self.snapshots.bytes > 0 {
-            let text = self.snapshot(self.marks.next());
-            let written = write(&self.context.fs, &self.dir, &text);
-            self.snapshots.bytes = 0;
-            self.snapshots.note_written(&written);
+        if !self.snapshots.taken.is_empty() || self.snapshots.bytes > 0 {
+            // The failure is logged, and only makes the next startup read more.
+            drop(self.write_snapshot());
         }
     }
 

@@ -468,7 +468,11 @@ impl<F: Fs> Opening<'_, F> {
         };
         log.active.must_roll |= next_offset > last.end;
         let has_batches = self.has_batches || log.active.layout == Layout::V3;
-        if has_batches || listing.has_producers || listing.has_txn_index {
+        if has_batches
+            || listing.has_producers
+            || listing.has_txn_index
+            || log.has_recent_batches(&self.written_ms, self.now_ms)?
+        {
             log.recover_producers(listing.has_producers, listing.has_txn_index, self.now_ms)?;
         }
         if !log.health.is_unwritable {

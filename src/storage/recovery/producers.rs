@@ -5,12 +5,13 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::{ControlFlow, RangeInclusive};
 
 use crate::format::Layout;
-use crate::format::batch::BatchHead;
-use crate::fs::{Fs, OpenMode, may_be_transient, read_file};
+use crate::format::batch::{BatchHead, HEAD_BYTES};
+use crate::fs::{Fs, OpenMode, ReadAt, may_be_transient, read_file};
 use crate::record::TxnOutcome;
 
 use super::txn_audit::{Loss, audit};
@@ -25,7 +26,39 @@ use crate::storage::segment::lookup::View;
 use crate::storage::segment::walk::{Step, Stretch, Walk};
 use crate::storage::segment::window::Window;
 
+/// The newest segments that startup checks for batches if there is no snapshot. Every roll after a batch writes one, so few can lack it.
+const CHECKED_SEGMENTS_MAX: usize = 100;
+
 impl<F: Fs> Log<F> {
+    /// Whether a sealed segment may hold batches of producers that have not expired. After `record.version` was lowered, nothing else shows them
+    /// if the snapshot is missing. `written_ms` has the modification times of the segments.
+    pub(super) fn has_recent_batches(
+        &self,
+        written_ms: &BTreeMap<i64, i64>,
+        now_ms: i64,
+    ) -> Result<bool, Error> {
+        for (&base, _) in self
+            .segments
+            .range(i64::MIN..)
+            .rev()
+            .take(CHECKED_SEGMENTS_MAX)
+        {
+            let appended_ms = self.segments.append_times().get(base);
+            let last_ms = written_ms.get(&base).copied().max(appended_ms);
+            if last_ms.is_some_and(|time| now_ms.saturating_sub(time) >= IDLE_MS) {
+                continue;
+            }
+            let (path, mut head) = (segment_file(&self.dir, base, "log"), [0; HEAD_BYTES]);
+            let file = self.context.fs.open(&path, OpenMode::Read);
+            file.and_then(|file| file.read_at(&mut head, 0))
+                .map_err(Error::io("read", &path))?;
+            if Layout::of(&head) == Ok(Layout::V3) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Knows the producers as before the stop. After an orderly one, nothing but the file is read.
     ///
     /// # Errors
@@ -43,6 +76,7 @@ impl<F: Fs> Log<F> {
             None
         };
         let txn_from = from.filter(|_| self.load_txn_indexes(has_txn_index));
+        self.snapshots.stored = from.unwrap_or(0);
         self.snapshots.indexed = txn_from.unwrap_or(0);
         // A transaction may be of any age, so without a snapshot the whole log is read.
         let txn_from = txn_from.unwrap_or_else(|| {

@@ -122,14 +122,9 @@ impl History {
         if old_offset != Some(offset) {
             for at in old_offset.into_iter().chain([offset]) {
                 if let Some(old) = self.log.remove(&(partition, at)) {
-                    let is_forgotten = old == *message && self.may_have_lost_producer(&old);
                     let sent = self.sent.get_mut(&old).unwrap();
                     let is_lost = sim.may_be_lost(*sent.seen.last().unwrap(), sim.step());
-                    assert!(
-                        is_lost || is_forgotten,
-                        "{}, but offset {at} had {old:?}",
-                        context()
-                    );
+                    assert!(is_lost, "{}, but offset {at} had {old:?}", context());
                     (sent.offset, sent.seen) = (None, Vec::new());
                 }
             }
@@ -138,23 +133,6 @@ impl History {
         let sent = self.sent.get_mut(message).unwrap();
         sent.offset.get_or_insert((offset, sim.starts.get()));
         sent.seen.push(sim.step());
-    }
-
-    /// On a full disk, retention does not wait for the producer snapshot: see "Not guaranteed" in docs/RELIABILITY.md.
-    fn may_have_lost_producer(&self, message: &Message) -> bool {
-        let (sim, (_, start)) = (&self.sim, self.sent[message].offset.unwrap());
-        start < sim.starts.get()
-            && start <= sim.disk.borrow().last_full_start
-            && self
-                .covering_rules(message, sim.step())
-                .any(|rule| rule != Rule::Compaction)
-    }
-
-    /// The same for any producer of the topic, whose retry of a deleted batch is then out of sequence.
-    pub(super) fn may_have_lost_producers(&self) -> bool {
-        self.sim.disk.borrow().last_full_start > 0
-            && self.sim.starts.get() > 1
-            && self.rules.iter().any(|(rule, _)| *rule != Rule::Compaction)
     }
 
     /// A reader at `position` got this record next, in response to a request sent in step `requested`.

@@ -8,6 +8,7 @@ mod consume;
 mod history;
 mod producers;
 mod readers;
+mod restarts;
 mod scenarios;
 mod truncation;
 

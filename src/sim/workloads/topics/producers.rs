@@ -216,9 +216,7 @@ pub(super) async fn produce_batches(
                         .acknowledged(partition, offset, &messages);
                     continue;
                 }
-                Err(Error::Kafka(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER))
-                    if may_have_gap || topic.history.borrow().may_have_lost_producers() =>
-                {
+                Err(Error::Kafka(ErrorCode::OUT_OF_ORDER_SEQUENCE_NUMBER)) if may_have_gap => {
                     return Ok(());
                 }
                 Err(error) if error == WRONG_FORMAT => return Ok(()),

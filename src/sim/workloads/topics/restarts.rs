@@ -1,0 +1,89 @@
+//! Scripts for what a restart must remember of idempotent producers.
+
+use std::path::Path;
+
+use crate::fs::Fs;
+use crate::sim::batch::{self, Message};
+use crate::sim::machine::Machine;
+use crate::sim::world::{Crash, Sim};
+
+const SNAPSHOT: &str = "/data/a-0/producers";
+
+fn run(sim: &Sim, script: impl AsyncFnOnce(Sim) + 'static) {
+    sim.spawn("script", script);
+    let mut machine = Machine::new(sim);
+    machine.run_clients();
+    machine.finish();
+}
+
+/// The first batch of a new producer.
+async fn first_batch(sim: &Sim) -> Vec<u8> {
+    let id = sim.connect("producer").await.init_producer_id().await;
+    let message = Message {
+        key: None,
+        value: Some("value".to_owned()),
+    };
+    let mut bytes = batch::encode(sim, &[message]);
+    batch::set_producer(&mut bytes, id.unwrap(), 0, 0);
+    bytes
+}
+
+async fn produce(sim: &Sim, partition: i32, batch: &[u8]) -> i64 {
+    let mut client = sim.connect("producer").await;
+    client.send_produce("a", partition, batch);
+    client.read_produce().await.unwrap()
+}
+
+#[test]
+fn a_retry_is_stored_once_after_record_version_was_lowered_and_the_snapshot_is_missing() {
+    run(&Sim::new(0), async |sim| {
+        let mut admin = sim.connect("admin").await;
+        admin.must("CREATE a record.version=3").await;
+        let batch = first_batch(&sim).await;
+        assert_eq!(produce(&sim, 0, &batch).await, 0);
+        admin.must("ALTER a record.version=2").await;
+        admin.must("PUT a text").await;
+        // The recovery point moves past the batch.
+        sim.sleep(2000).await;
+        sim.crash(Crash::Kill);
+        let files = sim.disk.borrow().files.clone();
+        files.remove_file(Path::new(SNAPSHOT)).unwrap();
+        let mut admin = sim.connect("admin").await;
+        admin.must("ALTER a record.version=3").await;
+        assert_eq!(produce(&sim, 0, &batch).await, 0);
+    });
+}
+
+#[test]
+fn retention_on_a_full_disk_frees_space_and_forgets_no_producer() {
+    for has_spare in [true, false] {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().min_free_bytes = 0;
+        sim.configure("log.initial.task.delay.ms", "100");
+        sim.configure("log.retention.check.interval.ms", "900");
+        sim.configure("index.interval.bytes", "1");
+        run(&sim, async move |sim| {
+            let mut admin = sim.connect("admin").await;
+            admin
+                .must("CREATE a record.version=3 retention.ms=5000")
+                .await;
+            let batches = [first_batch(&sim).await, first_batch(&sim).await];
+            for batch in &batches {
+                produce(&sim, 0, batch).await;
+            }
+            sim.sleep(2000).await;
+            let files = sim.disk.borrow().files.clone();
+            if !has_spare {
+                files.remove_file(Path::new("/data/spare")).unwrap();
+            }
+            files.set_capacity(Some(files.used_bytes()));
+            sim.sleep(10_000).await;
+            let segment = Path::new("/data/a-0/00000000000000000000.log");
+            assert!(!files.exists(segment).unwrap(), "has_spare={has_spare}");
+            sim.crash(Crash::PowerCut(0));
+            for (offset, batch) in (0..).zip(&batches) {
+                assert_eq!(produce(&sim, 0, batch).await, offset);
+            }
+        });
+    }
+}
