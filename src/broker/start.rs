@@ -32,8 +32,10 @@ use super::write::durability::Durability;
 use super::write::journal::Journaling;
 use super::write::ownership::Ownership;
 use super::write::space::Space;
-use super::write::sync_together::TOGETHER_MIN;
 use super::{Broker, Settings, errors, is_internal};
+
+/// From this many partitions on, shutdown syncs the whole file system instead of each file.
+const SYNC_ALL_MIN: usize = 8;
 
 /// The checked values of `--config`.
 fn startup_configs(settings: &Settings) -> Result<Overrides, String> {
@@ -318,7 +320,7 @@ impl<F: Fs> Broker<F> {
             self.note_closed(key, result, &mut failure)
         });
         let root = self.settings.data_dir.clone();
-        let mut is_synced = begun.len() >= TOGETHER_MIN;
+        let mut is_synced = begun.len() >= SYNC_ALL_MIN;
         if is_synced && let Err(error) = self.fs.sync_all(&root) {
             is_synced = false;
             if error.kind() != io::ErrorKind::Unsupported && !is_out_of_descriptors(&error) {

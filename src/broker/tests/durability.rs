@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::broker::write::sync_rounds::ROUND_SYNCS;
-use crate::broker::write::sync_together::TOGETHER_MIN;
 
 #[test]
 fn under_always_no_reader_sees_a_record_before_the_flush() {
@@ -365,79 +364,38 @@ fn append_to_many(rig: &mut Rig, partitions: u32) -> Vec<Run> {
 }
 
 #[test]
-fn many_partitions_of_a_turn_are_durable_by_one_sync() {
-    let partitions = u32::try_from(TOGETHER_MIN).unwrap();
+fn a_flush_of_many_partitions_syncs_their_segments_and_no_other_file() {
     let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.create("a", partitions, &[]);
+    rig.create("a", 16, &[]);
+    let other = Path::new("/other");
+    rig.mem.create_dir(other).unwrap();
+    let runs = append_to_many(&mut rig, 16);
+    rig.flush();
+    let mut after = rig.crashed();
+    for run in &runs {
+        assert_eq!(rig.broker.verdict(run).error, None);
+        assert_eq!(after.values(&format!("a/{}", run.partition)), ["x"]);
+    }
+    assert!(!after.mem.exists(other).unwrap());
+}
+
+#[test]
+fn one_flush_of_many_partitions_is_enough_to_create_the_journal() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    rig.create("a", 65, &[]);
+    append_to_many(&mut rig, 65);
+    for _ in 0..3 {
+        rig.later(Duration::from_millis(10));
+    }
     let fsyncs = rig.stat("fsyncs_total");
-    let runs = append_to_many(&mut rig, partitions);
-    rig.flush();
-    for run in &runs {
-        assert_eq!(rig.broker.verdict(run).error, None);
-    }
-    rig.broker.end_turn();
+    append_to_many(&mut rig, 65);
+    rig.turn();
     assert_eq!(rig.stat("fsyncs_total") - fsyncs, 1);
-    let mut after = rig.crashed();
-    for number in 0..partitions {
-        assert_eq!(after.values(&format!("a/{number}")), ["x"]);
-    }
-}
-
-#[test]
-fn many_partitions_are_synced_one_by_one_where_a_sync_of_all_does_nothing() {
-    let partitions = u32::try_from(TOGETHER_MIN).unwrap() * 2;
-    let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.mem.ignore_sync_all();
-    rig.create("a", partitions, &[]);
-    let runs = append_to_many(&mut rig, partitions);
-    rig.flush();
-    for run in &runs {
-        assert_eq!(rig.broker.verdict(run).error, None);
-    }
-    let mut after = rig.crashed();
-    for number in 0..partitions {
-        assert_eq!(after.values(&format!("a/{number}")), ["x"]);
-    }
-}
-
-/// FORMAT, rule 9.
-#[test]
-fn a_failed_sync_of_many_counts_for_each_of_them() {
-    let partitions = u32::try_from(TOGETHER_MIN).unwrap();
-    let mut counts = Vec::new();
-    for at in 0.. {
-        let mut rig = Rig::new(FsyncPolicy::Always);
-        rig.create("a", partitions + 1, &[]);
-        let runs = append_to_many(&mut rig, partitions);
-        rig.fail_at(at, FaultKind::Io);
-        rig.flush();
-        if rig.fs.struck() == 0 {
-            break;
-        }
-        rig.fs.disarm();
-        let is_bad = |run: &&Run| rig.broker.verdict(run).good_below <= run.first_offset;
-        let failed: Vec<u32> = runs
-            .iter()
-            .filter(is_bad)
-            .map(|run| run.partition)
-            .collect();
-        rig.broker.end_turn();
-        counts.push(failed.len());
-        if failed.len() > 1 {
-            for number in failed {
-                let error = rig.append(&format!("a/{number}"), None, "y").unwrap_err();
-                assert_eq!(error.code, ErrorCode::ReadOnly);
-            }
-        }
-        assert_eq!(rig.put(&format!("a/{partitions}"), "x").1, 0);
-    }
-    counts.retain(|&count| count > 1);
-    assert_eq!(counts, [TOGETHER_MIN], "one call is the sync");
 }
 
 #[test]
 fn a_failure_while_many_are_synced_loses_nothing_that_was_acknowledged() {
-    let partitions = u32::try_from(TOGETHER_MIN).unwrap() + 1;
+    let partitions = 9;
     for kind in [FaultKind::Io, FaultKind::IoAfter, FaultKind::Torn(5)] {
         for from_then_on in [false, true] {
             for at in places() {

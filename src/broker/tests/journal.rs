@@ -70,7 +70,7 @@ fn a_read_between_append_and_flush_costs_no_extra_sync() {
 fn only_repeated_flushes_of_several_partitions_create_a_journal() {
     let mut rig = Rig::new(FsyncPolicy::Always);
     rig.create("a", 3, &[]);
-    for _ in 0..63 {
+    for _ in 0..31 {
         rig.put("a/0", "x");
         put_all(&mut rig, "x");
     }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use crate::api::{ApiError, ErrorCode, PartitionKey};
 
 use super::sync_rounds::SyncRounds;
-use super::sync_together::TogetherSync;
 
 /// Why an internal topic may not hold what its coordinator has in memory.
 #[derive(Debug)]
@@ -33,8 +32,6 @@ pub(in crate::broker) struct Durability {
     pub(in crate::broker) has_unstored_rewinds: bool,
     /// The rounds that SYNC asks for.
     pub(in crate::broker) rounds: SyncRounds,
-    /// Chooses between one sync for all partitions of a turn and one for each.
-    pub(in crate::broker) together: TogetherSync,
     /// The error of the first sync that failed; SYNC answers it from then on.
     pub(in crate::broker) failed: Option<ApiError>,
     /// Partitions whose durable end moved since the last checkpoint, each once.

@@ -38,7 +38,7 @@ impl<F: Fs> Broker<F> {
                 }
             }
             self.journal_appends(&dirty, clock);
-            self.sync_together(&dirty, clock);
+            self.prepare_syncs(&dirty);
             for key in dirty.drain(..) {
                 self.flush_partition(key, clock);
             }
@@ -56,6 +56,21 @@ impl<F: Fs> Broker<F> {
             self.sync_slice(clock);
         }
         self.suspend_coordinators(clock);
+    }
+
+    /// Under `always`, starts the writeback of all these partitions, so that their syncs overlap. A `syncfs` would also wait for other programs' files.
+    pub(in crate::broker) fn prepare_syncs(&mut self, dirty: &[PartitionKey]) {
+        if self.settings.fsync != FsyncPolicy::Always || dirty.len() < 2 {
+            return;
+        }
+        for &key in dirty {
+            if let Some(log) = self.partitions.get_mut(key).map(|found| &mut found.log)
+                && log.is_dirty()
+                && let Err(error) = log.write().map(|()| log.prepare_sync())
+            {
+                self.fail_turn(key, &error);
+            }
+        }
     }
 
     fn flush_partition(&mut self, key: PartitionKey, clock: &dyn Clock) {
@@ -165,7 +180,6 @@ impl<F: Fs> Broker<F> {
         if let Err(error) = result {
             self.fail_sync(key, &error);
         } else {
-            self.durability.together.note_single(took);
             self.stats.note_sync(took);
         }
         if is_moved {

@@ -13,8 +13,8 @@ use crate::storage::data_dir::FORMAT_3;
 use crate::storage::journal::{self, Contents, Journal};
 use crate::storage::{Error, FsyncPolicy, SyncTarget};
 
-/// The journal is created after this many flushes of several partitions.
-const FLUSHES_BEFORE: u32 = 64;
+/// The journal is created once it would have saved this many syncs.
+const SYNCS_BEFORE: usize = 64;
 
 /// The longest time until a journaled record's segment is synced.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
@@ -34,8 +34,8 @@ struct Checkpoint {
 
 #[derive(Debug)]
 enum State<F: Fs> {
-    /// No files; counts the flushes of several partitions.
-    Absent(u32),
+    /// No files; counts the syncs that they would have saved.
+    Absent(usize),
     Creating(Task<io::Result<()>>),
     Open(Journal<F>),
     /// The files could not be replayed or removed at this time.
@@ -50,7 +50,7 @@ pub(in crate::broker) struct Journaling<F: Fs> {
     state: State<F>,
     checkpoint: Option<Checkpoint>,
     not_before: Duration,
-    flushes_before: u32,
+    syncs_before: usize,
     file_bytes: usize,
 }
 
@@ -64,7 +64,7 @@ impl<F: Fs> Journaling<F> {
             },
             checkpoint: None,
             not_before: Duration::ZERO,
-            flushes_before: FLUSHES_BEFORE,
+            syncs_before: SYNCS_BEFORE,
             file_bytes: journal::FILE_BYTES,
         }
     }
@@ -74,7 +74,7 @@ impl<F: Fs> Broker<F> {
     /// Makes the journal small, and creates it at the first flush.
     #[cfg(test)]
     pub(crate) fn use_small_journal(&mut self, file_bytes: usize) {
-        (self.journal.flushes_before, self.journal.file_bytes) = (0, file_bytes);
+        (self.journal.syncs_before, self.journal.file_bytes) = (0, file_bytes);
     }
 
     /// Makes the small appends of a turn durable with one sync.
@@ -82,9 +82,9 @@ impl<F: Fs> Broker<F> {
         if self.settings.fsync != FsyncPolicy::Always {
             return;
         }
-        if let State::Absent(flushes) = &mut self.journal.state {
-            *flushes = flushes.saturating_add(u32::from(dirty.len() > 1));
-            if *flushes >= self.journal.flushes_before {
+        if let State::Absent(syncs) = &mut self.journal.state {
+            *syncs = syncs.saturating_add(dirty.len().saturating_sub(1));
+            if *syncs >= self.journal.syncs_before {
                 self.durability.journal_due = Some(self.journal.not_before);
             }
             return;

@@ -13,5 +13,4 @@ pub(super) mod ownership;
 pub(super) mod route;
 pub(super) mod space;
 pub(super) mod sync_rounds;
-pub(super) mod sync_together;
 mod transactional;

@@ -134,7 +134,7 @@ impl<F: Fs> Broker<F> {
         });
         if dirty.len() > 1 {
             self.journal_appends(&dirty, clock);
-            self.sync_together(&dirty, clock);
+            self.prepare_syncs(&dirty);
         }
         for &key in &settling.keys {
             if self.written(key).is_ok() && self.has_unsynced_transaction(key) {

@@ -188,12 +188,14 @@ fn a_transaction_that_is_aborted_in_the_turn_of_its_appends_syncs_them_together(
     let puts: Vec<_> = (0..25)
         .map(|number| format!("PUT t/{number} x\n"))
         .collect();
-    rig.lines(format!("TXN BEGIN\n{}TXN COMMIT\n", puts.concat()));
+    // These create the journal.
+    rig.lines(format!("TXN BEGIN\n{}TXN COMMIT\n", puts.concat()).repeat(2));
+    rig.pass_seconds(2);
     let client = rig.connect("TXN BEGIN\n");
     rig.settle();
     rig.send(&client, puts.concat() + "PUT t/99 x\n");
     rig.settle_in_short_turns(1);
-    assert!(client.text().contains("OK 24 2\nERR UNKNOWN_PARTITION"));
+    assert!(client.text().contains("OK 24 4\nERR UNKNOWN_PARTITION"));
 }
 
 #[test]
