@@ -157,6 +157,7 @@ pub struct Broker<F: Fs> {
     suspension: coordinator::suspension::Suspension,
     retention: Retention,
     cleaner: Cleaner<F>,
+    snapshots: upkeep::producers::SnapshotQueue,
     space: Space,
     ownership: Ownership,
     security: security::Security,
@@ -351,6 +352,7 @@ impl<F: Fs> Broker<F> {
                 .has_damaged_txn_index
                 .get()
                 .then_some(Duration::ZERO),
+            self.snapshots.next_deadline(),
             self.removals.next_deadline(),
             self.waiters.next_deadline(),
             Some(self.retention.next_deadline()),

@@ -27,6 +27,7 @@ use super::stats::Stats;
 use super::transactions::Transactions;
 use super::upkeep::compaction::Cleaner;
 use super::upkeep::deletions::Removals;
+use super::upkeep::producers::SnapshotQueue;
 use super::upkeep::retention::Retention;
 use super::write::durability::Durability;
 use super::write::journal::Journaling;
@@ -119,6 +120,7 @@ impl<F: Fs> Broker<F> {
             classic: Classic::new(random_id().map_err(words)?),
             retention: Retention::new(started.mono.saturating_add(delay)),
             cleaner: Cleaner::new(),
+            snapshots: SnapshotQueue::default(),
             transactions: Transactions::default(),
             suspension: Suspension::default(),
             removals: Removals::new(loaded.unfinished),
@@ -306,6 +308,7 @@ impl<F: Fs> Broker<F> {
             .configs
             .set_default_heartbeat_interval(interval_ms);
         self.load_coordinators(is_clean, clock);
+        self.plan_snapshots();
     }
 
     /// Closes all logs. Many are synced by one call: a stop is a kill where it takes more than some seconds. Returns what failed first.
@@ -321,6 +324,13 @@ impl<F: Fs> Broker<F> {
         });
         let root = self.settings.data_dir.clone();
         let mut is_synced = begun.len() >= SYNC_ALL_MIN;
+        let mut has_staged = false;
+        for &key in &begun {
+            if let Some(found) = self.partitions.get_mut(key).filter(|_| is_synced) {
+                has_staged |=
+                    found.is_synced_with_all(&self.fs, &root) && found.log.stage_snapshot();
+            }
+        }
         if is_synced && let Err(error) = self.fs.sync_all(&root) {
             is_synced = false;
             if error.kind() != io::ErrorKind::Unsupported && !is_out_of_descriptors(&error) {
@@ -334,6 +344,13 @@ impl<F: Fs> Broker<F> {
                 found.log.end_close(is_synced)
             });
             self.note_closed(key, result, &mut failure);
+        }
+        // For the names of the producer snapshots.
+        if is_synced
+            && has_staged
+            && let Err(error) = self.fs.sync_all(&root)
+        {
+            failure.get_or_insert_with(|| format!("syncfs failed: {error}"));
         }
         failure
     }

@@ -310,3 +310,60 @@ fn recovery_loads_twice_the_limit_of_producers_and_the_newest_of_every_partition
     });
     assert_eq!(kept, [100, 80, 64]);
 }
+
+/// A broker with one batch in each partition of `a`.
+fn wide_rig(partitions: u32) -> Rig {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    rig.create("a", partitions, &[("record.version", "3")]);
+    resend_to_all(&mut rig, partitions);
+    rig.sync();
+    rig
+}
+
+fn resend_to_all(rig: &mut Rig, partitions: u32) {
+    for number in 0..partitions {
+        let (target, now) = (format!("a/{number}"), rig.now());
+        let sent = rig
+            .broker
+            .append_encoded(target_of(&target), &batch(0, 0), true, now);
+        assert_eq!(sent.unwrap().run.first_offset, 0);
+    }
+    rig.turn();
+}
+
+#[test]
+fn shutdown_needs_no_more_syncs_for_more_snapshots() {
+    let syncs = [8, 40].map(|partitions| {
+        let mut rig = wide_rig(partitions);
+        let before = rig.mem.syncs();
+        rig.broker.close(&rig.clock).unwrap();
+        let (syncs, files) = (rig.mem.syncs() - before, rig.mem.crash(&mut |_| 0));
+        for number in 0..partitions {
+            let path = format!("/data/a-{number}/producers");
+            let text = crate::fs::read_file(&files, Path::new(&path), 1000).unwrap();
+            assert!(text.starts_with(b"offset 2\n7 0 "), "{path}");
+        }
+        syncs
+    });
+    assert!(syncs[1] <= syncs[0], "{syncs:?}");
+}
+
+#[test]
+fn a_failure_or_power_cut_during_shutdown_forgets_no_producer() {
+    for from_then_on in [false, true] {
+        for at in places() {
+            let mut rig = wide_rig(8);
+            rig.fs.arm(Fault {
+                at,
+                from_then_on,
+                kind: FaultKind::Io,
+                reads: false,
+            });
+            drop(rig.broker.close(&rig.clock));
+            resend_to_all(&mut rig.crashed(), 8);
+            if rig.fs.struck() == 0 {
+                break;
+            }
+        }
+    }
+}

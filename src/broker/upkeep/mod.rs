@@ -4,7 +4,7 @@
 
 pub(super) mod compaction;
 pub(super) mod deletions;
-mod producers;
+pub(super) mod producers;
 pub(super) mod retention;
 
 use std::time::Duration;
@@ -69,6 +69,7 @@ impl<F: Fs> Broker<F> {
             .is_some_and(|due| due <= started)
         {
             self.checkpoint(started);
+            self.plan_snapshots();
         }
         if self
             .durability
@@ -79,6 +80,7 @@ impl<F: Fs> Broker<F> {
             self.sync_sealed(key, due, started);
         }
         self.journal_slice(started);
+        self.snapshot_slice(started);
         self.evict_producers();
         self.rebuild_slice();
         self.making_slice(clock.now());

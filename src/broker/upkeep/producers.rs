@@ -1,12 +1,70 @@
-//! Keeps the idempotent producers of all partitions within their limit, and rebuilds damaged transaction indexes.
+//! Keeps the idempotent producers of all partitions within their limit, bounds what startup must replay for them, and rebuilds damaged transaction indexes.
 
 use std::cmp::Reverse;
+use std::time::Duration;
 
+use crate::api::PartitionKey;
 use crate::broker::Broker;
 use crate::fs::Fs;
 use crate::work::{self, Budget};
 
+/// Bytes of batches after the producer snapshots, in all partitions together, above which new snapshots are written.
+const REPLAY_BYTES_MAX: u64 = if cfg!(test) { 8 << 10 } else { 16 << 20 };
+
+/// The shortest time between two of these snapshots, whose syncs compete with those of appends.
+const SNAPSHOT_INTERVAL: Duration = Duration::from_millis(5);
+
+/// The partitions that get a new producer snapshot, one at a time.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct SnapshotQueue {
+    /// With their bytes to replay, in ascending order.
+    waiting: Vec<(u64, PartitionKey)>,
+    in_flight: Option<PartitionKey>,
+    not_before: Duration,
+}
+
+impl SnapshotQueue {
+    pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
+        (self.in_flight.is_some() || !self.waiting.is_empty()).then_some(self.not_before)
+    }
+}
+
 impl<F: Fs> Broker<F> {
+    /// Queues the partitions with the most to replay, until the others are within the limit.
+    pub(in crate::broker) fn plan_snapshots(&mut self) {
+        let keys = self
+            .partitions
+            .keys_of(|found| found.log.replay_bytes() > 0);
+        let sizes = keys
+            .into_iter()
+            .filter_map(|key| Some((self.partitions.get(key)?.log.replay_bytes(), key)));
+        let mut waiting: Vec<_> = sizes.collect();
+        waiting.sort_unstable();
+        let mut total = 0;
+        waiting.retain(|(bytes, _)| {
+            total += bytes;
+            total > REPLAY_BYTES_MAX
+        });
+        self.snapshots.waiting = waiting;
+    }
+
+    /// Starts the next snapshot once the previous one is written.
+    pub(super) fn snapshot_slice(&mut self, now: Duration) {
+        let queue = &mut self.snapshots;
+        if queue.next_deadline().is_none_or(|due| due > now) {
+            return;
+        }
+        queue.not_before = now + SNAPSHOT_INTERVAL;
+        let previous = queue.in_flight.and_then(|key| self.partitions.get_mut(key));
+        if previous.is_some_and(|found| found.log.is_storing_producers()) {
+            return;
+        }
+        queue.in_flight = queue.waiting.pop().map(|(_, key)| key);
+        if let Some(found) = queue.in_flight.and_then(|key| self.partitions.get_mut(key)) {
+            found.log.request_snapshot();
+        }
+    }
+
     pub(in crate::broker) fn has_too_many_producers(&self) -> bool {
         self.context.producers.get() > self.context.producers_max.get()
     }

@@ -388,7 +388,7 @@ impl<F: Fs> Log<F> {
         if self.segments.append_times().has_deferred() {
             self.write_append_times();
         }
-        self.close_producers();
+        self.close_producers(is_synced);
         self.context.handles.forget_log(self.id);
         self.context
             .checkpoints

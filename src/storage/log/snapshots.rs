@@ -1,6 +1,6 @@
 //! The file `producers`: what a start knows of the idempotent producers without reading the log for it.
 //!
-//! Its text is taken behind a roll, every 64 MiB, and at an orderly stop, and written beside the event loop once the log is durable up to the offset that it
+//! Its text is taken after a roll, every 64 MiB, when the broker requests it, and at an orderly stop, and written beside the event loop once the log is durable up to the offset that it
 //! names. So a crash leaves no file that knows more than the log, and the start has at most the log behind that offset to read. Retention removes a segment
 //! only once the file knows its producers.
 
@@ -8,7 +8,7 @@
 
 use std::collections::VecDeque;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::format::Layout;
 use crate::fs::task::Task;
@@ -24,6 +24,12 @@ use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
 /// The text is taken anew after so many bytes of batches.
 const INTERVAL_BYTES: u64 = 64 << 20;
 
+/// Replaying fewer bytes costs startup about as much as opening the partition.
+const REPLAY_BYTES_MIN: u64 = if cfg!(test) { 1 << 10 } else { 128 << 10 };
+
+/// About the longest line of a producer.
+const PRODUCER_BYTES: u64 = 384;
+
 /// The text of the file, and the transaction indexes whose checksums it holds.
 #[derive(Debug)]
 struct Snapshot {
@@ -38,6 +44,10 @@ struct Snapshot {
 pub(in crate::storage) struct Snapshots {
     /// Bytes of batches that the newest text does not know.
     pub(in crate::storage) bytes: u64,
+    /// Whether to take a snapshot as soon as the whole log is durable.
+    is_due: bool,
+    /// Whether shutdown has written the temporary file.
+    is_staged: bool,
     /// Texts that wait until the log is durable up to their offsets: the first one and the newest. The first is kept, or none would be written while rolls
     /// are faster than the disk.
     taken: VecDeque<(i64, Snapshot)>,
@@ -73,9 +83,18 @@ impl Snapshots {
         self.bytes = 0;
     }
 
+    /// Drops the pending snapshots in favor of one of the whole log. Returns whether the file is out of date.
+    fn supersede(&mut self) -> bool {
+        self.wait();
+        let is_outdated = !self.taken.is_empty() || self.bytes > 0 || self.is_due;
+        self.taken.clear();
+        (self.bytes, self.is_due) = (0, false);
+        is_outdated
+    }
+
     /// The index of a segment was rewritten, so the next snapshot is due now and must sync it.
     pub(in crate::storage) fn note_rebuilt(&mut self, base: i64) {
-        self.bytes = self.bytes.max(INTERVAL_BYTES);
+        self.is_due = true;
         self.indexed = self.indexed.min(base);
     }
 
@@ -120,7 +139,29 @@ impl<F: Fs> Log<F> {
 
     /// Takes down the producers of a log that was read for them at its start. Nothing is in the write buffer.
     pub(in crate::storage) fn take_recovered_producers(&mut self) {
+        let replayed = self.snapshots.bytes;
         self.take_producers_below(self.marks.next());
+        // They count until the broker has this snapshot written.
+        self.snapshots.bytes = replayed;
+    }
+
+    /// The bytes of batches that a snapshot would save the next startup; 0 if that is not worth a snapshot, or one is due already.
+    pub(crate) fn replay_bytes(&self) -> u64 {
+        let snapshots = &self.snapshots;
+        let least = REPLAY_BYTES_MIN + PRODUCER_BYTES * self.producers.len() as u64;
+        let is_useful = snapshots.bytes >= least
+            && self.marks.durable().offset > snapshots.stored
+            && !snapshots.is_due
+            && !self.health.is_read_only;
+        if is_useful { snapshots.bytes } else { 0 }
+    }
+
+    /// Has a snapshot written in the background, now or after the next sync.
+    pub(crate) fn request_snapshot(&mut self) {
+        if self.replay_bytes() > 0 {
+            self.snapshots.is_due = true;
+            self.store_producers();
+        }
     }
 
     fn snapshot(&self, end: i64) -> Snapshot {
@@ -143,7 +184,8 @@ impl<F: Fs> Log<F> {
 
     /// Has the producers written down, where the log is durable and it is time for it.
     pub(in crate::storage) fn store_producers(&mut self) {
-        if self.snapshots.bytes >= INTERVAL_BYTES && !self.is_dirty() {
+        if (self.snapshots.is_due || self.snapshots.bytes >= INTERVAL_BYTES) && !self.is_dirty() {
+            self.snapshots.is_due = false;
             self.take_producers_below(self.marks.next());
         }
         let durable = self.marks.durable().offset;
@@ -190,9 +232,7 @@ impl<F: Fs> Log<F> {
 
     /// Writes a snapshot at once. The whole log is durable.
     fn write_snapshot(&mut self) -> Result<(), Error> {
-        self.snapshots.wait();
-        self.snapshots.taken.clear();
-        self.snapshots.bytes = 0;
+        self.snapshots.supersede();
         let end = self.marks.next();
         let written = write(&self.context.fs, &self.dir, &self.snapshot(end));
         self.snapshots.note_written(end, &written);
@@ -200,14 +240,35 @@ impl<F: Fs> Log<F> {
     }
 
     /// Whether the disk is busy with the file.
-    pub(in crate::storage) fn is_storing_producers(&mut self) -> bool {
+    pub(crate) fn is_storing_producers(&mut self) -> bool {
         self.snapshots.is_writing()
     }
 
-    /// Writes the producers of a log that is being closed; everything else is durable.
-    pub(super) fn close_producers(&mut self) {
-        self.snapshots.wait();
-        if !self.snapshots.taken.is_empty() || self.snapshots.bytes > 0 {
+    /// After [`Log::begin_close`]: writes the last snapshot to its temporary file, without a sync. The caller syncs the file system before
+    /// [`Log::end_close`] renames it, and again afterwards. Returns whether it wrote one.
+    pub(crate) fn stage_snapshot(&mut self) -> bool {
+        if self.health.is_read_only || !self.snapshots.supersede() {
+            return false;
+        }
+        let staged = stage(
+            &self.context.fs,
+            &self.dir,
+            &self.snapshot(self.marks.next()),
+        );
+        self.snapshots.is_staged = staged.is_ok();
+        // `close_producers` repeats it, and reports the failure.
+        self.snapshots.bytes = u64::from(staged.is_err());
+        staged.is_ok()
+    }
+
+    /// Writes the last snapshot; everything else is durable. `is_synced` says that a staged one is too.
+    pub(super) fn close_producers(&mut self, is_synced: bool) {
+        let is_staged = std::mem::take(&mut self.snapshots.is_staged);
+        let (fs, dir) = (&self.context.fs, &self.dir);
+        if is_staged && is_synced && fs.rename(&temporary(dir), &dir.join(PRODUCERS)).is_ok() {
+            return;
+        }
+        if self.snapshots.supersede() || is_staged {
             // The failure is logged, and only makes the next startup read more.
             drop(self.write_snapshot());
         }
@@ -239,9 +300,18 @@ pub fn producers_fault<F: Fs>(fs: &F, dir: &Path) -> io::Result<Option<&'static 
     }
 }
 
-fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
-    // The loop may be using `tmp`.
-    let tmp = segment_file(dir, 0, "producers.cleaned");
+/// Not `tmp`, which the event loop may be using.
+fn temporary(dir: &Path) -> PathBuf {
+    segment_file(dir, 0, "producers.cleaned")
+}
+
+/// Completes the transaction indexes that a snapshot lists; `finish` gets each file.
+fn write_indexes<F: Fs>(
+    fs: &F,
+    dir: &Path,
+    snapshot: &Snapshot,
+    finish: impl Fn(F::File) -> io::Result<()>,
+) -> Result<(), Error> {
     for (base, changed) in snapshot.indexes.iter().flatten() {
         if let Some((bytes, position)) = changed {
             // If the loop writes there meanwhile, it writes the same bytes.
@@ -249,13 +319,27 @@ fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
             fs.open(&path, OpenMode::CreateOrKeep)
                 .and_then(|file| {
                     file.write_all_at(bytes, *position)
-                        .and_then(|()| file.sync_data())
+                        .and_then(|()| finish(file))
                 })
-                .and_then(|()| fs.sync_dir(dir))
                 .map_err(Error::io("write", &path))?;
         }
     }
-    replace_whole(fs, &tmp, &dir.join(PRODUCERS), &snapshot.text)?;
+    Ok(())
+}
+
+fn stage<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
+    write_indexes(fs, dir, snapshot, |_| Ok(()))?;
+    let path = temporary(dir);
+    fs.open(&path, OpenMode::CreateNew)
+        .and_then(|file| file.write_all_at(snapshot.text.as_bytes(), 0))
+        .map_err(Error::io("write", &path))
+}
+
+fn write<F: Fs>(fs: &F, dir: &Path, snapshot: &Snapshot) -> Result<(), Error> {
+    write_indexes(fs, dir, snapshot, |file| {
+        file.sync_data().and_then(|()| fs.sync_dir(dir))
+    })?;
+    replace_whole(fs, &temporary(dir), &dir.join(PRODUCERS), &snapshot.text)?;
     if let Some(indexes) = &snapshot.indexes {
         let entries = fs.read_dir(dir).map_err(Error::io("read", dir))?;
         for base in entries.iter().filter_map(txn_index_base) {

@@ -6,6 +6,7 @@ use crate::fs::Fs;
 use crate::sim::batch::{self, Message};
 use crate::sim::machine::Machine;
 use crate::sim::world::{Crash, Sim};
+use crate::storage::FsyncPolicy;
 
 const SNAPSHOT: &str = "/data/a-0/producers";
 
@@ -84,6 +85,56 @@ fn retention_on_a_full_disk_frees_space_and_forgets_no_producer() {
             for (offset, batch) in (0..).zip(&batches) {
                 assert_eq!(produce(&sim, 0, batch).await, offset);
             }
+        });
+    }
+}
+
+/// Kills the broker, and returns the bytes that its next start reads.
+async fn restart(sim: &Sim) -> u64 {
+    sim.crash(Crash::Kill);
+    sim.connect("admin").await.must("OFFSETS a").await;
+    let bytes = sim.disk.borrow().files.bytes_read();
+    sim.sleep(3000).await;
+    bytes
+}
+
+#[test]
+fn startup_after_a_kill_reads_no_more_for_ten_times_the_synced_batches() {
+    for fsync in [
+        FsyncPolicy::Always,
+        FsyncPolicy::EveryMs(50),
+        FsyncPolicy::Never,
+    ] {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().fsync = fsync;
+        sim.configure("segment.index.bytes", "10000");
+        run(&sim, async move |sim| {
+            let mut admin = sim.connect("admin").await;
+            admin.must("CREATE a partitions=4 record.version=3").await;
+            let batch = first_batch(&sim).await;
+            assert_eq!(produce(&sim, 0, &batch).await, 0);
+            let mut read = Vec::new();
+            for records in [4, 36] {
+                let mut client = sim.connect("producer").await;
+                for number in 0..4 * records {
+                    let value = "x".repeat(5000);
+                    client.must(&format!("PUT a/{} {value}", number % 4)).await;
+                }
+                client.must("SYNC").await;
+                sim.sleep(3000).await;
+                read.push(restart(&sim).await);
+            }
+            // One start replays everything, and saves the next one that work.
+            let files = sim.disk.borrow().files.clone();
+            files.remove_file(Path::new(SNAPSHOT)).unwrap();
+            assert!(restart(&sim).await > 200_000);
+            read.push(restart(&sim).await);
+            let limit = read[0] + 20_000;
+            assert!(
+                read.iter().all(|bytes| *bytes < limit),
+                "{fsync:?}: {read:?}"
+            );
+            assert_eq!(produce(&sim, 0, &batch).await, 0);
         });
     }
 }
