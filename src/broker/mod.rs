@@ -157,6 +157,7 @@ pub struct Broker<F: Fs> {
     suspension: coordinator::suspension::Suspension,
     retention: Retention,
     cleaner: Cleaner<F>,
+    backup: upkeep::backup::Backup,
     snapshots: upkeep::producers::SnapshotQueue,
     space: Space,
     ownership: Ownership,
@@ -344,6 +345,7 @@ impl<F: Fs> Broker<F> {
         }
         let is_urgent =
             self.groups.is_urgent() || !self.making.is_empty() || self.classic.has_answers();
+        let paused = self.backup.paused_until();
         [
             is_urgent.then_some(Duration::ZERO),
             self.durability.next_deadline(),
@@ -355,8 +357,8 @@ impl<F: Fs> Broker<F> {
             self.snapshots.next_deadline(),
             self.removals.next_deadline(),
             self.waiters.next_deadline(),
-            Some(self.retention.next_deadline()),
-            self.cleaner.next_deadline(),
+            paused.or(Some(self.retention.next_deadline())),
+            paused.or(self.cleaner.next_deadline()),
             self.state_deadline(),
             self.membership_deadline(),
         ]

@@ -25,6 +25,7 @@ use super::registry::Topics;
 use super::security::Security;
 use super::stats::Stats;
 use super::transactions::Transactions;
+use super::upkeep::backup::Backup;
 use super::upkeep::compaction::Cleaner;
 use super::upkeep::deletions::Removals;
 use super::upkeep::producers::SnapshotQueue;
@@ -89,7 +90,6 @@ impl<F: Fs> Broker<F> {
         if !is_read_only && let Err(error) = data_dir.ensure_spare() {
             log::error!("appends are refused until there is space: {error}");
         }
-
         let checkpoints = Rc::clone(data_dir.checkpoints());
         let context = Rc::new(LogContext::new(fs.clone(), settings.fsync, checkpoints));
         let replayed = context.replay_journal(&settings.data_dir).map_err(words)?;
@@ -120,6 +120,7 @@ impl<F: Fs> Broker<F> {
             classic: Classic::new(random_id().map_err(words)?),
             retention: Retention::new(started.mono.saturating_add(delay)),
             cleaner: Cleaner::new(),
+            backup: Backup::default(),
             snapshots: SnapshotQueue::default(),
             transactions: Transactions::default(),
             suspension: Suspension::default(),
@@ -130,9 +131,8 @@ impl<F: Fs> Broker<F> {
             stats: Stats::since(started),
         };
         broker.open_all(&loaded.topics, StartFrom { is_clean }, clock)?;
-        for (topic, error) in loaded.unserved {
-            broker.leave_unserved(&topic, &error)?;
-        }
+        let mut unserved = loaded.unserved.iter();
+        unserved.try_for_each(|(topic, error)| broker.leave_unserved(topic, error))?;
         broker.unserved.extend(loaded.unread);
         broker.mark_damaged(&loaded.lost, replayed);
         broker.begin_leader_epoch(started.wall_ms).map_err(words)?;
@@ -179,6 +179,7 @@ impl<F: Fs> Broker<F> {
         start: StartFrom,
         clock: &dyn Clock,
     ) -> Result<(), String> {
+        self.remove_backup_ends();
         let damaged = self.stats.corrupt_records;
         for is_last in [self.data_dir.is_read_only(), true] {
             for file in files {
@@ -381,6 +382,7 @@ impl<F: Fs> Broker<F> {
         }
         self.check_owner(clock.now())
             .map_err(|error| error.message)?;
+        self.remove_backup_ends();
         self.complete_makings(clock.now());
         self.note_members(clock.now());
         self.transactions.marker_work = None;

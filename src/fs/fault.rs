@@ -310,6 +310,10 @@ where
         self.inner.lock(path)
     }
 
+    fn is_locked(&self, dir: &Path) -> bool {
+        self.inner.is_locked(dir)
+    }
+
     fn sync_all(&self, path: &Path) -> io::Result<()> {
         self.plan.run(|| self.inner.sync_all(path))
     }

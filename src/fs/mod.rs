@@ -313,6 +313,15 @@ pub trait Fs: Clone + Debug + 'static {
     /// What the system says.
     fn lock(&self, path: &Path) -> io::Result<Self::Lock>;
 
+    /// Whether another holder has locked this directory; false if that cannot be determined.
+    fn is_locked(&self, dir: &Path) -> bool {
+        // `lock` would create a file.
+        self.exists(dir).unwrap_or(false)
+            && self
+                .lock(dir)
+                .is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
     /// `syncfs`: what was written to any file of the file system that holds `path` is on the disk when this returns, as after
     /// [`File::sync_data`] of each and [`Fs::sync_dir`] of each directory, but for a file whose own [`File::finish_writeback`] then tells of a failure: not every kernel tells of it here.
     ///

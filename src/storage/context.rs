@@ -51,6 +51,8 @@ pub struct LogContext<F: Fs> {
     pub(crate) producers_max: Cell<usize>,
     /// Whether some log may have a transaction index to rebuild. Logs set it, and the broker clears it.
     pub(crate) has_damaged_txn_index: Cell<bool>,
+    /// Set during a backup, whose copy must not get a producer snapshot that is newer than its logs.
+    pub(crate) are_snapshots_paused: Cell<bool>,
     /// Memory for reading a log file, kept from read to read.
     pub(super) read_buffer: RefCell<Vec<u8>>,
     ages: RefCell<Ages>,
@@ -87,6 +89,7 @@ impl<F: Fs> LogContext<F> {
             producers: Cell::new(0),
             producers_max: Cell::new(PRODUCERS_MAX),
             has_damaged_txn_index: Cell::new(false),
+            are_snapshots_paused: Cell::new(false),
             read_buffer: RefCell::default(),
             ages: RefCell::default(),
             buffers: RefCell::default(),

@@ -299,6 +299,33 @@ fn the_total_limit_deletes_only_from_topics_whose_policy_has_delete() {
 }
 
 #[test]
+fn retention_pauses_for_a_backup_until_it_ends_or_takes_too_long_or_the_disk_is_full() {
+    let ends = Path::new("/data/backup-ends");
+    for reason in ["released", "too long", "disk full"] {
+        let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "1000")]);
+        rig.create("a", 1, &[]);
+        rig.put("a", "x");
+        let mut lock = Some(rig.mem.lock(Path::new("/data/topics")).unwrap());
+        rig.later(second() * 100);
+        rig.put("a", "y");
+        rig.later(second() * 100);
+        let text = crate::fs::read_file(&rig.mem, ends, 1000).unwrap();
+        assert!(text.ends_with(b" 0 0 1 0 37\nend\n"), "{text:?}");
+        assert_eq!(rig.values("a"), ["x", "y"]);
+        match reason {
+            "released" => drop(lock.take()),
+            "too long" => rig.pass(Duration::from_mins(15)),
+            _ => rig.broker.settings.min_free_bytes = u64::MAX,
+        }
+        for _ in 0..2 {
+            rig.later(second());
+            assert!(!rig.mem.exists(ends).unwrap(), "{reason}");
+        }
+        assert_eq!(rig.offsets("a"), [(0, 2, 2)], "{reason}");
+    }
+}
+
+#[test]
 fn the_oldest_segments_of_all_topics_go_over_the_total() {
     let mut rig = rig(&[("segment.bytes", "14"), ("retention.ms", "-1")]);
     for topic in ["a", "b"] {

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+pub(super) mod backup;
 pub(super) mod compaction;
 pub(super) mod deletions;
 pub(super) mod producers;
@@ -80,6 +81,7 @@ impl<F: Fs> Broker<F> {
             self.sync_sealed(key, due, started);
         }
         self.journal_slice(started);
+        self.backup_slice(started);
         self.snapshot_slice(started);
         self.evict_producers();
         self.rebuild_slice();
@@ -88,7 +90,7 @@ impl<F: Fs> Broker<F> {
         if self.removals.is_due() {
             self.delete_slice();
         }
-        if !self.retention_slice(clock) {
+        if self.backup.paused_until().is_none() && !self.retention_slice(clock) {
             self.cleaning_slice(clock);
         }
     }

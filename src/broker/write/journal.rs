@@ -68,6 +68,11 @@ impl<F: Fs> Journaling<F> {
             file_bytes: journal::FILE_BYTES,
         }
     }
+
+    /// Whether the files have records that startup could not replay.
+    pub(in crate::broker) fn is_kept(&self) -> bool {
+        matches!(self.state, State::Kept)
+    }
 }
 
 impl<F: Fs> Broker<F> {

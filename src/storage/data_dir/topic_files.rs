@@ -415,7 +415,7 @@ fn twin_of(name: &str, entries: &[DirEntry]) -> Option<String> {
 }
 
 /// Names in the data directory that are the broker's own.
-const OURS: [&str; 16] = [
+const OURS: &[&str] = &[
     super::JOURNAL[0],
     super::JOURNAL[1],
     "tls",
@@ -432,6 +432,7 @@ const OURS: [&str; 16] = [
     LOG_START,
     SPARE,
     TMP,
+    "backup-ends",
 ];
 
 /// Whether a file is what `mini-broker repair` tells of what it did.

@@ -184,6 +184,9 @@ impl<F: Fs> Log<F> {
 
     /// Has the producers written down, where the log is durable and it is time for it.
     pub(in crate::storage) fn store_producers(&mut self) {
+        if self.context.are_snapshots_paused.get() {
+            return;
+        }
         if (self.snapshots.is_due || self.snapshots.bytes >= INTERVAL_BYTES) && !self.is_dirty() {
             self.snapshots.is_due = false;
             self.take_producers_below(self.marks.next());
