@@ -75,6 +75,8 @@ pub(crate) use read::memory::ResponseMemory;
 pub use registry::is_internal;
 pub(crate) use security::store as policy_store;
 pub use start::KEEPS_ALL;
+#[cfg(feature = "cli")]
+pub(crate) use upkeep::backup::BACKUP_ENDS;
 
 /// What a broker is started with.
 #[derive(Debug, Clone)]

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::thread;
 
 use mini_broker::fs::disk::DiskFs;
@@ -161,6 +163,100 @@ fn a_backup_is_complete_during_appends_compaction_and_topic_deletion() {
         assert_eq!(
             (0..acknowledged).find(|key| !found.contains(&format!("k{key},"))),
             None
+        );
+    }
+}
+
+/// Commits a transaction for each number, aborts another, and appends, commits and trims a record, until `is_done`.
+fn transfer(server: &Server, committed: &AtomicUsize, is_done: &AtomicBool) {
+    let mut client = server.client();
+    let mut request = |line: &str| {
+        let response = client.ask(line);
+        assert!(response.starts_with("OK"), "{line}: {response}");
+    };
+    while !is_done.load(Relaxed) {
+        let number = committed.load(Relaxed) + 1;
+        for (value, outcome) in [(0, "ABORT"), (number, "COMMIT")] {
+            request("TXN BEGIN");
+            for topic in ["a", "table:key", "z"] {
+                request(&format!("PUT {topic} {value}"));
+            }
+            request(&format!("TXN {outcome}"));
+        }
+        request(&format!("PUT middle {}", "x".repeat(3000)));
+        request("COMMIT group middle/0 latest");
+        if number.is_multiple_of(10) {
+            request(&format!("TRIM middle/0 {}", number - 5));
+        }
+        committed.store(number, Relaxed);
+    }
+}
+
+#[test]
+fn a_backup_of_a_busy_broker_is_one_point_in_time() {
+    let dir = Dir::new();
+    let configs = [
+        "log.cleaner.backoff.ms=10",
+        "log.initial.task.delay.ms=0",
+        "log.retention.check.interval.ms=10",
+        "file.delete.delay.ms=0",
+        "record.version=3",
+    ];
+    let mut flags = vec!["--fsync", "never"];
+    flags.extend(configs.into_iter().flat_map(|config| ["--config", config]));
+    let server = Server::start(&dir.data, &flags);
+    for topic in [
+        "a segment.bytes=20000",
+        "middle segment.bytes=20000 retention.bytes=40000",
+        "table cleanup.policy=compact segment.bytes=2000 min.cleanable.dirty.ratio=0.01",
+        "z",
+    ] {
+        assert!(
+            server
+                .client()
+                .ask(&format!("CREATE {topic}"))
+                .starts_with("OK")
+        );
+    }
+    let (committed, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
+    let copies = thread::scope(|scope| {
+        let producer = scope.spawn(|| transfer(&server, &committed, &is_done));
+        let copies = [20, 40, 60].map(|least| {
+            while committed.load(Relaxed) < least && !producer.is_finished() {
+                thread::yield_now();
+            }
+            let (copy, before) = (Dir::new(), committed.load(Relaxed));
+            let result = tool(&["backup", str(&dir.data), str(&copy.data)]);
+            (copy, before, result)
+        });
+        is_done.store(true, Relaxed);
+        copies
+    });
+    for (copy, before, result) in copies {
+        assert_eq!((result.0, result.2.as_str()), (0, ""), "{}", result.1);
+        let restored = Server::start(&copy.data, &[]);
+        let address = restored.address.to_string();
+        let values = |topic| -> Vec<usize> {
+            let (_, text, _) = tool(&["consume", topic, "--format", "%s,", "-b", &address]);
+            text.split(',')
+                .filter_map(|value| value.trim().parse().ok())
+                .collect()
+        };
+        let last = values("a").len();
+        assert!(last >= before);
+        assert_eq!(values("a"), (1..=last).collect::<Vec<_>>());
+        assert_eq!(values("z"), values("a"));
+        assert_eq!(values("table").last(), Some(&last));
+        // Each transaction is followed by one record, and that by its commit.
+        let mut client = restored.client();
+        let field = |line: &str, index| -> usize {
+            line.split([' ', '\t']).nth(index).unwrap().parse().unwrap()
+        };
+        let offset = field(&client.list("COMMITTED group middle/0").1[0], 1);
+        let end = field(&client.ask("PUT middle x"), 2);
+        assert!(
+            last - 1 <= offset && offset <= end && end <= last,
+            "{offset} {end} {last}"
         );
     }
 }

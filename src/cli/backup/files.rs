@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File, Metadata};
 use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, DirEntryExt, MetadataExt, OpenOptionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The names in a directory, with their inodes.
 pub(super) type Listing = BTreeMap<OsString, u64>;
@@ -37,6 +37,35 @@ pub(super) fn list(dir: &Path) -> io::Result<Listing> {
                 .collect()
         })
         .map_err(at(dir))
+}
+
+/// The versions of everything in a data directory and its subdirectories. If two are equal, nothing changed between them.
+pub(super) fn fingerprint(root: &Path) -> BTreeMap<PathBuf, Option<Version>> {
+    let paths = |dir: &Path| -> Vec<_> {
+        let names = list(dir).unwrap_or_default().into_keys();
+        names.map(|name| dir.join(name)).collect()
+    };
+    let top = paths(root);
+    let below: Vec<_> = top.iter().flat_map(|dir| paths(dir)).collect();
+    let with_version = |path: PathBuf| {
+        let found = path.metadata().ok().as_ref().map(version);
+        (path, found)
+    };
+    top.into_iter().chain(below).map(with_version).collect()
+}
+
+/// Removes the files and directories in `dir` that `is_kept` rejects.
+pub(super) fn retain(dir: &Path, is_kept: impl Fn(&OsString) -> bool) -> io::Result<()> {
+    for name in list(dir)?.keys().filter(|name| !is_kept(name)) {
+        let path = dir.join(name);
+        let removed = if path.is_dir() {
+            fs::remove_dir_all(&path)
+        } else {
+            fs::remove_file(&path)
+        };
+        removed.map_err(at(&path))?;
+    }
+    Ok(())
 }
 
 /// An open file, which stays readable if the broker renames or removes it.
@@ -76,21 +105,23 @@ impl Source {
     }
 }
 
-fn set_attributes(copy: &File, original: &Metadata) -> io::Result<()> {
+pub(super) fn set_attributes(copy: &File, original: &Metadata) -> io::Result<()> {
     // Only root can give a file away, and some file systems have no owners or modes.
     let _ = fchown(copy, Some(original.uid()), Some(original.gid()));
     let _ = copy.set_permissions(original.permissions());
     copy.set_modified(original.modified()?)
 }
 
-/// Creates the directory `to`, fills it, and gives it the attributes of `from`. It is private until then.
+/// Creates the directory `to` unless it exists, fills it, and gives it the attributes of `from`. It is private until then.
 pub(super) fn copy_dir(
     from: &Path,
     to: &Path,
     fill: impl FnOnce() -> io::Result<()>,
 ) -> io::Result<()> {
     let original = from.metadata().map_err(at(from))?;
-    DirBuilder::new().mode(0o700).create(to).map_err(at(to))?;
+    if !to.is_dir() {
+        DirBuilder::new().mode(0o700).create(to).map_err(at(to))?;
+    }
     fill()?;
     File::open(to)
         .and_then(|copy| set_attributes(&copy, &original))

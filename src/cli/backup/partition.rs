@@ -1,4 +1,4 @@
-//! Copies one partition as it was at one moment.
+//! Copies one partition as it was at one moment, or up to the end that the broker named.
 //!
 //! Compaction moves records between files, so a copy made file by file can miss some. All files are therefore opened first, and copied only if
 //! no name changed meanwhile. Later renames do not affect open files.
@@ -6,15 +6,20 @@
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read};
 use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use super::files::{Listing, Source, Version, at, copy_dir, copy_tree, if_found, list, version};
+use super::ends::End;
+use super::files::{
+    Listing, Source, Version, at, copy_dir, copy_tree, if_found, list, retain, version,
+};
 use crate::fs::disk::DiskFs;
-use crate::storage::names::{APPEND_TIMES, FileKind, PRODUCERS, file_kind};
-use crate::storage::recovery::copy::{finish_compaction, intact_part};
+use crate::storage::names::{
+    APPEND_TIMES, FileKind, PRODUCERS, TXN_INDEX, file_kind, segment_file,
+};
+use crate::storage::recovery::copy::{Intact, aborts_below, finish_compaction, intact_part};
 
 /// Files that are open at once. The older files of a larger partition are copied in advance, and again if they change.
 const OPEN_FILES_MAX: usize = 512;
@@ -23,12 +28,24 @@ const BACKOFF: Duration = Duration::from_millis(10);
 /// How often, and how long, to wait for the rest of a record that is being written.
 const WRITE_WAITS: [Duration; 3] = [BACKOFF, Duration::from_millis(200), Duration::from_secs(2)];
 
-pub(super) fn copy(from: &Path, to: &Path) -> io::Result<()> {
+/// The files in a copy, with the versions of their originals; `None` if one must be copied again.
+pub(super) type Copied = BTreeMap<OsString, Option<Version>>;
+
+/// Creates the copy, or updates an earlier one.
+pub(super) fn copy(
+    from: &Path,
+    to: &Path,
+    end: Option<End>,
+    copied: &mut Copied,
+) -> io::Result<()> {
     copy_dir(from, to, || {
+        copied.retain(|name, version| version.is_some() && to.join(name).exists());
+        retain(to, |name| copied.contains_key(name))?;
         let mut partition = Partition {
             from,
             to,
-            copied: BTreeMap::new(),
+            end,
+            copied,
         };
         for _ in 0..ATTEMPTS_MAX {
             if partition.attempt()? {
@@ -86,21 +103,22 @@ impl Segments {
 struct Partition<'a> {
     from: &'a Path,
     to: &'a Path,
-    /// The files in the copy; `None` if one must be copied again.
-    copied: BTreeMap<OsString, Option<Version>>,
+    end: Option<End>,
+    copied: &'a mut Copied,
 }
 
 impl Partition<'_> {
     /// Returns whether the copy is complete.
     fn attempt(&mut self) -> io::Result<bool> {
-        let before = Segments::of(list(self.from)?, None);
+        let last_base = self.end.map(|end| end.base);
+        let before = Segments::of(list(self.from)?, last_base);
         // Every roll replaces these two. They may be older than the last segment, but not newer.
         let mut sources = Vec::new();
         for name in [PRODUCERS, APPEND_TIMES].map(OsStr::new) {
             sources.extend(if_found(self.open(name))?);
         }
         let listing = list(self.from)?;
-        let segments = Segments::of(listing.clone(), None);
+        let segments = Segments::of(listing.clone(), last_base);
         let pending: Vec<_> = segments
             .files
             .keys()
@@ -139,19 +157,31 @@ impl Partition<'_> {
 
     fn is_copied(&self, name: &OsStr) -> bool {
         let copied = self.copied.get(name).copied().flatten();
-        copied.is_some_and(|copied| {
-            self.from
-                .join(name)
-                .metadata()
-                .is_ok_and(|file| version(&file) == copied)
+        self.end_in(name).is_none()
+            && copied.is_some_and(|copied| {
+                self.from
+                    .join(name)
+                    .metadata()
+                    .is_ok_and(|file| version(&file) == copied)
+            })
+    }
+
+    /// The named end, if the file may continue after it.
+    fn end_in(&self, name: &OsStr) -> Option<End> {
+        self.end.filter(|end| {
+            let is_named = |suffix| segment_file(Path::new(""), end.base, suffix) == name;
+            is_named("log") || is_named(TXN_INDEX)
         })
     }
 
     /// Copies a file. Returns false if it has shrunk: the broker deletes large files by truncating them in steps.
     fn store(&mut self, name: &OsStr, source: &Source, last_base: i64) -> io::Result<bool> {
         let path = self.to.join(name);
-        let mut copy = source.copy_to(&path)?;
         self.copied.insert(name.into(), None);
+        if let Some(end) = self.end_in(name) {
+            return self.store_up_to(end, source, &path);
+        }
+        let mut copy = source.copy_to(&path)?;
         if copy.metadata()?.len() < source.metadata.len() {
             return Ok(false);
         }
@@ -163,6 +193,20 @@ impl Partition<'_> {
                 .insert(name.into(), Some(version(&source.metadata)));
         }
         Ok(true)
+    }
+
+    /// As [`Self::store`], for the segment with the named end or its transaction index.
+    fn store_up_to(&mut self, end: End, source: &Source, path: &Path) -> io::Result<bool> {
+        if path.extension() == Some(TXN_INDEX.as_ref()) {
+            let mut entries = Vec::new();
+            (&source.file).read_to_end(&mut entries).map_err(at(path))?;
+            source.write_like(path, aborts_below(&entries, end.offset))?;
+            return Ok(true);
+        }
+        let copy = source.write_like(path, (&source.file).take(end.bytes))?;
+        let intact = intact_part(&DiskFs, path, end.base).map_err(at(path))?;
+        self.store_indexes(source, path, intact)?;
+        Ok(copy.metadata()?.len() == end.bytes)
     }
 
     /// Ends the active segment after a whole record, and indexes it. Only bytes written after it was opened are cut, so damage stays for `verify` to find.
@@ -186,6 +230,10 @@ impl Partition<'_> {
         if (required..copy.metadata()?.len()).contains(&intact.bytes) {
             copy.set_len(intact.bytes)?;
         }
+        self.store_indexes(source, path, intact)
+    }
+
+    fn store_indexes(&mut self, source: &Source, path: &Path, intact: Intact) -> io::Result<()> {
         for (suffix, content) in intact.indexes {
             let index = path.with_extension(suffix);
             source.write_like(&index, content.as_slice())?;
@@ -195,8 +243,12 @@ impl Partition<'_> {
         Ok(())
     }
 
-    fn finish(&self) -> io::Result<()> {
-        finish_compaction(&DiskFs, self.to).map_err(|error| io::Error::other(error.to_string()))?;
+    fn finish(&mut self) -> io::Result<()> {
+        let has_renamed = finish_compaction(&DiskFs, self.to);
+        if !matches!(has_renamed, Ok(false)) {
+            self.copied.clear();
+        }
+        has_renamed.map_err(io::Error::other)?;
         list(self.from)?
             .keys()
             .filter(|name| kind(name) == FileKind::Unknown)

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::replace;
+use crate::storage::log::producers::txn_index::{Aborted, ENTRY_BYTES};
 use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES};
 use crate::storage::segment::walk::{Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -47,7 +48,13 @@ fn encode(entries: &[impl Row]) -> Vec<u8> {
     bytes
 }
 
-/// Completes the renames of a compaction, as startup does.
-pub(crate) fn finish_compaction<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
-    replace::finish_all(fs, dir).map(drop)
+/// Completes the renames of a compaction, as startup does. Returns whether there was one.
+pub(crate) fn finish_compaction<F: Fs>(fs: &F, dir: &Path) -> Result<bool, Error> {
+    replace::finish_all(fs, dir)
+}
+
+/// The part of a transaction index whose markers are below `end`.
+pub(crate) fn aborts_below(index: &[u8], end: i64) -> &[u8] {
+    let entries = Aborted::decode_all(index).take_while(|entry| entry.marker_offset < end);
+    index.split_at(entries.count() * ENTRY_BYTES).0
 }

@@ -1,0 +1,133 @@
+//! Gets the ends of all logs from a running broker. `broker/upkeep/backup.rs` is the other side.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::path::Path;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use super::files::{Source, Version, version};
+use crate::broker::BACKUP_ENDS;
+use crate::storage::data_dir::{TOPICS, TopicUuid};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The time for a busy broker to notice that the lock was released.
+const RELEASE_TIME: Duration = Duration::from_millis(500);
+
+/// The extent of one log. The default is that of a partition that was added later.
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct End {
+    pub(super) log_start: i64,
+    pub(super) offset: i64,
+    /// The last segment, and its size.
+    pub(super) base: i64,
+    pub(super) bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct TopicEnds {
+    /// `None` if the topic's file has another id than the broker uses.
+    pub(super) id: Option<TopicUuid>,
+    pub(super) partitions: BTreeMap<u32, End>,
+}
+
+/// All logs in one turn of the broker.
+#[derive(Debug, Default)]
+pub(super) struct Ends {
+    version: Version,
+    pub(super) topics: BTreeMap<String, TopicEnds>,
+    /// Topics, partition directories and journal files that the broker does not write to.
+    pub(super) whole: BTreeSet<String>,
+}
+
+impl Ends {
+    /// `None` if the file is missing or incomplete.
+    fn read(root: &Path) -> Option<Self> {
+        let source = Source::open(&root.join(BACKUP_ENDS)).ok()?;
+        let text = io::read_to_string(&source.file).ok()?;
+        let mut lines = text.strip_suffix('\n')?.lines();
+        lines.next_back().filter(|last| *last == "end")?;
+        let mut ends = Self {
+            version: version(&source.file.metadata().ok()?),
+            ..Self::default()
+        };
+        for line in lines {
+            match line.split(' ').collect::<Vec<_>>()[..] {
+                ["whole", name] => drop(ends.whole.insert(name.to_owned())),
+                [name, id, partition, log_start, offset, base, bytes] => {
+                    let topic = ends.topics.entry(name.to_owned()).or_default();
+                    let id = u128::from_str_radix(id, 16).ok()?;
+                    topic.id = (id != 0).then_some(id.to_be_bytes());
+                    let end = End {
+                        log_start: log_start.parse().ok()?,
+                        offset: offset.parse().ok()?,
+                        base: base.parse().ok()?,
+                        bytes: bytes.parse().ok()?,
+                    };
+                    topic.partitions.insert(partition.parse().ok()?, end);
+                }
+                _ => return None,
+            }
+        }
+        Some(ends)
+    }
+
+    /// Whether the broker has left everything below these ends unchanged so far.
+    pub(super) fn still_hold(&self, root: &Path) -> bool {
+        file_version(root) == Some(self.version)
+    }
+}
+
+fn file_version(root: &Path) -> Option<Version> {
+    root.join(BACKUP_ENDS).metadata().ok().as_ref().map(version)
+}
+
+/// The lock that makes the broker name the ends and pause its cleanup. Backups of one directory wait for each other here.
+pub(super) struct Request<'a> {
+    root: &'a Path,
+    /// Without it, no broker responds.
+    lock: Option<File>,
+    /// A response to an earlier request.
+    stale: Option<Version>,
+}
+
+impl<'a> Request<'a> {
+    pub(super) fn new(root: &'a Path) -> Self {
+        let mut request = Self {
+            root,
+            lock: None,
+            stale: None,
+        };
+        request.lock();
+        if request.stale.is_some() {
+            request.renew();
+        }
+        request
+    }
+
+    fn lock(&mut self) {
+        let dir = File::open(self.root.join(TOPICS)).ok();
+        self.lock = dir.filter(|dir| dir.lock().is_ok());
+        self.stale = file_version(self.root);
+    }
+
+    pub(super) fn renew(&mut self) {
+        self.lock = None;
+        thread::sleep(RELEASE_TIME);
+        self.lock();
+    }
+
+    /// `None` if no broker is running, or it is idle, short of disk space or older than this program.
+    pub(super) fn response(&self, timeout: Duration) -> Option<Ends> {
+        let deadline = Instant::now() + timeout;
+        loop {
+            let ends = Ends::read(self.root).filter(|ends| Some(ends.version) != self.stale);
+            if ends.is_some() || self.lock.is_none() || Instant::now() >= deadline {
+                return ends.filter(|_| self.lock.is_some());
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
