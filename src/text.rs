@@ -37,11 +37,13 @@ pub(crate) fn printable(text: &[u8]) -> Cow<'_, [u8]> {
     Cow::Owned(out)
 }
 
-/// No control character, and none that changes the direction of those behind it.
+/// No control character, no line or paragraph separator, and none that changes the direction of the text after it.
 pub(crate) fn is_harmless(character: char) -> bool {
     match character {
         '\t' | '\n' => true,
-        '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => false,
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+            false
+        }
         other => !other.is_control(),
     }
 }
@@ -110,6 +112,7 @@ mod tests {
             (&b"\x1b]0;x\x07"[..], "\\x1b]0;x\\x07"),
             (b"a\rb\x7f\x08", "a\\x0db\\x7f\\x08"),
             (b"\xff\xc2\x9b1m", "\\xff\\xc2\\x9b1m"),
+            ("a\u{2028}b".as_bytes(), "a\\xe2\\x80\\xa8b"),
             ("\u{202e}abc".as_bytes(), "\\xe2\\x80\\xaeabc"),
         ] {
             assert_eq!(String::from_utf8_lossy(&printable(text)), shown);

@@ -34,7 +34,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("format", &["record"]),
     ("fs", &["sys"]),
     ("json", &["format", "record", "text"]),
-    ("api", &["fs", "record"]),
+    ("api", &["fs", "record", "text"]),
     ("clock", &["api"]),
     ("auth", &["api", "entropy"]),
     ("outbox", &["api", "sys"]),

@@ -4,6 +4,8 @@
 
 use std::fmt::Display;
 
+use crate::text::is_harmless;
+
 /// How many bytes of a value from outside a message quotes.
 pub const QUOTED_BYTES_MAX: usize = 80;
 
@@ -44,12 +46,12 @@ pub fn escape(value: &[u8], out: &mut Vec<u8>) {
                 c => {
                     let mut utf8 = [0; 4];
                     let bytes = c.encode_utf8(&mut utf8).as_bytes();
-                    if c.is_control() {
+                    if is_harmless(c) {
+                        out.extend_from_slice(bytes);
+                    } else {
                         for &byte in bytes {
                             escape_hex(byte, out);
                         }
-                    } else {
-                        out.extend_from_slice(bytes);
                     }
                 }
             }
@@ -77,6 +79,14 @@ mod tests {
         escape(&[0xff, b'z', 0xe2, 0x82], &mut out);
         let text = String::from_utf8(out).unwrap_or_default();
         assert_eq!(text, "a\\\\\\t\\n\\r\\x01\\x7f한\\xc2\\x85\\xffz\\xe2\\x82");
+    }
+
+    #[test]
+    fn separators_and_direction_marks_are_escaped() {
+        assert_eq!(
+            quoted("a\u{2028}\u{2029}\u{202e}".as_bytes()),
+            "a\\xe2\\x80\\xa8\\xe2\\x80\\xa9\\xe2\\x80\\xae"
+        );
     }
 
     #[test]
