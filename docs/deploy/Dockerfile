@@ -10,6 +10,9 @@ FROM scratch
 COPY --from=build /image /
 COPY --from=build --chown=10001:10001 /image/data /data
 COPY --from=build --chown=10001:10001 /image/var/lib/kafka /var/lib/kafka
+COPY --from=build --chown=10001:10001 /image/bitnami /bitnami
+COPY --from=build --chown=10001:10001 /image/tmp/kraft-combined-logs /tmp/kraft-combined-logs
+COPY --from=build --chown=10001:10001 /image/tmp/kafka-logs /tmp/kafka-logs
 ENV PATH=/bin
 USER 10001:10001
 VOLUME /data

@@ -397,3 +397,94 @@ fn a_volume_that_was_secured_before_its_first_start_takes_all_settings() {
     assert!(properties.contains("\ncluster.id=c\n"), "{properties}");
     assert!(properties.contains("security=on"), "{properties}");
 }
+
+#[test]
+fn placeholders_are_resolved_as_by_kafkas_providers() {
+    let file = "config.providers=vars\n\
+        config.providers.vars.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider\n\
+        log.dirs=${vars:STORE}/logs\nlisteners=PLAINTEXT://${env:HOST}:${file:f:node.id}\nnode.id=7";
+    let expected = ["data-dir\t/srv/logs\t", "listen\t127.0.0.1:7\t"];
+    check(
+        (file.as_bytes(), "STORE=/srv HOST=127.0.0.1", ""),
+        0,
+        &expected,
+    );
+    let variables = "MINI_BROKER_FSYNC=${env:POLICY} POLICY=never";
+    check((b"", variables, ""), 0, &["fsync\tnever\t"]);
+    // Nothing reads this value, and a password may contain anything.
+    check(
+        (b"zookeeper.ssl.keystore.password=${hunter2", "", ""),
+        0,
+        &[],
+    );
+}
+
+#[test]
+fn a_placeholder_that_cannot_be_resolved_prevents_the_start() {
+    for (file, expected) in [
+        ("log.dirs=${env:UNSET}", "${env:UNSET}: set that variable"),
+        ("log.dirs=${HOME}/logs", "write ${env:NAME}"),
+        ("log.dirs=${vault:a:b}", "provider is not supported"),
+        ("log.dirs=${file:f:none}", "lacks that key"),
+        ("log.dirs=${file:none:a}", "cannot read none"),
+        ("log.dirs=${env:A", "no closing brace"),
+        (
+            "log.dirs=${env:A}\nconfig.providers.env.param.allowlist.pattern=B.*",
+            "excludes",
+        ),
+        (
+            "log.dirs=${file:f:log.dirs}\nconfig.providers.file.param.allowed.paths=/none",
+            "exclude",
+        ),
+    ] {
+        check(
+            (file.as_bytes(), "A=a", ""),
+            2,
+            &["log.dirs in f", expected],
+        );
+    }
+}
+
+#[test]
+fn data_under_a_literal_placeholder_is_not_hidden() {
+    let directory = tempfile::tempdir().unwrap();
+    let old = directory.path().join("${env:A}");
+    fs::create_dir(&old).unwrap();
+    fs::write(old.join("broker.properties"), "").unwrap();
+    let sources = (&b"log.dirs=${env:A}"[..], "A=new", "");
+    check_in(directory.path(), sources, 2, &["move that to new"]);
+}
+
+#[test]
+fn syntax_that_properties_do_not_have_is_named() {
+    for (value, expected) in [
+        ("\"logs\"", "the quotes are part"),
+        ("logs # fast disk", "a comment must have its own line"),
+        ("~/logs", "~ is not expanded"),
+        ("$HOME/logs", "other variables are part"),
+        ("{{ dir }}", "other variables are part"),
+    ] {
+        let file = format!("log.dirs={value}");
+        check((file.as_bytes(), "", ""), 0, &[expected]);
+    }
+}
+
+#[test]
+fn allowing_everyone_is_honoured_only_without_users() {
+    let file = b"allow.everyone.if.no.acl.found=true\n\
+        authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+    check((file, "", ""), 0, &["has no users and allows everything"]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut secure = Command::new(BINARY);
+    let secured = secure
+        .current_dir(&directory)
+        .args(["secure", "--data-dir", "data"])
+        .output();
+    assert!(secured.unwrap().status.success());
+    check_in(
+        directory.path(),
+        (file, "", ""),
+        2,
+        &["not supported with users"],
+    );
+}

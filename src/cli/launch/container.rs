@@ -20,6 +20,14 @@ pub(super) const BANNER: &str = "Transitioning from RECOVERY to RUNNING, as Kafk
 
 const VOLUME: &str = "/data";
 
+/// Where the confluentinc, bitnami and apache images keep their data without being told.
+const KAFKA_DIRECTORIES: [&str; 4] = [
+    "/var/lib/kafka/data",
+    "/bitnami/kafka/data",
+    "/tmp/kraft-combined-logs",
+    "/tmp/kafka-logs",
+];
+
 /// Settings that can delete what their defaults keep.
 const DELETING: &[&str] = &[
     "cleanup.policy",
@@ -50,6 +58,47 @@ fn has_data(directory: &Path) -> bool {
 fn may_have_records(directory: &Path) -> bool {
     has_data(directory)
         && !fs::read_dir(directory.join(TOPICS)).is_ok_and(|mut topics| topics.next().is_none())
+}
+
+pub(super) fn is_kafkas(directory: &Path) -> bool {
+    directory.join("meta.properties").exists() && !has_data(directory)
+}
+
+/// Without a configured directory, uses a volume that was mounted for one of Kafka's images.
+pub(super) fn use_mounted_volume(plan: &mut Plan) {
+    if plan.rank("data-dir") != Some(Rank::Image) {
+        return;
+    }
+    let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
+    let mut mounted = on_volumes(&String::from_utf8_lossy(&mounts));
+    mounted.sort_by_key(|directory| !has_data(Path::new(directory)));
+    for directory in mounted {
+        let problem = if has_data(Path::new(VOLUME)) {
+            format!("{VOLUME} holds data; to use it, move the files there")
+        } else if is_kafkas(Path::new(directory)) {
+            format!(
+                "it holds the files of Apache Kafka; records go to {VOLUME}, so mount a volume there"
+            )
+        } else {
+            plan.set("data-dir", [directory], &Origin::new(Rank::Image, "volume"));
+            return;
+        };
+        plan.warnings.push(format!(
+            "the volume at {directory} is not used because {problem}"
+        ));
+    }
+}
+
+/// Those of Kafka's directories that are in a mount of their own, by the lines of `/proc/self/mountinfo`.
+fn on_volumes(mountinfo: &str) -> Vec<&'static str> {
+    let points = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
+    let volumes = points.filter(|point| !["/", "/tmp", "/var", "/var/lib"].contains(point));
+    let is_mounted = |directory: &&str| {
+        volumes
+            .clone()
+            .any(|point| Path::new(directory).starts_with(point))
+    };
+    KAFKA_DIRECTORIES.into_iter().filter(is_mounted).collect()
 }
 
 /// An upgrade must not hide or delete records by a variable that had no effect before.
@@ -149,4 +198,23 @@ fn set_cluster_id(directory: &Path, id: &str) -> Result<(), Box<dyn std::error::
     Ok(locked
         .checkpoints()
         .replace_text(&path, &format!("{}\ncluster.id={id}\n", kept.join("\n")))?)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_volume_at_or_above_a_directory_of_kafka_is_found() {
+        for (point, expected) in [
+            ("/var/lib/kafka/data", &["/var/lib/kafka/data"][..]),
+            ("/var/lib/kafka", &["/var/lib/kafka/data"]),
+            ("/bitnami", &["/bitnami/kafka/data"]),
+            ("/tmp/kraft-combined-logs", &["/tmp/kraft-combined-logs"]),
+            ("/tmp", &[]),
+            ("/var/lib/kafka/data2", &[]),
+        ] {
+            let mountinfo =
+                format!("1 0 8:1 / / rw - ext4 a rw\n2 1 8:1 /v {point} rw - ext4 a rw\n");
+            assert_eq!(super::on_volumes(&mountinfo), expected, "{point}");
+        }
+    }
 }

@@ -17,7 +17,7 @@ const CLUSTER: &[&str] = &[
 
 /// Values of security and retention settings that describe what this broker does anyway.
 const ALWAYS: &[(&str, &str)] = &[
-    ("allow.everyone.if.no.acl.found", "false"),
+    (ALLOW_EVERYONE, "false"),
     ("delete.topic.enable", "true"),
     ("log.cleaner.enable", "true"),
     ("max.connections.per.ip.overrides", ""),
@@ -31,7 +31,7 @@ const ALWAYS: &[(&str, &str)] = &[
 #[rustfmt::skip]
 const NO_EFFECT: &[&str] = &[
     "*replica*", "*leader*", "*threads*", "*purgatory*", "*quota*", "*metric*", "*.topic.*", "*.checkpoint.interval.ms", "add.partitions.*", "broker.*",
-    "cluster.id", "config.providers*", "confluent.*", "connections.max.idle.ms", "controlled.*", "cordoned.*", "early.start.listeners",
+    "cluster.id", "confluent.*", "connections.max.idle.ms", "controlled.*", "cordoned.*", "early.start.listeners",
     "fetch.max.bytes", "follower.*", "group.*", "initial.broker.*", "log.cleaner.io.*", "log.dir.failure.timeout.ms", "log.flush.scheduler.interval.ms",
     "log.message.downconversion.enable", "log.message.format.version", "max.connection.creation.rate",
     "max.incremental.*", "max.request.*", "node.id", "offset.metadata.max.bytes", "offsets.commit.*", "offsets.load.*", "process.roles", "producer.id.*",
@@ -48,10 +48,31 @@ const TRANSLATED: &[&str] = &[
     "listener.security.protocol.map",
 ];
 
+const ALLOW_EVERYONE: &str = "allow.everyone.if.no.acl.found";
+
 const SCRAM_MODULE: &str = "org.apache.kafka.common.security.scram.ScramLoginModule";
 
 /// How many typing errors a name may have to get a suggestion.
 const TYPOS_MAX: usize = 2;
+
+/// Whether the broker reads the value of this property. None of these values is a secret.
+pub(super) fn is_interpreted(name: &str) -> bool {
+    let long = name.replace('.', "-");
+    TRANSLATED.contains(&name)
+        || matches(
+            name,
+            &[
+                "log.dir",
+                "ssl.client.auth",
+                "ssl.keystore.location",
+                "ssl.truststore.location",
+            ],
+        )
+        || broker_names().any(|known| known == name)
+        || super::flags()
+            .get_arguments()
+            .any(|flag| flag.get_long() == Some(&long))
+}
 
 /// # Errors
 /// Every property that prevents the start, one per line. A value that may be a secret is never quoted.
@@ -60,6 +81,9 @@ pub(super) fn translate(found: &Properties, plan: &mut Plan) -> Result<(), Strin
     let (mut ignored, mut errors) = (Vec::new(), Vec::new());
     // In the order of the names, `.ms` replaces `.minutes` and `.hours`, and `log.dirs` replaces `log.dir`, as in Kafka.
     for (name, (value, origin)) in found {
+        if name.starts_with("config.providers") {
+            continue;
+        }
         match apply(name, value, origin, (found, &flags), plan) {
             Ok(true) => continue,
             Ok(false) => {}
@@ -163,9 +187,13 @@ fn apply(
             plan.needs_tls = Some(origin.to_string());
             plan.needs_users = Some(origin.to_string());
         }
+        // Without users and ACLs, Kafka's authorizer then allows everything, as this broker does.
+        ALLOW_EVERYONE if is(name, "true") => plan.needs_no_policy = Some(origin.to_string()),
         "authorizer.class.name" if value.is_empty() => {}
         "authorizer.class.name" if matches(value, &["*.StandardAuthorizer", "*.AclAuthorizer"]) => {
-            plan.needs_users = Some(origin.to_string());
+            if !is(ALLOW_EVERYONE, "true") {
+                plan.needs_users = Some(origin.to_string());
+            }
         }
         // Kafka requires this line for SCRAM. Unlike the one for PLAIN, it defines no users.
         _ if name.ends_with(".sasl.jaas.config") && value.starts_with(SCRAM_MODULE) => {}

@@ -5,6 +5,7 @@
 mod container;
 mod kafka;
 mod listeners;
+mod placeholders;
 mod plan;
 mod properties;
 mod protection;
@@ -17,8 +18,8 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Args as _, FromArgMatches};
 
 use crate::broker::configs::{Defaults, InForce, Overrides};
+use crate::broker::policy_store;
 use crate::fs::disk::DiskFs;
-use crate::storage::data_dir::PROPERTIES;
 
 use super::online::Rows;
 use super::{Failure, secrets, serve, usage_line};
@@ -60,6 +61,17 @@ pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Fai
     let data_dir = plan.data_dir();
     refuse_kafka_directory(&data_dir).map_err(Failure::Failed)?;
     args.check_protection(plan.needs_users.as_deref(), plan.needs_tls.as_deref())?;
+    if let Some(cause) = &plan.needs_no_policy {
+        let policy = policy_store::load(&DiskFs, &data_dir).map_err(Failure::Failed)?;
+        if policy.is_protected() || !policy.acls().is_empty() {
+            return Err(Failure::Usage(format!(
+                "{cause} is not supported with users or ACLs; remove it, and grant the rights with `mini-broker acls`"
+            )));
+        }
+        plan.warnings.push(format!(
+            "{cause}: this broker has no users and allows everything"
+        ));
+    }
     if !plan.warnings_without_users.is_empty() && !args.has_users()? {
         plan.warnings.append(&mut plan.warnings_without_users);
     }
@@ -96,6 +108,7 @@ impl Launch {
             "MINI_BROKER_",
             Rank::Variable,
         )?);
+        plan.warnings.extend(placeholders::resolve(&mut found)?);
         let has_listeners = found.contains_key("listeners");
         listeners::translate(&mut found, self.container, &mut plan)?;
         kafka::translate(&found, &mut plan)?;
@@ -122,6 +135,7 @@ impl Launch {
             plan.set_flag(name, values, &origin)?;
         }
         if self.container {
+            container::use_mounted_volume(&mut plan);
             container::protect_existing_data(&mut plan);
         } else {
             listeners::drop_orphaned_addresses(&mut plan);
@@ -176,7 +190,7 @@ fn parse(plan: &Plan) -> Result<serve::Args, Failure> {
 }
 
 fn refuse_kafka_directory(data_dir: &Path) -> Result<(), String> {
-    if data_dir.join("meta.properties").exists() && !data_dir.join(PROPERTIES).exists() {
+    if container::is_kafkas(data_dir) {
         return Err(format!(
             "{} is a data directory of Apache Kafka, and nothing in it was changed; choose another with --data-dir, and copy the topics from the running Kafka with `mini-broker mirror`",
             data_dir.display()

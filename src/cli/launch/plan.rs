@@ -53,6 +53,8 @@ pub(super) struct Plan {
     pub(super) settings: BTreeMap<&'static str, (String, Origin)>,
     /// The setting that requires users.
     pub(super) needs_users: Option<String>,
+    /// The setting that can be honoured only without users and ACLs.
+    pub(super) needs_no_policy: Option<String>,
     /// The setting that requires a certificate.
     pub(super) needs_tls: Option<String>,
     /// Lines for the log if the data directory has no users.

@@ -61,7 +61,8 @@ fn dotted(name: &str) -> String {
         .replace(['_', '-'], ".")
 }
 
-pub(super) fn from_file(path: &Path) -> Result<Properties, String> {
+/// The names and values of a file, as they are written.
+pub(super) fn read_file(path: &Path) -> Result<Vec<(String, String)>, String> {
     let file = path.display();
     let mut bytes = Vec::new();
     File::open(path)
@@ -77,10 +78,13 @@ pub(super) fn from_file(path: &Path) -> Result<Properties, String> {
     // Java's own encoding for properties is ISO 8859-1.
     let text = String::from_utf8(bytes.to_vec())
         .unwrap_or_else(|_| bytes.iter().copied().map(char::from).collect());
-    let pairs = parse_java(&text.replace("\r\n", "\n").replace('\r', "\n"))
-        .map_err(|error| format!("{file}: {error}"))?;
-    let mut found = Properties::new();
-    for (name, value) in pairs {
+    parse_java(&text.replace("\r\n", "\n").replace('\r', "\n"))
+        .map_err(|error| format!("{file}: {error}"))
+}
+
+pub(super) fn from_file(path: &Path) -> Result<Properties, String> {
+    let (file, mut found) = (path.display(), Properties::new());
+    for (name, value) in read_file(path)? {
         let origin = Origin::new(Rank::File, &format!("{name} in {file}"));
         insert(&mut found, dotted(&name), &value, origin);
     }
