@@ -302,12 +302,8 @@ impl<F: Fs> Broker<F> {
             .in_force(None)
             .number("group.initial.rebalance.delay.ms");
         self.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
-        let interval_ms = self
-            .in_force(None)
-            .number("group.consumer.heartbeat.interval.ms");
-        self.groups
-            .configs
-            .set_default_heartbeat_interval(interval_ms);
+        let settings = self.in_force(None).describe_all();
+        self.groups.configs.set_defaults(settings);
         self.load_coordinators(is_clean, clock);
         self.plan_snapshots();
     }

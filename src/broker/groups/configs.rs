@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::api::share::{DEAD_LETTER_TOPIC, LOCK_MS};
-use crate::api::{ApiError, ErrorCode, quoted};
+use crate::api::{ApiError, ConfigSource, ErrorCode, quoted};
 use crate::broker::configs::{DEFAULT, Setting, Source, Type};
 use crate::broker::registry::check_own_name;
 use crate::record::Isolation;
@@ -151,16 +151,16 @@ impl GroupConfig {
         })
     }
 
-    fn get<T: std::str::FromStr + Default>(&self, overrides: &GroupOverrides) -> T {
-        let own = overrides
-            .get(self.name)
-            .and_then(|value| value.parse().ok());
-        own.or_else(|| self.default.parse().ok())
+    /// The value in the first of these that has one: the group's, then the broker's.
+    fn get<T: std::str::FromStr + Default>(&self, layers: [&GroupOverrides; 2]) -> T {
+        let set = layers.iter().find_map(|layer| layer.get(self.name));
+        set.and_then(|value| value.parse().ok())
+            .or_else(|| self.default.parse().ok())
             .unwrap_or_default()
     }
 
-    fn millis(&self, overrides: &GroupOverrides) -> Duration {
-        Duration::from_millis(self.get(overrides))
+    fn millis(&self, layers: [&GroupOverrides; 2]) -> Duration {
+        Duration::from_millis(self.get(layers))
     }
 }
 
@@ -241,11 +241,15 @@ pub(in crate::broker) struct GroupConfigs {
 }
 
 impl GroupConfigs {
-    /// Applies the broker's `group.consumer.heartbeat.interval.ms`.
-    pub(in crate::broker) fn set_default_heartbeat_interval(&mut self, millis: i64) {
-        let value = millis.to_string();
-        if value != HEARTBEAT_INTERVAL.default {
-            self.defaults.insert(HEARTBEAT_INTERVAL.name.into(), value);
+    /// Takes the broker's setting `group.X` as the default of the group config `X`.
+    pub(in crate::broker) fn set_defaults(&mut self, settings: Vec<(&str, String, ConfigSource)>) {
+        for (name, value, _) in settings {
+            let is_it = |config: &&GroupConfig| name.strip_prefix("group.") == Some(config.name);
+            if let Some(config) = GROUP_CONFIGS.iter().find(is_it)
+                && value != config.default
+            {
+                self.defaults.insert(config.name.into(), value);
+            }
         }
     }
 
@@ -289,17 +293,18 @@ impl GroupConfigs {
 
     pub(in crate::broker) fn share(&self, group: &str) -> ShareConfig {
         let overrides = self.of(group);
+        let layers = [overrides, &self.defaults];
         ShareConfig {
-            lock: LOCK_DURATION.millis(overrides),
-            may_renew: RENEW.get(overrides),
+            lock: LOCK_DURATION.millis(layers),
+            may_renew: RENEW.get(layers),
             offset_reset: overrides
                 .get(OFFSET_RESET.name)
                 .and_then(|value| OffsetReset::parse(value)),
             isolation: overrides
                 .get(ISOLATION.name)
                 .and_then(|value| parse_isolation(value)),
-            delivery_limit: DELIVERY_LIMIT.get(overrides),
-            max_locks: MAX_LOCKS.get(overrides),
+            delivery_limit: DELIVERY_LIMIT.get(layers),
+            max_locks: MAX_LOCKS.get(layers),
         }
     }
 
@@ -360,9 +365,10 @@ impl GroupConfigs {
             };
         }
         for (interval, timeout) in [false, true].map(timers) {
-            let (interval_ms, timeout_ms): (u32, u32) =
-                (interval.get(&overrides), timeout.get(&overrides));
-            if interval_ms >= timeout_ms {
+            let layers = [&overrides, &self.defaults];
+            let (interval_ms, timeout_ms): (u32, u32) = (interval.get(layers), timeout.get(layers));
+            // A default interval is shortened to fit.
+            if overrides.contains_key(interval.name) && interval_ms >= timeout_ms {
                 return Err(invalid(format!(
                     "{}={interval_ms} must be less than {}={timeout_ms}",
                     interval.name, timeout.name
@@ -376,15 +382,14 @@ impl GroupConfigs {
     pub(super) fn timing(&self, group: &str, is_share: bool, members: usize) -> Timing {
         let (interval, timeout) = timers(is_share);
         let overrides = self.of(group);
-        let session_timeout = timeout.millis(overrides);
-        let heartbeat_interval = if overrides.contains_key(interval.name) {
-            interval.millis(overrides)
-        } else {
-            let spread = Duration::from_millis(members as u64 / 2);
-            interval
-                .millis(&self.defaults)
-                .max(spread)
-                .min(session_timeout / 3)
+        let layers = [overrides, &self.defaults];
+        let session_timeout = timeout.millis(layers);
+        let heartbeat_interval = match interval.millis(layers) {
+            own if overrides.contains_key(interval.name) && own < session_timeout => own,
+            interval => {
+                let spread = Duration::from_millis(members as u64 / 2);
+                interval.max(spread).min(session_timeout / 3)
+            }
         };
         Timing {
             heartbeat_interval,

@@ -11,6 +11,7 @@
 //! - `durability`: `flush.messages`, `flush.ms`
 //! - `topics`: `auto.create.topics.enable`, `num.partitions`
 //! - `consumer_groups`: `group.consumer.heartbeat.interval.ms`
+//! - `tests/commands/queue.rs`: `group.consumer.session.timeout.ms`, `group.share.*`
 //! - `tests/server/groups.rs`: `offsets.retention.minutes`
 //! - `src/sim/workloads/transactions/rules/mod.rs`: `transaction.max.timeout.ms`, `transactional.id.expiration.ms`
 //! - `src/broker/configs/tests.rs`: unknown names, and values out of range
