@@ -4,6 +4,9 @@ use std::fmt;
 use std::ops::{Range, RangeInclusive};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use super::{Piece, RequestError, StartAt};
 use crate::record::Records;
 
@@ -11,7 +14,16 @@ use crate::record::Records;
 pub(crate) const LOCK_MS: RangeInclusive<u32> = 1000..=12 * 3_600_000;
 
 /// A longer reason for a rejection is truncated.
-pub(crate) const REASON_BYTES_MAX: usize = 1024;
+const REASON_BYTES_MAX: usize = 1024;
+
+/// The end of a job's stderr that its dead letter keeps.
+pub(crate) const STDERR_BYTES_MAX: usize = 4096;
+
+/// The start of the headers that a dead letter gets.
+pub(crate) const DEAD_LETTER_HEADER_PREFIX: &str = "__dlq.errors.";
+
+/// After a queue's name, this names the consumer group that remembers which dead letters were replayed.
+pub(crate) const REPLAY_GROUP_SUFFIX: &str = ".dlq-replay";
 
 /// The group config that names the topic for dead letters.
 pub(crate) const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
@@ -82,11 +94,36 @@ pub(crate) enum Ack<'a> {
     /// The reason may be empty.
     Reject {
         reason: &'a [u8],
+        /// The end of the job's stderr, in base64.
+        stderr: Option<&'a [u8]>,
     },
     /// `None` for the duration that the lock had.
     Renew {
         lock: Option<Duration>,
     },
+}
+
+/// Packs why a record failed into one allocation: the reason, then optionally an LF and the job's stderr. A reason has no LF.
+pub(crate) fn pack_failure(reason: &[u8], stderr_base64: Option<&[u8]>) -> Vec<u8> {
+    let mut packed = match reason {
+        b"" => b"rejected".to_vec(),
+        _ => reason.get(..REASON_BYTES_MAX).unwrap_or(reason).to_vec(),
+    };
+    if let Some(stderr) = stderr_base64.and_then(|text| STANDARD.decode(text).ok()) {
+        packed.push(b'\n');
+        packed.extend(
+            stderr
+                .iter()
+                .skip(stderr.len().saturating_sub(STDERR_BYTES_MAX)),
+        );
+    }
+    packed
+}
+
+/// The reason and the stderr of [`pack_failure`].
+pub(crate) fn unpack_failure(packed: &[u8]) -> (&[u8], Option<&[u8]>) {
+    let mut parts = packed.splitn(2, |byte| *byte == b'\n');
+    (parts.next().unwrap_or_default(), parts.next())
 }
 
 /// A share group's records in one partition.

@@ -6,6 +6,8 @@ mod args;
 mod ends;
 mod exec;
 mod group;
+mod jobs;
+mod printing;
 mod queue;
 mod template;
 #[cfg(test)]

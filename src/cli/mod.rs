@@ -20,6 +20,7 @@ mod mirror;
 mod old_records;
 mod online;
 pub mod produce;
+mod queues;
 pub mod repair;
 pub mod retention;
 mod screen;
@@ -87,6 +88,7 @@ enum Command {
     Consume(consume::Args),
     Topics(topics::Args),
     Groups(groups::Args),
+    Queues(queues::Args),
     Mirror(mirror::Args),
     Secure(secure::Args),
     Users(users::Args),
@@ -131,6 +133,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Consume(args)) => consume::run(&args),
         Some(Command::Topics(args)) => topics::run(&args),
         Some(Command::Groups(args)) => groups::run(&args),
+        Some(Command::Queues(args)) => queues::run(&args),
         Some(Command::Mirror(args)) => mirror::run(&args),
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::Users(args)) => users::run(&args),

@@ -1,13 +1,13 @@
 //! `consume --queue`, and queues in `groups`.
 
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use mini_broker::client::{Message, Producer};
 use mini_broker::testing::Broker;
-use rustix::process::{Pid, Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 use crate::{BINARY, ended, printed, run, run_with_input, told};
 
@@ -137,8 +137,136 @@ fn a_command_that_cannot_run_stops_the_worker_and_loses_nothing() {
             result.code == 1 && result.err.contains("cannot run the command"),
             "{result:?}"
         );
-        assert_eq!(counts(&broker), "2 0 0 0");
     }
+    assert_eq!(ended(worker(&broker, &[])).good().lines().count(), 2);
+}
+
+#[test]
+fn a_record_whose_program_is_missing_blocks_no_other() {
+    let broker = with_jobs("/no/such/program\necho a\n/no/such/program\necho b\n");
+    let result = ended(worker(&broker, &["--exec", "exec sh", "--follow"]));
+    assert_eq!((result.code, result.text().as_str()), (1, "a\nb\n"));
+    let deliveries = ended(worker(&broker, &["--exec", "printf $MINI_BROKER_DELIVERY"]));
+    assert_eq!(deliveries.good(), "11");
+}
+
+#[test]
+fn a_job_that_is_signalled_with_its_worker_keeps_its_delivery() {
+    for signal in ["TERM", "INT", "HUP"] {
+        let broker = with_jobs("a\n");
+        ask(&broker, "QUEUE q share.delivery.count.limit=1");
+        // A signal that the test inherited as ignored stays so.
+        let script = format!("kill -s TERM $PPID; kill -s {signal} $PPID $$; exit 1");
+        let result = ended(worker(&broker, &["--exec", &script, "--follow"]));
+        assert_eq!(result.code, 0, "{result:?}");
+        assert_eq!(counts(&broker), "1 0 0 0");
+    }
+}
+
+#[test]
+fn a_signal_releases_the_records_of_a_blocked_output_uncounted() {
+    let broker = with_jobs(&format!("{}\n", "x".repeat(500_000)));
+    ask(&broker, "QUEUE q share.delivery.count.limit=1");
+    let mut child = worker(&broker, &[]);
+    printed(&mut child, 1);
+    kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
+    assert_eq!(child.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
+    assert!(ask(&broker, "TAKE q t wait=20000").ends_with("xx\n"));
+}
+
+#[test]
+fn the_jobs_of_a_killed_worker_end_with_all_their_processes() {
+    let broker = with_jobs("a\n");
+    let script = "timeout 300 sh -c 'printf .; exec sleep 300'; echo survived";
+    let mut child = worker(&broker, &["--exec", script]);
+    printed(&mut child, 1);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    // The pipe closes when its last writer has ended.
+    let rest = std::io::read_to_string(child.stdout.take().unwrap());
+    assert_eq!(rest.unwrap(), "");
+    assert!(ask(&broker, "TAKE q t wait=20000").contains("\t2\t0\t0\t"));
+}
+
+#[test]
+fn a_stopped_job_is_reported() {
+    let broker = with_jobs("a\n");
+    let mut child = worker(&broker, &["--exec", "kill -s STOP $$; echo continued"]);
+    let report = told(&mut child);
+    let (_, group) = report.split_once("`kill -CONT -").expect(&report);
+    let group = group.split('`').next().unwrap().parse().unwrap();
+    kill_process_group(Pid::from_raw(group).unwrap(), Signal::CONT).unwrap();
+    assert_eq!(ended(child).good(), "continued\n");
+}
+
+#[test]
+fn a_dead_letter_gets_the_end_of_stderr_on_request() {
+    let broker = with_jobs("a\n");
+    let script = "printf '%05000d\\nno such user\\n' 0 >&2; exit 65";
+    let args = ["--exec", script, "--dead-letter", "dead", "--keep-stderr"];
+    let result = ended(worker(&broker, &args));
+    assert!(result.err.starts_with(&"0".repeat(5000)), "{result:?}");
+    let letter = run(&broker, &["consume", "dead", "--json"]).good();
+    let end = format!(
+        r#"["__dlq.errors.message","exit code 65"],["__dlq.errors.stderr","{}\nno such user\n"]"#,
+        "0".repeat(4096 - 14)
+    );
+    assert!(letter.contains(&end), "{letter}");
+    let refusal = run(&broker, &["shell", "REJECT stderr=? 0000000000000000"]);
+    assert!(refusal.text().contains("is not base64"), "{refusal:?}");
+}
+
+#[test]
+fn a_replay_returns_each_dead_letter_of_its_queue_once_to_its_partition() {
+    let broker = Broker::start();
+    ask(&broker, "CREATE t partitions=3");
+    let records = r#"{"partition":2,"key":"k","value":"a","headers":[["h","1"]]}
+{"partition":1,"value":"b"}
+"#;
+    run_with_input(&broker, &["produce", "t", "--json"], records.as_bytes()).good();
+    let reject = ["--exec", "exit 65", "--dead-letter", "dead"];
+    ended(worker(&broker, &reject));
+    run(
+        &broker,
+        &[&["consume", "t", "--queue", "other"][..], &reject].concat(),
+    );
+    // A crash of the broker can repeat a dead letter.
+    let letters = run(&broker, &["consume", "dead", "--json"]).good();
+    run_with_input(&broker, &["produce", "dead", "--json"], letters.as_bytes()).good();
+
+    let replay = |args: &[&str]| run(&broker, &[&["queues", "replay", "q"], args].concat());
+    assert_eq!(replay(&["--dry-run"]).good(), "t\t1\t1\nt\t2\t1\n");
+    assert_eq!(replay(&[]).good(), "t\t1\t1\nt\t2\t1\n");
+    let again = replay(&[]);
+    assert_eq!((again.code, again.text().as_str()), (0, ""));
+    let read = |target| run(&broker, &["consume", target, "--format", "%k %s %h;"]).good();
+    assert_eq!(read("t/2"), "k a h=1;k a h=1;");
+    assert_eq!(read("t/1"), " b ; b ;");
+}
+
+#[test]
+fn a_replay_writes_only_to_topics_that_the_queue_reads() {
+    let broker = with_jobs("a\n");
+    let unknown = run(&broker, &["queues", "replay", "q"]);
+    assert!(
+        unknown.code == 1 && unknown.err.contains("no queue 'q'"),
+        "{unknown:?}"
+    );
+    ended(worker(
+        &broker,
+        &["--exec", "exit 65", "--dead-letter", "dead"],
+    ));
+    ask(&broker, "CREATE secret");
+    let letter = run(&broker, &["consume", "dead", "--json"]).good();
+    let forged = letter.replace(r#"topic","t""#, r#"topic","secret""#);
+    run_with_input(&broker, &["produce", "dead", "--json"], forged.as_bytes()).good();
+    let result = run(&broker, &["queues", "replay", "q"]);
+    assert_eq!((result.code, result.text().as_str()), (1, "t\t0\t1\n"));
+    assert!(
+        result.err.contains("dead/0 offset 1: skipped"),
+        "{result:?}"
+    );
+    assert_eq!(run(&broker, &["consume", "secret"]).good(), "");
 }
 
 #[test]
@@ -166,7 +294,10 @@ fn it_takes_only_what_it_can_start_and_an_interrupt_lets_that_finish() {
 #[test]
 fn a_repeated_interrupt_terminates_the_job_and_releases_its_record() {
     let (broker, gate) = (with_jobs("a\n"), tempfile::tempdir().unwrap());
-    ask(&broker, "QUEUE q share.record.lock.duration.ms=3600000");
+    ask(
+        &broker,
+        "QUEUE q share.record.lock.duration.ms=3600000 share.delivery.count.limit=1",
+    );
     let mut child = worker(&broker, &["--exec", &blocked_by(gate.path())]);
     printed(&mut child, 1);
     while child.try_wait().unwrap().is_none() {
@@ -291,5 +422,37 @@ fn a_closed_stdout_stops_the_worker_before_more_jobs_fail() {
     printed(&mut child, 1);
     drop(child.stdout.take());
     ended(child);
-    assert_eq!(counts(&broker), "2 0 0 0");
+    assert_eq!(counts(&broker), "3 0 0 0");
+}
+
+#[test]
+fn the_brokers_settings_are_the_defaults_of_queues() {
+    let settings = [
+        ("share.delivery.count.limit", "1"),
+        ("share.record.lock.duration.ms", "600000"),
+        ("share.partition.max.record.locks", "2"),
+        ("share.heartbeat.interval.ms", "700"),
+        ("share.session.timeout.ms", "9000"),
+        ("consumer.session.timeout.ms", "8000"),
+    ];
+    let builder = settings
+        .iter()
+        .fold(Broker::builder(), |builder, (name, value)| {
+            builder.config(&format!("group.{name}"), value)
+        });
+    let broker = builder.start().unwrap();
+    run_with_input(&broker, &["produce", "t"], b"a\nb\nc\n").good();
+    let configs = ask(&broker, "QUEUE q");
+    for (name, value) in settings
+        .iter()
+        .filter(|(name, _)| name.starts_with("share."))
+    {
+        assert!(
+            configs.contains(&format!("\t{name}\t{value}\t")),
+            "{configs}"
+        );
+    }
+    assert!(ask(&broker, "TAKE other t max=3").starts_with("OK 2\n"));
+    let result = ended(worker(&broker, &["--exec", "false", "--count", "1"]));
+    assert!(result.err.contains("delivery 1, the last"), "{result:?}");
 }

@@ -5,7 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::classic::Classic;
+use super::configs::GroupConfigs;
 use super::{EXPIRY_INTERVAL, Groups, Subscription, SubscriptionId};
+use crate::api::share::REPLAY_GROUP_SUFFIX;
 
 impl Groups {
     /// When [`Groups::expire`] wants to be called.
@@ -63,7 +65,7 @@ impl Groups {
                 unused.extend(group.subscriptions.values().copied());
                 let committed_ms = self.committed.used_ms(name).unwrap_or(i64::MIN);
                 let used_ms = group.used_ms.max(committed_ms);
-                if age_ms(used_ms) >= retention_ms {
+                if age_ms(used_ms) >= retention_ms && !tracks_replays(&self.configs, name) {
                     expired.insert(Rc::clone(name));
                 }
             }
@@ -88,7 +90,8 @@ impl Groups {
                 self.drop_subscription(id);
             }
         }
-        let is_in_use = |group: &[u8]| self.by_name.contains_key(group);
+        let is_in_use =
+            |group: &[u8]| self.by_name.contains_key(group) || tracks_replays(&self.configs, group);
         let committed = &mut self.committed;
         expired.extend(committed.expire(retention_ms, age_ms, is_in_use));
         expired
@@ -112,4 +115,11 @@ impl Groups {
             self.drop_subscription(id);
         }
     }
+}
+
+/// Whether the group remembers which dead letters of a queue were replayed. It does not expire, because they can outlast it.
+fn tracks_replays(configs: &GroupConfigs, group: &[u8]) -> bool {
+    let group = str::from_utf8(group).unwrap_or_default();
+    let queue = group.strip_suffix(REPLAY_GROUP_SUFFIX);
+    queue.is_some_and(|queue| configs.dead_letter_topic(queue).is_some())
 }

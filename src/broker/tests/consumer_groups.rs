@@ -417,6 +417,26 @@ fn an_offset_that_a_transaction_has_staged_does_not_expire() {
 }
 
 #[test]
+fn the_position_of_a_replay_lasts_as_long_as_its_queue_has_dead_letters() {
+    let rig = &mut with_expiring_offsets(&[]);
+    let (identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
+    let config = [(crate::api::share::DEAD_LETTER_TOPIC, "old")];
+    let mut gate = rig.broker.gate(now);
+    let altered = gate
+        .caller(&identity)
+        .alter_group_configs("q", &config, false);
+    altered.unwrap();
+    for group in ["q.dlq-replay", "other.dlq-replay"] {
+        commit(rig, group, "old", 0);
+    }
+    for _ in 0..8 {
+        wait(rig, 30);
+    }
+    assert_eq!(rig.broker.committed_offsets("q.dlq-replay").len(), 1);
+    assert_eq!(rig.broker.committed_offsets("other.dlq-replay").len(), 0);
+}
+
+#[test]
 fn retention_counts_from_the_timeout_of_the_last_member() {
     let rig = &mut with_expiring_offsets(&["t"]);
     send(rig, first("a")).unwrap();

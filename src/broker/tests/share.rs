@@ -296,7 +296,14 @@ fn a_rejected_job_is_finished_only_with_a_durable_dead_letter() {
     assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "t").is_err());
     rig.alter("dead", &[("cleanup.policy", "compact")]);
     assert!(rig.configure_queue(DEAD_LETTER_TOPIC, "dead").is_err());
-    rig.ack_jobs(&held, Ack::Reject { reason: b"bad" }).unwrap();
+    rig.ack_jobs(
+        &held,
+        Ack::Reject {
+            reason: b"bad",
+            stderr: None,
+        },
+    )
+    .unwrap();
     let mut rig = rig.restarted();
     rig.turn();
     assert_eq!((rig.queue().failed, rig.jobs(1).records.len()), (1, 0));
@@ -312,7 +319,14 @@ fn a_deleted_dead_letter_topic_is_created_again() {
     rig.configure_queue(DEAD_LETTER_TOPIC, "dead").unwrap();
     rig.reply(&Request::Delete(b"dead"));
     let held = receipts(&rig.jobs(2));
-    rig.ack_jobs(&held, Ack::Reject { reason: b"" }).unwrap();
+    rig.ack_jobs(
+        &held,
+        Ack::Reject {
+            reason: b"",
+            stderr: None,
+        },
+    )
+    .unwrap();
     rig.later(SECOND);
     assert_eq!(rig.values("dead"), ["job 0", "job 1"]);
 }

@@ -55,8 +55,8 @@ pub struct Args {
 
     /// Run `sh -c CMD` for each record of the queue, with the value on stdin: exit code 0 accepts it, 65 rejects it, others retry it later
     ///
-    /// The environment has `MINI_BROKER_TOPIC`, `_PARTITION`, `_OFFSET`, `_KEY` and `_DELIVERY`. Exit codes 126 and 127 release the record and stop
-    /// the worker. Ctrl-C lets running commands finish. Without --follow, the worker ends when no record is ready or delayed, with 1 if it gave one up.
+    /// The environment has `MINI_BROKER_TOPIC`, `_PARTITION`, `_OFFSET`, `_KEY` and `_DELIVERY`. Exit codes 126 and 127 release the record, and the
+    /// worker fails after the other ready records. Ctrl-C lets running commands finish. Without --follow, the worker ends when no record is ready or delayed, with 1 if it gave one up.
     #[arg(long, value_name = "CMD", value_parser = script(), requires = "queue")]
     #[arg(conflicts_with_all = NOT_WITH_QUEUE, conflicts_with_all = ["form", "json", "format"])]
     pub(super) exec: Option<OsString>,
@@ -65,6 +65,10 @@ pub struct Args {
     #[arg(short, long, value_name = "N", default_value = "1", value_parser = clap::value_parser!(u16).range(1..=1000), requires = "exec")]
     #[arg(conflicts_with_all = NOT_WITH_QUEUE, conflicts_with_all = ["form", "json", "format"])]
     pub(super) jobs: u16,
+
+    /// Put the last 4,096 bytes of a failed command's stderr into its dead letter
+    #[arg(long, requires = "exec", conflicts_with_all = NOT_WITH_QUEUE, conflicts_with_all = ["form", "json", "format"])]
+    pub(super) keep_stderr: bool,
 
     /// Make the queue copy rejected and exhausted records to this topic, for all its workers
     #[arg(long, value_name = "TOPIC", value_parser = online::topic, requires = "queue", conflicts_with_all = NOT_WITH_QUEUE)]

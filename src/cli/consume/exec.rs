@@ -1,20 +1,17 @@
-//! The process of one job of `consume --exec`, and what its exit status means.
+//! The command of one job of `consume --exec`, and what its exit status means.
 
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
-use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, Command, ExitStatus};
-use std::sync::mpsc;
-use std::thread;
+use std::process::Command;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rustix::fs::{MemfdFlags, memfd_create};
-use rustix::process::Pid;
+use rustix::process::WaitStatus;
 
 use crate::client::Fetched;
 
@@ -28,28 +25,42 @@ const KEY_BASE64: &str = "MINI_BROKER_KEY_BASE64";
 const EXIT_REJECT: i32 = 65;
 const RETRY_DELAY_MAX: Duration = Duration::from_mins(1);
 
-/// How a job ended, with the reason for a failure.
+/// How a job ended.
 #[derive(Debug)]
 pub(super) enum Outcome {
     Done,
     /// The record is invalid, or has no delivery left.
-    Rejected(String),
-    Failed(String),
-    /// The command cannot run, whatever the record.
+    Rejected(JobFailure),
+    Failed(JobFailure),
+    /// The command cannot run. The delivery does not count.
     Unrunnable(String),
+    /// The job failed or was not attempted because the worker stops. The delivery does not count.
+    Interrupted,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct JobFailure {
+    pub(super) reason: String,
+    /// The end of the job's stderr, with `--keep-stderr`.
+    pub(super) stderr: Option<Vec<u8>>,
 }
 
 impl Outcome {
-    fn of(status: ExitStatus) -> Self {
-        let Some(code) = status.code() else {
-            return Self::Failed(format!("signal {}", status.signal().unwrap_or_default()));
+    pub(super) fn of(status: WaitStatus) -> Self {
+        let code = status.exit_status();
+        let reason = match code {
+            Some(code) => format!("exit code {code}"),
+            None => format!("signal {}", status.terminating_signal().unwrap_or_default()),
         };
-        let reason = format!("exit code {code}");
+        let failure = JobFailure {
+            reason,
+            stderr: None,
+        };
         match code {
-            0 => Self::Done,
-            EXIT_REJECT => Self::Rejected(reason),
-            126 | 127 => Self::Unrunnable(reason),
-            _ => Self::Failed(reason),
+            Some(0) => Self::Done,
+            Some(EXIT_REJECT) => Self::Rejected(failure),
+            Some(126 | 127) => Self::Unrunnable(failure.reason),
+            _ => Self::Failed(failure),
         }
     }
 }
@@ -59,13 +70,8 @@ pub(super) fn retry_delay(delivery: u32) -> Duration {
     Duration::from_secs(2_u64.saturating_pow(delivery.saturating_sub(1))).min(RETRY_DELAY_MAX)
 }
 
-/// Starts `sh -c script` and returns its process group. Another thread calls `on_exit`.
-pub(super) fn spawn(
-    script: &OsStr,
-    record: &Fetched<'_>,
-    delivery: u32,
-    on_exit: impl FnOnce(Outcome) + Send + 'static,
-) -> io::Result<Pid> {
+/// `sh -c script`, with the record in its stdin and environment.
+pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> io::Result<Command> {
     // Unlike a pipe, a file needs no reader, and holds the whole value even if the worker is killed.
     let stdin = File::from(memfd_create("value", MemfdFlags::CLOEXEC)?);
     stdin.write_all_at(record.value.unwrap_or_default(), 0)?;
@@ -74,8 +80,6 @@ pub(super) fn spawn(
         .arg("-c")
         .arg(script)
         .stdin(stdin)
-        // A terminal sends Ctrl-C to the worker's whole process group.
-        .process_group(0)
         .env("MINI_BROKER_TOPIC", record.topic)
         .env("MINI_BROKER_PARTITION", record.partition.to_string())
         .env("MINI_BROKER_OFFSET", record.offset.to_string())
@@ -88,21 +92,7 @@ pub(super) fn spawn(
             command.env(KEY, OsStr::from_bytes(key));
         }
     }
-    // The thread starts first, so that no process is left without one.
-    let (sender, receiver) = mpsc::channel::<Child>();
-    thread::Builder::new().spawn(move || {
-        if let Ok(mut child) = receiver.recv() {
-            on_exit(
-                child
-                    .wait()
-                    .map_or_else(|error| Outcome::Unrunnable(error.to_string()), Outcome::of),
-            );
-        }
-    })?;
-    let child = command.spawn()?;
-    let group = Pid::from_child(&child);
-    sender.send(child).map_err(io::Error::other)?;
-    Ok(group)
+    Ok(command)
 }
 
 #[cfg(test)]

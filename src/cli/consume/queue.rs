@@ -3,16 +3,20 @@
 //! A reconnect invalidates its receipts. If a record that it is running or has completed comes back, it adopts the new receipt instead of
 //! running the job again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
 use std::io::Read;
 use std::os::unix::net::UnixStream;
-use std::sync::mpsc::{self, Receiver, Sender};
+use std::process::Stdio;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 
-use super::exec::{self, KEY_BYTES_MAX, Outcome, retry_delay};
+use super::exec::{self, JobFailure, KEY_BYTES_MAX, Outcome, retry_delay};
+use super::jobs::{JobEvent, JobProcesses};
+use super::printing::Printing;
 use super::{POLL, Run};
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, StartAt, counted};
@@ -35,6 +39,12 @@ const BUSY_POLL: Duration = Duration::from_millis(50);
 const ADOPTION_WINDOW: Duration = Duration::from_mins(1);
 /// Signals this close count as one: `timeout` sends two.
 const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(500);
+/// The time between SIGTERM and SIGKILL for jobs that are terminated.
+const KILL_DELAY: Duration = Duration::from_secs(5);
+/// A record whose command cannot run is ready again after this time, so that later records go first.
+const UNRUNNABLE_DELAY: Duration = Duration::from_secs(1);
+/// After this many such records in a row, the command itself is taken to be broken.
+const UNRUNNABLE_RECORDS_MAX: usize = 100;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct JobId {
@@ -42,12 +52,6 @@ struct JobId {
     offset: i64,
     /// A power cut or a recreated topic can put another record at the same offset.
     content_hash: u64,
-}
-
-struct Running {
-    group: Pid,
-    /// `None` after the lock was lost.
-    lease: Option<Lease>,
 }
 
 struct Worker<'a, 'r> {
@@ -63,14 +67,21 @@ struct Worker<'a, 'r> {
     delivery_limit: u32,
     renewed_at: Instant,
     hasher: RandomState,
-    running: BTreeMap<JobId, Running>,
+    /// The lease is `None` after the lock was lost.
+    running: BTreeMap<JobId, Option<Lease>>,
     unacknowledged: Vec<(JobId, Lease, Outcome)>,
     /// Completed jobs whose lock was lost.
     orphans: BTreeMap<JobId, (Outcome, Instant)>,
-    exit_sender: Sender<(JobId, Outcome)>,
-    exits: Receiver<(JobId, Outcome)>,
-    /// `None` without `--exec`: then a signal ends the process at once.
+    /// With `--exec`.
+    jobs: Option<JobProcesses<JobId>>,
     signals: Option<UnixStream>,
+    /// Without `--exec`.
+    printing: Option<Arc<Printing>>,
+    /// Why a command could not run. The worker fails with it when no other record is ready.
+    unrunnable_reason: Option<String>,
+    /// The records whose command could not run since the last that could.
+    unrunnable: BTreeSet<JobId>,
+    terminated_at: Option<Instant>,
     signalled_at: Option<Instant>,
     /// The result of the command, once it takes no more records.
     result: Option<Result<(), Stop>>,
@@ -104,9 +115,19 @@ impl Run<'_> {
         let lock = info
             .config(LOCK_CONFIG)
             .map_or(DEFAULT_LOCK, Duration::from_millis);
-        let (exit_sender, exits) = mpsc::channel();
+        let runs_jobs = self.args.exec.is_some();
+        let endpoint = self.args.connect.endpoint()?;
+        let failed = |error| Failure::Failed(format!("cannot start the worker: {error}"));
         let worker = Worker {
-            signals: self.args.exec.is_some().then(catch_signals).transpose()?,
+            signals: runs_jobs.then(catch_signals).transpose().map_err(failed)?,
+            jobs: runs_jobs
+                .then(JobProcesses::new)
+                .transpose()
+                .map_err(failed)?,
+            printing: (!runs_jobs)
+                .then(|| Printing::release_on_signal(endpoint))
+                .transpose()
+                .map_err(failed)?,
             run: self,
             admin,
             queue,
@@ -120,8 +141,9 @@ impl Run<'_> {
             running: BTreeMap::new(),
             unacknowledged: Vec::new(),
             orphans: BTreeMap::new(),
-            exit_sender,
-            exits,
+            unrunnable_reason: None,
+            unrunnable: BTreeSet::new(),
+            terminated_at: None,
             signalled_at: None,
             result: None,
         };
@@ -129,10 +151,9 @@ impl Run<'_> {
     }
 }
 
-fn catch_signals() -> Result<UnixStream, Failure> {
-    signals::catch_stops()
-        .and_then(|socket| socket.set_nonblocking(true).map(|()| socket))
-        .map_err(|error| Failure::Failed(format!("cannot catch signals: {error}")))
+fn catch_signals() -> std::io::Result<UnixStream> {
+    let socket = signals::catch_stops()?;
+    socket.set_nonblocking(true).map(|()| socket)
 }
 
 fn is_lock_lost(error: &Error) -> bool {
@@ -143,7 +164,7 @@ impl Worker<'_, '_> {
     fn work(mut self) -> Result<(), Stop> {
         loop {
             self.collect_exits();
-            self.check_signals()?;
+            self.check_signals();
             if let Err(stop) = check_reader() {
                 self.stop(Err(stop));
             }
@@ -151,6 +172,12 @@ impl Worker<'_, '_> {
             if self.running.is_empty()
                 && let Some(result) = self.result.take()
             {
+                if let Some(reason) = self.unrunnable_reason {
+                    let message = format!(
+                        "cannot run the command of --exec ({reason}); check that it exists and is executable"
+                    );
+                    return Err(Failure::Failed(message).into());
+                }
                 return result.and(step.map_err(Stop::from));
             }
             match step {
@@ -184,7 +211,7 @@ impl Worker<'_, '_> {
     /// How many records it can start now.
     fn capacity(&self) -> u64 {
         // A record on its last delivery may have killed earlier workers, and must not take others along.
-        let mut leases = self.running.values().filter_map(|job| job.lease.as_ref());
+        let mut leases = self.running.values().flatten();
         let has_suspect =
             self.delivery_limit > 2 && leases.any(|lease| lease.delivery >= self.delivery_limit);
         let slots = match self.run.args.exec {
@@ -202,18 +229,30 @@ impl Worker<'_, '_> {
         ));
     }
 
-    fn check_signals(&mut self) -> Result<(), Failure> {
+    fn signal_jobs(&mut self, signal: &str) {
+        if let Some(jobs) = &mut self.jobs {
+            jobs.signal(signal);
+        }
+    }
+
+    fn check_signals(&mut self) {
+        if self
+            .terminated_at
+            .is_some_and(|time| time.elapsed() >= KILL_DELAY)
+        {
+            self.signal_jobs("KILL");
+        }
         if self
             .signals
             .as_ref()
             .is_none_or(|mut socket| socket.read(&mut [0; 64]).is_err())
         {
-            return Ok(());
+            return;
         }
         self.stop(Ok(()));
         let jobs = counted(self.running.len(), "running job");
         match self.signalled_at {
-            _ if self.running.is_empty() => {}
+            _ if self.running.is_empty() || self.terminated_at.is_some() => {}
             None => {
                 self.signalled_at = Some(Instant::now());
                 self.run.progress.tell(&format!(
@@ -222,45 +261,60 @@ impl Worker<'_, '_> {
             }
             Some(first) if first.elapsed() < SIGNAL_DEBOUNCE => {}
             Some(_) => {
-                for job in self.running.values() {
-                    // It may just have ended.
-                    let _ = kill_process_group(job.group, Signal::TERM);
-                }
-                return Err(Failure::Failed(format!("terminated {jobs}")));
+                self.signal_jobs("TERM");
+                self.signal_jobs("CONT");
+                self.terminated_at = Some(Instant::now());
+                self.stop(Err(Failure::Failed(format!("terminated {jobs}")).into()));
             }
         }
-        Ok(())
     }
 
     /// Handles the jobs that have ended, and waits for one if there is nothing else to do.
     fn collect_exits(&mut self) {
-        if self.running.is_empty() {
-            return;
-        }
-        let mut wait = if self.capacity() == 0 {
+        let is_busy = !self.running.is_empty();
+        let wait = if is_busy && self.capacity() == 0 {
             POLL
         } else {
             Duration::ZERO
         };
-        while let Ok((id, outcome)) = self.exits.recv_timeout(std::mem::take(&mut wait)) {
-            let lease = self.running.remove(&id).and_then(|job| job.lease);
-            self.complete(id, lease, outcome);
+        let events = self.jobs.as_mut().map(|jobs| jobs.poll(wait));
+        for (id, event) in events.unwrap_or_default() {
+            match event {
+                JobEvent::Ended(outcome) => {
+                    let lease = self.running.remove(&id).flatten();
+                    self.complete(id, lease, outcome);
+                }
+                JobEvent::Stopped(pid) => {
+                    let pid = pid.as_raw_pid();
+                    self.report(
+                        id,
+                        &format!("the job is stopped; `kill -CONT -{pid}` continues it"),
+                    );
+                }
+            }
         }
-        self.run.heard = Instant::now();
+        if is_busy {
+            self.run.heard = Instant::now();
+        }
     }
 
     fn complete(&mut self, id: JobId, lease: Option<Lease>, outcome: Outcome) {
         if let Outcome::Unrunnable(reason) = &outcome {
-            let message = format!(
-                "cannot run the command of --exec ({reason}); check that it exists and is executable"
-            );
-            self.stop(Err(Failure::Failed(message).into()));
+            self.unrunnable_reason = Some(reason.clone());
+            // --count counts the jobs that ran.
+            self.run.left = self.run.left.map(|left| left.saturating_add(1));
+            if !self.unrunnable.insert(id) || self.unrunnable.len() >= UNRUNNABLE_RECORDS_MAX {
+                self.stop(Ok(()));
+            }
+        } else {
+            self.unrunnable.clear();
         }
         match (lease, outcome) {
             (Some(lease), outcome) => self.unacknowledged.push((id, lease, outcome)),
-            (None, Outcome::Failed(reason) | Outcome::Unrunnable(reason)) => {
+            (None, Outcome::Failed(JobFailure { reason, .. }) | Outcome::Unrunnable(reason)) => {
                 self.report(id, &reason);
             }
+            (None, Outcome::Interrupted) => {}
             (None, outcome) => drop(self.orphans.insert(id, (outcome, Instant::now()))),
         }
     }
@@ -280,7 +334,13 @@ impl Worker<'_, '_> {
             BUSY_POLL
         };
         let options = format!("max={} {}", self.capacity(), self.options);
-        let (leases, records) = match self.admin.take(self.queue, self.run.topic, wait, &options) {
+        let mut receipts = self.printing.as_deref().map(Printing::next_receipts);
+        let taken = self.admin.take(self.queue, self.run.topic, wait, &options);
+        if let (Some(receipts), Ok((leases, _))) = (&mut receipts, &taken) {
+            **receipts = leases.iter().map(|lease| lease.receipt.clone()).collect();
+        }
+        drop(receipts);
+        let (leases, records) = match taken {
             Err(error) if follow && error.is_refusal(ErrorCode::UnknownTopic) => {
                 std::thread::sleep(wait);
                 return self.idle();
@@ -292,13 +352,18 @@ impl Worker<'_, '_> {
         }
         self.orphans
             .retain(|_, (_, since)| since.elapsed() < ADOPTION_WINDOW);
-        let started = records
-            .iter()
-            .zip(leases)
-            .try_for_each(|(record, lease)| self.start(&record, lease));
-        if let Err(stop) = started.and_then(|()| self.run.flush()) {
-            // They may not have been printed. Closing the connection releases them.
-            self.unacknowledged.clear();
+        let mut printed = Ok(());
+        for (record, lease) in records.iter().zip(leases) {
+            if self.jobs.is_none() && printed.is_ok() {
+                printed = self.run.print(&record).map(drop);
+            }
+            self.start(&record, lease);
+        }
+        if let Err(stop) = printed.and_then(|()| self.run.flush()) {
+            // They may not have been printed.
+            for (_, _, outcome) in &mut self.unacknowledged {
+                *outcome = Outcome::Interrupted;
+            }
             self.stop(Err(stop));
         }
         Ok(())
@@ -311,7 +376,9 @@ impl Worker<'_, '_> {
         if !self.running.is_empty() {
             return Ok(());
         }
-        if !self.run.args.follow {
+        if self.unrunnable_reason.is_some() {
+            self.stop(Ok(()));
+        } else if !self.run.args.follow {
             let rows = self.admin.queue(self.queue, "")?.partitions;
             let offline = self.offline.as_deref().unwrap_or_default();
             if rows
@@ -329,7 +396,7 @@ impl Worker<'_, '_> {
         Ok(())
     }
 
-    fn start(&mut self, record: &Fetched<'_>, lease: Lease) -> Result<(), Stop> {
+    fn start(&mut self, record: &Fetched<'_>, lease: Lease) {
         let id = JobId {
             partition: record.partition,
             offset: record.offset,
@@ -338,7 +405,7 @@ impl Worker<'_, '_> {
                 .hash_one((record.timestamp, record.key, record.value)),
         };
         if let Some(job) = self.running.get_mut(&id) {
-            job.lease = Some(lease);
+            *job = Some(lease);
         } else if let Some((outcome, _)) = self.orphans.remove(&id) {
             self.complete(id, Some(lease), outcome);
         } else if let Some(script) = &self.run.args.exec {
@@ -352,26 +419,23 @@ impl Worker<'_, '_> {
                 );
             }
             self.run.left = self.run.left.map(|left| left.saturating_sub(1));
-            let sender = self.exit_sender.clone();
-            match exec::spawn(script, record, lease.delivery, move |outcome| {
-                drop(sender.send((id, outcome)));
-            }) {
-                Ok(group) => drop(self.running.insert(
-                    id,
-                    Running {
-                        group,
-                        lease: Some(lease),
-                    },
-                )),
+            let started = exec::command(script, record, lease.delivery).and_then(|mut command| {
+                if self.run.args.keep_stderr {
+                    command.stderr(Stdio::piped());
+                }
+                self.jobs
+                    .as_mut()
+                    .map_or(Ok(()), |jobs| jobs.start(id, command))
+            });
+            match started {
+                Ok(()) => drop(self.running.insert(id, Some(lease))),
                 Err(error) => {
                     self.complete(id, Some(lease), Outcome::Unrunnable(error.to_string()));
                 }
             }
         } else {
-            self.run.print(record)?;
             self.complete(id, Some(lease), Outcome::Done);
         }
-        Ok(())
     }
 
     /// Sends the outcomes of completed jobs. Those that fail are kept for the next attempt.
@@ -379,7 +443,7 @@ impl Worker<'_, '_> {
         if self.unacknowledged.is_empty() {
             return Ok(());
         }
-        self.reject_exhausted()?;
+        self.classify_failures()?;
         let requests: Vec<_> = self
             .unacknowledged
             .iter()
@@ -407,12 +471,21 @@ impl Worker<'_, '_> {
         result
     }
 
-    /// A release would give them up too, but their dead letters would lack the reason.
-    fn reject_exhausted(&mut self) -> Result<(), Error> {
+    /// Rejects records after their last delivery: a release would give them up too, but their dead letters would lack the reason.
+    /// A failure while the worker stops is not the record's fault: a service manager signals the jobs too.
+    fn classify_failures(&mut self) -> Result<(), Error> {
         for (_, Lease { delivery, .. }, outcome) in &mut self.unacknowledged {
-            let Outcome::Failed(reason) = outcome else {
+            let Outcome::Failed(failure) = outcome else {
                 continue;
             };
+            if self.result.is_some() {
+                self.run.progress.tell(&format!(
+                    "a job ended with {} while the worker stops; its delivery does not count",
+                    failure.reason
+                ));
+                *outcome = Outcome::Interrupted;
+                continue;
+            }
             // An operator may raise the limit during an outage.
             self.delivery_limit = self
                 .admin
@@ -420,7 +493,10 @@ impl Worker<'_, '_> {
                 .config(LIMIT_CONFIG)
                 .unwrap_or(u32::MAX);
             if *delivery >= self.delivery_limit {
-                *outcome = Outcome::Rejected(format!("{reason} in delivery {delivery}, the last"));
+                *outcome = Outcome::Rejected(JobFailure {
+                    reason: format!("{} in delivery {delivery}, the last", failure.reason),
+                    stderr: failure.stderr.take(),
+                });
             }
         }
         Ok(())
@@ -428,9 +504,9 @@ impl Worker<'_, '_> {
 
     fn acknowledged(&mut self, id: JobId, delivery: u32, outcome: &Outcome) {
         let message = match outcome {
-            Outcome::Done => return,
-            Outcome::Rejected(reason) => format!("{reason}; rejected"),
-            Outcome::Failed(reason) => format!(
+            Outcome::Done | Outcome::Interrupted => return,
+            Outcome::Rejected(failure) => format!("{}; rejected", failure.reason),
+            Outcome::Failed(JobFailure { reason, .. }) => format!(
                 "{reason}; retrying in {} s",
                 retry_delay(delivery).as_secs()
             ),
@@ -446,18 +522,18 @@ impl Worker<'_, '_> {
         if !self.may_renew || self.renewed_at.elapsed() < self.lock / 3 {
             return Ok(());
         }
-        let leases = self.running.values().filter_map(|job| job.lease.as_ref());
+        let leases = self.running.values().flatten();
         let requests: Vec<_> = leases
             .map(|lease| format!("RENEW {} lock={}", lease.receipt, self.lock.as_millis()))
             .collect();
         let (sent_at, mut lost) = (Instant::now(), 0);
-        let held = self.running.values_mut().filter(|job| job.lease.is_some());
+        let held = self.running.values_mut().filter(|job| job.is_some());
         if !requests.is_empty() {
             for (job, response) in held.zip(self.admin.pipeline(&requests)?) {
                 match response {
                     Err(error) if is_lock_lost(&error) => {
                         lost += 1;
-                        job.lease = None;
+                        *job = None;
                     }
                     response => drop(response?),
                 }
@@ -481,11 +557,21 @@ impl Worker<'_, '_> {
 fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
     match outcome {
         Outcome::Done => format!("ACCEPT {receipt}"),
-        Outcome::Rejected(reason) => format!("REJECT {receipt} {reason}"),
+        Outcome::Rejected(JobFailure { reason, stderr }) => match stderr {
+            Some(stderr) => format!(
+                "REJECT stderr={} {receipt} {reason}",
+                STANDARD.encode(stderr)
+            ),
+            None => format!("REJECT {receipt} {reason}"),
+        },
         Outcome::Failed(_) => format!(
             "RELEASE {receipt} delay={}",
             retry_delay(*delivery).as_millis()
         ),
-        Outcome::Unrunnable(_) => format!("RELEASE {receipt} count=no"),
+        Outcome::Unrunnable(_) => format!(
+            "RELEASE {receipt} count=no delay={}",
+            UNRUNNABLE_DELAY.as_millis()
+        ),
+        Outcome::Interrupted => format!("RELEASE {receipt} count=no"),
     }
 }

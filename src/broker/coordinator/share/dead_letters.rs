@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use crate::api::share::DEAD_LETTER_TOPIC;
+use crate::api::share::{DEAD_LETTER_HEADER_PREFIX, DEAD_LETTER_TOPIC, unpack_failure};
 use crate::api::{ApiError, ErrorCode, Now, Payload, Run, Target, quoted};
 use crate::auth::Named;
 use crate::auth::Operation::{Create, Read, Write};
@@ -18,8 +18,6 @@ use crate::work::{self, Budget};
 
 /// A new dead-letter topic must keep every record with its headers, whatever the broker's defaults.
 const TOPIC_CONFIGS: [(&str, &str); 2] = [("cleanup.policy", "delete"), ("record.version", "3")];
-
-const HEADER_PREFIX: &str = "__dlq.errors.";
 
 /// The records that are copied between two checks of the work budget, and the bytes of one read.
 const STEP_RECORDS: i64 = 32;
@@ -84,7 +82,7 @@ impl<F: Fs> Broker<F> {
                     "{} discarded after deliveries={}: {}",
                     describe(&source, &span.offsets),
                     span.deliveries,
-                    quoted(&reason)
+                    quoted(unpack_failure(&reason).0)
                 );
                 self.groups.shares.counters.discarded += span.len();
                 self.groups.shares.finish(id, span.offsets);
@@ -259,6 +257,7 @@ fn headers(
     deliveries: u16,
     reason: &[u8],
 ) -> Vec<u8> {
+    let (reason, stderr) = unpack_failure(reason);
     let added = [
         ("topic", source.topic.as_bytes().to_vec()),
         ("partition", source.number.to_string().into_bytes()),
@@ -267,13 +266,19 @@ fn headers(
         ("delivery.count", deliveries.to_string().into_bytes()),
         ("message", reason.to_vec()),
     ]
-    .map(|(name, value)| (format!("{HEADER_PREFIX}{name}"), value));
+    .map(|(name, value)| (name, Some(value)));
+    let added: Vec<_> = added
+        .into_iter()
+        .chain([("stderr", stderr.map(<[u8]>::to_vec))])
+        .map(|(name, value)| (format!("{DEAD_LETTER_HEADER_PREFIX}{name}"), value))
+        .collect();
     let own = format::headers(stored.record.headers)
         .filter(|(name, _)| added.iter().all(|(new, _)| new.as_bytes() != *name));
     let all = own.chain(
         added
             .iter()
-            .map(|(name, value)| (name.as_bytes(), Some(value.as_slice()))),
+            .map(|(name, value)| (name.as_bytes(), value.as_deref()))
+            .filter(|(_, value)| value.is_some()),
     );
     let (mut count, mut fields) = (0_u16, Vec::new());
     for (name, value) in all.take(u16::MAX.into()) {

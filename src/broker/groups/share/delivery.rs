@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::spans::{Holder, Lock, Place, ShareId, Span, State};
 use super::{BYTES_MAX, RETRY_INTERVAL, Shares};
-use crate::api::share::{Ack, REASON_BYTES_MAX, Receipt};
+use crate::api::share::{Ack, Receipt, pack_failure};
 use crate::api::{ApiError, Code, RequestError, ShareFault};
 use crate::broker::errors;
 use crate::broker::groups::configs::{GroupConfigs, ShareConfig};
@@ -192,13 +192,17 @@ impl Shares {
                 (Ack::Postpone { delay }, _) => Some(State::Delayed {
                     until: mono.saturating_add(delay),
                 }),
-                (Ack::Reject { reason: b"" }, _) => Some(failed(b"rejected")),
+                (
+                    Ack::Reject {
+                        reason: b"",
+                        stderr: None,
+                    },
+                    _,
+                ) => Some(failed(b"rejected")),
                 (Ack::Reject { .. }, _) if !self.may_grow() => {
                     Some(failed(b"rejected; no memory was left for the reason"))
                 }
-                (Ack::Reject { reason }, _) => {
-                    Some(failed(reason.get(..REASON_BYTES_MAX).unwrap_or(reason)))
-                }
+                (Ack::Reject { reason, stderr }, _) => Some(failed(&pack_failure(reason, stderr))),
                 (Ack::Renew { lock: duration }, &State::Locked(lock)) => {
                     let duration = duration.unwrap_or(lock.duration);
                     Some(State::Locked(Lock {

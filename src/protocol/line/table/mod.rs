@@ -442,7 +442,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
     },
     VerbSpec {
         name: "REJECT",
-        usage: "REJECT <receipt> [<reason to the end of the line>]",
+        usage: "REJECT [stderr=<base64>] <receipt> [<reason to the end of the line>]",
         reply: "OK",
         shape: Shape::Line,
         options: &[],

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
 use super::groups::start;
 use crate::api::share::{Ack, Jobs, LOCK_MS, Receipt, ShareProgress, Take};
 use crate::api::word::group_name;
@@ -40,9 +43,20 @@ pub(super) fn release(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 }
 
 pub(super) fn reject(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
-    let receipts = first_receipt(&mut args)?;
+    // The option comes first, because the reason may be any text.
+    let mut word = args.required("the receipt")?;
+    let stderr = word.strip_prefix(b"stderr=");
+    if let Some(text) = stderr {
+        if STANDARD.decode(text).is_err() {
+            return Err(bad(format!("stderr '{}' is not base64", quoted(text))));
+        }
+        word = args.required("the receipt")?;
+    }
     let reason = args.rest().trim_ascii();
-    Ok(acknowledge(receipts, Ack::Reject { reason }))
+    Ok(acknowledge(
+        vec![receipt(word)?],
+        Ack::Reject { reason, stderr },
+    ))
 }
 
 pub(super) fn renew(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {

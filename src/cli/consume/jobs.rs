@@ -1,0 +1,184 @@
+//! The processes of a queue worker's jobs: it reaps them, and ends them when it ends.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, ChildStderr, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use rustix::process::{Pid, WaitOptions, wait};
+use signal_hook::consts::{SIGCHLD, SIGTTIN, SIGTTOU};
+use signal_hook::low_level::pipe;
+
+use super::exec::Outcome;
+use crate::api::share::STDERR_BYTES_MAX;
+use crate::cli::stdio;
+
+/// Outlives a killed worker and then kills its jobs. Each input line is `+ PID` or `- PID` for a job that starts or ends, or
+/// `SIGNAL [PID]`. It signals the process group of every descendant, because `timeout` starts a group of its own.
+const GUARD: &str = r#"
+trap '' HUP INT QUIT TERM
+groups() { for pid; do echo "-$pid"; groups $(cat /proc/"$pid"/task/*/children); done; }
+while read -r action job; do
+  case $action in
+    +) jobs="$jobs $job " ;;
+    -) jobs="${jobs%% $job *}${jobs#* $job }" ;;
+    *) kill -s "$action" -- $(groups ${job:-$jobs}) ;;
+  esac
+done
+kill -s KILL -- $(groups $jobs)
+"#;
+
+/// How long a job's stderr may stay open, held by a process that it left running.
+const STDERR_WAIT: Duration = Duration::from_millis(500);
+
+/// What happened to a job.
+pub(super) enum JobEvent {
+    Ended(Outcome),
+    /// It was stopped by a signal, and waits for SIGCONT.
+    Stopped(Pid),
+}
+
+struct Process<K> {
+    key: K,
+    stderr: Option<StderrTail>,
+    used_terminal: bool,
+}
+
+/// The running jobs, each with a key of the worker.
+pub(super) struct JobProcesses<K> {
+    guard: Child,
+    /// Receives a byte for each SIGCHLD.
+    child_signals: UnixStream,
+    by_pid: BTreeMap<i32, Process<K>>,
+}
+
+impl<K: Copy> JobProcesses<K> {
+    pub(super) fn new() -> io::Result<Self> {
+        let (child_signals, sender) = UnixStream::pair()?;
+        pipe::register(SIGCHLD, sender)?;
+        let guard = Command::new("sh")
+            .args(["-c", GUARD])
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
+        Ok(Self {
+            guard,
+            child_signals,
+            by_pid: BTreeMap::new(),
+        })
+    }
+
+    /// Starts a job. If its stderr is piped, the end of it is kept for the outcome.
+    pub(super) fn start(&mut self, key: K, mut command: Command) -> io::Result<()> {
+        // A terminal sends Ctrl-C to the worker's whole process group.
+        let mut child = command.process_group(0).spawn()?;
+        let pid = Pid::from_child(&child).as_raw_pid();
+        self.instruct_guard(&format!("+ {pid}"));
+        let process = Process {
+            key,
+            stderr: child.stderr.take().and_then(StderrTail::follow),
+            used_terminal: false,
+        };
+        self.by_pid.insert(pid, process);
+        Ok(())
+    }
+
+    /// Sends a signal, such as `TERM`, to all jobs and their descendants.
+    pub(super) fn signal(&mut self, name: &str) {
+        self.instruct_guard(name);
+    }
+
+    fn instruct_guard(&mut self, line: &str) {
+        if let Some(stdin) = &mut self.guard.stdin {
+            // Jobs run without a guard that an operator has killed.
+            let _ = stdin.write_all(format!("{line}\n").as_bytes());
+        }
+    }
+
+    /// Waits up to `timeout` for a child to change, and reaps all that have ended. Process 1 of a container also inherits orphans.
+    pub(super) fn poll(&mut self, timeout: Duration) -> Vec<(K, JobEvent)> {
+        if !timeout.is_zero() && self.child_signals.set_read_timeout(Some(timeout)).is_ok() {
+            let _ = self.child_signals.read(&mut [0; 4096]);
+        }
+        let mut events = Vec::new();
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+            let number = pid.as_raw_pid();
+            let Some(mut process) = self.by_pid.remove(&number) else {
+                continue;
+            };
+            if let Some(signal) = status.stopping_signal() {
+                // A background process group cannot get the terminal, so the job would wait forever.
+                if signal == SIGTTIN || signal == SIGTTOU {
+                    process.used_terminal = true;
+                    self.instruct_guard(&format!("KILL {number}"));
+                } else {
+                    events.push((process.key, JobEvent::Stopped(pid)));
+                }
+                self.by_pid.insert(number, process);
+                continue;
+            }
+            self.instruct_guard(&format!("- {number}"));
+            let mut outcome = Outcome::of(status);
+            // This also waits until its last lines are forwarded.
+            let stderr = process.stderr.as_ref().map(StderrTail::bytes);
+            if let Outcome::Failed(failure) | Outcome::Rejected(failure) = &mut outcome {
+                if process.used_terminal {
+                    failure.reason = "killed because it needed the terminal".into();
+                }
+                failure.stderr = stderr;
+            }
+            events.push((process.key, JobEvent::Ended(outcome)));
+        }
+        events
+    }
+}
+
+impl<K> Drop for JobProcesses<K> {
+    fn drop(&mut self) {
+        // This closes the guard's stdin first.
+        let _ = self.guard.wait();
+    }
+}
+
+/// Forwards a job's stderr to the worker's, and keeps its end.
+struct StderrTail {
+    tail: Arc<Mutex<VecDeque<u8>>>,
+    /// Disconnects at the end of the stream.
+    closed: Receiver<()>,
+}
+
+impl StderrTail {
+    fn follow(mut stream: ChildStderr) -> Option<Self> {
+        let tail = Arc::<Mutex<VecDeque<u8>>>::default();
+        let (open, closed) = mpsc::channel();
+        let shared = Arc::clone(&tail);
+        let forward = move || {
+            let mut buffer = [0; 8192];
+            while let Ok(count @ 1..) = stream.read(&mut buffer) {
+                let bytes = buffer.get(..count).unwrap_or_default();
+                let mut tail = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                tail.extend(bytes);
+                let excess = tail.len().saturating_sub(STDERR_BYTES_MAX);
+                tail.drain(..excess);
+                drop(tail);
+                let _ = stdio::stderr().write_all(bytes);
+            }
+            drop(open);
+        };
+        thread::Builder::new().spawn(forward).ok()?;
+        Some(Self { tail, closed })
+    }
+
+    fn bytes(&self) -> Vec<u8> {
+        let _ = self.closed.recv_timeout(STDERR_WAIT);
+        let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        tail.iter().copied().collect()
+    }
+}

@@ -1,0 +1,283 @@
+//! `mini-broker queues`: returns dead letters to their topics.
+//!
+//! A replay reads the dead-letter topic as a consumer group. It commits that group's offset in the transaction that writes the records,
+//! so an interrupted or repeated replay returns each record once.
+
+#![forbid(unsafe_code)]
+
+use std::collections::{BTreeMap, HashSet};
+use std::hash::{BuildHasher, RandomState};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::api::share::{DEAD_LETTER_HEADER_PREFIX, DEAD_LETTER_TOPIC, REPLAY_GROUP_SUFFIX};
+use crate::api::{ErrorCode, OffsetSpec, counted, quoted};
+use crate::client::{
+    Admin, Consumer, ConsumerOptions, Endpoint, Error, Fetched, Message, Producer, ProducerOptions,
+    TransactionOptions,
+};
+
+use super::online::{self, Cell, Connect, Rows};
+use super::{Failure, say, start_words};
+
+const POLL: Duration = Duration::from_millis(200);
+
+/// Manage work queues.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker queues replay resizers --dry-run
+  mini-broker queues replay resizers";
+
+#[derive(Debug, Subcommand)]
+enum Action {
+    /// Return each dead letter of a queue once to its topic and partition, and print topic, partition and count
+    Replay {
+        /// Name of the queue
+        #[arg(value_parser = online::group)]
+        queue: String,
+        /// Only count the dead letters that would be returned
+        #[arg(long)]
+        dry_run: bool,
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    start_words();
+    let Action::Replay {
+        queue,
+        dry_run,
+        json,
+        connect,
+    } = &args.action;
+    let mut replay = Replay::new(connect.endpoint()?, queue, *dry_run)?;
+    let result = replay.run();
+    let mut rows = Rows::new(*json);
+    for ((topic, partition), count) in replay.counts.iter().filter(|(_, count)| **count > 0) {
+        rows.row(&[
+            ("topic", Cell::from(topic.as_str())),
+            ("partition", Cell::from(*partition)),
+            ("records", Cell::from(*count)),
+        ]);
+    }
+    rows.print()?;
+    result?;
+    if replay.counts.values().all(|count| *count == 0) {
+        say(&format!(
+            "mini-broker: {} has no new dead letters of this queue",
+            replay.dead_letters
+        ));
+    }
+    if replay.skipped > 0 {
+        let skipped = counted(replay.skipped, "range");
+        return Err(Failure::Failed(format!(
+            "{skipped} of dead letters could not be returned"
+        )));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+struct Replay<'a> {
+    endpoint: Endpoint,
+    admin: Admin,
+    /// `None` in a dry run.
+    producer: Option<Producer>,
+    queue: &'a str,
+    /// Also the transactional id, which fences a concurrent replay.
+    group: String,
+    dead_letters: String,
+    /// The records returned to each partition that the queue reads. Headers that name another one are not trusted.
+    counts: BTreeMap<(String, u32), u64>,
+    /// The origin and a hash of the content of each returned record: a crash of the broker can repeat a dead letter.
+    seen: HashSet<(u32, i64, u64)>,
+    hasher: RandomState,
+    skipped: u64,
+}
+
+impl<'a> Replay<'a> {
+    fn new(endpoint: Endpoint, queue: &'a str, is_dry_run: bool) -> Result<Self, Failure> {
+        let mut admin = Admin::connect_to(endpoint.clone())?;
+        let info = admin.queue(queue, "")?;
+        let name = quoted(queue.as_bytes());
+        if info.partitions.is_empty() {
+            return Err(Failure::Failed(format!(
+                "there is no queue '{name}'; `mini-broker groups list --long` shows queues with the type share"
+            )));
+        }
+        let dead_letters = info.config::<String>(DEAD_LETTER_TOPIC);
+        let Some(dead_letters) = dead_letters.filter(|topic| !topic.is_empty()) else {
+            return Err(Failure::Failed(format!(
+                "queue '{name}' has no dead-letter topic; `consume --queue --dead-letter TOPIC` sets one"
+            )));
+        };
+        let connect = || Producer::connect_to(endpoint.clone(), ProducerOptions::default());
+        let sources = info.partitions.into_iter();
+        Ok(Self {
+            producer: (!is_dry_run).then(connect).transpose()?,
+            endpoint,
+            admin,
+            queue,
+            group: format!("{queue}{REPLAY_GROUP_SUFFIX}"),
+            dead_letters,
+            counts: sources.map(|row| ((row.topic, row.partition), 0)).collect(),
+            seen: HashSet::new(),
+            hasher: RandomState::new(),
+            skipped: 0,
+        })
+    }
+
+    /// Stops at the ends that the topic has now, so records that fail again wait for the next replay.
+    fn run(&mut self) -> Result<(), Failure> {
+        let topic = self.dead_letters.clone();
+        for partition in self.admin.offline_partitions(&topic)? {
+            self.skip(&Error::skipped_offline(&topic, partition).to_string());
+        }
+        let mut consumer = Consumer::connect_to(self.endpoint.clone(), ConsumerOptions::default())?;
+        for ends in self.admin.offsets(&topic)? {
+            let partition = ends.partition;
+            let mut committed = committed(&mut self.admin, &self.group, &topic, partition)?;
+            let mut position = committed.unwrap_or_default().max(ends.earliest);
+            consumer.unassign()?;
+            consumer.assign(&topic, &[partition], OffsetSpec::Offset(position))?;
+            while position < ends.latest {
+                let records = match consumer.poll(POLL) {
+                    Err(error) if error.is_offline() => return Err(error.into()),
+                    Err(error) if error.is_skip() => {
+                        self.skip(&error.to_string());
+                        None
+                    }
+                    records => Some(records?),
+                };
+                let next = consumer.position(&topic, partition);
+                let next = next.map_or(position, |next| next.min(ends.latest));
+                if next <= position {
+                    continue;
+                }
+                let records = records.iter().flat_map(|records| records.iter());
+                let letters: Vec<_> = records
+                    .filter(|record| record.offset < next)
+                    .filter_map(|record| self.letter(record))
+                    .collect();
+                self.store(&letters, partition, committed, next)
+                    .map_err(|failure| {
+                        failure.and(Failure::Failed(format!(
+                            "the next replay continues in {topic}/{partition} at offset {position}"
+                        )))
+                    })?;
+                (position, committed) = (next, Some(next));
+            }
+        }
+        Ok(())
+    }
+
+    fn skip(&mut self, reason: &str) {
+        say(&format!("mini-broker: {reason}"));
+        self.skipped += 1;
+    }
+
+    /// The record with its original topic and partition, if it is a dead letter of this queue and not a repetition.
+    fn letter<'r>(&mut self, record: Fetched<'r>) -> Option<Fetched<'r>> {
+        let header = |wanted: &str| {
+            let is_wanted = |name: &[u8]| {
+                name.strip_prefix(DEAD_LETTER_HEADER_PREFIX.as_bytes()) == Some(wanted.as_bytes())
+            };
+            let (_, value) = record.headers().find(|(name, _)| is_wanted(name))?;
+            str::from_utf8(value?).ok()
+        };
+        if header("group") != Some(self.queue) {
+            return None;
+        }
+        let origin = || {
+            let (topic, partition) = (header("topic")?, header("partition")?.parse().ok()?);
+            let is_read = self.counts.contains_key(&(topic.to_owned(), partition));
+            is_read.then_some((topic, partition, header("offset")?.parse().ok()?))
+        };
+        let Some((topic, partition, offset)) = origin() else {
+            self.skip(&format!(
+                "{}/{} offset {}: skipped, because its headers name no partition that the queue reads",
+                record.topic, record.partition, record.offset
+            ));
+            return None;
+        };
+        let content = self.hasher.hash_one((topic, record.key, record.value));
+        let is_new = self.seen.insert((partition, offset, content));
+        is_new.then_some(Fetched {
+            topic,
+            partition,
+            ..record
+        })
+    }
+
+    /// Writes the letters, and moves the group from `expected` to `next` in that partition of the dead-letter topic.
+    fn store(
+        &mut self,
+        letters: &[Fetched<'_>],
+        partition: u32,
+        expected: Option<i64>,
+        next: i64,
+    ) -> Result<(), Failure> {
+        if let Some(producer) = &mut self.producer {
+            let mut transaction =
+                producer.transaction_with(TransactionOptions::default().id(&self.group))?;
+            if committed(&mut self.admin, &self.group, &self.dead_letters, partition)? != expected {
+                let message = "another replay of this queue is running";
+                return Err(Failure::Failed(message.to_owned()));
+            }
+            for letter in letters {
+                transaction.send(&message(letter))?;
+            }
+            transaction.commit_offset(&self.group, &self.dead_letters, partition, next)?;
+            transaction.commit()?;
+        }
+        for letter in letters {
+            let origin = (letter.topic.to_owned(), letter.partition);
+            *self.counts.entry(origin).or_default() += 1;
+        }
+        Ok(())
+    }
+}
+
+fn committed(
+    admin: &mut Admin,
+    group: &str,
+    topic: &str,
+    partition: u32,
+) -> Result<Option<i64>, Error> {
+    match admin.committed(group, topic) {
+        Err(error) if error.is_refusal(ErrorCode::UnknownGroup) => Ok(None),
+        rows => Ok(rows?
+            .iter()
+            .find(|row| row.partition == partition)
+            .and_then(|row| row.offset)),
+    }
+}
+
+/// The original record, with a new timestamp so that retention does not delete it at once.
+fn message<'r>(letter: &Fetched<'r>) -> Message<'r> {
+    let mut message = Message::to(letter.topic).partition(letter.partition);
+    if let Some(key) = letter.key {
+        message = message.key(key);
+    }
+    if let Some(value) = letter.value {
+        message = message.value(value);
+    }
+    letter
+        .headers()
+        .filter(|(name, _)| !name.starts_with(DEAD_LETTER_HEADER_PREFIX.as_bytes()))
+        .fold(message, |message, (name, value)| {
+            message.header(&String::from_utf8_lossy(name), value)
+        })
+}
