@@ -45,7 +45,7 @@ use crate::api::{
     ApiError, ConnectionId, ErrorCode, Now, PartitionKey, Request, Response, TailEvent,
 };
 use crate::fs::Fs;
-use crate::record::Isolation;
+
 use crate::storage::data_dir::DataDir;
 use crate::storage::{FsyncPolicy, LogContext};
 
@@ -54,6 +54,7 @@ pub(crate) use coordinator::lag::TopicLags;
 use groups::classic::Classic;
 use groups::{Groups, Leave};
 use partition::Partitions;
+use read::reader::Reader;
 use read::waiters::Waiters;
 use registry::Topics;
 use stats::Stats;
@@ -71,7 +72,7 @@ pub use groups::{ConsumeId, Ticket};
 pub(crate) use read::batch_fetch::FetchOptions;
 pub(crate) use read::batches::{PartitionData, SlotResults};
 pub use read::browse::contents;
-pub(crate) use read::memory::ResponseMemory;
+pub(crate) use read::reader::ResponseMemory;
 pub use registry::is_internal;
 pub(crate) use security::store as policy_store;
 pub use start::KEEPS_ALL;
@@ -151,8 +152,6 @@ pub struct Broker<F: Fs> {
     durability: Durability,
     journal: write::journal::Journaling<F>,
     waiters: Waiters,
-    /// Set by the event loop while it serves a connection.
-    pub(crate) response_memory: ResponseMemory,
     groups: Groups,
     classic: Classic,
     transactions: transactions::Transactions,
@@ -179,6 +178,10 @@ pub struct Broker<F: Fs> {
 impl<F: Fs> Broker<F> {
     /// Any request but an append. The caller has no undecided append of this connection.
     pub fn handle(&mut self, connection: ConnectionId, request: &Request<'_>, now: Now) -> Outcome {
+        self.handle_for(Reader::new(connection), request, now)
+    }
+
+    fn handle_for(&mut self, reader: Reader<'_>, request: &Request<'_>, now: Now) -> Outcome {
         let reply = Outcome::Reply;
         self.last_heard = now.mono;
         if is_change(request)
@@ -197,22 +200,16 @@ impl<F: Fs> Broker<F> {
                 max_records,
                 wait,
                 crc,
-            } => self.read(
-                connection,
-                *target,
-                *from,
-                (*max_records, *crc),
-                (*wait, now),
-            ),
+            } => self.read(reader, *target, *from, (*max_records, *crc), (*wait, now)),
             Request::Fetch {
                 target,
                 from,
                 portion,
                 wait,
-            } => self.fetch(connection, *target, *from, *portion, (*wait, now)),
-            Request::Tail(from) => self.tail(connection, *from, now),
+            } => self.fetch(reader, *target, *from, *portion, (*wait, now)),
+            Request::Tail(from) => self.tail(reader, *from, now),
             Request::Stop => {
-                self.stop(connection);
+                self.stop(reader.connection);
                 Ok(reply(Response::Done))
             }
             Request::Consume(_)
@@ -220,26 +217,26 @@ impl<F: Fs> Broker<F> {
             | Request::Commit { .. }
             | Request::Committed { .. }
             | Request::Groups
-            | Request::Forget(_) => self.handle_group(connection, request, now),
-            Request::Offsets(target) => self.offsets(connection, *target).map(reply),
-            Request::At(target, time) => self.at(connection, *target, *time, now).map(reply),
+            | Request::Forget(_) => self.handle_group(reader, request, now),
+            Request::Offsets(target) => self.offsets(reader, *target).map(reply),
+            Request::At(target, time) => self.at(reader, *target, *time, now).map(reply),
             Request::Explain(target, from) => self.explain(*target, *from, now).map(reply),
             Request::Create {
                 topic,
                 partitions,
                 configs,
-            } => self.create_topic(Some(connection), topic, *partitions, configs, now),
+            } => self.create_topic(Some(reader.connection), topic, *partitions, configs, now),
             Request::Delete(topic) => self
                 .delete_topic(topic, now)
                 .map(|()| reply(Response::Done)),
             Request::Alter { topic, configs } => self.alter_topic(topic, configs, now).map(reply),
-            Request::Partitions(name, n) => self.add_partitions(connection, name, *n, now),
+            Request::Partitions(name, n) => self.add_partitions(reader.connection, name, *n, now),
             Request::Trim(target, offset) => self.trim(*target, *offset, now).map(reply),
             Request::Topics => Ok(reply(self.list_topics())),
             Request::Describe(topic) => self.describe_topic(topic).map(reply),
             Request::Segments(target) => self.segments(*target).map(reply),
             Request::Sync => {
-                self.park_sync(connection);
+                self.park_sync(reader.connection);
                 Ok(Outcome::Parked)
             }
             Request::Stats => Ok(reply(self.stats(now))),
@@ -250,14 +247,14 @@ impl<F: Fs> Broker<F> {
     /// A request about consumer groups.
     fn handle_group(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         request: &Request<'_>,
         now: Now,
     ) -> Result<Outcome, ApiError> {
         match *request {
-            Request::Consume(ref consume) => self.consume(connection, consume, now),
+            Request::Consume(ref consume) => self.consume(reader, consume, now),
             Request::Ack { partition, offset } => {
-                let ticket = self.acknowledge(connection, partition, offset, now);
+                let ticket = self.acknowledge(reader.connection, partition, offset, now);
                 Ok(Outcome::Commit(self.counted(ticket)))
             }
             Request::Commit {
@@ -310,6 +307,13 @@ impl<F: Fs> Broker<F> {
         Some(connection)
     }
 
+    /// Passes the answers to joins and syncs to the sessions that wait for them.
+    pub(crate) fn wake_members(&mut self) {
+        for (connection, answer) in self.take_member_answers() {
+            self.waiters.answer_member(connection, answer);
+        }
+    }
+
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
         self.waiters.fetches.close(connection);
@@ -318,7 +322,7 @@ impl<F: Fs> Broker<F> {
         self.leave(connection, Leave::Gone);
         self.give_up(connection);
         self.security.forget(connection);
-        self.waiters.set_isolation(connection, Isolation::Committed);
+
         self.transactions.disconnect(connection, self.last_heard);
         self.groups.forget_name(connection);
         self.classic.forget(connection, self.last_heard);

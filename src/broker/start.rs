@@ -115,7 +115,7 @@ impl<F: Fs> Broker<F> {
             durability: Durability::default(),
             journal: Journaling::new(replayed.kept.is_some()),
             waiters: Waiters::default(),
-            response_memory: super::ResponseMemory::default(),
+
             groups: Groups::new(started.mono),
             classic: Classic::new(random_id().map_err(words)?),
             retention: Retention::new(started.mono.saturating_add(delay)),

@@ -5,7 +5,6 @@
 use std::io;
 use std::time::Duration;
 
-use crate::broker::ResponseMemory;
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
 use crate::work;
@@ -48,8 +47,8 @@ pub(super) enum Stage {
     clippy::struct_excessive_bools,
     reason = "each is a fact of its own, in any combination"
 )]
-pub(super) struct Connection<T> {
-    pub(super) session: Session,
+pub(super) struct Connection<F: Fs, T> {
+    pub(super) session: Session<F>,
     pub(super) stage: Stage,
     pub(super) account: Account,
     stall: Stall,
@@ -57,6 +56,8 @@ pub(super) struct Connection<T> {
     pub(super) is_heavy: Option<bool>,
     /// Whether it stands in the queue of those to take input from.
     pub(super) is_queued: bool,
+    /// Whether it stands in the list of those that wait for the flush.
+    pub(super) is_flushing: bool,
     /// Whether it stands in the list of those to send to.
     pub(super) is_listed: bool,
     /// Whether its tail has more to give once there is room.
@@ -94,8 +95,8 @@ pub(super) struct Connection<T> {
     cold_since: Option<Duration>,
 }
 
-impl<T: Transport> Connection<T> {
-    pub(super) fn new(transport: T, peer: Peer, session: Session) -> Self {
+impl<F: Fs, T: Transport> Connection<F, T> {
+    pub(super) fn new(transport: T, peer: Peer, session: Session<F>) -> Self {
         Self {
             session,
             stage: Stage::Serving,
@@ -103,6 +104,7 @@ impl<T: Transport> Connection<T> {
             stall: Stall::default(),
             is_heavy: None,
             is_queued: false,
+            is_flushing: false,
             is_listed: false,
             is_held: false,
             is_counted: true,
@@ -174,16 +176,15 @@ impl<T: Transport> Connection<T> {
         self.session.wants_input() && !self.account.is_reserving
     }
 
-    /// Limits its responses to the memory that it may use now, and returns that limit for the broker.
-    pub(super) fn limit_responses(&mut self, memory: &Memory) -> ResponseMemory {
-        let room = memory.response_room(&self.account);
-        self.session.set_response_room(room);
-        ResponseMemory::new(room)
+    /// Limits its responses to the memory that it may use now.
+    pub(super) fn limit_responses(&mut self, memory: &Memory) {
+        self.session
+            .set_response_room(memory.response_room(&self.account));
     }
 
     /// Queues it for memory if the broker or the session held a response back.
-    pub(super) fn queue_if_limited(&mut self, memory: &mut Memory, used: &ResponseMemory) {
-        if used.is_wanted() || self.session.needs_memory() {
+    pub(super) fn queue_if_limited(&mut self, memory: &mut Memory) {
+        if self.session.wants_memory() {
             memory.queue_response(&mut self.account, self.session.id());
         }
     }
@@ -222,7 +223,7 @@ impl<T: Transport> Connection<T> {
 
     /// Takes input: first what is pending, then from the socket, until the socket is empty, the session waits, or the budget is
     /// used up.
-    pub(super) fn input<F: Fs>(
+    pub(super) fn input(
         &mut self,
         buffer: &mut ReadBuffer,
         memory: &mut Memory,
@@ -236,7 +237,7 @@ impl<T: Transport> Connection<T> {
         if self.session.can_go_on() {
             self.session.go_on(turn);
         }
-        let mut budget = turn.read_budget;
+        let mut budget = buffer.budget;
         while budget > 0 && self.is_readable && self.awaits_bytes() && !turn.work.is_spent() {
             let limit =
                 memory.read_limit(&mut self.account, &mut self.session, self.stream.buffers());
@@ -249,7 +250,7 @@ impl<T: Transport> Connection<T> {
                 self.session.note_admission(&mut turn.gate);
             }
             match read {
-                Ok(Some(0)) => self.session.end_of_input(&mut turn.gate),
+                Ok(Some(0)) => self.session.end_of_input(turn),
                 Ok(Some(len)) => {
                     self.session.receive(buffer, len, turn);
                     budget = budget.saturating_sub(len);

@@ -78,9 +78,10 @@ impl<F: Fs> EventLoop<F> {
     #[must_use]
     pub fn advertise(mut self, addresses: Vec<(SocketAddr, (String, u16))>) -> Self {
         self.server
+            .shared
             .http
             .add_names(addresses.iter().map(|(_, (host, _))| host.as_str()));
-        self.server.kafka.advertise(addresses);
+        self.server.shared.kafka.advertise(addresses);
         self
     }
 
@@ -110,14 +111,14 @@ impl<F: Fs> EventLoop<F> {
     }
 
     pub(crate) fn public_metrics(mut self, is_public: bool) -> Self {
-        self.server.http.has_public_metrics = is_public;
+        self.server.shared.http.has_public_metrics = is_public;
         self
     }
 
     /// Sets what is served over HTTP. Without this, the page is.
     #[must_use]
     pub fn http(mut self, settings: &HttpSettings) -> Self {
-        self.server.http.set(settings);
+        self.server.shared.http.set(settings);
         self
     }
 

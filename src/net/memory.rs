@@ -15,7 +15,8 @@
 use std::collections::VecDeque;
 
 use crate::api::ConnectionId;
-use crate::session::Session;
+use crate::fs::Fs;
+use crate::session::{Session, UNDECLARED_BYTES_MAX};
 
 const ALLOWANCE_MIN: usize = 64;
 const ALLOWANCE_MAX: usize = 64 * 1024;
@@ -130,15 +131,17 @@ impl Memory {
     }
 
     /// Brings an account up to date with its session's buffers.
-    pub(super) fn update(&mut self, account: &mut Account, session: &mut Session, tls: TlsBuffers) {
-        let retained = session.retained_bytes();
-        if retained == 0
-            && (session.input().take_consumed() || session.input().is_empty() && tls.input == 0)
-        {
+    pub(super) fn update(
+        &mut self,
+        account: &mut Account,
+        session: &mut Session<impl Fs>,
+        tls: TlsBuffers,
+    ) {
+        if session.input().take_consumed() || session.input().is_empty() && tls.input == 0 {
             self.set_reserved(account, 0);
         }
         let shared = if account.reserved == 0 {
-            session.input().capacity() + retained + tls.input
+            session.input().capacity() + tls.input
         } else {
             0
         };
@@ -180,7 +183,7 @@ impl Memory {
     pub(super) fn read_limit(
         &mut self,
         account: &mut Account,
-        session: &mut Session,
+        session: &mut Session<impl Fs>,
         tls: TlsBuffers,
     ) -> usize {
         self.update(account, session, tls);
@@ -195,7 +198,7 @@ impl Memory {
     fn input_room(
         &mut self,
         account: &mut Account,
-        session: &mut Session,
+        session: &mut Session<impl Fs>,
         tls: TlsBuffers,
     ) -> usize {
         let (pending, allowance) = (
@@ -203,7 +206,7 @@ impl Memory {
             self.allowance(),
         );
         let declared = session.declared_request_bytes();
-        let needed = declared.unwrap_or(Session::UNDECLARED_BYTES_MAX);
+        let needed = declared.unwrap_or(UNDECLARED_BYTES_MAX);
         if account.reserved >= needed {
             let expected = if tls.input > 0 {
                 account.reserved
@@ -225,7 +228,7 @@ impl Memory {
             account.is_reserving = true;
             // A TLS record can be longer than the request that it completes.
             let record = if tls.input > 0 {
-                Session::UNDECLARED_BYTES_MAX
+                UNDECLARED_BYTES_MAX
             } else {
                 0
             };

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
 use crate::clock::Warnings;
+use crate::fs::Fs;
 
 use super::connection::Stage;
 use super::table::Table;
@@ -44,7 +45,7 @@ pub(super) struct Refused {
 
 impl Refused {
     /// Refuses a connection that has just come.
-    pub(super) fn add(&mut self, session: &mut Session, limit: Limit, now: Now) {
+    pub(super) fn add(&mut self, session: &mut Session<impl Fs>, limit: Limit, now: Now) {
         let (setting, reason) = match limit {
             Limit::Total(max) => (
                 format!("max_connections={max}"),
@@ -82,7 +83,7 @@ impl Refused {
     }
 
     /// Refuses those that have sent nothing for too long.
-    pub(super) fn end(&mut self, table: &mut Table<impl Transport>, now: Now) {
+    pub(super) fn end(&mut self, table: &mut Table<impl Fs, impl Transport>, now: Now) {
         self.expiring.retain(|&(id, was_silent)| {
             let Some((slot, connection)) = table
                 .find(id)

@@ -12,6 +12,7 @@ use std::net::IpAddr;
 use slab::Slab;
 
 use crate::api::ConnectionId;
+use crate::fs::Fs;
 
 use super::connection::{Connection, Stage};
 use super::memory::Memory;
@@ -22,8 +23,8 @@ use crate::work::{self, Budget};
 
 /// The connections, and which of them have something to do.
 #[derive(Debug)]
-pub(super) struct Table<T> {
-    slots: Slab<Connection<T>>,
+pub(super) struct Table<F: Fs, T> {
+    slots: Slab<Connection<F, T>>,
     /// Connections that there ever were: what makes an id unique.
     tenants: u64,
     /// Connections that count against the limit.
@@ -32,6 +33,8 @@ pub(super) struct Table<T> {
     served_by_ip: HashMap<IpAddr, u32>,
     /// Those to take input from.
     ready: VecDeque<usize>,
+    /// Those that wait for the flush.
+    flushing: VecDeque<usize>,
     /// Those to send to.
     owing: Vec<usize>,
     /// Those to remove; a slot may stand here twice.
@@ -44,7 +47,7 @@ pub(super) struct Table<T> {
 /// An id's low bits are the slot, so that it is found at once; its high bits tell the slot's tenants apart.
 const SLOT_BITS: u32 = 32;
 
-impl<T: Transport> Table<T> {
+impl<F: Fs, T: Transport> Table<F, T> {
     pub(super) fn new() -> Self {
         Self {
             slots: Slab::new(),
@@ -52,6 +55,7 @@ impl<T: Transport> Table<T> {
             served: 0,
             served_by_ip: HashMap::new(),
             ready: VecDeque::new(),
+            flushing: VecDeque::new(),
             owing: Vec::new(),
             dead: VecDeque::new(),
             memory: Memory::new(),
@@ -86,7 +90,7 @@ impl<T: Transport> Table<T> {
         &mut self,
         transport: T,
         peer: Peer,
-        session: impl FnOnce(ConnectionId) -> Session,
+        session: impl FnOnce(ConnectionId) -> Session<F>,
     ) -> usize {
         let slot = self.slots.vacant_key();
         let id = ConnectionId(self.tenants << SLOT_BITS | slot as u64);
@@ -100,12 +104,12 @@ impl<T: Transport> Table<T> {
             .insert(Connection::new(transport, peer, session(id)))
     }
 
-    pub(super) fn get_mut(&mut self, slot: usize) -> Option<&mut Connection<T>> {
+    pub(super) fn get_mut(&mut self, slot: usize) -> Option<&mut Connection<F, T>> {
         self.slots.get_mut(slot)
     }
 
     /// The connection of that id and its slot, if it is still there.
-    pub(super) fn find(&mut self, id: ConnectionId) -> Option<(usize, &mut Connection<T>)> {
+    pub(super) fn find(&mut self, id: ConnectionId) -> Option<(usize, &mut Connection<F, T>)> {
         let slot = usize::try_from(id.0 & ((1 << SLOT_BITS) - 1)).ok()?;
         let connection = self.slots.get_mut(slot)?;
         (connection.session.id() == id).then_some((slot, connection))
@@ -114,14 +118,14 @@ impl<T: Transport> Table<T> {
     pub(super) fn get_with_memory(
         &mut self,
         slot: usize,
-    ) -> Option<(&mut Connection<T>, &mut Memory)> {
+    ) -> Option<(&mut Connection<F, T>, &mut Memory)> {
         Some((self.slots.get_mut(slot)?, &mut self.memory))
     }
 
     pub(super) fn find_with_memory(
         &mut self,
         id: ConnectionId,
-    ) -> Option<(usize, &mut Connection<T>, &mut Memory)> {
+    ) -> Option<(usize, &mut Connection<F, T>, &mut Memory)> {
         let (slot, _) = self.find(id)?;
         Some((slot, self.slots.get_mut(slot)?, &mut self.memory))
     }
@@ -162,6 +166,10 @@ impl<T: Transport> Table<T> {
             connection.is_queued = true;
             self.ready.push_back(slot);
         }
+        if !connection.is_flushing && connection.session.awaits_flush() {
+            connection.is_flushing = true;
+            self.flushing.push_back(slot);
+        }
         if !connection.is_listed && connection.wants_output() {
             connection.is_listed = true;
             self.owing.push(slot);
@@ -171,6 +179,7 @@ impl<T: Transport> Table<T> {
     /// Whether some connection has something to do without a further event.
     pub(super) fn has_work(&self) -> bool {
         !self.ready.is_empty()
+            || !self.flushing.is_empty()
             || !self.owing.is_empty()
             || !self.dead.is_empty()
             || self.memory.can_grant()
@@ -198,6 +207,19 @@ impl<T: Transport> Table<T> {
         self.ready.range(..end).rposition(matches)
     }
 
+    /// Passes on the sessions that wait for the flush. Those that then wait again are left for the next one.
+    pub(super) fn for_each_flushing(&mut self, mut flushed: impl FnMut(&mut Session<F>)) {
+        for _ in 0..self.flushing.len() {
+            if let Some(slot) = self.flushing.pop_front()
+                && let Some(connection) = self.slots.get_mut(slot)
+                && std::mem::take(&mut connection.is_flushing)
+            {
+                flushed(&mut connection.session);
+                self.attend(slot);
+            }
+        }
+    }
+
     /// Those to send to; attending one puts it into the next list.
     pub(super) fn take_owing(&mut self) -> Vec<usize> {
         let owing = std::mem::take(&mut self.owing);
@@ -221,7 +243,7 @@ impl<T: Transport> Table<T> {
     }
 
     /// Removes the dead, as many as the budget allows; from here on their slots are used again.
-    pub(super) fn bury(&mut self, budget: Budget, mut each: impl FnMut(Connection<T>)) {
+    pub(super) fn bury(&mut self, budget: Budget, mut each: impl FnMut(Connection<F, T>)) {
         while let Some(slot) = self.dead.pop_front_if(|_| !budget.is_spent()) {
             if self
                 .slots

@@ -77,7 +77,7 @@ impl Underway {
     /// Looks at a connection that was just sent something.
     pub(super) fn note_sent<F: Fs>(
         &mut self,
-        connection: &mut Connection<impl Transport>,
+        connection: &mut Connection<F, impl Transport>,
         broker: &mut Broker<F>,
         now: Now,
     ) {
@@ -92,7 +92,11 @@ impl Underway {
     }
 
     /// Looks at a connection that may owe records which commit themselves once they are taken.
-    pub(super) fn note_owed(&mut self, connection: &mut Connection<impl Transport>, now: Duration) {
+    pub(super) fn note_owed(
+        &mut self,
+        connection: &mut Connection<impl Fs, impl Transport>,
+        now: Duration,
+    ) {
         if connection.session.has_receipts() && !connection.has_untaken {
             connection.has_untaken = true;
             connection.expect_taking(now);
@@ -104,7 +108,7 @@ impl Underway {
     /// Looks at some connections whose records commit themselves once they are taken.
     pub(super) fn commit<F: Fs>(
         &mut self,
-        table: &mut Table<impl Transport>,
+        table: &mut Table<F, impl Transport>,
         broker: &mut Broker<F>,
         now: Now,
     ) {
@@ -144,7 +148,7 @@ impl Underway {
     /// Ends lingering connections whose peer's machine has everything, and those whose peer answers nothing. Returns whether a lingering peer took something.
     pub(super) fn end(
         &mut self,
-        table: &mut Table<impl Transport>,
+        table: &mut Table<impl Fs, impl Transport>,
         buffer: &mut ReadBuffer,
         now: Duration,
         is_stopping: bool,
@@ -190,7 +194,7 @@ impl Underway {
 
 /// Commits the records that the peer's machine has taken, where they commit themselves. Returns whether there were any.
 pub(super) fn commit_taken<F: Fs>(
-    connection: &mut Connection<impl Transport>,
+    connection: &mut Connection<F, impl Transport>,
     broker: &mut Broker<F>,
     now: Now,
 ) -> bool {
@@ -200,7 +204,9 @@ pub(super) fn commit_taken<F: Fs>(
     let id = connection.session.id();
     let taken = connection.taken_total();
     let mut has_any = false;
-    while let Some((consume, partition, next_offset)) = connection.session.next_receipt(taken) {
+    while let Some(client) = connection.session.lines_mut()
+        && let Some((consume, partition, next_offset)) = client.next_receipt(taken)
+    {
         broker.taken(id, consume, partition, next_offset, now);
         has_any = true;
     }

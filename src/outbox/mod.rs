@@ -100,6 +100,12 @@ impl Outbox {
         &mut self.bytes
     }
 
+    /// Takes back what was appended to the growing end since it had that length, and frees its memory.
+    pub(crate) fn truncate(&mut self, len: usize) {
+        self.bytes.truncate(len);
+        self.bytes.shrink_to_fit();
+    }
+
     /// Owes bytes that others are owed, too.
     pub fn push_shared(&mut self, bytes: Rc<[u8]>) {
         if bytes.len() <= SHARED_COPY_BYTES_MAX {

@@ -21,28 +21,35 @@ const KEPT_FACTOR_MAX: usize = 8;
 
 /// The loop's read buffer. Its pages are real only once they were read into.
 #[derive(Debug)]
-pub(crate) struct ReadBuffer(Box<[u8]>);
+pub(crate) struct ReadBuffer {
+    bytes: Box<[u8]>,
+    /// About how many bytes a connection may read in one turn.
+    pub(crate) budget: usize,
+}
 
 impl ReadBuffer {
     pub(crate) fn new() -> Self {
-        Self(vec![0; HEADROOM + READ_BYTES].into_boxed_slice())
+        Self {
+            bytes: vec![0; HEADROOM + READ_BYTES].into_boxed_slice(),
+            budget: READ_BYTES,
+        }
     }
 
     /// Where to read to.
     pub(crate) fn room(&mut self) -> &mut [u8] {
-        self.0.get_mut(HEADROOM..).unwrap_or_default()
+        self.bytes.get_mut(HEADROOM..).unwrap_or_default()
     }
 
     /// The `len` bytes read last.
     fn received(&self, len: usize) -> &[u8] {
-        self.0.get(HEADROOM..HEADROOM + len).unwrap_or_default()
+        self.bytes.get(HEADROOM..HEADROOM + len).unwrap_or_default()
     }
 
     /// The `len` bytes read last with `before` in front of them; `None` where that has no room.
     fn joined(&mut self, before: &[u8], len: usize) -> Option<&[u8]> {
         let start = HEADROOM.checked_sub(before.len())?;
-        self.0.get_mut(start..HEADROOM)?.copy_from_slice(before);
-        self.0.get(start..HEADROOM + len)
+        self.bytes.get_mut(start..HEADROOM)?.copy_from_slice(before);
+        self.bytes.get(start..HEADROOM + len)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! It is not a snapshot. An entry that exists all the time appears exactly once.
 
-use super::memory::WORK_PER_BYTE;
+use super::request::WORK_PER_BYTE;
 use crate::work::{self, Budget};
 
 #[derive(Debug, Default)]

@@ -1,88 +1,96 @@
-//! What a peer speaks. The first byte tells a Kafka client, the first line a browser; everybody else speaks lines.
+//! Which protocol a peer speaks. The first byte identifies a Kafka client, the first line a browser; all others speak lines.
 
 #![forbid(unsafe_code)]
 
 use std::net::SocketAddr;
 
 use crate::api::{ApiError, Now};
-use crate::broker::Gate;
 use crate::fs::Fs;
 use crate::protocol::http::{First, Refusal, Status, first_line};
-use crate::session::{http, kafka};
+use crate::protocol::line::LineCodec;
 
-use super::{Session, Turn};
+use super::driver::{Requests, Trigger};
+use super::{Session, Shared, Turn, http, kafka, line};
 
-/// What a peer speaks.
 #[derive(Debug)]
-pub(super) enum Protocol {
+pub(super) enum Speaks<F: Fs> {
     /// It has not sent enough yet. The address that it connected to; `None` for a Unix socket.
     Unknown(Option<Box<SocketAddr>>),
-    Lines,
-    /// `None` only while one of its frames is served.
-    Kafka(Option<Box<kafka::Client>>),
-    /// `None` only while one of its requests is served.
-    Http(Option<Box<http::Client>>),
+    Lines(Box<Requests<F, line::Client>>),
+    Kafka(Box<Requests<F, kafka::Client>>),
+    Http(Box<Requests<F, http::Client>>),
 }
 
-impl Session {
-    /// Hands what a peer sends to the protocol that it speaks; returns how many bytes are done with, and `None` where they are lines.
-    pub(super) fn decode_other<F: Fs>(
+impl<F: Fs> Session<F> {
+    /// Runs the driver for the peer's protocol. Returns how many bytes of the input are consumed.
+    pub(super) fn dispatch(
         &mut self,
-        bytes: &[u8],
+        trigger: Trigger,
+        input: &[u8],
         turn: &mut Turn<'_, F>,
-    ) -> Option<usize> {
-        if let Protocol::Unknown(local) = &mut self.protocol {
+    ) -> usize {
+        if let Speaks::Unknown(local) = &mut self.speaks {
             let local = local.take();
-            self.protocol = self.choose_protocol(bytes, local, turn);
+            self.speaks = self.choose_protocol(input, local, turn.shared);
+            if matches!(self.speaks, Speaks::Unknown(_)) {
+                self.is_closing |= self.is_ended;
+                return 0;
+            }
+            self.send_refusal(input, turn.gate.now());
         }
-        if self.refusal.is_some() && !matches!(self.protocol, Protocol::Unknown(_)) {
-            self.send_refusal(bytes, turn.now);
-            return Some(bytes.len());
-        }
-        match &mut self.protocol {
-            Protocol::Lines => None,
-            Protocol::Unknown(_) => {
-                self.is_starved = true;
-                Some(0)
+        let mut speaks = std::mem::replace(&mut self.speaks, Speaks::Unknown(None));
+        let used = match &mut speaks {
+            Speaks::Unknown(_) => 0,
+            Speaks::Lines(requests) => self.drive(requests, trigger, input, turn),
+            Speaks::Kafka(requests) => self.drive(requests, trigger, input, turn),
+            Speaks::Http(requests) => self.drive(requests, trigger, input, turn),
+        };
+        self.speaks = speaks;
+        used
+    }
+
+    fn choose_protocol(
+        &self,
+        input: &[u8],
+        local: Option<Box<SocketAddr>>,
+        shared: &Shared,
+    ) -> Speaks<F> {
+        let tls = self.tls.clone();
+        match input.first() {
+            None => Speaks::Unknown(local),
+            Some(&first) if kafka::is_first_byte(first) => {
+                let address = shared.kafka.address_for(local.as_deref(), tls.as_deref());
+                Speaks::Kafka(Requests::new(kafka::Client::new(
+                    self.identity.peer(),
+                    address,
+                )))
             }
-            Protocol::Kafka(client) => {
-                let mut client = client.take()?;
-                let done = self.decode_frames(&mut client, bytes, turn);
-                self.protocol = Protocol::Kafka(Some(client));
-                Some(done)
-            }
-            Protocol::Http(client) => {
-                let mut client = client.take()?;
-                let before = self.outbox.buffered();
-                let done = self.decode_http(&mut client, bytes, turn);
-                self.charge_output(before);
-                self.protocol = Protocol::Http(Some(client));
-                Some(done)
-            }
+            Some(_) => match first_line(input) {
+                First::Http => Speaks::Http(Requests::new(http::Client::new(local, tls))),
+                First::Other => Speaks::Lines(Requests::new(line::Client::new(shared.line_limits))),
+                First::Part => Speaks::Unknown(local),
+            },
         }
     }
 
-    /// Looks at the first bytes that the peer sends.
-    fn choose_protocol<F: Fs>(
-        &self,
-        bytes: &[u8],
-        local: Option<Box<SocketAddr>>,
-        turn: &Turn<'_, F>,
-    ) -> Protocol {
-        let tls = self.tls.clone();
-        match bytes.first() {
-            None => Protocol::Unknown(local),
-            Some(&first) if kafka::is_first_byte(first) => {
-                let address = turn.kafka.address_for(local.as_deref(), tls.as_deref());
-                let client = kafka::Client::new(self.identity.peer(), address);
-                Protocol::Kafka(Some(Box::new(client)))
-            }
-            Some(_) => match first_line(bytes) {
-                First::Http => Protocol::Http(Some(Box::new(http::Client::new(local, tls)))),
-                First::Other => Protocol::Lines,
-                First::Part => Protocol::Unknown(local),
-            },
+    /// The state of a client of the text protocol.
+    pub(crate) fn lines(&self) -> Option<&line::Client> {
+        match &self.speaks {
+            Speaks::Lines(requests) => Some(&requests.client),
+            _ => None,
         }
+    }
+
+    pub(crate) fn lines_mut(&mut self) -> Option<&mut line::Client> {
+        match &mut self.speaks {
+            Speaks::Lines(requests) => Some(&mut requests.client),
+            _ => None,
+        }
+    }
+
+    /// Whether records of an `ack=auto` consumer are in flight.
+    pub(crate) fn has_receipts(&self) -> bool {
+        self.lines().is_some_and(line::Client::has_receipts)
     }
 
     /// Refuses the connection, with the reason. [`Session::tell_refusal`] follows, at the latest when the peer's protocol is known.
@@ -105,35 +113,19 @@ impl Session {
         let Some(error) = self.refusal.take() else {
             return;
         };
-        match self.protocol {
-            Protocol::Lines | Protocol::Unknown(_) => {
-                self.codec.encode_rejection(&error, &mut self.outbox);
+        match self.speaks {
+            Speaks::Lines(_) | Speaks::Unknown(_) => {
+                LineCodec::write_error(&(*error).into(), &mut self.outbox);
             }
-            Protocol::Http(_) => {
+            Speaks::Http(_) => {
                 let refusal = Refusal {
                     status: Status::UNAVAILABLE,
                     message: error.message,
                 };
                 http::Client::refuse(refusal, input, now, &mut self.outbox);
             }
-            Protocol::Kafka(_) => {}
+            Speaks::Kafka(_) => {}
         }
         self.finish();
-    }
-
-    /// Answers a parked TAKE or request of another protocol, if it can be answered now; returns whether it was.
-    pub(crate) fn resume_other<F: Fs>(&mut self, gate: &mut Gate<'_, F>) -> bool {
-        if let Some(form) = self.waiting_take() {
-            self.resume_take(form, gate)
-        } else if matches!(self.protocol, Protocol::Http(_)) {
-            self.resume_http(gate)
-        } else {
-            self.resume_kafka(gate)
-        }
-    }
-
-    /// Whether the client speaks lines, as far as is known.
-    pub(crate) fn is_of_lines(&self) -> bool {
-        matches!(self.protocol, Protocol::Lines | Protocol::Unknown(_))
     }
 }

@@ -31,10 +31,10 @@ impl<F: Fs> Caller<'_, F> {
         stretch: Stretch,
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, RequestError> {
-        let isolation = self.isolation();
+        let reader = self.reader();
         Ok(self
             .authorize(Read, Topic(target.topic))?
-            .browse_isolated(isolation, target, stretch, is_wanted)?)
+            .browse_as(reader, target, stretch, is_wanted)?)
     }
 
     pub(crate) fn await_records(

@@ -2,8 +2,10 @@
 
 use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, ResourceType, Run, Verdict};
 use crate::auth::{Operation, Resource};
+use crate::broker::read::reader::{Reader, ResponseMemory};
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
+use crate::record::Isolation;
 
 use super::{ClientCertificate, Identity};
 
@@ -21,20 +23,18 @@ impl<F: Fs> Broker<F> {
 }
 
 impl<F: Fs> Gate<'_, F> {
-    pub(crate) fn caller<'c>(&'c mut self, identity: &'c Identity) -> Caller<'c, F> {
+    pub(crate) fn caller<'c>(&'c mut self, identity: &'c mut Identity) -> Caller<'c, F> {
         Caller {
             broker: self.broker,
             identity,
+            isolation: Isolation::Committed,
+            memory: None,
             now: self.now,
         }
     }
 
     pub(crate) fn now(&self) -> Now {
         self.now
-    }
-
-    pub(crate) fn is_protected(&self) -> bool {
-        self.broker.is_protected()
     }
 
     /// Logs in the user that a verified client certificate names, if there is one.
@@ -49,13 +49,51 @@ impl<F: Fs> Gate<'_, F> {
     pub(crate) fn count_answers(&mut self, asked: Asked, requests: u32) {
         self.broker.count_answers(asked, requests);
     }
+}
 
-    pub(crate) fn add_errors(&mut self, errors: u64) {
-        self.broker.add_errors(errors);
+/// The broker as one client may use it.
+#[derive(Debug)]
+pub(crate) struct Caller<'a, F: Fs> {
+    broker: &'a mut Broker<F>,
+    identity: &'a mut Identity,
+    /// What the reads of the current request see.
+    isolation: Isolation,
+    memory: Option<&'a ResponseMemory>,
+    now: Now,
+}
+
+impl<'a, F: Fs> Caller<'a, F> {
+    /// Limits its reads to the memory that a response may take.
+    pub(crate) fn with_memory(mut self, memory: &'a ResponseMemory) -> Self {
+        self.memory = Some(memory);
+        self
     }
 
-    pub(crate) fn take_unpacked_bytes(&mut self) -> usize {
-        self.broker.take_unpacked_bytes()
+    pub(crate) fn set_isolation(&mut self, isolation: Isolation) {
+        self.isolation = isolation;
+    }
+
+    pub(crate) fn isolation(&self) -> Isolation {
+        self.isolation
+    }
+
+    pub(super) fn reader(&self) -> Reader<'a> {
+        Reader {
+            connection: self.connection(),
+            isolation: self.isolation,
+            quota: self.fetch_allowance(""),
+            memory: self.memory,
+        }
+    }
+
+    /// For a login.
+    pub(crate) fn identity_mut(&mut self) -> &mut Identity {
+        self.identity
+    }
+
+    /// Counts an error that the broker did not see, such as a malformed request.
+    pub(crate) fn count_error(&mut self) {
+        self.broker.add_errors(1);
     }
 
     pub(crate) fn verdict(&self, run: &Run) -> &Verdict {
@@ -75,17 +113,7 @@ impl<F: Fs> Gate<'_, F> {
     pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
         self.broker.commit_error(ticket)
     }
-}
 
-/// The broker as one client may use it.
-#[derive(Debug)]
-pub(crate) struct Caller<'a, F: Fs> {
-    broker: &'a mut Broker<F>,
-    identity: &'a Identity,
-    now: Now,
-}
-
-impl<F: Fs> Caller<'_, F> {
     pub(crate) fn now(&self) -> Now {
         self.now
     }
@@ -203,7 +231,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Whether listings show every resource of a type.
     pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
-        let (policy, identity) = (&self.broker.security.policy, self.identity);
+        let (policy, identity) = (&self.broker.security.policy, self.identity());
         !policy.is_protected()
             || policy.describes_all(&identity.principal, identity.address, kind)
             || kind == ResourceType::Group && self.may(Operation::Describe, Resource::Cluster)

@@ -10,6 +10,7 @@ use crate::api::{
 };
 use crate::auth::Operation::{Delete, Describe, Read};
 use crate::auth::Resource::{Group, Topic};
+use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Ticket, TopicLags};
 use crate::fs::Fs;
 
@@ -31,10 +32,10 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<MemberAnswer>, RequestError> {
         let now = self.now();
         let connection = self.connection();
-        Ok(self
+        let joined = self
             .coordinator(join.group)?
-            .join_group(connection, join, now)
-            .map(MemberAnswer::Joined))
+            .join_group(connection, join, now);
+        Ok(self.or_wait(joined.map(MemberAnswer::Joined)))
     }
 
     pub(crate) fn sync_group(
@@ -45,10 +46,37 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<MemberAnswer>, RequestError> {
         let now = self.now();
         let connection = self.connection();
-        Ok(self
-            .coordinator(membership.group)?
-            .sync_group(connection, membership, protocol, assignments, now)
-            .map(MemberAnswer::Synced))
+        let synced = self.coordinator(membership.group)?.sync_group(
+            connection,
+            membership,
+            protocol,
+            assignments,
+            now,
+        );
+        Ok(self.or_wait(synced.map(MemberAnswer::Synced)))
+    }
+
+    /// Without an answer, the connection waits for [`Self::poll_member`].
+    fn or_wait(&mut self, answer: Option<MemberAnswer>) -> Option<MemberAnswer> {
+        let connection = self.connection();
+        if answer.is_none() {
+            self.own_state()
+                .waiters
+                .park(connection, Wait::Member(None), None);
+        }
+        answer
+    }
+
+    /// The answer to the connection's join or sync, once there is one.
+    pub(crate) fn poll_member(&mut self) -> Option<MemberAnswer> {
+        let connection = self.connection();
+        let waiters = &mut self.own_state().waiters;
+        let Wait::Member(answer) = &mut waiters.get_mut(connection)?.wait else {
+            return None;
+        };
+        let answer = *answer.take()?;
+        waiters.remove(connection);
+        Some(answer)
     }
 
     pub(crate) fn heartbeat(&mut self, membership: &Membership<'_>) -> Result<(), RequestError> {

@@ -4,7 +4,6 @@ use std::borrow::Cow;
 use std::net::{IpAddr, SocketAddr};
 
 use crate::api::ConnectionId;
-use crate::auth::sasl::ScramServer;
 use crate::auth::{Policy, Principal};
 
 const NO_CERTIFICATE: &str = "presented no certificate; a client omits one whose CA is not in --tls-client-ca, or whose key type is not supported";
@@ -41,8 +40,6 @@ pub(crate) struct Identity {
     pub(crate) needs_tls: NeedsTls,
     /// Why no client certificate logged it in, for the log.
     pub(super) certificate_problem: Option<Cow<'static, str>>,
-    /// Between the two `SCRAM` requests of a text client.
-    pub(crate) scram: Option<Box<ScramServer>>,
 }
 
 impl Identity {
@@ -61,7 +58,6 @@ impl Identity {
             is_control: false,
             needs_tls: NeedsTls::No,
             certificate_problem: None,
-            scram: None,
         }
     }
 
@@ -91,6 +87,10 @@ impl Identity {
         };
         self.certificate_problem =
             Some(format!("presented the certificate {description}, {problem}").into());
+    }
+
+    pub(crate) fn connection(&self) -> ConnectionId {
+        self.connection
     }
 
     pub(crate) fn peer(&self) -> &str {

@@ -135,9 +135,8 @@ impl<F: Fs> Caller<'_, F> {
                 *change = None;
             }
         }
-        let (connection, now) = (self.connection(), self.now());
-        self.own_state()
-            .start_fetch(connection, changes, options, now)
+        let (reader, now) = (self.reader(), self.now());
+        self.own_state().start_fetch(reader, changes, options, now)
     }
 
     /// Switches between requests: sets whether a batch of the current one exceeded the decompression limit, and returns the previous value.
@@ -158,7 +157,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn poll_fetch(&mut self) -> Option<SlotResults> {
-        let (connection, now) = (self.connection(), self.now());
-        self.own_state().poll_fetch(connection, now)
+        let (reader, now) = (self.reader(), self.now());
+        self.own_state().poll_fetch(reader, now)
     }
 }

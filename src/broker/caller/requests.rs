@@ -1,13 +1,15 @@
 //! The permissions of each [`Request`].
 
 use crate::api::word::group_name;
-use crate::api::{Consume, OffsetSpec, Request, RequestError, Response, TailFrom, Target};
+use crate::api::{
+    Consume, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
+};
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
 use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::read::waiters::Wait;
-use crate::broker::{Broker, Outcome, Resumed};
+use crate::broker::{Broker, ConsumeId, Outcome, Resumed};
 use crate::fs::Fs;
 use crate::work::Budget;
 
@@ -41,13 +43,10 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
-        let (connection, now) = (self.connection(), self.now());
-        if matches!(request, Request::Read { .. } | Request::Fetch { .. }) {
-            self.limit_reads_to_quota();
-        }
+        let (reader, now) = (self.reader(), self.now());
         match self
             .authorize_request(request)?
-            .handle(connection, request, now)
+            .handle_for(reader, request, now)
         {
             Outcome::Reply(Response::Error(error)) | Outcome::Commit(Err(error)) => {
                 Err(error.into())
@@ -106,13 +105,35 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn resume(&mut self) -> Resumed {
-        let now = self.now();
+        let (reader, now) = (self.reader(), self.now());
+        self.own_state().resume_reader(reader, now)
+    }
+
+    /// Whether a response of this size may be queued now. If not, the connection is woken when there is memory.
+    pub(crate) fn has_memory_for(&self, bytes: u64) -> bool {
+        self.reader().admits(bytes)
+    }
+
+    /// See [`Broker::tail_position`].
+    pub(crate) fn tail_position(&mut self) -> Option<(PartitionKey, u32, i64)> {
+        let reader = self.reader();
+        self.own_state().next_of_tail(reader)
+    }
+
+    /// See [`Broker::skip_tail`].
+    pub(crate) fn skip_tail(&mut self, partition: u32, next_offset: i64, payload_bytes: u64) {
         let connection = self.connection();
-        self.own_state().resume(connection, now)
+        self.own_state()
+            .skip_tail(connection, partition, next_offset, payload_bytes);
+    }
+
+    /// See [`Broker::commits_taken`].
+    pub(crate) fn commits_taken(&self) -> Option<ConsumeId> {
+        self.general().commits_taken(self.connection())
     }
 
     /// Parks the connection, to be resumed as soon as a turn has work budget left. [`Self::stop`] ends the wait.
-    pub(crate) fn yield_turn(&mut self) {
+    pub(crate) fn wake_self(&mut self) {
         let connection = self.connection();
         let waiters = &mut self.own_state().waiters;
         waiters.park(connection, Wait::News(Vec::new()), None);

@@ -128,11 +128,6 @@ impl<F: Fs> Caller<'_, F> {
         })
     }
 
-    /// Limits the next read of a text client to [`Self::fetch_allowance`].
-    pub(crate) fn limit_reads_to_quota(&mut self) {
-        self.own_state().response_memory.quota = self.fetch_allowance("");
-    }
-
     /// How long a read or write must wait for the caller's quota. Unless that is zero, the session pauses, and is woken for its turn.
     #[inline]
     pub(crate) fn quota_wait(&mut self, direction: Direction, client_id: &str) -> Duration {

@@ -50,25 +50,20 @@ impl<F: Fs> Caller<'_, F> {
 
     /// `None` if the connection waits; [`Self::poll_take`] follows when it is woken.
     pub(crate) fn take(&mut self, take: &Take<'_>) -> Result<Option<Jobs>, RequestError> {
-        let (connection, now, peer) = (
-            self.connection(),
-            self.now(),
-            self.identity().peer().to_owned(),
-        );
-        let max_bytes = self.fetch_allowance("").unwrap_or(u64::MAX);
+        let (reader, now, peer) = (self.reader(), self.now(), self.identity().peer().to_owned());
         let broker = self.authorize_worker(take.queue, take.topic)?;
-        broker.introduce(connection, &peer);
-        let jobs = broker.take_jobs(connection, take, max_bytes, now);
+        broker.introduce(reader.connection, &peer);
+        let jobs = broker.take_jobs(reader, take, now);
         Ok(broker.counted(jobs)?)
     }
 
     pub(crate) fn poll_take(&mut self) -> Result<Option<Jobs>, RequestError> {
-        let (connection, now) = (self.connection(), self.now());
+        let (reader, now) = (self.reader(), self.now());
         let Some(take) = self
             .general()
             .groups
             .shares
-            .pending_take(connection)
+            .pending_take(reader.connection)
             .cloned()
         else {
             return Ok(Some(Jobs::default()));
@@ -76,7 +71,7 @@ impl<F: Fs> Caller<'_, F> {
         let jobs = self
             .authorize_worker(&take.group, take.topic.as_bytes())
             .and_then(|broker| {
-                let jobs = broker.try_take(connection, &take, None, now);
+                let jobs = broker.try_take(reader, &take, None, now);
                 Ok(broker.counted(jobs)?)
             });
         jobs.inspect_err(|_| self.stop())
@@ -161,7 +156,7 @@ impl<F: Fs> Caller<'_, F> {
         self.topic_name(topic_id).map(Box::from)
     }
 
-    /// Acknowledges ascending ranges of one partition, all or none. [`Self::await_share_flush`] must follow.
+    /// Acknowledges ascending ranges of one partition, all or none. [`Self::share_flush_error`] follows the flush.
     pub(crate) fn share_acknowledge(
         &mut self,
         key: &SessionKey,
@@ -176,19 +171,9 @@ impl<F: Fs> Caller<'_, F> {
             .acknowledge_ranges(key, partition, acks, mono)
     }
 
-    /// Parks the connection; [`Self::share_flush_error`] follows when it is woken.
-    pub(crate) fn await_share_flush(&mut self) {
-        let connection = self.connection();
-        self.own_state().await_share_flush(connection);
-    }
-
-    pub(crate) fn share_flush_error(&mut self) -> Option<RequestError> {
-        let connection = self.connection();
-        self.own_state()
-            .waiters
-            .remove(connection)?
-            .ended
-            .map(Into::into)
+    /// Why the last flush could not store the acknowledgements.
+    pub(crate) fn share_flush_error(&self) -> Option<RequestError> {
+        self.general().state_error().cloned().map(Into::into)
     }
 
     /// `None` if the connection waits; it calls this again when it is woken, or [`Self::stop`] after an error.
@@ -197,7 +182,7 @@ impl<F: Fs> Caller<'_, F> {
         key: &SessionKey,
         fetch: ShareFetch,
     ) -> Result<Option<ShareFetched>, RequestError> {
-        let (connection, now, group) = (self.connection(), self.now(), Group(key.group.as_bytes()));
+        let (reader, now, group) = (self.reader(), self.now(), Group(key.group.as_bytes()));
         let session = self.view(Read, group)?.groups.shares.sessions.get(key)?;
         let mut topics: Vec<_> = session.partitions.iter().map(|(id, _)| *id).collect();
         topics.dedup();
@@ -212,7 +197,7 @@ impl<F: Fs> Caller<'_, F> {
             })
             .collect();
         self.authorize(Read, group)?
-            .share_fetch((connection, key), fetch, &refused, now)
+            .share_fetch(reader, key, fetch, &refused, now)
     }
 
     /// Sets start offsets of a share group without members, which is created if necessary.

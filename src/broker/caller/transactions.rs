@@ -13,7 +13,7 @@ use crate::auth::Resource::{Group, Topic, TransactionalId};
 use crate::broker::Broker;
 use crate::broker::registry::check_own_name;
 use crate::fs::Fs;
-use crate::record::{Isolation, PlainRecord, ProducerEpoch, TxnOutcome};
+use crate::record::{PlainRecord, ProducerEpoch, TxnOutcome};
 
 /// Kafka's producers.
 impl<F: Fs> Caller<'_, F> {
@@ -193,18 +193,6 @@ impl<F: Fs> Caller<'_, F> {
 
 /// Readers and administrators.
 impl<F: Fs> Caller<'_, F> {
-    /// Sets the isolation level of the connection's next reads.
-    pub(crate) fn set_isolation(&mut self, isolation: Isolation) {
-        let connection = self.connection();
-        self.own_state()
-            .waiters
-            .set_isolation(connection, isolation);
-    }
-
-    pub(crate) fn isolation(&self) -> Isolation {
-        self.general().waiters.isolation(self.connection())
-    }
-
     pub(crate) fn is_offset_staged(&self, group: &str, topic: &str, partition: u32) -> bool {
         self.if_visible(Group(group.as_bytes()))
             .is_some_and(|broker| broker.is_offset_staged(group.as_bytes(), topic, partition))

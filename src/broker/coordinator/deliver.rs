@@ -2,7 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ConnectionId, CrcMode, Now, StartAt, TailEvent};
+use crate::api::{ConnectionId, CrcMode, Now, StartAt, TailEvent};
+use crate::broker::read::reader::Reader;
+use crate::broker::read::requests::ReadError;
 use crate::fs::Fs;
 use crate::record::Records;
 use crate::storage::Error;
@@ -21,68 +23,63 @@ enum Step {
 
 impl<F: Fs> Broker<F> {
     /// The next event of a CONSUME.
-    pub(in crate::broker) fn resume_consumer(
-        &mut self,
-        connection: ConnectionId,
-        now: Now,
-    ) -> Resumed {
-        if let Some(numbers) = self.groups.tell(connection, self.turn) {
+    pub(in crate::broker) fn resume_consumer(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+        if let Some(numbers) = self.groups.tell(reader.connection, self.turn) {
             return Resumed::Event(TailEvent::Assigned(numbers));
         }
         let mut from = None;
-        while let Some(next) = self.next_of(connection, from) {
+        while let Some(next) = self.next_of(reader, from) {
             from = Some(next.place);
             let step = match next.position {
-                Some(offset) => self.give(connection, next, offset, now),
-                None => self.begin(connection, next),
+                Some(offset) => self.give(reader, next, offset, now),
+                None => self.begin(reader, next),
             };
             match step {
                 Ok(Step::Give(event)) => return Resumed::Event(event),
                 Ok(Step::LookOn) => {}
                 Ok(Step::Wait) => break,
-                Err(_) if std::mem::take(&mut self.waiters.is_transient) => {
-                    self.waiters.retry(connection, now.mono);
+                Err(failure) if failure.is_transient => {
+                    self.waiters.retry(reader.connection, now.mono);
                     break;
                 }
                 // First it is given what there is of its other partitions: the next CONSUME would come to this one again before them.
-                Err(error) => {
-                    if let Some(member) = self.groups.member_mut(connection) {
+                Err(ReadError { error, .. }) => {
+                    if let Some(member) = self.groups.member_mut(reader.connection) {
                         member.fail(next.place, error);
                     }
                 }
             }
         }
-        let member = self.groups.member_mut(connection);
+        let member = self.groups.member_mut(reader.connection);
         if let Some(error) = member.and_then(Member::take_failure) {
-            self.leave(connection, Leave::Stopped);
-            return self.end_tail(connection, error);
+            self.leave(reader.connection, Leave::Stopped);
+            return self.end_tail(reader.connection, error);
         }
         Resumed::Waiting
     }
 
     /// The partition whose records a consumer gets next.
-    fn next_of(&self, connection: ConnectionId, from: Option<usize>) -> Option<Next> {
-        self.groups.next(connection, self.turn, from, |held| {
-            let log = self
-                .partitions
-                .get(held.key)
-                .map(|partition| &partition.log);
-            let end = log.map_or(i64::MIN, |log| {
-                log.read_end(self.waiters.isolation(connection))
-            });
-            !held.is_failed
-                && held.position.is_none_or(|position| position < end)
-                && !self.is_offline(held.key)
-        })
+    fn next_of(&self, reader: Reader<'_>, from: Option<usize>) -> Option<Next> {
+        self.groups
+            .next(reader.connection, self.turn, from, |held| {
+                let log = self
+                    .partitions
+                    .get(held.key)
+                    .map(|partition| &partition.log);
+                let end = log.map_or(i64::MIN, |log| log.read_end(reader.isolation));
+                !held.is_failed
+                    && held.position.is_none_or(|position| position < end)
+                    && !self.is_offline(held.key)
+            })
     }
 
     /// Finds where a consumer begins in a partition that is new to it.
-    fn begin(&mut self, connection: ConnectionId, next: Next) -> Result<Step, ApiError> {
-        let isolation = self.waiters.isolation(connection);
+    fn begin(&mut self, reader: Reader<'_>, next: Next) -> Result<Step, ReadError> {
+        let isolation = reader.isolation;
         let log = &self.written(next.key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.read_end(isolation));
         let end = log.written_offset();
-        let Some(member) = self.groups.member(connection) else {
+        let Some(member) = self.groups.member(reader.connection) else {
             return Ok(Step::Wait);
         };
         let (subscription, from) = (member.subscription, member.from);
@@ -103,7 +100,7 @@ impl<F: Fs> Broker<F> {
             _ => wanted,
         };
         let to = found.clamp(earliest, end);
-        if let Some(member) = self.groups.member_mut(connection) {
+        if let Some(member) = self.groups.member_mut(reader.connection) {
             member.begin(next.place, to);
         }
         if to == wanted {
@@ -113,7 +110,7 @@ impl<F: Fs> Broker<F> {
             // Otherwise new records would lie below the committed offset, and never be delivered.
             drop(self.groups.commit(subscription, next.number, to));
         }
-        self.commit_gap(connection, next, to);
+        self.commit_gap(reader.connection, next, to);
         Ok(Step::Give(self.reset(next, wanted, to)))
     }
 
@@ -144,12 +141,12 @@ impl<F: Fs> Broker<F> {
     /// Gives a consumer the records of a partition from that offset on.
     fn give(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         next: Next,
         offset: i64,
         now: Now,
-    ) -> Result<Step, ApiError> {
-        let Some(member) = self.groups.member_mut(connection) else {
+    ) -> Result<Step, ReadError> {
+        let Some(member) = self.groups.member_mut(reader.connection) else {
             return Ok(Step::Wait);
         };
         let room = member.room_to_deliver(now.mono);
@@ -157,22 +154,22 @@ impl<F: Fs> Broker<F> {
             let told = member.tell_full();
             return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
         }
-        if !self.has_memory_to_read(next.key, offset, room) {
+        if !self.has_memory_to_read(reader, next.key, offset, room) {
             return Ok(Step::Wait);
         }
         let mut records = Records::new();
-        let isolation = self.waiters.isolation(connection);
-        let limits = (room, self.response_memory.within_quota(TAIL_BYTES));
+        let isolation = reader.isolation;
+        let limits = (room, reader.within_quota(TAIL_BYTES));
         let log = &mut self.written(next.key)?.log;
         let read = log.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records);
         let (position, event) = match read {
             Ok(outcome) if records.is_empty() => (outcome.next_offset, None),
             Ok(outcome) => {
                 self.count_records(next.key, &records);
-                if let Some(member) = self.groups.member_mut(connection) {
+                if let Some(member) = self.groups.member_mut(reader.connection) {
                     member.sent(next.place, &records, outcome.next_offset, now.mono);
                     let deadline = member.deadline();
-                    self.waiters.set_deadline(connection, deadline);
+                    self.waiters.set_deadline(reader.connection, deadline);
                 }
                 let partition = next.number;
                 return Ok(Step::Give(TailEvent::Records { partition, records }));
@@ -189,19 +186,17 @@ impl<F: Fs> Broker<F> {
             Err(Error::OutOfRange { earliest, .. }) if earliest > offset => {
                 (earliest, Some(self.reset(next, offset, earliest)))
             }
-            Err(error) => return Err(self.explain_error(next.key, &error)),
+            Err(error) => return Err(self.read_error(next.key, &error)),
         };
-        if let Some(member) = self.groups.member_mut(connection) {
+        if let Some(member) = self.groups.member_mut(reader.connection) {
             member.skip(next.place, position);
         }
         if position > offset {
-            self.commit_gap(connection, next, position);
+            self.commit_gap(reader.connection, next, position);
         }
         Ok(match event {
             Some(event) => Step::Give(event),
-            None if position > offset
-                && !self.continue_skipping(connection, next.key, position) =>
-            {
+            None if position > offset && !self.continue_skipping(reader, next.key, position) => {
                 Step::LookOn
             }
             None => Step::Wait,

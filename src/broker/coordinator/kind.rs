@@ -132,10 +132,9 @@ impl<F: Fs> Broker<F> {
                 .count()
     }
 
-    /// When a Kafka client times out next, a membership change is to be written, or an acknowledgement waits for the flush.
+    /// When a Kafka client times out next, or a membership change is to be written.
     pub(in crate::broker) fn membership_deadline(&self) -> Option<Duration> {
-        let is_urgent =
-            !self.classic.changes.0.is_empty() || !self.groups.shares.awaiting_flush.is_empty();
+        let is_urgent = !self.classic.changes.0.is_empty();
         [
             is_urgent.then_some(Duration::ZERO),
             self.classic.next_deadline(),

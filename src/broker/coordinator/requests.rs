@@ -6,6 +6,7 @@ use crate::api::{
     AckMode, ApiError, CommitAnswer, CommittedInfo, ConnectionId, Consume, ErrorCode, GroupKind,
     Now, OffsetSpec, Response, StartAt, Target, counted, quoted,
 };
+use crate::broker::read::reader::Reader;
 use crate::fs::Fs;
 use crate::record::Isolation;
 
@@ -25,10 +26,11 @@ impl<F: Fs> Broker<F> {
     /// CONSUME.
     pub(in crate::broker) fn consume(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         consume: &Consume<'_>,
         now: Now,
     ) -> Result<Outcome, ApiError> {
+        let connection = reader.connection;
         self.check_group_name(consume.group)?;
         self.check_commits()?;
         if consume.topic == TOPIC.as_bytes() {
@@ -51,6 +53,9 @@ impl<F: Fs> Broker<F> {
             .park(connection, Wait::Consume(Vec::new()), None);
         self.drop_empty_metadata(consume.group);
         self.groups.join(connection, subscription, consume);
+        if let Some(member) = self.groups.member_mut(connection) {
+            member.isolation = reader.isolation;
+        }
         self.rebalance(subscription, "a member joined");
         self.waiters.wake_one(connection);
         Ok(Outcome::Streaming(Response::Consuming))
@@ -112,9 +117,10 @@ impl<F: Fs> Broker<F> {
         if member.from != StartAt::Latest {
             return;
         }
+        let isolation = member.isolation;
         for (number, key) in member.unbegun() {
             let log = self.partitions.get(key).map(|partition| &partition.log);
-            if let Some(latest) = log.map(|log| log.read_end(self.waiters.isolation(connection))) {
+            if let Some(latest) = log.map(|log| log.read_end(isolation)) {
                 let first = self.groups.start_of(subscription, number, latest);
                 if self.groups.latest(subscription, number).is_none() {
                     self.groups.commit_start(subscription, number, first);

@@ -16,6 +16,7 @@ use crate::storage::{Aborted, BatchLimits, Batches};
 use crate::work::{self, Budget};
 
 use super::batch_fetch::{BatchFetch, FetchOptions, Slot};
+use super::reader::Reader;
 use super::waiters::Wait;
 
 /// What each partition of a request gave.
@@ -71,19 +72,20 @@ impl<F: Fs> Broker<F> {
             first_slot: None,
         };
         let changes = parts.into_iter().map(Some).enumerate().collect();
-        self.start_fetch(connection, changes, options, now)
+        self.start_fetch(Reader::new(connection), changes, options, now)
             .map(without_slots)
     }
 
     /// The answer to the request that a connection has parked; `None` where it waits on.
     pub fn resume_fetch(&mut self, connection: ConnectionId, now: Now) -> Option<Fetched> {
-        self.poll_fetch(connection, now).map(without_slots)
+        self.poll_fetch(Reader::new(connection), now)
+            .map(without_slots)
     }
 
     /// Sets or frees slots of the connection's fetch, and reads. `None` if the fetch waits for [`Self::poll_fetch`].
     pub(in crate::broker) fn start_fetch(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         changes: Vec<(usize, Option<FetchPart>)>,
         mut options: FetchOptions,
         now: Now,
@@ -91,9 +93,9 @@ impl<F: Fs> Broker<F> {
         self.last_heard = now.mono;
         options.size.max_bytes = options.size.max_bytes.min(self.settings.max_fetch_bytes);
         let fetches = &mut self.waiters.fetches;
-        let session = fetches.take(connection);
+        let session = fetches.take(reader.connection);
         let mut fetch =
-            session.unwrap_or_else(|| BatchFetch::new(connection, options, changes.len()));
+            session.unwrap_or_else(|| BatchFetch::new(reader.connection, options, changes.len()));
         if std::mem::replace(&mut fetch.options, options).isolation != options.isolation {
             (0..fetch.slots.len()).for_each(|index| fetch.mark_changed(index));
         }
@@ -103,11 +105,12 @@ impl<F: Fs> Broker<F> {
         let is_over = options.size.wait.is_zero()
             || options.size.min_bytes == 0
             || fetch.slots.is_empty()
-            || !options.is_session && !fetches.has_room(connection, fetch.slots.len());
-        let results = self.try_batches(fetch, is_over, now);
+            || !options.is_session && !fetches.has_room(reader.connection, fetch.slots.len());
+        let results = self.try_batches(reader, fetch, is_over, now);
         if results.is_none() {
             let deadline = now.mono.saturating_add(options.size.wait);
-            self.waiters.park(connection, Wait::Batches, Some(deadline));
+            self.waiters
+                .park(reader.connection, Wait::Batches, Some(deadline));
         }
         results
     }
@@ -115,20 +118,21 @@ impl<F: Fs> Broker<F> {
     /// The results of the connection's waiting fetch; `None` if it keeps waiting.
     pub(in crate::broker) fn poll_fetch(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         now: Now,
     ) -> Option<SlotResults> {
-        let waiter = self.waiters.get(connection)?;
+        let waiter = self.waiters.get(reader.connection)?;
         let is_over =
             waiter.deadline.is_some_and(|deadline| deadline <= now.mono) || waiter.ended.is_some();
-        let fetch = self.waiters.fetches.take(connection)?;
-        let results = self.try_batches(fetch, is_over, now)?;
-        self.waiters.remove(connection);
+        let fetch = self.waiters.fetches.take(reader.connection)?;
+        let results = self.try_batches(reader, fetch, is_over, now)?;
+        self.waiters.remove(reader.connection);
         Some(results)
     }
 
     fn try_batches(
         &mut self,
+        reader: Reader<'_>,
         mut fetch: BatchFetch,
         is_over: bool,
         now: Now,
@@ -137,9 +141,9 @@ impl<F: Fs> Broker<F> {
             self.waiters.fetches.keep(fetch);
             return None;
         }
-        let results = self.read_pending(&mut fetch);
+        let results = self.read_pending(reader, &mut fetch);
         if !is_over && is_withheld(&results) {
-            if !self.response_memory.is_wanted() {
+            if !reader.wants_memory() {
                 self.waiters.retry(fetch.connection, now.mono);
             }
             self.waiters.fetches.keep(fetch);
@@ -250,10 +254,10 @@ impl<F: Fs> Broker<F> {
         (!found.has_more && before + gained <= max_bytes.max(gained)).then_some(gained)
     }
 
-    pub(in crate::broker) fn response_room(&self, bytes: u64) -> Room {
+    pub(in crate::broker) fn response_room(&self, reader: Reader<'_>, bytes: u64) -> Room {
         Room {
             bytes,
-            memory: self.response_memory.room().unwrap_or(MEMORY_BYTES_MAX),
+            memory: reader.room().unwrap_or(MEMORY_BYTES_MAX),
             files: self.context.files_per_response(),
             work: Budget::new(work::PHASE),
             is_empty: true,
@@ -261,8 +265,8 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Reads the pending partitions in order until the response is full.
-    fn read_pending(&mut self, fetch: &mut BatchFetch) -> SlotResults {
-        let mut room = self.response_room(fetch.options.size.max_bytes);
+    fn read_pending(&mut self, reader: Reader<'_>, fetch: &mut BatchFetch) -> SlotResults {
+        let mut room = self.response_room(reader, fetch.options.size.max_bytes);
         let mut last = None;
         if let Some(first) = fetch.options.first_slot {
             fetch
@@ -282,7 +286,7 @@ impl<F: Fs> Broker<F> {
                         .fetches
                         .watch(slot, key, (fetch.connection, index));
                 }
-                self.read_partition(key, wanted, fetch.options.isolation, &mut room)
+                self.read_partition(reader, key, wanted, fetch.options.isolation, &mut room)
             });
             results.push((index, result));
         }
@@ -291,6 +295,7 @@ impl<F: Fs> Broker<F> {
 
     fn read_partition(
         &mut self,
+        reader: Reader<'_>,
         key: PartitionKey,
         (offset, max_bytes): (i64, u64),
         isolation: Isolation,
@@ -318,7 +323,7 @@ impl<F: Fs> Broker<F> {
             Err(error) => return Err(self.explain_error(key, &error)),
         };
         let is_converted = matches!(found.pieces.first(), Some(Piece::Bytes(_)));
-        if found.pieces.is_empty() || is_converted && !self.response_memory.admits(found.bytes()) {
+        if found.pieces.is_empty() || is_converted && !reader.admits(found.bytes()) {
             return Ok(data);
         }
         room.add(&mut found);

@@ -11,6 +11,7 @@ use crate::api::{
     PartitionKey, PartitionOverview, RecordState, RetentionOutlook, SegmentOverview, Stretch,
     Target,
 };
+use crate::broker::read::reader::Reader;
 use crate::broker::{Broker, errors};
 use crate::format::headers;
 use crate::fs::Fs;
@@ -65,18 +66,18 @@ impl<F: Fs> Broker<F> {
         stretch: Stretch,
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, ApiError> {
-        self.browse_isolated(Isolation::Committed, target, stretch, is_wanted)
+        self.browse_as(Reader::new(ConnectionId(0)), target, stretch, is_wanted)
     }
 
-    pub(in crate::broker) fn browse_isolated(
+    pub(in crate::broker) fn browse_as(
         &mut self,
-        isolation: Isolation,
+        reader: Reader<'_>,
         target: Target<'_>,
         stretch: Stretch,
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, ApiError> {
         let (key, _) = self.find_partition(target)?;
-        let in_parts = self.response_memory.takes_parts;
+        let (isolation, in_parts) = (reader.isolation, reader.takes_parts());
         let log = &mut self.written(key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.high_watermark());
         let end = stretch.to.min(log.read_end(isolation));

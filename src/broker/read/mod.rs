@@ -5,8 +5,8 @@
 pub(super) mod batch_fetch;
 pub(super) mod batches;
 pub(super) mod browse;
-mod isolation;
-pub(super) mod memory;
+
+pub(super) mod reader;
 mod records;
 pub(super) mod requests;
 pub(super) mod tail;

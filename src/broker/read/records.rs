@@ -1,9 +1,11 @@
 //! READ. A long one is served in parts over several turns: the first comes as `Outcome::Streaming` or as an event, further ones as events, and the
 //! last as the response. The session joins them.
 
+use super::reader::Reader;
+use super::requests::ReadError;
 use super::tail::Position;
 use super::waiters::Parked;
-use crate::api::{ApiError, ConnectionId, CrcMode, Response};
+use crate::api::{CrcMode, Response};
 use crate::broker::Broker;
 use crate::fs::Fs;
 use crate::record::Records;
@@ -20,23 +22,24 @@ impl<F: Fs> Broker<F> {
     /// The next records of a READ; `None` while it waits for records, for memory or for another long read.
     pub(super) fn try_read(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         at: &mut Position,
         limits: &mut ReadLimits,
         crc: CrcMode,
         is_over: bool,
-    ) -> Result<Option<Response>, ApiError> {
+    ) -> Result<Option<Response>, ReadError> {
         let place = self
             .waiters
             .long_reads
             .iter()
-            .position(|queued| *queued == connection);
+            .position(|queued| *queued == reader.connection);
         if place > Some(0)
-            || !limits.is_continued && !self.has_memory_to_read(at.key, at.offset, limits.records)
+            || !limits.is_continued
+                && !self.has_memory_to_read(reader, at.key, at.offset, limits.records)
         {
             return Ok(None);
         }
-        let isolation = self.waiters.isolation(connection);
+        let isolation = reader.isolation;
         let mut records = Records::new();
         let log = &mut self.written(at.key)?.log;
         let high_watermark = log.read_end(isolation);
@@ -45,10 +48,10 @@ impl<F: Fs> Broker<F> {
                 Ok((outcome, rest)) => (outcome.next_offset, rest),
                 // The earlier parts are returned, and the next READ gets the error.
                 Err(_) if limits.is_continued => (at.offset, None),
-                Err(error) => return Err(self.explain_error(at.key, &error)),
+                Err(error) => return Err(self.read_error(at.key, &error)),
             };
         if rest.is_some() && place.is_none() {
-            self.waiters.long_reads.push_back(connection);
+            self.waiters.long_reads.push_back(reader.connection);
             if self.waiters.long_reads.len() > 1 {
                 return Ok(None);
             }
@@ -57,7 +60,7 @@ impl<F: Fs> Broker<F> {
         at.offset = next_offset;
         if records.is_empty() && !limits.is_continued && (!is_over || has_skipped) {
             // At most removed offsets were there: the request waits for records after them.
-            self.waiters.end_long_read(connection);
+            self.waiters.end_long_read(reader.connection);
             return Ok(None);
         }
         match rest {

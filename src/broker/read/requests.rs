@@ -13,6 +13,7 @@ use crate::record::{Isolation, Records};
 use crate::storage::{Error, Fetched, ReadLimits};
 use crate::work::Budget;
 
+use super::reader::Reader;
 use super::tail::Position;
 use super::waiters::{Parked, Wait};
 use crate::broker::partition::Partition;
@@ -23,6 +24,22 @@ const RETRY_WAIT: Duration = Duration::from_secs(10);
 
 /// Ranges that a FETCH with `min_bytes` adds up at most.
 const MIN_BYTES_RANGES: usize = 64;
+
+#[derive(Debug)]
+pub(in crate::broker) struct ReadError {
+    pub(in crate::broker) error: ApiError,
+    /// Whether it ends once a file descriptor is free or a transaction index is rebuilt.
+    pub(in crate::broker) is_transient: bool,
+}
+
+impl From<ApiError> for ReadError {
+    fn from(error: ApiError) -> Self {
+        Self {
+            error,
+            is_transient: false,
+        }
+    }
+}
 
 impl<F: Fs> Broker<F> {
     /// The partition, with its write buffer written out, because lookups read the files.
@@ -57,6 +74,11 @@ impl<F: Fs> Broker<F> {
         key: PartitionKey,
         error: &Error,
     ) -> ApiError {
+        self.read_error(key, error).error
+    }
+
+    /// As [`Self::explain_error`], for a reader that can try again.
+    pub(in crate::broker) fn read_error(&mut self, key: PartitionKey, error: &Error) -> ReadError {
         if let Error::Corrupt(_) = error {
             self.stats.corrupt_records += 1;
         }
@@ -66,7 +88,7 @@ impl<F: Fs> Broker<F> {
                 .partitions
                 .get(key)
                 .is_some_and(|found| found.log.is_rebuilding_txn_index());
-        self.waiters.is_transient =
+        let is_transient =
             error.is_out_of_descriptors() || is_rebuilding && matches!(error, Error::Io { .. });
         let heard = self.last_heard;
         let must_tell = matches!(
@@ -75,13 +97,16 @@ impl<F: Fs> Broker<F> {
                 operation: "read",
                 ..
             }
-        ) && !self.waiters.is_transient
+        ) && !is_transient
             && (self.partitions.get_mut(key)).is_some_and(|found| found.warnings.is_due(heard));
         let (topic, number) = self.place(key);
         if must_tell {
             log::error!("topic={topic} partition={number}: {error}");
         }
-        errors::of_read(error, topic, number)
+        ReadError {
+            error: errors::of_read(error, topic, number),
+            is_transient,
+        }
     }
 
     /// The offset that a reader means.
@@ -110,7 +135,7 @@ impl<F: Fs> Broker<F> {
     /// READ.
     pub(in crate::broker) fn read(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         target: Target<'_>,
         from: OffsetSpec,
         (max_records, crc): (u64, CrcMode),
@@ -120,25 +145,24 @@ impl<F: Fs> Broker<F> {
         let at = Position {
             key,
             number,
-            offset: self.offset_of(key, from, self.waiters.isolation(connection), now)?,
+            offset: self.offset_of(key, from, reader.isolation, now)?,
         };
         let parked = Parked::Read {
             at,
             limits: ReadLimits::new(
                 max_records,
-                self.response_memory
-                    .within_quota(self.settings.max_fetch_bytes),
-                self.response_memory.takes_parts,
+                reader.within_quota(self.settings.max_fetch_bytes),
+                reader.takes_parts(),
             ),
             crc,
         };
-        self.answer_or_park(connection, parked, (wait, now))
+        self.answer_or_park(reader, parked, (wait, now))
     }
 
     /// FETCH.
     pub(in crate::broker) fn fetch(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         target: Target<'_>,
         from: OffsetSpec,
         portion: Portion,
@@ -148,13 +172,12 @@ impl<F: Fs> Broker<F> {
         let at = Position {
             key,
             number,
-            offset: self.offset_of(key, from, self.waiters.isolation(connection), now)?,
+            offset: self.offset_of(key, from, reader.isolation, now)?,
         };
         let portion = Portion {
-            max_bytes: portion.max_bytes.min(
-                self.response_memory
-                    .within_quota(self.settings.max_fetch_bytes),
-            ),
+            max_bytes: portion
+                .max_bytes
+                .min(reader.within_quota(self.settings.max_fetch_bytes)),
             min_bytes: portion.min_bytes.max(1),
             ..portion
         };
@@ -163,35 +186,36 @@ impl<F: Fs> Broker<F> {
             portion,
             counted: (0, at.offset),
         };
-        self.answer_or_park(connection, parked, (wait, now))
+        self.answer_or_park(reader, parked, (wait, now))
     }
 
     fn answer_or_park(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         mut parked: Parked,
         (wait, now): (Duration, Now),
     ) -> Result<Outcome, ApiError> {
         let before = parked;
-        let answer = self.try_answer(connection, &mut parked, wait.is_zero());
-        let must_retry = answer.is_err() && self.waiters.is_transient;
+        let answer = self.try_answer(reader, &mut parked, wait.is_zero());
+        let must_retry = answer.as_ref().is_err_and(|failure| failure.is_transient);
         let wait = match answer {
             Ok(Some(part)) if parked.has_more_parts() => {
-                self.waiters.park(connection, Wait::Parked(parked), None);
-                self.waiters.wake_one(connection);
+                self.waiters
+                    .park(reader.connection, Wait::Parked(parked), None);
+                self.waiters.wake_one(reader.connection);
                 return Ok(Outcome::Streaming(part));
             }
             Ok(Some(response)) => return Ok(Outcome::Reply(response)),
             Ok(None) => wait,
             Err(_) if must_retry => wait.max(RETRY_WAIT),
-            Err(error) => return Err(error),
+            Err(failure) => return Err(failure.error),
         };
         let deadline = now.mono.saturating_add(wait);
         self.waiters
-            .park(connection, Wait::Parked(parked), Some(deadline));
-        self.continue_parked(connection, before, parked);
+            .park(reader.connection, Wait::Parked(parked), Some(deadline));
+        self.continue_parked(reader, before, parked);
         if must_retry {
-            self.waiters.retry(connection, now.mono);
+            self.waiters.retry(reader.connection, now.mono);
         }
         Ok(Outcome::Parked)
     }
@@ -199,35 +223,31 @@ impl<F: Fs> Broker<F> {
     /// The answer to a parked request; `None` while there is not enough and its time is not over.
     fn try_answer(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         parked: &mut Parked,
         is_over: bool,
-    ) -> Result<Option<Response>, ApiError> {
-        self.waiters.is_transient = false;
-        let isolation = self.waiters.isolation(connection);
+    ) -> Result<Option<Response>, ReadError> {
         match parked {
-            Parked::Read { at, limits, crc } => {
-                self.try_read(connection, at, limits, *crc, is_over)
-            }
+            Parked::Read { at, limits, crc } => self.try_read(reader, at, limits, *crc, is_over),
             Parked::Fetch {
                 at,
                 portion,
                 counted,
-            } => self.try_fetch(isolation, at, *portion, counted, is_over),
-            Parked::Sync { round } => self.try_sync(*round),
+            } => self.try_fetch(reader, at, *portion, counted, is_over),
+            Parked::Sync { round } => Ok(self.try_sync(*round)?),
             Parked::Made { number } => Ok(self.is_made(*number).then_some(Response::Done)),
         }
     }
 
     fn try_fetch(
         &mut self,
-        isolation: Isolation,
+        reader: Reader<'_>,
         at: &mut Position,
         portion: Portion,
         counted: &mut (u64, i64),
         is_over: bool,
-    ) -> Result<Option<Response>, ApiError> {
-        let partition = self.written(at.key)?;
+    ) -> Result<Option<Response>, ReadError> {
+        let (partition, isolation) = (self.written(at.key)?, reader.isolation);
         let high_watermark = partition.log.read_end(isolation);
         let Portion {
             max_bytes,
@@ -248,7 +268,7 @@ impl<F: Fs> Broker<F> {
         {
             return Ok(None);
         }
-        let fetched = fetch(at.offset).map_err(|error| self.explain_error(at.key, &error))?;
+        let fetched = fetch(at.offset).map_err(|error| self.read_error(at.key, &error))?;
         if fetched.range.is_none()
             && (at.offset.saturating_add(1)..high_watermark).contains(&fetched.next_offset)
         {
@@ -264,8 +284,7 @@ impl<F: Fs> Broker<F> {
             next_offset,
         } = fetched;
         if let Some(range) = &range {
-            if range.file.as_slice(range.position, range.len).is_some()
-                && !self.response_memory.admits(range.len)
+            if range.file.as_slice(range.position, range.len).is_some() && !reader.admits(range.len)
             {
                 return Ok(None);
             }
@@ -306,34 +325,42 @@ impl<F: Fs> Broker<F> {
 
     /// Goes on with the parked request or tail of a connection.
     pub fn resume(&mut self, connection: ConnectionId, now: Now) -> Resumed {
-        let Some(waiter) = self.waiters.get_mut(connection) else {
+        self.resume_reader(Reader::new(connection), now)
+    }
+
+    pub(in crate::broker) fn resume_reader(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+        let Some(waiter) = self.waiters.get_mut(reader.connection) else {
             return Resumed::Waiting;
         };
         let is_over = waiter.deadline.is_some_and(|deadline| deadline <= now.mono);
         match (&waiter.wait, waiter.ended.take()) {
             // `resume_fetch` answers the one, and the other looks by itself.
-            (Wait::Batches | Wait::News(_) | Wait::Queued { .. }, _) => Resumed::Waiting,
-            (Wait::Tail(_) | Wait::Consume(_), Some(error)) => self.end_tail(connection, error),
-            (Wait::Tail(_), None) => self.resume_tail(connection, now),
-            (Wait::Consume(_), None) => self.resume_consumer(connection, now),
+            (Wait::Batches | Wait::News(_) | Wait::Member(_) | Wait::Queued { .. }, _) => {
+                Resumed::Waiting
+            }
+            (Wait::Tail(_) | Wait::Consume(_), Some(error)) => {
+                self.end_tail(reader.connection, error)
+            }
+            (Wait::Tail(_), None) => self.resume_tail(reader, now),
+            (Wait::Consume(_), None) => self.resume_consumer(reader, now),
             (Wait::Parked(_), Some(error)) => {
-                self.waiters.remove(connection);
+                self.waiters.remove(reader.connection);
                 Resumed::Reply(self.refusal(error))
             }
-            (&Wait::Parked(parked), None) => self.resume_parked(connection, parked, (is_over, now)),
+            (&Wait::Parked(parked), None) => self.resume_parked(reader, parked, (is_over, now)),
         }
     }
 
     fn resume_parked(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         mut parked: Parked,
         (is_over, now): (bool, Now),
     ) -> Resumed {
         let before = parked;
-        let answer = self.try_answer(connection, &mut parked, is_over);
+        let answer = self.try_answer(reader, &mut parked, is_over);
         if answer.is_ok()
-            && let Some(waiter) = self.waiters.get_mut(connection)
+            && let Some(waiter) = self.waiters.get_mut(reader.connection)
         {
             waiter.wait = Wait::Parked(parked);
         }
@@ -344,17 +371,17 @@ impl<F: Fs> Broker<F> {
                 return Resumed::Event(TailEvent::Records { partition, records });
             }
             Ok(Some(response)) => response,
-            Err(_) if self.waiters.is_transient && !is_over => {
-                self.waiters.retry(connection, now.mono);
+            Err(failure) if failure.is_transient && !is_over => {
+                self.waiters.retry(reader.connection, now.mono);
                 return Resumed::Waiting;
             }
-            Err(error) => self.refusal(error),
+            Err(failure) => self.refusal(failure.error),
             Ok(None) => {
-                self.continue_parked(connection, before, parked);
+                self.continue_parked(reader, before, parked);
                 return Resumed::Waiting;
             }
         };
-        self.waiters.remove(connection);
+        self.waiters.remove(reader.connection);
         Resumed::Reply(response)
     }
 
@@ -367,10 +394,10 @@ impl<F: Fs> Broker<F> {
     /// OFFSETS.
     pub(in crate::broker) fn offsets(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         target: Target<'_>,
     ) -> Result<Response, ApiError> {
-        let isolation = self.waiters.isolation(connection);
+        let isolation = reader.isolation;
         let keys = self.find_partitions(target)?;
         if let &[key] = keys.as_slice() {
             // Fails for an offline partition, whose end is unknown.
@@ -390,12 +417,12 @@ impl<F: Fs> Broker<F> {
     /// AT.
     pub(in crate::broker) fn at(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         target: Target<'_>,
         time: TimeSpec,
         now: Now,
     ) -> Result<Response, ApiError> {
-        let isolation = self.waiters.isolation(connection);
+        let isolation = reader.isolation;
         let (key, _) = self.find_partition(target)?;
         let found = self
             .written(key)?

@@ -10,6 +10,7 @@ use crate::record::Records;
 use crate::storage::Error;
 use crate::work::{self, Budget};
 
+use super::reader::Reader;
 use super::tail::{Lookups, Position, Tail};
 use super::waiters::{Wait, Waiter};
 use crate::broker::{Broker, Outcome, Resumed};
@@ -21,11 +22,11 @@ impl<F: Fs> Broker<F> {
     /// TAIL.
     pub(in crate::broker) fn tail(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         from: TailFrom<'_>,
         now: Now,
     ) -> Result<Outcome, ApiError> {
-        let isolation = self.waiters.isolation(connection);
+        let isolation = reader.isolation;
         let mut positions = Vec::new();
         let mut lookups = None;
         let is_of_all = matches!(from, TailFrom::All(..));
@@ -45,7 +46,7 @@ impl<F: Fs> Broker<F> {
                 self.check_any_online(topic)?;
                 let keys = self.find_topic(topic)?.1.partitions.clone();
                 self.waiters.check_room(keys.len())?;
-                let may_defer = self.response_memory.takes_parts
+                let may_defer = reader.takes_parts()
                     && matches!(spec, OffsetSpec::Time(_) | OffsetSpec::Last(_));
                 let budget = Budget::new(work::PHASE / 2);
                 for (number, &key) in (0..).zip(&keys) {
@@ -77,9 +78,9 @@ impl<F: Fs> Broker<F> {
             lookups,
             ..Tail::new(positions, is_of_all)
         };
-        self.waiters.park(connection, Wait::Tail(tail), None);
-        if has_lookups || self.tail_position(connection).is_some() {
-            self.waiters.wake_one(connection);
+        self.waiters.park(reader.connection, Wait::Tail(tail), None);
+        if has_lookups || self.next_of_tail(reader).is_some() {
+            self.waiters.wake_one(reader.connection);
         }
         Ok(Outcome::Streaming(Response::Tailing(begin)))
     }
@@ -87,9 +88,16 @@ impl<F: Fs> Broker<F> {
     /// The partition, its number and the offset that a tail reads next. Tails at the same place share their encoded records.
     #[must_use]
     pub fn tail_position(&mut self, connection: ConnectionId) -> Option<(PartitionKey, u32, i64)> {
-        let isolation = self.waiters.isolation(connection);
+        self.next_of_tail(Reader::new(connection))
+    }
+
+    pub(in crate::broker) fn next_of_tail(
+        &mut self,
+        reader: Reader<'_>,
+    ) -> Option<(PartitionKey, u32, i64)> {
+        let isolation = reader.isolation;
         let partitions = &self.partitions;
-        let waiter = self.waiters.get_mut(connection)?;
+        let waiter = self.waiters.get_mut(reader.connection)?;
         let Wait::Tail(tail) = &mut waiter.wait else {
             return None;
         };
@@ -135,13 +143,13 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Continues with the [`Lookups`] of a tail, and wakes it again if some are left.
-    fn look_up_starts(&mut self, connection: ConnectionId) -> Result<(), ApiError> {
+    fn look_up_starts(&mut self, reader: Reader<'_>) -> Result<(), ApiError> {
         let budget = Budget::new(work::PHASE / 2);
-        while let Some(tail) = self.tail_mut(connection)
+        while let Some(tail) = self.tail_mut(reader.connection)
             && let Some(lookups) = &mut tail.lookups
         {
             if budget.is_spent() {
-                self.waiters.wake_one(connection);
+                self.waiters.wake_one(reader.connection);
                 break;
             }
             let Some(followed) = lookups
@@ -156,24 +164,23 @@ impl<F: Fs> Broker<F> {
             if self.is_offline(end.key) {
                 continue;
             }
-            let start =
-                self.offset_of(end.key, spec, self.waiters.isolation(connection), requested)?;
-            self.advance_tail(connection, end.number, start.min(end.offset));
+            let start = self.offset_of(end.key, spec, reader.isolation, requested)?;
+            self.advance_tail(reader.connection, end.number, start.min(end.offset));
         }
         Ok(())
     }
 
-    pub(super) fn resume_tail(&mut self, connection: ConnectionId, now: Now) -> Resumed {
-        if let Err(error) = self.look_up_starts(connection) {
-            return self.end_tail(connection, error);
+    pub(super) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+        if let Err(error) = self.look_up_starts(reader) {
+            return self.end_tail(reader.connection, error);
         }
-        let isolation = self.waiters.isolation(connection);
-        while let Some((key, number, offset)) = self.tail_position(connection) {
-            if !self.has_memory_to_read(key, offset, u64::MAX) {
+        let isolation = reader.isolation;
+        while let Some((key, number, offset)) = self.next_of_tail(reader) {
+            if !self.has_memory_to_read(reader, key, offset, u64::MAX) {
                 break;
             }
             let mut records = Records::new();
-            let max_bytes = self.response_memory.within_quota(TAIL_BYTES);
+            let max_bytes = reader.within_quota(TAIL_BYTES);
             let read = match self.written(key) {
                 Ok(partition) => partition.log.read_isolated(
                     isolation,
@@ -182,11 +189,11 @@ impl<F: Fs> Broker<F> {
                     CrcMode::Check,
                     &mut records,
                 ),
-                Err(error) => return self.end_tail(connection, error),
+                Err(error) => return self.end_tail(reader.connection, error),
             };
             match read {
                 Ok(outcome) => {
-                    self.advance_tail(connection, number, outcome.next_offset);
+                    self.advance_tail(reader.connection, number, outcome.next_offset);
                     if !records.is_empty() {
                         self.count_records(key, &records);
                         return Resumed::Event(TailEvent::Records {
@@ -195,7 +202,7 @@ impl<F: Fs> Broker<F> {
                         });
                     }
                     if outcome.next_offset <= offset
-                        || self.continue_skipping(connection, key, outcome.next_offset)
+                        || self.continue_skipping(reader, key, outcome.next_offset)
                     {
                         break;
                     }
@@ -203,7 +210,7 @@ impl<F: Fs> Broker<F> {
                 }
                 Err(Error::Corrupt(damage)) if damage.next > offset => {
                     self.stats.corrupt_records += 1;
-                    self.advance_tail(connection, number, damage.next);
+                    self.advance_tail(reader.connection, number, damage.next);
                     let next = damage.next;
                     return Resumed::Event(TailEvent::Corrupt {
                         partition: number,
@@ -212,12 +219,12 @@ impl<F: Fs> Broker<F> {
                     });
                 }
                 Err(error) => {
-                    let error = self.explain_error(key, &error);
-                    if self.waiters.is_transient {
-                        self.waiters.retry(connection, now.mono);
+                    let failure = self.read_error(key, &error);
+                    if failure.is_transient {
+                        self.waiters.retry(reader.connection, now.mono);
                         break;
                     }
-                    return self.end_tail(connection, error);
+                    return self.end_tail(reader.connection, failure.error);
                 }
             }
         }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::api::{ApiError, ConnectionId, CrcMode, ErrorCode, PartitionKey, Portion};
+use crate::api::{ApiError, ConnectionId, CrcMode, ErrorCode, MemberAnswer, PartitionKey, Portion};
 use crate::storage::ReadLimits;
 
 use super::batch_fetch::Fetches;
@@ -27,6 +27,8 @@ pub(in crate::broker) enum Wait {
     Batches,
     /// More in one of these partitions: the connection then looks by itself.
     News(Vec<PartitionKey>),
+    /// A join or sync, and its answer once the group has decided.
+    Member(Option<Box<MemberAnswer>>),
     /// TAIL, until it is stopped.
     Tail(Tail),
     /// CONSUME, until it is stopped: these partitions, for now.
@@ -80,6 +82,7 @@ impl Waiter {
             Wait::Parked(Parked::Read { at, .. } | Parked::Fetch { at, .. }) => vec![(at.key, 0)],
             Wait::Queued { .. }
             | Wait::Batches
+            | Wait::Member(_)
             | Wait::Parked(Parked::Sync { .. } | Parked::Made { .. }) => Vec::new(),
             Wait::Tail(tail) => {
                 let keys = tail.followed.iter().map(|followed| followed.position.key);
@@ -116,15 +119,11 @@ pub(in crate::broker) struct Waiters {
     is_woken: HashSet<PartitionKey>,
     /// A partition whose waiters are being named, and the one last named.
     begun: Option<(PartitionKey, ConnectionId)>,
-    /// Whether the last read error ends once a file descriptor is free or a transaction index is rebuilt.
-    pub(in crate::broker) is_transient: bool,
-    /// Connections whose read had such an error, and when they try again.
+    /// Connections whose read had a transient error, and when they try again.
     retrying: Vec<ConnectionId>,
     retry_at: Duration,
     /// Connections whose READ takes several parts. Only the first proceeds, so that unfinished responses cannot fill the memory.
     pub(super) long_reads: VecDeque<ConnectionId>,
-    /// Connections whose current request reads uncommitted records.
-    pub(super) uncommitted: BTreeSet<ConnectionId>,
 }
 
 impl Waiters {
@@ -305,6 +304,22 @@ impl Waiters {
         }
     }
 
+    /// Wakes a join or sync with its answer.
+    pub(in crate::broker) fn answer_member(
+        &mut self,
+        connection: ConnectionId,
+        answer: MemberAnswer,
+    ) {
+        if let Some(Waiter {
+            wait: Wait::Member(slot),
+            ..
+        }) = self.connections.get_mut(&connection)
+        {
+            *slot = Some(Box::new(answer));
+            self.wake_one(connection);
+        }
+    }
+
     /// A connection tries again a little later: its read had a transient error.
     pub(in crate::broker) fn retry(&mut self, connection: ConnectionId, mono: Duration) {
         if self.retrying.is_empty() {
@@ -415,6 +430,7 @@ impl Waiters {
                     Wait::Batches
                     | Wait::Parked(_)
                     | Wait::News(_)
+                    | Wait::Member(_)
                     | Wait::Consume(_)
                     | Wait::Queued { .. },
                 )

@@ -113,9 +113,9 @@ fn a_partition_moves_only_after_its_revocation_is_confirmed() {
 
 /// How many partitions the description of the first member has in topics that it names.
 fn described_partitions(rig: &mut Rig) -> usize {
-    let (identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
+    let (mut identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
     let mut gate = rig.broker.gate(now);
-    let caller = gate.caller(&identity);
+    let caller = gate.caller(&mut identity);
     let group = caller.group_details("g", GroupKind::Consumer).unwrap();
     let partitions = group.members[0].assignment.iter();
     partitions
@@ -419,11 +419,11 @@ fn an_offset_that_a_transaction_has_staged_does_not_expire() {
 #[test]
 fn the_position_of_a_replay_lasts_as_long_as_its_queue_has_dead_letters() {
     let rig = &mut with_expiring_offsets(&[]);
-    let (identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
+    let (mut identity, now) = (Identity::new(ALICE, "127.0.0.1:1".into()), rig.now());
     let config = [(crate::api::share::DEAD_LETTER_TOPIC, "old")];
     let mut gate = rig.broker.gate(now);
     let altered = gate
-        .caller(&identity)
+        .caller(&mut identity)
         .alter_group_configs("q", &config, false);
     altered.unwrap();
     for group in ["q.dlq-replay", "other.dlq-replay"] {

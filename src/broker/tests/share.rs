@@ -68,8 +68,8 @@ impl Rig {
         connection: ConnectionId,
         operation: impl FnOnce(&mut Caller<'_, TestFs>) -> T,
     ) -> T {
-        let (identity, now) = (Identity::new(connection, "127.0.0.1:1".into()), self.now());
-        operation(&mut self.broker.gate(now).caller(&identity))
+        let (mut identity, now) = (Identity::new(connection, "127.0.0.1:1".into()), self.now());
+        operation(&mut self.broker.gate(now).caller(&mut identity))
     }
 
     fn configure_queue(&mut self, name: &str, value: &str) -> Result<(), RequestError> {

@@ -19,7 +19,7 @@ use crate::net::socket::Socket;
 use crate::protocol::line::{Limits, LineCodec};
 
 /// A connection whose socket may have bytes, and its peer.
-fn pair() -> (Connection<Socket>, StdUnixStream) {
+fn pair() -> (Connection<MemFs, Socket>, StdUnixStream) {
     let (ours, peer) = StdUnixStream::pair().unwrap();
     ours.set_nonblocking(true).unwrap();
     let mut connection = connection(Socket::Unix(mio::net::UnixStream::from_std(ours)));
@@ -27,9 +27,8 @@ fn pair() -> (Connection<Socket>, StdUnixStream) {
     (connection, peer)
 }
 
-fn connection(socket: Socket) -> Connection<Socket> {
-    let codec = Box::new(LineCodec::new(Limits::new(1 << 20)));
-    let session = Session::new(ConnectionId(1), ("peer".into(), None), codec, 1 << 20);
+fn connection(socket: Socket) -> Connection<MemFs, Socket> {
+    let session = Session::new(ConnectionId(1), ("peer".into(), None), 1 << 20);
     Connection::new(socket, Peer::Unix(Path::new("/s").into()), session)
 }
 
@@ -109,9 +108,12 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
             .unwrap();
         if is_ended {
             peer.shutdown(Shutdown::Write).unwrap();
-            connection
-                .session
-                .end_of_input(&mut broker.gate(Now::default()));
+            connection.session.end_of_input(&mut Turn {
+                gate: broker.gate(Now::default()),
+                clock: &clock,
+                work: work::Budget::new(usize::MAX),
+                shared: &mut crate::session::Shared::new(Limits::new(1 << 20)),
+            });
         }
         let reply = vec![b'x'; 100_000];
         connection.session.outbox().tail_mut().extend(&reply);
@@ -119,7 +121,7 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
         connection.end(Duration::ZERO);
 
         let mut buffer = ReadBuffer::new();
-        let mut look = |connection: &mut Connection<Socket>, wait| {
+        let mut look = |connection: &mut Connection<MemFs, Socket>, wait| {
             poll.poll(&mut events, Some(wait)).unwrap();
             events
                 .iter()
@@ -146,6 +148,6 @@ fn a_reader_that_pauses_loses_nothing_of_a_connection_that_is_over() {
 
 #[test]
 fn an_idle_connection_takes_less_than_a_kibibyte() {
-    let own = size_of::<Connection<Socket>>() + size_of::<LineCodec>();
+    let own = size_of::<Connection<MemFs, Socket>>() + size_of::<LineCodec>();
     assert!(own < 704, "{own} bytes");
 }

@@ -17,7 +17,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let response = self.broker.settings().max_fetch_bytes;
         let bytes = bytes.max(request.max(response).saturating_mul(2));
         self.table.memory.limit = usize::try_from(bytes).unwrap_or(usize::MAX);
-        self.kafka.frame_bytes_max = Some(self.table.memory.request_bytes_max());
+        self.shared.kafka.frame_bytes_max = Some(self.table.memory.request_bytes_max());
         bytes
     }
 

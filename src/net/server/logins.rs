@@ -9,8 +9,9 @@ use crate::fs::Fs;
 use crate::net::connection::Stage;
 use crate::net::socket::Peer;
 use crate::net::transport::Transport;
-use crate::protocol::line::LineCodec;
-use crate::session::Session;
+
+use crate::session::{Session, Turn};
+use crate::work::{self, Budget};
 
 use super::Server;
 
@@ -40,12 +41,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let peer = Peer::Unix(Path::new("@control").into());
         let names = (peer.to_string().into(), None);
         let slot = self.table.insert(transport, peer, |id| {
-            let mut session = Session::new(
-                id,
-                names,
-                Box::new(LineCodec::new(self.limits.line)),
-                self.limits.max_backlog_bytes,
-            );
+            let mut session = Session::new(id, names, self.limits.max_backlog_bytes);
             session.set_control();
             self.unauthenticated.add(id, now);
             session
@@ -105,12 +101,17 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     fn recheck_all(&mut self) {
         let listed: HashSet<_> = self.unauthenticated.0.iter().map(|(_, id)| *id).collect();
-        let gate = &mut self.broker.gate(self.now);
+        let turn = &mut Turn {
+            gate: self.broker.gate(self.now),
+            clock: &*self.clock,
+            work: Budget::new(work::PHASE),
+            shared: &mut self.shared,
+        };
         for slot in self.table.slots() {
             if let Some(connection) = self.table.get_mut(slot) {
                 let session = &mut connection.session;
-                session.recheck(gate);
-                if session.needs_login(gate) && !listed.contains(&session.id()) {
+                session.recheck(turn);
+                if session.needs_login(&mut turn.gate) && !listed.contains(&session.id()) {
                     self.unauthenticated.add(session.id(), self.now);
                 }
                 self.table.attend(slot);

@@ -25,7 +25,7 @@ use crate::clock::{Clock, Warnings};
 use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
-use crate::protocol::line::{self, LineCodec};
+use crate::protocol::line;
 use crate::work::{self, Budget};
 
 use super::connection::Stage;
@@ -36,10 +36,10 @@ use super::tails::Tails;
 use super::tls::acceptor::Acceptor;
 use super::transport::{Readiness, Transport};
 use super::underway::{Underway, commit_taken};
-use crate::session::http::Access;
+
 use crate::session::input::ReadBuffer;
-use crate::session::kafka;
-use crate::session::{Session, Turn, Undecided};
+
+use crate::session::{Session, Shared, Turn};
 
 /// What bounds the loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,11 +93,9 @@ pub(crate) struct Server<F: Fs, T> {
     phase_work: usize,
     /// Once the loop is stopping: since when, and when a peer has last taken something.
     stopping: Option<(Duration, Duration)>,
-    table: Table<T>,
+    table: Table<F, T>,
     buffer: ReadBuffer,
-    undecided: Vec<Undecided>,
-    pub(super) kafka: kafka::Shared,
-    pub(super) http: Access,
+    pub(super) shared: Shared,
     tails: Tails,
     /// Those that wait for what they are owed to be read into memory.
     cold: Vec<ConnectionId>,
@@ -128,15 +126,14 @@ impl<F: Fs, T: Transport> Server<F, T> {
             stopping: None,
             table: Table::new(),
             buffer: ReadBuffer::new(),
-            undecided: Vec::new(),
-            kafka: kafka::Shared::default(),
-            http: Access::new(),
-            tails: Tails::new(limits.max_backlog_bytes),
+            shared: Shared::new(limits.line),
+            tails: Tails::default(),
             cold: Vec::new(),
             cold_retry: Duration::ZERO,
             underway: Underway::new(),
             spares: Vec::new(),
         };
+        server.buffer.budget = limits.read_budget;
         server.set_max_memory(MAX_MEMORY_BYTES.default);
         server
     }
@@ -209,7 +206,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Adds a connection and returns its slot, which is reused after the transport is dropped.
     pub(crate) fn connect(&mut self, transport: T, peer: Peer, now: Now) -> usize {
         let Limits {
-            line,
             max_connections,
             max_backlog_bytes,
             ..
@@ -225,7 +221,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let is_full = reached.is_some();
         let names = (peer.to_string().into(), transport.local_addr());
         let slot = self.table.insert(transport, peer, |id| {
-            Session::new(id, names, Box::new(LineCodec::new(line)), max_backlog_bytes)
+            Session::new(id, names, max_backlog_bytes)
         });
         let Some(connection) = self.table.get_mut(slot) else {
             return slot;
@@ -286,27 +282,26 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let Some((connection, memory)) = self.table.get_with_memory(slot) else {
             return;
         };
-        self.broker.response_memory = connection.limit_responses(memory);
+        connection.limit_responses(memory);
         let light = Budget::new(self.phase_work / LIGHT_SHARE);
         let mut turn = Turn {
             gate: self.broker.gate(self.now),
             clock: &*self.clock,
-            now: self.now,
-            read_budget: self.limits.read_budget,
+
             work: Budget::new(self.phase_work.div_ceil(2)),
-            undecided: &mut self.undecided,
-            kafka: &mut self.kafka,
-            http: &self.http,
+            shared: &mut self.shared,
         };
         connection.session.outbox().adopt(&mut self.spares);
         self.tls
             .input(connection, &mut self.buffer, memory, &mut turn);
         connection.is_heavy = Some(light.is_spent());
-        connection.queue_if_limited(memory, &std::mem::take(&mut self.broker.response_memory));
+        connection.queue_if_limited(memory);
         if !connection.session.is_waiting() {
             connection.account.end_grant();
         }
-        if let Some(byte) = connection.session.take_foreign_byte()
+        let is_ended = connection.session.is_ended();
+        if let Some(client) = connection.session.lines_mut()
+            && let Some(byte) = client.take_foreign_byte()
             && self.foreign.is_due(self.now.mono)
         {
             log::warn!(
@@ -314,7 +309,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 connection.peer
             );
         }
-        if let Some(line) = connection.session.take_stranger()
+        if let Some(client) = connection.session.lines_mut()
+            && let Some(line) = client.take_stranger(is_ended)
             && self.strangers.is_due(self.now.mono)
         {
             log::warn!(
@@ -322,7 +318,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 connection.peer
             );
         }
-        if !connection.session.is_undecided() {
+        if !connection.session.awaits_flush() {
             connection.session.outbox().release(&mut self.spares);
         }
         self.table.attend(slot);
@@ -331,34 +327,24 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// The durability point, and the answers to everything that it decided.
     fn flush(&mut self) {
         self.broker.flush(&*self.clock);
-        self.undecided.retain(|Undecided { connection, append }| {
-            let Some((slot, connection)) = self.table.find(*connection) else {
-                return false;
-            };
-            let gate = &mut self.broker.gate(self.now);
-            if append.awaits_markers(gate) {
-                return true;
-            }
-            connection.session.decided(append, gate);
-            self.table.attend(slot);
-            false
-        });
+        let mut turn = Turn {
+            gate: self.broker.gate(self.now),
+            clock: &*self.clock,
+            work: Budget::new(self.phase_work),
+            shared: &mut self.shared,
+        };
+        self.table
+            .for_each_flushing(|session| session.flushed(&mut turn));
     }
 
     fn complete(&mut self) {
-        for (id, answer) in self.broker.take_member_answers() {
-            if let Some((slot, connection)) = self.table.find(id) {
-                connection
-                    .session
-                    .member_answer(&answer, &mut self.broker.gate(self.now));
-                self.table.attend(slot);
-            }
-        }
+        self.broker.wake_members();
         self.tails.hand_out(
             &mut self.broker,
             &mut self.table,
             &mut self.underway,
-            self.now,
+            &mut self.shared,
+            (&*self.clock, self.now),
         );
         if self
             .broker

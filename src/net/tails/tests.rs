@@ -9,14 +9,12 @@ use std::time::Duration;
 use super::*;
 use crate::api::{Payload, Request, Stretch, Target};
 use crate::broker::Settings;
-use crate::clock::{Clock, ManualClock};
+use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
 use crate::net::socket::{Peer, Socket};
-use crate::protocol::line::{Limits, LineCodec};
-use crate::session::Turn;
-use crate::session::http::Access;
+use crate::protocol::line::Limits;
+use crate::session::Session;
 use crate::session::input::ReadBuffer;
-use crate::session::kafka;
 
 /// A broker with a topic `t` of two partitions, and its clock. Compaction has left nothing of the three records of the first; the second has five.
 fn with_a_gap() -> (Broker<MemFs>, ManualClock) {
@@ -94,26 +92,21 @@ fn target(partition: u32) -> Target<'static> {
 #[test]
 fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
     let (mut broker, clock) = with_a_gap();
-    let (mut table, mut undecided) = (Table::new(), Vec::new());
-    let (mut kafka, http) = (kafka::Shared::default(), Access::new());
+    let (mut table, mut shared) = (Table::new(), Shared::new(Limits::new(1 << 20)));
     // All stand at the first offset of partition 0, and not all at the same one of partition 1.
     let froms = ["earliest", "earliest", "-3", "earliest", "-3"];
     let slots = froms.map(|from| {
         let (ours, _) = StdUnixStream::pair().unwrap();
         let socket = Socket::Unix(mio::net::UnixStream::from_std(ours));
         let slot = table.insert(socket, Peer::Unix(Path::new("/s").into()), |id| {
-            let codec = Box::new(LineCodec::new(Limits::new(1 << 20)));
-            Session::new(id, ("peer".into(), None), codec, 1 << 20)
+            Session::new(id, ("peer".into(), None), 1 << 20)
         });
         let mut turn = Turn {
             gate: broker.gate(clock.now()),
             clock: &clock,
-            now: clock.now(),
-            read_budget: 0,
+
             work: crate::work::Budget::new(usize::MAX),
-            undecided: &mut undecided,
-            kafka: &mut kafka,
-            http: &http,
+            shared: &mut shared,
         };
         let line = format!("TAIL t/* {from} as=json\n");
         let mut buffer = ReadBuffer::new();
@@ -128,8 +121,14 @@ fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
             .receive(&mut buffer, line.len(), &mut turn);
         slot
     });
-    let mut tails = Tails::new(1 << 20);
-    tails.hand_out(&mut broker, &mut table, &mut Underway::new(), clock.now());
+    let mut tails = Tails::default();
+    tails.hand_out(
+        &mut broker,
+        &mut table,
+        &mut Underway::new(),
+        &mut shared,
+        (&clock, clock.now()),
+    );
     for (slot, from) in slots.into_iter().zip(froms) {
         let session = &mut table.get_mut(slot).unwrap().session;
         let text = String::from_utf8(session.outbox().take_all().unwrap()).unwrap();

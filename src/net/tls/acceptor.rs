@@ -80,7 +80,7 @@ impl Acceptor {
     }
 
     /// Prepares a new connection.
-    pub(in crate::net) fn admit(&self, connection: &mut Connection<impl Transport>) {
+    pub(in crate::net) fn admit(&self, connection: &mut Connection<impl Fs, impl Transport>) {
         let Some(files) = &self.files else {
             return;
         };
@@ -106,7 +106,11 @@ impl Acceptor {
     }
 
     /// Resets the turn's budget, and closes connections whose handshake has timed out.
-    pub(in crate::net) fn begin_turn(&mut self, table: &mut Table<impl Transport>, now: Duration) {
+    pub(in crate::net) fn begin_turn(
+        &mut self,
+        table: &mut Table<impl Fs, impl Transport>,
+        now: Duration,
+    ) {
         self.steps = 0;
         while let Some((_, id)) = self
             .deadlines
@@ -125,7 +129,7 @@ impl Acceptor {
     /// Runs [`Connection::input`], unless that could exceed the turn's handshake steps; the connection then stays ready.
     pub(in crate::net) fn input<F: Fs>(
         &mut self,
-        connection: &mut Connection<impl Transport>,
+        connection: &mut Connection<F, impl Transport>,
         buffer: &mut ReadBuffer,
         memory: &mut Memory,
         turn: &mut Turn<'_, F>,
@@ -146,7 +150,7 @@ impl Acceptor {
         }
     }
 
-    fn log_failure<T>(&mut self, connection: &Connection<T>, cause: &str, now: Duration) {
+    fn log_failure<T>(&mut self, connection: &Connection<impl Fs, T>, cause: &str, now: Duration) {
         if self.warnings.is_due(now) {
             self.logged.clear();
         }

@@ -369,7 +369,7 @@ fn the_first_user_ends_remote_plaintext_on_open_connections() {
         .server
         .broker
         .gate(world.now)
-        .caller(&owner)
+        .caller(&mut owner)
         .change_policy(&[admin])
         .unwrap();
     assert!(world.plain(&client, "").starts_with("ERR TLS_REQUIRED"));

@@ -121,6 +121,11 @@ pub(super) fn decode_with<'a, R>(
     Ok((header, request.ok_or(Refusal::Unsupported(header))?))
 }
 
+/// The client id in the header of a frame.
+pub(crate) fn client_id(frame: &[u8]) -> Option<&str> {
+    header(&mut Reader::new(frame)).ok()?.client_id
+}
+
 /// Reads what all versions of the header have in common.
 fn header<'a>(reader: &mut Reader<'a>) -> Result<Header<'a>, Fault> {
     Ok(Header {

@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use crate::api::RequestError;
 use crate::auth::Principal;
-use crate::broker::{Gate, Identity};
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::http::{Request, Target, authorization};
 
@@ -17,19 +17,19 @@ use super::access::Access;
 pub(super) fn authenticate<F: Fs>(
     (request, head): (&mut Request<'_>, &[u8]),
     access: &Access,
-    identity: &mut Identity,
-    gate: &mut Gate<'_, F>,
+    caller: &mut Caller<'_, F>,
 ) -> Poll<Result<(), RequestError>> {
+    let identity = caller.identity_mut();
     identity.principal = identity.initial.clone();
-    let lacks_tls = gate.caller(identity).lacks_tls();
-    if !gate.is_protected() && !lacks_tls {
+    let lacks_tls = caller.lacks_tls();
+    if !caller.is_protected() && !lacks_tls {
         return Poll::Ready(Ok(()));
     }
     match Target::parse(request.target).segments.as_slice() {
         [path] if **path == *b"health" => return Poll::Ready(Ok(())),
-        _ if lacks_tls => return Poll::Ready(gate.caller(identity).check_tls()),
+        _ if lacks_tls => return Poll::Ready(caller.check_tls()),
         [path] if **path == *b"metrics" && access.has_public_metrics => {
-            identity.principal = Principal::Monitor;
+            caller.identity_mut().principal = Principal::Monitor;
             // On a kept connection, the time limit for a login could cut a later scrape short.
             request.call.closes = true;
             return Poll::Ready(Ok(()));
@@ -38,12 +38,12 @@ pub(super) fn authenticate<F: Fs>(
     }
     if let Some(field) = authorization(head) {
         let (user, password) = credentials(field).ok_or_else(|| {
-            gate.caller(identity)
+            caller
                 .refuse_login("the Authorization field must be Basic, with user:password in base64")
         })?;
-        identity.principal = ready!(gate.caller(identity).check_password(&user, &password))?;
+        caller.identity_mut().principal = ready!(caller.check_password(&user, &password))?;
     }
-    Poll::Ready(gate.caller(identity).check_admitted())
+    Poll::Ready(caller.check_admitted())
 }
 
 fn credentials(field: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {

@@ -13,7 +13,7 @@ use crate::protocol::wire::messages::security::{
 use crate::protocol::wire::messages::topics::OPERATIONS_NOT_ASKED;
 
 use super::errors::{code_and_message, invalid_request};
-use super::{Context, Served};
+use super::{Context, Step};
 
 /// In any field of a filter.
 const ANY: i8 = 1;
@@ -30,7 +30,7 @@ const MATCHES_MAX: usize = 100_000;
 pub(super) fn describe<F: Fs>(
     filter: &DescribeAclsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let found = context
         .caller
         .policy()
@@ -72,7 +72,7 @@ pub(super) fn describe<F: Fs>(
 pub(super) fn create<F: Fs>(
     request: &CreateAclsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let allowed = context.caller.policy_to_alter().and_then(acls_of);
     let mut entries: Vec<_> = request
         .creations
@@ -140,7 +140,7 @@ fn removals(
 pub(super) fn delete<F: Fs>(
     request: &DeleteAclsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let acls = context.caller.policy_to_alter().and_then(acls_of);
     let mut entries = removals(request, &acls);
     context.caller.change_policy_by_entry(&mut entries);

@@ -16,7 +16,7 @@ use crate::protocol::wire::messages::cluster::{
 };
 
 use super::errors::code_of;
-use super::{Client, Context, NODE_ID, Served};
+use super::{Context, NODE_ID, Step};
 
 /// The key type of transactional ids in `FindCoordinator`.
 const TRANSACTION: i8 = 1;
@@ -30,123 +30,119 @@ const FEATURES: &[(&str, i16)] = &[
     ("metadata.version", 30),
 ];
 
-impl Client {
-    pub(super) fn api_versions<F: Fs>(
-        &mut self,
-        request: &ApiVersionsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let (name, version) = (
-            request.client_software_name,
-            request.client_software_version,
-        );
-        if context.call.version >= 3 && !(is_software_word(name) && is_software_word(version)) {
-            return context.answer(&ApiVersionsResponse {
-                error_code: ErrorCode::INVALID_REQUEST,
-                ..ApiVersionsResponse::default()
-            });
-        }
-        if !name.is_empty() {
-            self.software = format!("{name:.100}-{version:.100}");
-        }
-        let supported = FEATURES.iter().map(|&(name, level)| SupportedFeature {
-            name,
-            min_version: level,
-            max_version: level,
+pub(super) fn api_versions<F: Fs>(
+    request: &ApiVersionsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (name, version) = (
+        request.client_software_name,
+        request.client_software_version,
+    );
+    if context.call.version >= 3 && !(is_software_word(name) && is_software_word(version)) {
+        return context.answer(&ApiVersionsResponse {
+            error_code: ErrorCode::INVALID_REQUEST,
+            ..ApiVersionsResponse::default()
         });
-        let finalized = FEATURES.iter().map(|&(name, level)| FinalizedFeature {
-            name,
-            min_version_level: level,
-            max_version_level: level,
-        });
-        context.answer(&ApiVersionsResponse {
-            supported_features: supported.collect(),
-            finalized_features_epoch: 0,
-            finalized_features: finalized.collect(),
-            ..ApiVersionsResponse::served()
-        })
     }
-
-    pub(super) fn find_coordinator<F: Fs>(
-        &mut self,
-        request: &FindCoordinatorRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let (host, port) = (&*self.address.host, i32::from(self.address.port));
-        let keys = request.coordinator_keys.iter();
-        let coordinators = keys.map(|&key| {
-            let check = |resource| {
-                context
-                    .caller
-                    .check(Operation::Describe, resource)
-                    .map_err(|error| code_of(&error))
-            };
-            let found = match request.key_type {
-                0 => check(Resource::Group(key.as_bytes())),
-                TRANSACTION => check(Resource::TransactionalId(key.as_bytes())),
-                _ => Err(ErrorCode::INVALID_REQUEST),
-            };
-            let (node_id, host, port) = if found.is_ok() {
-                (NODE_ID, host, port)
-            } else {
-                (-1, "", -1)
-            };
-            Coordinator {
-                key,
-                node_id,
-                host,
-                port,
-                error_code: found.err().unwrap_or(ErrorCode::NONE),
-                error_message: None,
-            }
-        });
-        let version = context.call.version;
-        context.answer(&FindCoordinatorResponse::of(
-            coordinators.collect(),
-            version,
-        ))
+    if !name.is_empty() {
+        context.client.software = format!("{name:.100}-{version:.100}");
     }
+    let supported = FEATURES.iter().map(|&(name, level)| SupportedFeature {
+        name,
+        min_version: level,
+        max_version: level,
+    });
+    let finalized = FEATURES.iter().map(|&(name, level)| FinalizedFeature {
+        name,
+        min_version_level: level,
+        max_version_level: level,
+    });
+    context.answer(&ApiVersionsResponse {
+        supported_features: supported.collect(),
+        finalized_features_epoch: 0,
+        finalized_features: finalized.collect(),
+        ..ApiVersionsResponse::served()
+    })
+}
 
-    pub(super) fn describe_cluster<F: Fs>(
-        &mut self,
-        request: &DescribeClusterRequest,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let cluster_id = context.caller.cluster_id();
-        if request.endpoint_type != 1 {
-            return context.answer(&DescribeClusterResponse {
-                error_code: match request.endpoint_type {
-                    2 => ErrorCode::MISMATCHED_ENDPOINT_TYPE,
-                    _ => ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
-                },
-                error_message: Some("this address is that of a broker, not of a controller"),
-                endpoint_type: 1,
-                ..DescribeClusterResponse::default()
-            });
+pub(super) fn find_coordinator<F: Fs>(
+    request: &FindCoordinatorRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let address = context.client.address.clone();
+    let (host, port) = (&*address.host, i32::from(address.port));
+    let keys = request.coordinator_keys.iter();
+    let coordinators = keys.map(|&key| {
+        let check = |resource| {
+            context
+                .caller
+                .check(Operation::Describe, resource)
+                .map_err(|error| code_of(&error))
+        };
+        let found = match request.key_type {
+            0 => check(Resource::Group(key.as_bytes())),
+            TRANSACTION => check(Resource::TransactionalId(key.as_bytes())),
+            _ => Err(ErrorCode::INVALID_REQUEST),
+        };
+        let (node_id, host, port) = if found.is_ok() {
+            (NODE_ID, host, port)
+        } else {
+            (-1, "", -1)
+        };
+        Coordinator {
+            key,
+            node_id,
+            host,
+            port,
+            error_code: found.err().unwrap_or(ErrorCode::NONE),
+            error_message: None,
         }
-        context.answer(&DescribeClusterResponse {
-            cluster_id: &cluster_id,
-            controller_id: NODE_ID,
-            cluster_authorized_operations: context.operations(
-                request.include_cluster_authorized_operations,
-                Resource::Cluster,
-            ),
-            brokers: vec![DescribeClusterBroker {
-                broker_id: NODE_ID,
-                host: &self.address.host,
-                port: i32::from(self.address.port),
-                rack: None,
-                is_fenced: false,
-            }],
+    });
+    let version = context.call.version;
+    context.answer(&FindCoordinatorResponse::of(
+        coordinators.collect(),
+        version,
+    ))
+}
+
+pub(super) fn describe_cluster<F: Fs>(
+    request: &DescribeClusterRequest,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (cluster_id, address) = (context.caller.cluster_id(), context.client.address.clone());
+    if request.endpoint_type != 1 {
+        return context.answer(&DescribeClusterResponse {
+            error_code: match request.endpoint_type {
+                2 => ErrorCode::MISMATCHED_ENDPOINT_TYPE,
+                _ => ErrorCode::UNSUPPORTED_ENDPOINT_TYPE,
+            },
+            error_message: Some("this address is that of a broker, not of a controller"),
+            endpoint_type: 1,
             ..DescribeClusterResponse::default()
-        })
+        });
     }
+    context.answer(&DescribeClusterResponse {
+        cluster_id: &cluster_id,
+        controller_id: NODE_ID,
+        cluster_authorized_operations: context.operations(
+            request.include_cluster_authorized_operations,
+            Resource::Cluster,
+        ),
+        brokers: vec![DescribeClusterBroker {
+            broker_id: NODE_ID,
+            host: &address.host,
+            port: i32::from(address.port),
+            rack: None,
+            is_fenced: false,
+        }],
+        ..DescribeClusterResponse::default()
+    })
 }
 
 pub(super) fn describe_log_dirs<F: Fs>(
     request: &DescribeLogDirsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     if let Err(error) = context.caller.check(Operation::Describe, Resource::Cluster) {
         return context.answer(&DescribeLogDirsResponse {
             error_code: code_of(&error),

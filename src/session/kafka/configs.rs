@@ -17,11 +17,11 @@ use crate::protocol::wire::messages::configs::{
 };
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
 use crate::protocol::wire::{ErrorCode, encode_element};
+use crate::session::request::Event;
 use crate::work;
 
 use super::errors::{code_of, message_of, refused};
-use super::progress::ITEM_BYTES;
-use super::{Context, NODE_ID, Refused, Served, once, unique};
+use super::{Context, NODE_ID, Refused, Step, once, unique};
 
 /// What makes a topic store batches as Kafka's clients send them.
 pub(super) const BATCHES: (&str, &str) = ("record.version", "3");
@@ -180,7 +180,7 @@ fn described(setting: &Setting, with_synonyms: bool) -> DescribedConfig<'_> {
 pub(super) fn describe_configs<F: Fs>(
     request: &DescribeConfigsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let resources = once(&request.resources, |resource| {
         (resource.resource_type, resource.resource_name)
     });
@@ -198,7 +198,7 @@ pub(super) fn describe_configs<F: Fs>(
     });
     let with_synonyms = request.include_synonyms;
     context.list_each(
-        &DescribeConfigsResponse::default(),
+        DescribeConfigsResponse::default(),
         items,
         move |(kind, name, keys), context, out| {
             work::charge(8 * work::CALL);
@@ -242,7 +242,7 @@ fn requested_settings<F: Fs>(
 pub(super) fn list_resources<F: Fs>(
     request: &ListConfigResourcesRequest,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let types = match &request.resource_types[..] {
         _ if context.call.version == 0 => &[CLIENT_METRICS][..],
         [] => &[GROUP, BROKER, TOPIC],
@@ -287,7 +287,10 @@ type Altered = ((i8, String), Result<(), Refused>);
 pub(super) fn alter_configs<F: Fs>(
     request: &AlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
+    if context.has_busy_topic(request.resources.iter().map(|one| one.resource_name)) {
+        return Step::Retry(Event::NextTurn);
+    }
     let resources = unique(&request.resources, |one| {
         (one.resource_type, one.resource_name)
     });
@@ -304,9 +307,8 @@ pub(super) fn alter_configs<F: Fs>(
         )
     });
     let validate_only = request.validate_only;
-    let results = context.each(
+    context.each(
         items,
-        ITEM_BYTES,
         move |(kind, name, configs, once), context| {
             let wanted = |current: &[Setting], own| {
                 let mut changes: Changes<'_> = configs
@@ -332,20 +334,22 @@ pub(super) fn alter_configs<F: Fs>(
                 wanted,
             )
         },
-    );
-    let Some(results) = results else {
-        return Served::Unfinished;
-    };
-    context.answer(&AlterConfigsResponse {
-        responses: results.iter().map(altered).collect(),
-        ..AlterConfigsResponse::default()
-    })
+        |results, context| {
+            context.answer(&AlterConfigsResponse {
+                responses: results.iter().map(altered).collect(),
+                ..AlterConfigsResponse::default()
+            })
+        },
+    )
 }
 
 pub(super) fn change_configs<F: Fs>(
     request: &IncrementalAlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
+    if context.has_busy_topic(request.resources.iter().map(|one| one.resource_name)) {
+        return Step::Retry(Event::NextTurn);
+    }
     let resources = unique(&request.resources, |one| {
         (one.resource_type, one.resource_name)
     });
@@ -365,9 +369,8 @@ pub(super) fn change_configs<F: Fs>(
         )
     });
     let validate_only = request.validate_only;
-    let results = context.each(
+    context.each(
         items,
-        ITEM_BYTES,
         move |(kind, name, configs, once), context| {
             let configs: Vec<_> = configs
                 .iter()
@@ -396,14 +399,13 @@ pub(super) fn change_configs<F: Fs>(
                 wanted,
             )
         },
-    );
-    let Some(results) = results else {
-        return Served::Unfinished;
-    };
-    context.answer(&IncrementalAlterConfigsResponse {
-        responses: results.iter().map(altered).collect(),
-        ..IncrementalAlterConfigsResponse::default()
-    })
+        |results, context| {
+            context.answer(&IncrementalAlterConfigsResponse {
+                responses: results.iter().map(altered).collect(),
+                ..IncrementalAlterConfigsResponse::default()
+            })
+        },
+    )
 }
 
 /// Applies the changes that `wanted` derives from the current settings and the entity's own source, unless `once` refuses a repeated resource.

@@ -2,7 +2,7 @@
 
 use super::errors::code_of;
 use super::groups::{Hosts, state_name};
-use super::{Client, Context, Served, once};
+use super::{Context, Step, once};
 use crate::api::{
     Code, GroupDetails, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, PartitionSet,
     RequestError,
@@ -14,43 +14,39 @@ use crate::protocol::wire::messages::consumer_groups::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerGroupMember,
     NamedAssignment, NamedTopicPartitions, TopicPartitions,
 };
-use crate::protocol::wire::{Header, Response, encode_element};
+use crate::protocol::wire::{Response, encode_element};
 
 /// The `member_type` of a member that uses the consumer protocol.
 const CONSUMER_MEMBER: i8 = 1;
 
-impl Client {
-    pub(super) fn consumer_heartbeat<F: Fs>(
-        &self,
-        header: &Header<'_>,
-        request: &ConsumerGroupHeartbeatRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let heartbeat = Heartbeat {
-            group: request.group_id,
-            is_share: false,
-            member: request.member_id,
-            epoch: request.member_epoch,
-            instance: request.instance_id,
-            rack: request.rack_id,
-            client: header.client_id.unwrap_or_default(),
-            host: &self.host,
-            rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms).ok(),
-            topics: request.subscribed_topic_names.as_deref(),
-            regex: request.subscribed_topic_regex,
-            assignor: request.server_assignor,
-            owned: request.topic_partitions.as_deref().map(partition_set),
-        };
-        let result = if request.member_id.is_empty() && context.call.version >= 1 {
-            Err(RequestError::new(
-                Code::Heartbeat(HeartbeatFault::InvalidRequest),
-                "from version 1 on, the client chooses its member id",
-            ))
-        } else {
-            context.caller.consumer_heartbeat(heartbeat)
-        };
-        context.answer(&heartbeat_response(&result))
-    }
+pub(super) fn heartbeat<F: Fs>(
+    request: &ConsumerGroupHeartbeatRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let heartbeat = Heartbeat {
+        group: request.group_id,
+        is_share: false,
+        member: request.member_id,
+        epoch: request.member_epoch,
+        instance: request.instance_id,
+        rack: request.rack_id,
+        client: context.client_id(),
+        host: &context.client.host,
+        rebalance_timeout_ms: u32::try_from(request.rebalance_timeout_ms).ok(),
+        topics: request.subscribed_topic_names.as_deref(),
+        regex: request.subscribed_topic_regex,
+        assignor: request.server_assignor,
+        owned: request.topic_partitions.as_deref().map(partition_set),
+    };
+    let result = if request.member_id.is_empty() && context.call.version >= 1 {
+        Err(RequestError::new(
+            Code::Heartbeat(HeartbeatFault::InvalidRequest),
+            "from version 1 on, the client chooses its member id",
+        ))
+    } else {
+        context.caller.consumer_heartbeat(heartbeat)
+    };
+    context.answer(&heartbeat_response(&result))
 }
 
 pub(super) fn heartbeat_response(
@@ -101,9 +97,9 @@ fn by_topic(partitions: &PartitionSet) -> Vec<TopicPartitions> {
 pub(super) fn describe<F: Fs>(
     request: &ConsumerGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     describe_groups(
-        &ConsumerGroupDescribeResponse::default(),
+        ConsumerGroupDescribeResponse::default(),
         (&request.group_ids, GroupKind::Consumer),
         request.include_authorized_operations,
         context,
@@ -115,12 +111,12 @@ pub(super) fn describe<F: Fs>(
 
 /// Describes groups of one kind. `write` encodes one of them for a version of `response`.
 pub(super) fn describe_groups<F: Fs>(
-    response: &impl Response,
+    response: impl Response + 'static,
     (ids, kind): (&[&str], GroupKind),
     with_operations: bool,
     context: &mut Context<'_, F>,
     write: fn(ConsumerGroup<'_>, i16, &mut Vec<u8>),
-) -> Served {
+) -> Step<F> {
     let ids = once(ids, |id| *id).into_iter().map(|&id| id.to_owned());
     context.list_each(response, ids, move |id, context, out| {
         let found = context.caller.group_details(&id, kind);

@@ -1,9 +1,11 @@
 //! Fetch. The response is written around the batches, which are not decoded.
 
 use std::rc::Rc;
+use std::time::Duration;
 
-use crate::api::{FetchSize, Piece};
-use crate::auth::quota::Direction;
+use crate::api::{FetchSize, Piece, RequestError};
+use crate::session::request::{Event, Pending};
+
 use crate::broker::{Caller, FetchOptions, PartitionData, SlotResults};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
@@ -16,7 +18,7 @@ use crate::record::Isolation;
 use super::errors::code_of_word;
 use super::fetch_session::{Entry, FetchSession, TopicCheck};
 use super::topics::millis;
-use super::{Client, Context, Served, Waiting};
+use super::{Client, Context, Step, throttle_time_ms};
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -27,140 +29,122 @@ const NAME_BYTES_MAX: usize = 249;
 /// An upper estimate of a partition's bytes in a response, without records.
 const PARTITION_BYTES: usize = 48;
 
-/// A Fetch without its response yet.
-#[derive(Debug)]
-pub(super) struct PendingFetch {
-    call: Call,
-    isolation: Isolation,
-    session: Box<FetchSession>,
-}
-
 type PartitionResult = Result<PartitionData, ErrorCode>;
 type Results = Vec<(usize, PartitionResult)>;
 
-impl Client {
-    pub(super) fn fetch<F: Fs>(
-        &mut self,
-        request: &FetchRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let mut session = match self.take_session(request, context) {
-            Ok(session) => session,
-            Err(error_code) => {
-                return context.answer(&FetchResponse {
-                    error_code,
-                    ..FetchResponse::default()
-                });
-            }
-        };
-        let changes = session.update(request, &context.caller);
-        let may_wait = session.refused.is_empty() && !session.entries.is_empty();
-        let isolation = if request.isolation_level == 1 {
-            Isolation::Committed
-        } else {
-            Isolation::Uncommitted
-        };
-        let options = FetchOptions {
-            size: FetchSize {
-                min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
-                max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(
-                    context
-                        .caller
-                        .fetch_allowance(&self.fetcher_id)
-                        .unwrap_or(u64::MAX),
-                ),
-                wait: millis(if may_wait { request.max_wait_ms } else { 0 }),
-            },
-            isolation,
-            is_session: session.is_kept,
-            first_slot: (session.id == 0).then_some(session.first_slot),
-        };
-        let results = context.caller.start_fetch(changes, options);
-        let fetch = PendingFetch {
-            call: context.call,
-            isolation,
-            session,
-        };
-        self.finish_fetch(fetch, results, &mut context.caller, context.out)
-    }
+pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_, F>) -> Step<F> {
+    let mut session = match take_session(request, context) {
+        Ok(session) => session,
+        Err(error_code) => {
+            return context.answer(&FetchResponse {
+                error_code,
+                ..FetchResponse::default()
+            });
+        }
+    };
+    let changes = session.update(request, &context.caller);
+    let may_wait = session.refused.is_empty() && !session.entries.is_empty();
+    session.isolation = if request.isolation_level == 1 {
+        Isolation::Committed
+    } else {
+        Isolation::Uncommitted
+    };
+    let options = FetchOptions {
+        size: FetchSize {
+            min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
+            max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(
+                context
+                    .caller
+                    .fetch_allowance(&context.client.quota_id)
+                    .unwrap_or(u64::MAX),
+            ),
+            wait: millis(if may_wait { request.max_wait_ms } else { 0 }),
+        },
+        isolation: session.isolation,
+        is_session: session.is_kept,
+        first_slot: (session.id == 0).then_some(session.first_slot),
+    };
+    let results = context.caller.start_fetch(changes, options);
+    session.finish(results, context)
+}
 
-    /// The session that an incremental request continues, or a new one. A connection has at most one.
-    fn take_session<F: Fs>(
-        &mut self,
-        request: &FetchRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Result<Box<FetchSession>, ErrorCode> {
-        let uses_topic_ids = context.call.version >= TOPIC_IDS_FROM;
-        let partitions: usize = request
-            .topics
-            .iter()
-            .map(|topic| topic.partitions.len())
-            .sum();
-        let fits = |kept: usize| {
-            context.caller.has_room_for_fetch(kept + partitions)
-                && request
-                    .topics
-                    .iter()
-                    .all(|topic| topic.topic.len() <= NAME_BYTES_MAX)
-        };
-        if request.session_epoch == -1
-            && let Some(last) = self
-                .fetch_session
-                .take_if(|last| last.id == 0 && last.align(request))
-        {
-            return Ok(last);
-        }
-        if matches!(request.session_epoch, -1 | 0) {
-            let mut session = Box::new(FetchSession::new(uses_topic_ids, partitions));
-            session.is_kept = partitions > 0 && fits(0);
-            if request.session_epoch == 0 && session.is_kept {
-                session.id = successor(context.shared.last_fetch_session);
-                context.shared.last_fetch_session = session.id;
-            }
-            self.fetch_session = None;
-            context.caller.close_fetch_session();
-            return Ok(session);
-        }
-        let not_found = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
-        let session = self
+/// Gives a client above its quota an empty response at once, which also ends its fetch session. Its next request waits.
+pub(super) fn throttle<F: Fs>(wait: Duration, context: &mut Context<'_, F>) -> Step<F> {
+    context.client.fetch_session = None;
+    context.caller.close_fetch_session();
+    context.answer(&FetchResponse {
+        throttle_time_ms: throttle_time_ms(wait),
+        ..FetchResponse::default()
+    });
+    Step::after(Event::Unpause, |_| Step::Done)
+}
+
+/// The session that an incremental request continues, or a new one. A connection has at most one.
+fn take_session<F: Fs>(
+    request: &FetchRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Result<Box<FetchSession>, ErrorCode> {
+    let uses_topic_ids = context.call.version >= TOPIC_IDS_FROM;
+    let partitions: usize = request
+        .topics
+        .iter()
+        .map(|topic| topic.partitions.len())
+        .sum();
+    let fits = |kept: usize| {
+        context.caller.has_room_for_fetch(kept + partitions)
+            && request
+                .topics
+                .iter()
+                .all(|topic| topic.topic.len() <= NAME_BYTES_MAX)
+    };
+    if request.session_epoch == -1
+        && let Some(last) = context
+            .client
             .fetch_session
-            .as_mut()
-            .filter(|session| session.id != 0);
-        let session = session
-            .filter(|session| session.id == request.session_id && fits(session.entries.len()));
-        let session = session.ok_or(not_found)?;
-        if request.session_epoch != successor(session.epoch) {
-            return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+            .take_if(|last| last.id == 0 && last.align(request))
+    {
+        return Ok(last);
+    }
+    if matches!(request.session_epoch, -1 | 0) {
+        let mut session = Box::new(FetchSession::new(uses_topic_ids, partitions));
+        session.is_kept = partitions > 0 && fits(0);
+        if request.session_epoch == 0 && session.is_kept {
+            session.id = successor(context.shared.kafka.last_fetch_session);
+            context.shared.kafka.last_fetch_session = session.id;
         }
-        if session.uses_topic_ids != uses_topic_ids {
-            return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
-        }
-        session.epoch = request.session_epoch;
-        self.fetch_session.take().ok_or(not_found)
+        context.client.fetch_session = None;
+        context.caller.close_fetch_session();
+        return Ok(session);
+    }
+    let not_found = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
+    let session = context
+        .client
+        .fetch_session
+        .as_mut()
+        .filter(|session| session.id != 0);
+    let session =
+        session.filter(|session| session.id == request.session_id && fits(session.entries.len()));
+    let session = session.ok_or(not_found)?;
+    if request.session_epoch != successor(session.epoch) {
+        return Err(ErrorCode::INVALID_FETCH_SESSION_EPOCH);
+    }
+    if session.uses_topic_ids != uses_topic_ids {
+        return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
+    }
+    session.epoch = request.session_epoch;
+    context.client.fetch_session.take().ok_or(not_found)
+}
+
+/// A waiting Fetch is its session, which then returns to the client: waiting allocates nothing.
+impl<F: Fs> Pending<F, Client> for FetchSession {
+    fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        self.finish(context.caller.poll_fetch(), context)
     }
 
-    /// Responds if there are results; otherwise the fetch waits.
-    pub(super) fn finish_fetch<F: Fs>(
-        &mut self,
-        mut fetch: PendingFetch,
-        results: Option<SlotResults>,
-        caller: &mut Caller<'_, F>,
-        out: &mut Outbox,
-    ) -> Served {
-        let Some(results) = results else {
-            self.waiting = Some(Waiting::Fetch(fetch));
-            return Served::Parked;
-        };
-        if fetch.session.entries.is_empty() {
-            (fetch.session.id, fetch.session.is_kept) = (0, false);
-            caller.close_fetch_session();
-        }
-        let results = fetch.select(results, caller);
-        let before = out.len();
-        fetch.write(results, out);
-        caller.charge(Direction::Consume, &self.fetcher_id, out.len() - before);
-        self.fetch_session = Some(fetch.session).filter(|session| session.is_kept);
-        Served::Answered
+    /// The response follows in this turn, with an error for each partition that is no longer allowed.
+    fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        caller.expire_wait();
+        Ok(())
     }
 }
 
@@ -169,16 +153,34 @@ fn successor(number: i32) -> i32 {
     number.checked_add(1).unwrap_or(1)
 }
 
-impl PendingFetch {
+impl FetchSession {
+    /// Responds if there are results; otherwise the fetch waits.
+    fn finish<F: Fs>(
+        mut self: Box<Self>,
+        results: Option<SlotResults>,
+        context: &mut Context<'_, F>,
+    ) -> Step<F> {
+        let Some(results) = results else {
+            return Step::Continue(self, Event::Wakeup);
+        };
+        if self.entries.is_empty() {
+            (self.id, self.is_kept) = (0, false);
+            context.caller.close_fetch_session();
+        }
+        let results = self.select(results, &context.caller);
+        self.write(results, context.call, context.out);
+        context.client.fetch_session = Some(self).filter(|session| session.is_kept);
+        Step::Done
+    }
+
     /// The partitions with records, an error, or offsets that the client does not know.
     fn select<F: Fs>(&mut self, results: SlotResults, caller: &Caller<'_, F>) -> Results {
-        let session = &mut *self.session;
         let mut topics = TopicCheck::default();
         let selected = results.into_iter().filter_map(|(slot, result)| {
-            let entry = session.entries.get_mut(slot)?;
+            let entry = self.entries.get_mut(slot)?;
             // The topic or the permission may have gone since the partition was added.
             if let Err(code) = topics.check(entry, caller) {
-                session.refused.insert(slot, code);
+                self.refused.insert(slot, code);
                 return None;
             }
             let data = result.as_ref().ok();
@@ -194,36 +196,31 @@ impl PendingFetch {
             (!is_idle).then(|| (slot, result.map_err(|error| code_of_word(error.code))))
         });
         let mut selected: Results = selected.collect();
-        if !session.refused.is_empty() {
-            selected.extend(
-                session
-                    .refused
-                    .iter()
-                    .map(|(&slot, &code)| (slot, Err(code))),
-            );
-            selected.sort_by_key(|(slot, _)| slot.wrapping_sub(session.first_slot));
+        if !self.refused.is_empty() {
+            selected.extend(self.refused.iter().map(|(&slot, &code)| (slot, Err(code))));
+            selected.sort_by_key(|(slot, _)| slot.wrapping_sub(self.first_slot));
         }
         selected
     }
 
     /// The partitions of the response, each with its result unless it is idle.
     fn listed<'a>(&'a self, results: &'a Results) -> Vec<(&'a Entry, Option<&'a PartitionResult>)> {
-        let entries = &self.session.entries;
+        let entries = &self.entries;
         let mut results = results.iter().peekable();
-        if self.session.id != 0 {
+        if self.id != 0 {
             return results
                 .filter_map(|(slot, result)| Some((entries.get(*slot)?, Some(result))))
                 .collect();
         }
         let mut listed = Vec::with_capacity(entries.len());
-        listed.extend(self.session.listed_slots().filter_map(|slot| {
+        listed.extend(self.listed_slots().filter_map(|slot| {
             let result = results.next_if(|(next, _)| *next == slot);
             Some((entries.get(slot)?, result.map(|(_, result)| result)))
         }));
         listed
     }
 
-    fn write(&self, results: Results, out: &mut Outbox) {
+    fn write(&self, results: Results, call: Call, out: &mut Outbox) {
         let listed = self.listed(&results);
         let responses = listed
             .chunk_by(|(a, _), (b, _)| {
@@ -242,12 +239,12 @@ impl PendingFetch {
                 })
             });
         let response = FetchResponse {
-            session_id: self.session.id,
+            session_id: self.id,
             responses: responses.collect(),
             ..FetchResponse::default()
         };
         let mut frame = Vec::with_capacity((listed.len() + 2) * PARTITION_BYTES);
-        let mut places = wire::encode(&response, self.call, &mut frame);
+        let mut places = wire::encode(&response, call, &mut frame);
         let mut has_result = listed.iter().map(|(_, result)| result.is_some());
         places.retain(|_| has_result.next() == Some(true));
         let pieces = results

@@ -14,6 +14,7 @@ use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::wire::{ErrorCode, Uuid};
+use crate::record::Isolation;
 
 use super::errors::code_of;
 use super::offsets::check_epoch;
@@ -58,6 +59,8 @@ pub(super) struct FetchSession {
     /// The epoch of the last request.
     pub(super) epoch: i32,
     pub(super) uses_topic_ids: bool,
+    /// That of the last request.
+    pub(super) isolation: Isolation,
     pub(super) entries: Slab<Entry>,
     /// Empty if `id` is 0.
     slots: HashMap<Key, usize>,

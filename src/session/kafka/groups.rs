@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, HashSet};
+use std::ops::ControlFlow::{Break, Continue};
 
 use crate::api::{
     GroupDescription, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined, MemberAnswer,
@@ -10,7 +11,8 @@ use crate::api::{
 };
 use crate::auth::Resource;
 use crate::fs::Fs;
-use crate::outbox::Outbox;
+use crate::session::request::Event;
+
 use crate::protocol::wire::messages::groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, DescribedGroup, DescribedMember, HeartbeatRequest, HeartbeatResponse,
@@ -18,14 +20,13 @@ use crate::protocol::wire::messages::groups::{
     LeftMember, ListGroupsRequest, ListGroupsResponse, ListedGroup, SyncGroupRequest,
     SyncGroupResponse,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode, Header, encode_element};
+use crate::protocol::wire::{ErrorCode, encode_element};
 use crate::session::listing::Listing;
 
 use super::errors::{code_of, code_of_fault, code_of_result};
 use super::offsets::sync_deletions;
-use super::progress::ITEM_BYTES;
 use super::topics::millis;
-use super::{Client, Context, Served, Waiting, once};
+use super::{Context, Step, once};
 
 /// From this version on a new member is told its id first and joins with it.
 const JOIN_WITH_ID: i16 = 4;
@@ -34,110 +35,83 @@ const JOIN_WITH_SKIP: i16 = 9;
 /// From this version on a sync must name the protocol and its type.
 const SYNC_WITH_PROTOCOL: i16 = 5;
 
-/// A join or sync that is parked.
-#[derive(Debug)]
-pub(super) struct Asked {
-    call: Call,
-    /// What a sync said of its group.
+/// The protocol that a sync named, which its response repeats.
+#[derive(Debug, Default)]
+struct Named {
     kind: Option<Box<str>>,
     protocol: Option<Box<str>>,
 }
 
-impl Client {
-    pub(super) fn join_group<F: Fs>(
-        &mut self,
-        header: &Header<'_>,
-        request: &JoinGroupRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let session = millis(request.session_timeout_ms);
-        let protocols = request.protocols.iter();
-        let join = Join {
-            group: request.group_id,
-            member: request.member_id,
-            instance: request.group_instance_id,
-            client: header.client_id.unwrap_or_default(),
-            host: &self.host,
-            session,
-            rebalance: millis(request.rebalance_timeout_ms),
-            kind: request.protocol_type,
-            protocols: protocols
-                .map(|protocol| (protocol.name, protocol.metadata))
-                .collect(),
-            asks_for_id: context.call.version >= JOIN_WITH_ID,
-            knows_skip: context.call.version >= JOIN_WITH_SKIP,
-        };
-        let asked = Asked {
-            call: context.call,
-            kind: None,
-            protocol: None,
-        };
-        match context.caller.join_group(&join) {
-            Ok(result) => self.answer_or_park(asked, result, context.out),
-            Err(error) => context.answer(&JoinGroupResponse {
-                error_code: code_of(&error),
-                protocol_name: Some(""),
-                ..JoinGroupResponse::default()
-            }),
-        }
+pub(super) fn join_group<F: Fs>(
+    request: &JoinGroupRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let session = millis(request.session_timeout_ms);
+    let protocols = request.protocols.iter();
+    let join = Join {
+        group: request.group_id,
+        member: request.member_id,
+        instance: request.group_instance_id,
+        client: context.client_id(),
+        host: &context.client.host,
+        session,
+        rebalance: millis(request.rebalance_timeout_ms),
+        kind: request.protocol_type,
+        protocols: protocols
+            .map(|protocol| (protocol.name, protocol.metadata))
+            .collect(),
+        asks_for_id: context.call.version >= JOIN_WITH_ID,
+        knows_skip: context.call.version >= JOIN_WITH_SKIP,
+    };
+    match context.caller.join_group(&join) {
+        Ok(result) => answer_or_wait(Named::default(), result, context),
+        Err(error) => context.answer(&JoinGroupResponse {
+            error_code: code_of(&error),
+            protocol_name: Some(""),
+            ..JoinGroupResponse::default()
+        }),
     }
+}
 
-    pub(super) fn sync_group<F: Fs>(
-        &mut self,
-        request: &SyncGroupRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let membership = Membership {
-            group: request.group_id,
-            member: request.member_id,
-            instance: request.group_instance_id,
-            generation: request.generation_id,
-        };
-        let assignments = request.assignments.iter();
-        let assignments: Vec<(&str, &[u8])> = assignments
-            .map(|share| (share.member_id, share.assignment))
-            .collect();
-        let said = (request.protocol_type, request.protocol_name);
-        if context.call.version >= SYNC_WITH_PROTOCOL && said.0.and(said.1).is_none() {
-            return context.answer(&SyncGroupResponse {
-                error_code: ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
-                ..SyncGroupResponse::default()
-            });
-        }
-        let asked = Asked {
-            call: context.call,
-            kind: request.protocol_type.map(Into::into),
-            protocol: request.protocol_name.map(Into::into),
-        };
-        let result = context.caller.sync_group(&membership, said, &assignments);
-        match result {
-            Ok(result) => self.answer_or_park(asked, result, context.out),
-            Err(error) => context.answer(&SyncGroupResponse {
-                error_code: code_of(&error),
-                ..SyncGroupResponse::default()
-            }),
-        }
+pub(super) fn sync_group<F: Fs>(
+    request: &SyncGroupRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let membership = Membership {
+        group: request.group_id,
+        member: request.member_id,
+        instance: request.group_instance_id,
+        generation: request.generation_id,
+    };
+    let assignments = request.assignments.iter();
+    let assignments: Vec<(&str, &[u8])> = assignments
+        .map(|share| (share.member_id, share.assignment))
+        .collect();
+    let said = (request.protocol_type, request.protocol_name);
+    if context.call.version >= SYNC_WITH_PROTOCOL && said.0.and(said.1).is_none() {
+        return context.answer(&SyncGroupResponse {
+            error_code: ErrorCode::INCONSISTENT_GROUP_PROTOCOL,
+            ..SyncGroupResponse::default()
+        });
     }
-
-    fn answer_or_park(
-        &mut self,
-        asked: Asked,
-        result: Option<MemberAnswer>,
-        out: &mut Outbox,
-    ) -> Served {
-        if let Some(result) = result {
-            answer(&asked, &result, out);
-            return Served::Answered;
-        }
-        self.waiting = Some(Waiting::Member(asked));
-        Served::Parked
+    let named = Named {
+        kind: request.protocol_type.map(Into::into),
+        protocol: request.protocol_name.map(Into::into),
+    };
+    let result = context.caller.sync_group(&membership, said, &assignments);
+    match result {
+        Ok(result) => answer_or_wait(named, result, context),
+        Err(error) => context.answer(&SyncGroupResponse {
+            error_code: code_of(&error),
+            ..SyncGroupResponse::default()
+        }),
     }
 }
 
 pub(super) fn heartbeat<F: Fs>(
     request: &HeartbeatRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let membership = Membership {
         group: request.group_id,
         member: request.member_id,
@@ -154,7 +128,7 @@ pub(super) fn heartbeat<F: Fs>(
 pub(super) fn leave_group<F: Fs>(
     request: &LeaveGroupRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let members = request.members.iter();
     let members: Vec<(&str, Option<&str>)> = members
         .map(|member| (member.member_id, member.group_instance_id))
@@ -181,13 +155,13 @@ pub(super) fn leave_group<F: Fs>(
 pub(super) fn describe_groups<F: Fs>(
     request: &DescribeGroupsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let ids = once(&request.groups, |id| *id)
         .into_iter()
         .map(|&id| id.to_owned());
     let (version, with_operations) = (context.call.version, request.include_authorized_operations);
     context.list_each(
-        &DescribeGroupsResponse::default(),
+        DescribeGroupsResponse::default(),
         ids,
         move |id, context, out| {
             let found = context.caller.describe_group(&id);
@@ -219,7 +193,7 @@ pub(super) fn describe_groups<F: Fs>(
 pub(super) fn list_groups<F: Fs>(
     request: &ListGroupsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let [has_state, has_type] = [&request.states_filter, &request.types_filter].map(|filter| {
         let wanted: HashSet<_> = filter
             .iter()
@@ -227,26 +201,27 @@ pub(super) fn list_groups<F: Fs>(
             .collect();
         move |word: &str| wanted.is_empty() || wanted.contains(&word.to_ascii_lowercase())
     });
-    context.list(
-        &ListGroupsResponse::default(),
-        Listing::default(),
-        move |listing, context| {
-            let (caller, first) = (&context.caller, listing.next.clone());
-            listing.scan(
-                caller.groups_from(&first),
-                || caller.group_count(),
-                context.work,
-                |id, group, out| {
-                    if let Some(group) = listed(id, &group)
-                        && has_state(group.group_state)
-                        && has_type(group.group_type)
-                    {
-                        encode_element::<ListGroupsResponse<'_>>(&group, context.call.version, out);
-                    }
-                },
-            )
-        },
-    )
+    let mut listing = Listing::default();
+    context.in_slices(move |context| {
+        let (caller, first) = (&context.caller, listing.next.clone());
+        let is_done = listing.scan(
+            caller.groups_from(&first),
+            || caller.group_count(),
+            context.work,
+            |id, group, out| {
+                if let Some(group) = listed(id, &group)
+                    && has_state(group.group_state)
+                    && has_type(group.group_type)
+                {
+                    encode_element::<ListGroupsResponse<'_>>(&group, context.call.version, out);
+                }
+            },
+        );
+        if !is_done {
+            return Continue(listing.bytes());
+        }
+        Break(context.answer_list(&ListGroupsResponse::default(), &listing))
+    })
 }
 
 fn listed<'a>(id: &'a [u8], group: &GroupSummary<'a>) -> Option<ListedGroup<'a>> {
@@ -265,35 +240,28 @@ fn listed<'a>(id: &'a [u8], group: &GroupSummary<'a>) -> Option<ListedGroup<'a>>
 pub(super) fn delete_groups<F: Fs>(
     request: &DeleteGroupsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let ids = once(&request.groups_names, |id| *id);
-    let codes = context.each_then(
+    context.each_then(
         ids.iter().map(|&&id| id.to_owned()),
-        ITEM_BYTES,
         |id, context| {
-            context
-                .caller
-                .delete_group(&id)
-                .as_ref()
-                .err()
-                .map_or(ErrorCode::NONE, code_of)
+            let error = context.caller.delete_group(&id).err();
+            (id, error.as_ref().map_or(ErrorCode::NONE, code_of))
         },
-        |codes, context| sync_deletions(codes.iter_mut(), context),
-    );
-    let Some(codes) = codes else {
-        return Served::Unfinished;
-    };
-    let results = ids
-        .into_iter()
-        .zip(codes)
-        .map(|(group_id, error_code)| DeletableGroupResult {
-            group_id,
-            error_code,
-        });
-    context.answer(&DeleteGroupsResponse {
-        results: results.collect(),
-        ..DeleteGroupsResponse::default()
-    })
+        |results, context| sync_deletions(results.iter_mut().map(|(_, code)| code), context),
+        |results, context| {
+            let results = results
+                .iter()
+                .map(|(group_id, error_code)| DeletableGroupResult {
+                    group_id,
+                    error_code: *error_code,
+                });
+            context.answer(&DeleteGroupsResponse {
+                results: results.collect(),
+                ..DeleteGroupsResponse::default()
+            })
+        },
+    )
 }
 
 /// Member hosts in Kafka's form, which is Java's: with a leading `/`.
@@ -313,32 +281,32 @@ impl<'a> Hosts<'a> {
     }
 }
 
-/// Answers a join or sync.
-pub(super) fn answer(asked: &Asked, answer: &MemberAnswer, out: &mut Outbox) {
-    let out = out.tail_mut();
+/// Responds to a join or sync, once its group has decided.
+fn answer_or_wait<F: Fs>(
+    named: Named,
+    answer: Option<MemberAnswer>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
     match answer {
-        MemberAnswer::Joined(Ok(joined)) => {
-            kafka::encode(&joined_response(joined), asked.call, out);
-        }
-        MemberAnswer::Joined(Err(JoinRefusal { fault, member })) => {
-            let response = JoinGroupResponse {
-                error_code: code_of_fault(*fault),
-                member_id: member,
+        None => Step::after(Event::Wakeup, |context| {
+            answer_or_wait(named, context.caller.poll_member(), context)
+        }),
+        Some(MemberAnswer::Joined(Ok(joined))) => context.answer(&joined_response(&joined)),
+        Some(MemberAnswer::Joined(Err(JoinRefusal { fault, member }))) => {
+            context.answer(&JoinGroupResponse {
+                error_code: code_of_fault(fault),
+                member_id: &member,
                 protocol_name: Some(""),
                 ..JoinGroupResponse::default()
-            };
-            kafka::encode(&response, asked.call, out);
+            })
         }
-        MemberAnswer::Synced(result) => {
-            let response = SyncGroupResponse {
-                error_code: code_of_result(result),
-                protocol_type: asked.kind.as_deref(),
-                protocol_name: asked.protocol.as_deref(),
-                assignment: result.as_deref().unwrap_or_default(),
-                ..SyncGroupResponse::default()
-            };
-            kafka::encode(&response, asked.call, out);
-        }
+        Some(MemberAnswer::Synced(result)) => context.answer(&SyncGroupResponse {
+            error_code: code_of_result(&result),
+            protocol_type: named.kind.as_deref(),
+            protocol_name: named.protocol.as_deref(),
+            assignment: result.as_deref().unwrap_or_default(),
+            ..SyncGroupResponse::default()
+        }),
     }
 }
 

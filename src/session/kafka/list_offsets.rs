@@ -13,11 +13,11 @@ use crate::protocol::wire::messages::produce_fetch::{
     OffsetForLeaderEpochResponse, OffsetForLeaderTopicResult,
 };
 use crate::record::Isolation;
+use crate::session::request::Event;
 
 use super::errors::code_of;
 use super::offsets::{check_epoch, target};
-use super::progress::ITEM_BYTES;
-use super::{Context, Served};
+use super::{Context, Step};
 
 /// What `ListOffsets` asks for instead of a time.
 const LATEST: i64 = -1;
@@ -72,56 +72,51 @@ fn preload<F: Fs>(request: &ListOffsetsRequest<'_>, context: &mut Context<'_, F>
 pub(super) fn list_offsets<F: Fs>(
     request: &ListOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     context.caller.set_isolation(match request.isolation_level {
         1 => Isolation::Committed,
         _ => Isolation::Uncommitted,
     });
-    if context.progress.is_none() && !preload(request, context) {
-        return Served::Unfinished;
+    if !preload(request, context) {
+        return Step::Retry(Event::NextTurn);
     }
     let wanted = count_mentions(request).into_iter();
-    let results = context.each(wanted, ITEM_BYTES, |(topic, partition, count), context| {
-        Some(match count? {
-            1 => look_up_with_epoch(&topic, &partition, context),
-            // Kafka refuses it once, too. Each look-up may read a file.
-            _ => Err(ErrorCode::INVALID_REQUEST),
-        })
-    });
-    let Some(results) = results else {
-        return Served::Unfinished;
-    };
-    let mut results = results.into_iter();
-    let mut topics = Vec::new();
-    for topic in &request.topics {
-        let mut partitions = Vec::new();
-        for (partition, found) in topic.partitions.iter().zip(&mut results) {
-            let index = partition.partition_index;
-            let Some(found) = found else { continue };
+    let topics: Vec<_> = request
+        .topics
+        .iter()
+        .map(|topic| (topic.name.to_owned(), topic.partitions.len()))
+        .collect();
+    context.each(
+        wanted,
+        |(topic, partition, count), context| {
+            let found = match count? {
+                1 => look_up_with_epoch(&topic, &partition, context),
+                // Kafka refuses it once, too. Each look-up may read a file.
+                _ => Err(ErrorCode::INVALID_REQUEST),
+            };
             let mut result = ListOffsetsPartitionResult {
-                partition_index: index,
+                partition_index: partition.partition_index,
                 ..ListOffsetsPartitionResult::default()
             };
             match found {
-                Ok(Some((offset, timestamp, epoch))) => {
-                    result.offset = offset;
-                    result.timestamp = timestamp;
-                    result.leader_epoch = epoch;
-                }
+                Ok(Some(found)) => (result.offset, result.timestamp, result.leader_epoch) = found,
                 Ok(None) => {}
                 Err(code) => result.error_code = code,
             }
-            partitions.push(result);
-        }
-        topics.push(ListOffsetsTopicResult {
-            name: topic.name,
-            partitions,
-        });
-    }
-    context.answer(&ListOffsetsResponse {
-        topics,
-        ..ListOffsetsResponse::default()
-    })
+            Some(result)
+        },
+        move |results, context| {
+            let mut results = results.into_iter();
+            let topics = topics.iter().map(|(name, count)| ListOffsetsTopicResult {
+                name,
+                partitions: results.by_ref().take(*count).flatten().collect(),
+            });
+            context.answer(&ListOffsetsResponse {
+                topics: topics.collect(),
+                ..ListOffsetsResponse::default()
+            })
+        },
+    )
 }
 
 /// Checks the permission before the epoch, or a refused client would retry forever.
@@ -196,7 +191,7 @@ fn look_up<F: Fs>(
 pub(super) fn leader_epochs<F: Fs>(
     request: &OffsetForLeaderEpochRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let mut topics = Vec::new();
     for topic in &request.topics {
         let mut partitions = Vec::new();

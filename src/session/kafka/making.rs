@@ -11,27 +11,27 @@ use crate::api::{
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Outcome, Resumed};
 use crate::fs::Fs;
-use crate::outbox::Outbox;
+use crate::session::request::{Event, Pending};
+
+use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::topics::{
     CreatableTopic, CreatableTopicResult, CreatePartitionsRequest, CreatePartitionsResponse,
     CreatePartitionsTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode};
-use crate::work::{self, Budget};
+use crate::work;
 
 use super::errors::{code_of, message_of};
 use super::topics::uuid_of;
-use super::{Client, Context, NODE_ID, Refused, Served, Shared, configs, unique};
+use super::{Client, Context, NODE_ID, Refused, Shared, Step, configs, unique};
 
 /// A request whose topics are being made.
 #[derive(Debug)]
-pub(super) struct Making {
-    call: Call,
+struct Making {
     kind: Kind,
     /// Whether the client only asks whether it could be done.
     is_trial: bool,
-    /// Whether it waits for its next turn rather than for a topic.
-    has_yielded: bool,
+    /// Whether the broker is creating the files of the next topic.
+    awaits_topic: bool,
     /// In the order of the request.
     wanted: Vec<Wanted>,
     /// What became of the first of them: partitions that the topic has now.
@@ -68,124 +68,103 @@ enum Growth {
     },
 }
 
-impl Client {
-    pub(super) fn create_topics<F: Fs>(
-        &mut self,
-        request: &CreateTopicsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let topics = unique(&request.topics, |topic| topic.name).into_iter();
-        let wanted = topics.map(|(topic, once)| Wanted {
+pub(super) fn create_topics<F: Fs>(
+    request: &CreateTopicsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    // A topic that is being created is reported as existing at once.
+    let names = request.topics.iter().map(|topic| topic.name);
+    if context.has_busy_topic(names.filter(|name| !context.caller.is_being_made(name.as_bytes()))) {
+        return Step::Retry(Event::NextTurn);
+    }
+    let topics = unique(&request.topics, |topic| topic.name).into_iter();
+    let wanted = topics.map(|(topic, once)| Wanted {
+        name: topic.name.into(),
+        growth: once.and_then(|()| {
+            let allowed = context
+                .caller
+                .check(Operation::Create, Resource::Topic(topic.name.as_bytes()));
+            allowed.map_err(|error| super::errors::refused(&error))?;
+            new_topic(topic, &mut context.shared.kafka)
+        }),
+    });
+    let making = Making {
+        kind: Kind::CreateTopics,
+        awaits_topic: false,
+        is_trial: request.validate_only,
+        wanted: wanted.collect(),
+        results: Vec::new(),
+    };
+    Box::new(making).poll(context)
+}
+
+pub(super) fn create_partitions<F: Fs>(
+    request: &CreatePartitionsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    if context.has_busy_topic(request.topics.iter().map(|topic| topic.name)) {
+        return Step::Retry(Event::NextTurn);
+    }
+    let topics = unique(&request.topics, |topic| topic.name).into_iter();
+    let wanted = topics.map(|(topic, once)| {
+        let assignments = topic.assignments.iter().flatten();
+        let assignments = assignments.map(|assignment| assignment.broker_ids.clone());
+        Wanted {
             name: topic.name.into(),
-            growth: once.and_then(|()| {
-                let allowed = context
-                    .caller
-                    .check(Operation::Create, Resource::Topic(topic.name.as_bytes()));
-                allowed.map_err(|error| super::errors::refused(&error))?;
-                new_topic(topic, context.shared)
+            growth: once.map(|()| Growth::Partitions {
+                count: topic.count,
+                assignments: topic.assignments.is_some().then(|| assignments.collect()),
             }),
-        });
-        let making = Making {
-            call: context.call,
-            kind: Kind::CreateTopics,
-            has_yielded: false,
-            is_trial: request.validate_only,
-            wanted: wanted.collect(),
-            results: Vec::new(),
-        };
-        self.make(Box::new(making), &mut context.caller, context.out)
-    }
+        }
+    });
+    let making = Making {
+        kind: Kind::CreatePartitions,
+        awaits_topic: false,
+        is_trial: request.validate_only,
+        wanted: wanted.collect(),
+        results: Vec::new(),
+    };
+    Box::new(making).poll(context)
+}
 
-    pub(super) fn create_partitions<F: Fs>(
-        &mut self,
-        request: &CreatePartitionsRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let topics = unique(&request.topics, |topic| topic.name).into_iter();
-        let wanted = topics.map(|(topic, once)| {
-            let assignments = topic.assignments.iter().flatten();
-            let assignments = assignments.map(|assignment| assignment.broker_ids.clone());
-            Wanted {
-                name: topic.name.into(),
-                growth: once.map(|()| Growth::Partitions {
-                    count: topic.count,
-                    assignments: topic.assignments.is_some().then(|| assignments.collect()),
-                }),
-            }
-        });
-        let making = Making {
-            call: context.call,
-            kind: Kind::CreatePartitions,
-            has_yielded: false,
-            is_trial: request.validate_only,
-            wanted: wanted.collect(),
-            results: Vec::new(),
-        };
-        self.make(Box::new(making), &mut context.caller, context.out)
-    }
-
-    /// Continues a parked request, unless its current topic is still being created.
-    pub(super) fn resume_making<F: Fs>(
-        &mut self,
-        mut making: Box<Making>,
-        caller: &mut Caller<'_, F>,
-        out: &mut Outbox,
-    ) -> Served {
-        if making.has_yielded {
-            caller.stop();
-        } else {
-            match caller.resume() {
-                Resumed::Reply(Answer::Error(error)) => making.note(Err(error.into()), caller),
-                Resumed::Reply(_) => making.note(Ok(()), caller),
-                _ => {
-                    self.waiting = Some(super::Waiting::Making(making));
-                    return Served::Parked;
+impl<F: Fs> Pending<F, Client> for Making {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        let (caller, budget) = (&mut context.caller, context.work);
+        while let Some(wanted) = self.wanted.get(self.results.len()) {
+            let result = if self.awaits_topic {
+                match caller.resume() {
+                    Resumed::Reply(Answer::Error(error)) => {
+                        Some(wanted.result(Err(error.into()), caller))
+                    }
+                    Resumed::Reply(_) => Some(wanted.result(Ok(()), caller)),
+                    _ => None,
                 }
+            } else if budget.is_spent() {
+                return Step::Continue(self, Event::NextTurn);
+            } else {
+                work::charge(work::CALL);
+                wanted.begin(self.is_trial, caller)
+            };
+            self.awaits_topic = result.is_none();
+            match result {
+                Some(result) => self.results.push(result),
+                None => return Step::Continue(self, Event::Wakeup),
             }
         }
-        self.make(making, caller, out)
+        match self.kind {
+            Kind::CreateTopics => self.answer_topics(context),
+            Kind::CreatePartitions => self.answer_partitions(context),
+        }
     }
 
-    /// Goes on with the topics of a request, and answers it behind the last.
-    pub(super) fn make<F: Fs>(
-        &mut self,
-        mut making: Box<Making>,
-        caller: &mut Caller<'_, F>,
-        out: &mut Outbox,
-    ) -> Served {
-        let budget = Budget::new(work::PHASE / 2);
-        while let Some(wanted) = making.wanted.get(making.results.len()) {
-            making.has_yielded = budget.is_spent();
-            work::charge(work::CALL);
-            let begun = if making.has_yielded {
-                caller.yield_turn();
-                None
-            } else {
-                wanted.begin(making.is_trial, caller)
-            };
-            let Some(result) = begun else {
-                self.waiting = Some(super::Waiting::Making(making));
-                return Served::Parked;
-            };
-            making.results.push(result);
-        }
-        match making.kind {
-            Kind::CreateTopics => making.answer_topics(caller, out),
-            Kind::CreatePartitions => making.answer_partitions(out),
-        }
-        Served::Answered
+    fn keeps_input(&self) -> bool {
+        true
     }
 }
 
 impl Making {
-    /// The topic that took longer is there, or could not be made.
-    pub(super) fn note<F: Fs>(&mut self, made: Result<(), RequestError>, caller: &Caller<'_, F>) {
-        if let Some(wanted) = self.wanted.get(self.results.len()) {
-            self.results.push(wanted.result(made, caller));
-        }
-    }
-
-    fn answer_topics<F: Fs>(&self, caller: &Caller<'_, F>, out: &mut Outbox) {
+    fn answer_topics<F: Fs>(&self, context: &mut Context<'_, F>) -> Step<F> {
+        let caller = &context.caller;
         let of_topic =
             |(wanted, result): (&Wanted, &Result<u32, Refused>)| match (result, &wanted.growth) {
                 (Ok(_), Ok(Growth::Topic { configs, .. })) => {
@@ -229,10 +208,10 @@ impl Making {
             topics: topics.collect(),
             ..CreateTopicsResponse::default()
         };
-        kafka::encode(&response, self.call, out.tail_mut());
+        context.answer(&response)
     }
 
-    fn answer_partitions(&self, out: &mut Outbox) {
+    fn answer_partitions<F: Fs>(&self, context: &mut Context<'_, F>) -> Step<F> {
         let results = self.wanted.iter().zip(&self.results);
         let results = results.map(|(wanted, result)| {
             let error = result.as_ref().err();
@@ -246,7 +225,7 @@ impl Making {
             results: results.collect(),
             ..CreatePartitionsResponse::default()
         };
-        kafka::encode(&response, self.call, out.tail_mut());
+        context.answer(&response)
     }
 }
 

@@ -6,9 +6,10 @@ use std::collections::HashSet;
 
 use crate::api::{Code, CommittedOffset, Membership, Target};
 use crate::auth::{Operation, Resource};
-use crate::broker::{Caller, Gate, Ticket};
+use crate::broker::{Caller, Ticket};
 use crate::fs::Fs;
-use crate::outbox::Outbox;
+use crate::session::request::Event;
+
 use crate::protocol::wire::messages::offsets::{
     OffsetCommitPartitionResult, OffsetCommitRequest, OffsetCommitResponse,
     OffsetCommitTopicResult, OffsetDeletePartitionResult, OffsetDeleteRequest,
@@ -19,7 +20,7 @@ use crate::protocol::wire::messages::offsets::{
 use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
 
 use super::errors::{code_of, code_of_word};
-use super::{Context, Served, once, topic_ids};
+use super::{Context, Step, once, topic_ids};
 
 /// The longest text that may stand with a committed offset, bytes.
 pub(super) const METADATA_BYTES_MAX: usize = 4096;
@@ -27,22 +28,15 @@ pub(super) const METADATA_BYTES_MAX: usize = 4096;
 /// From this version on, `OffsetCommit` carries the epoch of a member of a consumer group.
 const COMMIT_WITH_MEMBER_EPOCH: i16 = 9;
 
-/// Commits whose answer waits for the flush.
-#[derive(Debug)]
-pub(crate) struct Committing {
-    call: Call,
-    topics: Vec<(Box<str>, Uuid, Vec<Commit>)>,
-}
-
-/// A partition of them, and what the flush decides on or why it was refused.
+/// A partition of a commit, and what the flush decides on or why it was refused.
 type Commit = (i32, Result<Ticket, ErrorCode>);
 
 /// Commits offsets. The answer waits for the flush.
-pub(crate) fn commit<F: Fs>(
-    call: Call,
+pub(super) fn commit<F: Fs>(
     request: &OffsetCommitRequest<'_>,
-    caller: &mut Caller<'_, F>,
-) -> Committing {
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (call, caller) = (context.call, &mut context.caller);
     let allowed = check_committer(call, request, caller);
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in &request.topics {
@@ -71,7 +65,9 @@ pub(crate) fn commit<F: Fs>(
         }
         topics.push((topic.name.into(), topic.topic_id, partitions));
     }
-    Committing { call, topics }
+    Step::after(Event::SharedFlush, move |context| {
+        answer_commit(&topics, context)
+    })
 }
 
 /// The error for one partition of a refused commit. As in Kafka, an unknown partition is reported before anything but a missing permission.
@@ -128,7 +124,7 @@ fn check_committer<F: Fs>(
 pub(super) fn offset_fetch<F: Fs>(
     request: &OffsetFetchRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let [group] = request.groups.as_slice() else {
         return fetch_groups(request, context);
     };
@@ -143,11 +139,11 @@ pub(super) fn offset_fetch<F: Fs>(
             kafka::encode(&response, call, out);
         },
     );
-    Served::Answered
+    Step::Done
 }
 
 /// From version 8 on, a request can name any number of groups.
-fn fetch_groups<F: Fs>(request: &OffsetFetchRequest<'_>, context: &mut Context<'_, F>) -> Served {
+fn fetch_groups<F: Fs>(request: &OffsetFetchRequest<'_>, context: &mut Context<'_, F>) -> Step<F> {
     let (call, require_stable) = (context.call, request.require_stable);
     let groups = once(&request.groups, |group| group.group_id)
         .into_iter()
@@ -171,7 +167,7 @@ fn fetch_groups<F: Fs>(request: &OffsetFetchRequest<'_>, context: &mut Context<'
             )
         });
     context.list_each(
-        &OffsetFetchResponse::default(),
+        OffsetFetchResponse::default(),
         groups,
         move |(id, member, member_epoch, topics), context, out| {
             let topics = topics.as_ref().map(|topics| {
@@ -242,7 +238,7 @@ fn fetch_group<F: Fs>(
 pub(super) fn offset_delete<F: Fs>(
     request: &OffsetDeleteRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let group = request.group_id;
     let subscribed = match context.caller.subscribed_topics(group) {
         Ok(subscribed) => subscribed,
@@ -305,33 +301,36 @@ pub(super) fn sync_deletions<'a, F: Fs>(
     }
 }
 
-impl Committing {
-    /// Answers the commits, now that the flush is over.
-    pub(crate) fn answer<F: Fs>(&self, gate: &Gate<'_, F>, out: &mut Outbox) {
-        let code = |result: &Result<Ticket, ErrorCode>| match result {
-            Ok(ticket) => gate.commit_error(*ticket).map_or(ErrorCode::NONE, |error| {
+fn answer_commit<F: Fs>(
+    topics: &[(Box<str>, Uuid, Vec<Commit>)],
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let code = |result: &Result<Ticket, ErrorCode>| match result {
+        Ok(ticket) => context
+            .caller
+            .commit_error(*ticket)
+            .map_or(ErrorCode::NONE, |error| {
                 code_of_commit(code_of_word(error.code))
             }),
-            Err(code) => *code,
-        };
-        let topics = self.topics.iter().map(|(name, topic_id, partitions)| {
-            let partitions = partitions.iter();
-            let partitions = partitions.map(|(index, result)| OffsetCommitPartitionResult {
-                partition_index: *index,
-                error_code: code(result),
-            });
-            OffsetCommitTopicResult {
-                name,
-                topic_id: *topic_id,
-                partitions: partitions.collect(),
-            }
+        Err(code) => *code,
+    };
+    let topics = topics.iter().map(|(name, topic_id, partitions)| {
+        let partitions = partitions.iter();
+        let partitions = partitions.map(|(index, result)| OffsetCommitPartitionResult {
+            partition_index: *index,
+            error_code: code(result),
         });
-        let response = OffsetCommitResponse {
-            topics: topics.collect(),
-            ..OffsetCommitResponse::default()
-        };
-        kafka::encode(&response, self.call, out.tail_mut());
-    }
+        OffsetCommitTopicResult {
+            name,
+            topic_id: *topic_id,
+            partitions: partitions.collect(),
+        }
+    });
+    let response = OffsetCommitResponse {
+        topics: topics.collect(),
+        ..OffsetCommitResponse::default()
+    };
+    context.answer(&response)
 }
 
 /// The code for a commit that failed. Clients do not expect a storage error here, but try again where the coordinator is away.

@@ -3,19 +3,19 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{AppendedBatch, Code, ErrorCode as Word, RequestError, TxnError};
-use crate::broker::{Caller, Gate};
+use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::outbox::Outbox;
+use crate::session::request::{Event, Pending};
+
 use crate::protocol::wire::messages::produce_fetch::{
-    InitProducerIdRequest, InitProducerIdResponse, ProducePartitionResult, ProduceRequest,
-    ProduceResponse, ProduceTopicResult, RecordError,
+    ProducePartitionResult, ProduceRequest, ProduceResponse, ProduceTopicResult, RecordError,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
+use crate::protocol::wire::{self, Call, ErrorCode, Request, Uuid};
 use crate::work::{self, Budget};
 
 use super::errors::{code_of, code_of_word, message_of};
 use super::offsets::target;
-use super::{Client, Context, Served, topic_ids};
+use super::{Client, Context, Step, throttle_time_ms, topic_ids};
 
 /// From this version on clients know zstd.
 const ZSTD_FROM: i16 = 7;
@@ -24,15 +24,23 @@ const TRANSACTIONS_V2_FROM: i16 = 12;
 
 /// A Produce whose answer waits for the flush.
 #[derive(Debug)]
-pub(crate) struct Producing {
-    call: Call,
+struct Producing {
+    stage: Stage,
     /// Whether the client wants no answer.
     is_silent: bool,
-    pub(super) throttle_time_ms: i32,
+    throttle_time_ms: i32,
     transactional_id: Option<Box<str>>,
     /// Whether a batch of an earlier turn exceeded the decompression limit.
     is_over_limit: bool,
     topics: Vec<(Box<str>, Uuid, Vec<Produced>)>,
+}
+
+/// A Produce that exceeds the work budget alternates between the first two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Appending,
+    FlushingPart,
+    FlushingLast,
 }
 
 /// A partition of it.
@@ -44,38 +52,56 @@ struct Produced {
     result: Result<AppendedBatch, (ErrorCode, RequestError)>,
 }
 
-impl Client {
-    /// Appends the batches of a Produce, whose response then waits for the flush. `None` if the budget ran out: the next call continues.
-    pub(super) fn produce<F: Fs>(
-        &mut self,
-        call: Call,
-        request: &ProduceRequest<'_>,
-        caller: &mut Caller<'_, F>,
-        budget: Budget,
-    ) -> Option<Box<Producing>> {
-        let produce = self.partial_produce.get_or_insert_with(|| {
-            Box::new(Producing {
-                call,
-                is_silent: request.acks == 0,
-                throttle_time_ms: 0,
-                transactional_id: request
-                    .transactional_id
-                    .filter(|id| !id.is_empty())
-                    .map(Into::into),
-                is_over_limit: false,
-                topics: Vec::with_capacity(request.topic_data.len()),
-            })
-        });
-        caller.replace_over_limit(produce.is_over_limit);
-        let is_complete = append_batches(produce, request, caller, budget);
-        produce.is_over_limit = caller.replace_over_limit(false);
-        self.partial_produce.take_if(|_| is_complete)
+pub(super) fn produce<F: Fs>(
+    request: &ProduceRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let produce = Box::new(Producing {
+        stage: Stage::Appending,
+        is_silent: request.acks == 0,
+        throttle_time_ms: 0,
+        transactional_id: request
+            .transactional_id
+            .filter(|id| !id.is_empty())
+            .map(Into::into),
+        is_over_limit: false,
+        topics: Vec::with_capacity(request.topic_data.len()),
+    });
+    produce.append(request, context)
+}
+
+impl<F: Fs> Pending<F, Client> for Producing {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        match self.stage {
+            Stage::Appending => {
+                let mut names = Vec::new();
+                let Ok((_, mut request)) = wire::decode(context.frame()) else {
+                    return Step::Close;
+                };
+                topic_ids::resolve(&mut request, &context.caller, &mut names);
+                match &request {
+                    Request::Produce(request) => self.append(request, context),
+                    _ => Step::Close,
+                }
+            }
+            Stage::FlushingPart => {
+                self.keep_flush_results(&context.caller);
+                self.stage = Stage::Appending;
+                Step::Continue(self, Event::NextTurn)
+            }
+            Stage::FlushingLast => self.respond(context),
+        }
+    }
+
+    fn keeps_input(&self) -> bool {
+        self.stage != Stage::FlushingLast
     }
 }
 
 /// Appends the batches that have no result yet, until the budget is spent. Returns whether all have one.
 fn append_batches<F: Fs>(
-    Producing { call, topics, .. }: &mut Producing,
+    topics: &mut Vec<(Box<str>, Uuid, Vec<Produced>)>,
+    call: Call,
     request: &ProduceRequest<'_>,
     caller: &mut Caller<'_, F>,
     budget: Budget,
@@ -120,32 +146,36 @@ fn append_batches<F: Fs>(
     true
 }
 
-pub(super) fn init_producer_id<F: Fs>(
-    request: &InitProducerIdRequest<'_>,
-    context: &mut Context<'_, F>,
-) -> Served {
-    let result = match request.transactional_id {
-        None if (request.producer_id == -1) != (request.producer_epoch == -1) => {
-            Err(ErrorCode::INVALID_REQUEST)
-        }
-        None => context
-            .caller
-            .new_producer_id()
-            .map_err(|error| code_of(&error)),
-        // The id is empty: any other waits for the flush.
-        Some(_) => Err(ErrorCode::INVALID_REQUEST),
-    };
-    context.answer(&InitProducerIdResponse {
-        error_code: result.err().unwrap_or(ErrorCode::NONE),
-        producer_id: result.unwrap_or(-1),
-        producer_epoch: if result.is_ok() { 0 } else { -1 },
-        ..InitProducerIdResponse::default()
-    })
-}
-
 impl Producing {
+    /// Appends the remaining batches, as far as the work budget allows.
+    fn append<F: Fs>(
+        mut self: Box<Self>,
+        request: &ProduceRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> Step<F> {
+        let (caller, budget) = (&mut context.caller, context.work.renewed());
+        self.stage = Stage::FlushingPart;
+        // Kafka answers CONCURRENT_TRANSACTIONS here.
+        if self
+            .transactional_id
+            .as_ref()
+            .is_some_and(|id| caller.is_txn_completing(id))
+        {
+            return Step::Continue(self, Event::Flush);
+        }
+        caller.replace_over_limit(self.is_over_limit);
+        let is_complete = append_batches(&mut self.topics, context.call, request, caller, budget);
+        self.is_over_limit = caller.replace_over_limit(false);
+        if !is_complete {
+            return Step::Continue(self, Event::Flush);
+        }
+        self.stage = Stage::FlushingLast;
+        self.throttle_time_ms = throttle_time_ms(context.charge(context.frame().len() as u64));
+        Step::Continue(self, Event::SharedFlush)
+    }
+
     /// Saves the results of this turn's flush, which the broker forgets at the end of the turn.
-    pub(crate) fn keep_flush_results<F: Fs>(&mut self, gate: &Gate<'_, F>) {
+    fn keep_flush_results<F: Fs>(&mut self, caller: &Caller<'_, F>) {
         let partitions = self
             .topics
             .iter_mut()
@@ -154,23 +184,22 @@ impl Producing {
             .rev()
             .take_while(|partition| partition.flushed.is_none())
         {
-            partition.flushed = Some(partition.decided(gate, true).error_code);
+            partition.flushed = Some(partition.decided(caller, true).error_code);
         }
     }
 
-    /// Answers it, now that the flush is over. Returns false where the connection is to be closed: that is how a client that wants no answers
-    /// learns that a batch was refused.
-    #[must_use]
-    pub(crate) fn answer<F: Fs>(&self, gate: &Gate<'_, F>, out: &mut Outbox) -> bool {
+    /// A client that wants no responses learns from a closed connection that a batch was refused.
+    fn respond<F: Fs>(&self, context: &mut Context<'_, F>) -> Step<F> {
+        let caller = &context.caller;
         let mut is_good = true;
         // A start must know every partition in which the transaction has acknowledged records.
         let is_settled = self
             .transactional_id
             .as_ref()
-            .is_none_or(|id| gate.is_txn_settled(id));
+            .is_none_or(|id| caller.is_txn_settled(id));
         let topics = self.topics.iter().map(|(name, topic_id, partitions)| {
             let partitions = partitions.iter().map(|partition| {
-                let result = partition.decided(gate, is_settled);
+                let result = partition.decided(caller, is_settled);
                 is_good &= result.error_code == ErrorCode::NONE;
                 result
             });
@@ -184,16 +213,20 @@ impl Producing {
             responses: topics.collect(),
             throttle_time_ms: self.throttle_time_ms,
         };
-        if self.is_silent {
-            return is_good;
+        match (self.is_silent, is_good) {
+            (false, _) => context.answer(&response),
+            (true, true) => Step::Done,
+            (true, false) => Step::Close,
         }
-        kafka::encode(&response, self.call, out.tail_mut());
-        true
     }
 }
 
 impl Produced {
-    fn decided<F: Fs>(&self, gate: &Gate<'_, F>, is_settled: bool) -> ProducePartitionResult<'_> {
+    fn decided<F: Fs>(
+        &self,
+        caller: &Caller<'_, F>,
+        is_settled: bool,
+    ) -> ProducePartitionResult<'_> {
         let refused = |error_code| ProducePartitionResult {
             index: self.index,
             error_code,
@@ -203,7 +236,7 @@ impl Produced {
         match &self.result {
             Ok(batch) => {
                 let run = &batch.run;
-                let verdict = gate.verdict(run);
+                let verdict = caller.verdict(run);
                 let end = run.first_offset + i64::from(run.count);
                 if let Some(code) = self.flushed.filter(|code| *code != ErrorCode::NONE) {
                     return refused(code);

@@ -14,7 +14,7 @@ use crate::protocol::wire::messages::security::{
 };
 
 use super::errors::{code_and_message, invalid_request};
-use super::{Context, Served};
+use super::{Context, Step};
 
 const ENTITY_TYPES: [&str; 2] = ["user", "client-id"];
 
@@ -33,7 +33,7 @@ const SPECIFIED: i8 = 2;
 pub(super) fn describe<F: Fs>(
     request: &DescribeClientQuotasRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let mut found = context
         .caller
         .quotas()
@@ -47,7 +47,7 @@ pub(super) fn describe<F: Fs>(
         entries,
     };
     wire::encode(&response, context.call, context.out.tail_mut());
-    Served::Answered
+    Step::Done
 }
 
 fn select<'a>(
@@ -120,7 +120,7 @@ fn entity<'a>((entity_type, selector): (&'a str, &'a Selector)) -> Option<QuotaE
 pub(super) fn alter<F: Fs>(
     request: &AlterClientQuotasRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let allowed = context
         .caller
         .check(Operation::AlterConfigs, Resource::Cluster);

@@ -5,12 +5,12 @@ use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::admin::{
     DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
-    ListPartitionReassignmentsResponse, PartitionElection, Quorum, QuorumListener, QuorumNode,
-    QuorumTopicResult, ReplicaState, TopicElection,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, PartitionElection,
+    Quorum, QuorumListener, QuorumNode, QuorumTopicResult, ReplicaState, TopicElection,
 };
 
 use super::errors::code_of;
-use super::{Client, Context, NODE_ID, Served};
+use super::{Context, NODE_ID, Step};
 
 /// The topic by which clients ask for the controller quorum.
 const METADATA_TOPIC: &str = "__cluster_metadata";
@@ -25,7 +25,10 @@ fn denied<F: Fs>(operation: Operation, context: &Context<'_, F>) -> Option<Error
         .map(code_of)
 }
 
-pub(super) fn list_reassignments<F: Fs>(context: &mut Context<'_, F>) -> Served {
+pub(super) fn list_reassignments<F: Fs>(
+    _: &ListPartitionReassignmentsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
     let error_code = denied(Operation::Describe, context).unwrap_or_default();
     context.answer(&ListPartitionReassignmentsResponse {
         error_code,
@@ -36,7 +39,7 @@ pub(super) fn list_reassignments<F: Fs>(context: &mut Context<'_, F>) -> Served 
 pub(super) fn elect_leaders<F: Fs>(
     request: &ElectLeadersRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let invalid = (!matches!(request.election_type, 0 | 1)).then_some(ErrorCode::INVALID_REQUEST);
     let error = denied(Operation::Alter, context).or(invalid);
     // For all topics, Kafka names each topic, and omits the partitions that need no election.
@@ -83,56 +86,54 @@ pub(super) fn elect_leaders<F: Fs>(
     })
 }
 
-impl Client {
-    pub(super) fn describe_quorum<F: Fs>(
-        &self,
-        request: &DescribeQuorumRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        if let Some(error_code) = denied(Operation::Describe, context) {
-            return context.answer(&DescribeQuorumResponse {
-                error_code,
-                ..Default::default()
-            });
-        }
-        let is_quorum = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC && topic.partitions.iter().map(|partition| partition.partition_index).eq([0]));
-        let (mut quorum, mut nodes) = (Quorum::default(), Vec::new());
-        if is_quorum {
-            // There is no metadata log, so its offsets stay 0.
-            let now = context.caller.now().wall_ms;
-            quorum.leader_id = NODE_ID;
-            quorum.current_voters.push(ReplicaState {
-                replica_id: NODE_ID,
-                last_fetch_timestamp: now,
-                last_caught_up_timestamp: now,
-                ..Default::default()
-            });
-            let listener = QuorumListener {
-                name: "BROKER",
-                host: &self.address.host,
-                port: self.address.port,
-            };
-            nodes.push(QuorumNode {
-                node_id: NODE_ID,
-                listeners: vec![listener],
-            });
-        } else {
-            quorum.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
-        }
-        let topics = request.topics.iter().map(|topic| {
-            let partitions = topic.partitions.iter().map(|partition| Quorum {
-                partition_index: partition.partition_index,
-                ..quorum.clone()
-            });
-            QuorumTopicResult {
-                topic_name: topic.topic_name,
-                partitions: partitions.collect(),
-            }
-        });
-        context.answer(&DescribeQuorumResponse {
-            topics: topics.collect(),
-            nodes,
+pub(super) fn describe_quorum<F: Fs>(
+    request: &DescribeQuorumRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    if let Some(error_code) = denied(Operation::Describe, context) {
+        return context.answer(&DescribeQuorumResponse {
+            error_code,
             ..Default::default()
-        })
+        });
     }
+    let is_quorum = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC && topic.partitions.iter().map(|partition| partition.partition_index).eq([0]));
+    let address = context.client.address.clone();
+    let (mut quorum, mut nodes) = (Quorum::default(), Vec::new());
+    if is_quorum {
+        // There is no metadata log, so its offsets stay 0.
+        let now = context.caller.now().wall_ms;
+        quorum.leader_id = NODE_ID;
+        quorum.current_voters.push(ReplicaState {
+            replica_id: NODE_ID,
+            last_fetch_timestamp: now,
+            last_caught_up_timestamp: now,
+            ..Default::default()
+        });
+        let listener = QuorumListener {
+            name: "BROKER",
+            host: &address.host,
+            port: address.port,
+        };
+        nodes.push(QuorumNode {
+            node_id: NODE_ID,
+            listeners: vec![listener],
+        });
+    } else {
+        quorum.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    }
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| Quorum {
+            partition_index: partition.partition_index,
+            ..quorum.clone()
+        });
+        QuorumTopicResult {
+            topic_name: topic.topic_name,
+            partitions: partitions.collect(),
+        }
+    });
+    context.answer(&DescribeQuorumResponse {
+        topics: topics.collect(),
+        nodes,
+        ..Default::default()
+    })
 }

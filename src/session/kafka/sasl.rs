@@ -6,15 +6,16 @@ use std::time::Duration;
 use crate::api::{Code, RequestError, quoted};
 use crate::auth::sasl::{self, ScramServer};
 use crate::auth::{Mechanism, Named, Principal};
-use crate::broker::{Caller, Gate, Identity};
+use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::cluster::ApiVersionsResponse;
 use crate::protocol::wire::messages::security::{SaslAuthenticateResponse, SaslHandshakeResponse};
 use crate::protocol::wire::{self, Call, ErrorCode, Request, Response};
 use crate::session::login::LOGIN_BYTES_MAX;
+use crate::session::request::Event;
 
-use super::Served;
 use super::errors::code_and_message;
+use super::{Context, Step};
 
 const PLAIN: &str = "PLAIN";
 
@@ -23,8 +24,6 @@ const CLOSE_DELAY: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Default)]
 pub(super) struct Sasl {
-    /// An error was sent; the connection closes after [`CLOSE_DELAY`].
-    has_failed: bool,
     exchange: Option<Box<Exchange>>,
     login: Option<Login>,
 }
@@ -47,15 +46,35 @@ struct Login {
 }
 
 /// The message for the client, and the user once it is proved.
-type Step = Result<(String, Option<Principal>), RequestError>;
+type Exchanged = Result<(String, Option<Principal>), RequestError>;
+
+/// What becomes of the connection after a frame.
+enum Then {
+    KeepOpen,
+    Close,
+}
+
+/// Serves a frame of the exchange, which may have no header; any other closes the connection.
+pub(super) fn serve<F: Fs>(_: impl Sized, context: &mut Context<'_, F>) -> Step<F> {
+    let (frame, out) = (context.frame(), context.out.tail_mut());
+    let before = out.len();
+    match context.client.sasl.serve(frame, &mut context.caller, out) {
+        Poll::Pending => Step::Retry(Event::Unpause),
+        Poll::Ready(Then::KeepOpen) => Step::Done,
+        Poll::Ready(Then::Close) if out.len() == before => Step::Close,
+        Poll::Ready(Then::Close) => {
+            context.caller.wake_after(CLOSE_DELAY);
+            Step::after(Event::Unpause, |_| Step::Close)
+        }
+    }
+}
 
 impl Sasl {
-    /// Whether the frame is for [`Self::serve`] instead of a handler.
+    /// Whether the frame is for [`serve`] instead of a handler.
     pub(super) fn intercepts<F: Fs>(&self, frame: &[u8], caller: &Caller<'_, F>) -> bool {
         let key = frame.first_chunk().map(|key| i16::from_be_bytes(*key));
         let expires = self.login.as_ref().and_then(|login| login.expires);
-        self.has_failed
-            || caller.lacks_tls()
+        caller.lacks_tls()
             || self.exchange.is_some()
             || matches!(
                 key,
@@ -65,38 +84,16 @@ impl Sasl {
             || key != Some(ApiVersionsResponse::KEY) && caller.check_admitted().is_err()
     }
 
-    /// Serves a frame of the exchange; any other closes the connection. `Pending` asks for the same frame again after a pause.
-    pub(super) fn serve<F: Fs>(
+    fn serve<F: Fs>(
         &mut self,
         frame: &[u8],
-        identity: &mut Identity,
-        gate: &mut Gate<'_, F>,
+        caller: &mut Caller<'_, F>,
         out: &mut Vec<u8>,
-    ) -> Poll<Served> {
-        let before = out.len();
-        let served = ready!(self.serve_now(frame, identity, gate, out));
-        if served == Served::Close && out.len() > before {
-            self.has_failed = true;
-            gate.caller(identity).wake_after(CLOSE_DELAY);
-            return Poll::Pending;
+    ) -> Poll<Then> {
+        if frame.len() > LOGIN_BYTES_MAX || caller.check_tls().is_err() {
+            return Poll::Ready(Then::Close);
         }
-        Poll::Ready(served)
-    }
 
-    fn serve_now<F: Fs>(
-        &mut self,
-        frame: &[u8],
-        identity: &mut Identity,
-        gate: &mut Gate<'_, F>,
-        out: &mut Vec<u8>,
-    ) -> Poll<Served> {
-        if self.has_failed
-            || frame.len() > LOGIN_BYTES_MAX
-            || gate.caller(identity).check_tls().is_err()
-        {
-            return Poll::Ready(Served::Close);
-        }
-        let mut caller = gate.caller(identity);
         let (call, message) = if self
             .exchange
             .as_ref()
@@ -112,14 +109,14 @@ impl Sasl {
                     return Poll::Ready(self.handshake(
                         header.call,
                         request.mechanism,
-                        &mut caller,
+                        caller,
                         out,
                     ));
                 }
-                _ => return Poll::Ready(Served::Close),
+                _ => return Poll::Ready(Then::Close),
             }
         };
-        let step = ready!(self.step(message, &mut caller));
+        let step = ready!(self.step(message, caller));
         let mut lifetime = Duration::ZERO;
         if let Ok((_, Some(principal))) = &step
             && let Some(exchange) = self.exchange.take()
@@ -130,7 +127,7 @@ impl Sasl {
                 mechanism: exchange.mechanism,
                 expires,
             });
-            identity.principal = principal.clone();
+            caller.identity_mut().principal = principal.clone();
         }
         Poll::Ready(respond(call, &step, lifetime, out))
     }
@@ -141,7 +138,7 @@ impl Sasl {
         name: &str,
         caller: &mut Caller<'_, F>,
         out: &mut Vec<u8>,
-    ) -> Served {
+    ) -> Then {
         let mut mechanisms: Vec<_> = [PLAIN]
             .into_iter()
             .chain(Mechanism::all().map(Named::name))
@@ -152,24 +149,24 @@ impl Sasl {
             .as_ref()
             .is_some_and(|login| login.expires.is_none());
         let (error_code, served) = if self.exchange.is_some() {
-            (ErrorCode::ILLEGAL_SASL_STATE, Served::Close)
+            (ErrorCode::ILLEGAL_SASL_STATE, Then::Close)
         } else if is_final || !caller.is_protected() {
             mechanisms.clear();
-            (ErrorCode::ILLEGAL_SASL_STATE, Served::Answered)
+            (ErrorCode::ILLEGAL_SASL_STATE, Then::KeepOpen)
         } else if mechanisms.contains(&name) {
             self.exchange = Some(Box::new(Exchange {
                 mechanism: Mechanism::from_name(name).ok(),
                 is_bare: call.version == 0,
                 scram: None,
             }));
-            (ErrorCode::NONE, Served::Answered)
+            (ErrorCode::NONE, Then::KeepOpen)
         } else {
             caller.refuse_login(&format!(
                 "the SASL mechanism '{}' is not one of {}",
                 quoted(name.as_bytes()),
                 mechanisms.join(", ")
             ));
-            (ErrorCode::UNSUPPORTED_SASL_MECHANISM, Served::Close)
+            (ErrorCode::UNSUPPORTED_SASL_MECHANISM, Then::Close)
         };
         wire::encode(
             &SaslHandshakeResponse {
@@ -182,7 +179,7 @@ impl Sasl {
         served
     }
 
-    fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Step> {
+    fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Exchanged> {
         let Some(exchange) = &mut self.exchange else {
             return Poll::Ready(Err(RequestError::new(
                 Code::IllegalSaslState,
@@ -212,7 +209,7 @@ impl Sasl {
 }
 
 impl Exchange {
-    fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Step> {
+    fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Exchanged> {
         if let Some(scram) = &self.scram {
             return caller
                 .finish_scram(scram, message)
@@ -235,7 +232,7 @@ impl Exchange {
 }
 
 /// Without a call, the response is a bare frame.
-fn respond(call: Option<Call>, step: &Step, lifetime: Duration, out: &mut Vec<u8>) -> Served {
+fn respond(call: Option<Call>, step: &Exchanged, lifetime: Duration, out: &mut Vec<u8>) -> Then {
     let auth_bytes = step
         .as_ref()
         .map_or(&[][..], |(message, _)| message.as_bytes());
@@ -268,8 +265,8 @@ fn respond(call: Option<Call>, step: &Step, lifetime: Duration, out: &mut Vec<u8
         }
     }
     if step.is_ok() {
-        Served::Answered
+        Then::KeepOpen
     } else {
-        Served::Close
+        Then::Close
     }
 }

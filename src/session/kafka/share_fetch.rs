@@ -7,10 +7,11 @@ use std::time::Duration;
 use super::errors::{code_and_message, invalid_request};
 use super::fetch::write_spliced;
 use super::topics::millis;
-use super::{Client, Context, Served, Waiting};
+use super::{Client, Context, Step, throttle_time_ms};
 use crate::api::share::{Ack, AcquiredBatches, PartitionId, SessionKey, ShareFetch};
 use crate::api::{Code, Piece, RequestError, ShareFault};
-use crate::auth::quota::Direction;
+use crate::session::request::{Event, Pending};
+
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -33,8 +34,7 @@ const ID_BYTES_MAX: usize = 249;
 
 /// A request without its response yet.
 #[derive(Debug)]
-pub(super) struct PendingShare {
-    call: Call,
+struct PendingShare {
     key: SessionKey,
     /// `None` for a `ShareAcknowledge`.
     fetch: Option<ShareFetch>,
@@ -50,118 +50,130 @@ struct PartitionResult {
     fetched: Option<Result<AcquiredBatches, RequestError>>,
 }
 
-impl Client {
-    pub(super) fn share_fetch<F: Fs>(
-        &mut self,
-        request: &ShareFetchRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
-        let mut pending = PendingShare::new(context.call, request.group_id, request.member_id);
-        pending.fetch = Some(ShareFetch {
-            max_records: u64::try_from(request.max_records)
-                .ok()
-                .filter(|_| epoch != CLOSE)
-                .unwrap_or(0),
-            is_exact: request.share_acquire_mode == RECORD_LIMIT,
-            max_bytes: u64::try_from(request.max_bytes)
-                .unwrap_or(0)
-                .min(caller.fetch_allowance(&self.fetcher_id).unwrap_or(u64::MAX)),
-            deadline: caller.now().mono + millis(request.max_wait_ms),
-        });
-        pending.result = pending.check_ids(caller).and_then(|()| {
-            if request.is_renew_ack && [request.max_bytes, request.min_bytes, request.max_records, request.max_wait_ms] != [0; 4] {
-                return Err(invalid_request("a request that renews locks must fetch nothing: set its limits and its wait to 0"));
-            }
-            if epoch == OPEN && partitions(&request.topics).any(|(_, batches)| !batches.is_empty()) {
-                return Err(invalid_request("the request that opens a share session cannot acknowledge records"));
-            }
-            let added: Vec<_> = partitions(&request.topics).map(|(id, _)| id).collect();
-            let forgotten: Vec<_> = super::consumer_groups::partition_set(&request.forgotten_topics_data).into_iter().collect();
-            caller.enter_share_session(&pending.key, (epoch != CLOSE).then_some(epoch), &added, &forgotten)
-        });
-        pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
-        self.continue_share(pending, caller, context.out)
-    }
-
-    pub(super) fn share_acknowledge<F: Fs>(
-        &mut self,
-        request: &ShareAcknowledgeRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
-        let mut pending = PendingShare::new(context.call, request.group_id, request.member_id);
-        pending.result = pending.check_ids(caller).and_then(|()| match epoch {
-            OPEN => Err(RequestError::new(
-                Code::Share(ShareFault::SessionEpoch),
-                "only ShareFetch opens a share session",
-            )),
-            _ => caller.enter_share_session(
-                &pending.key,
-                (epoch != CLOSE).then_some(epoch),
-                &[],
-                &[],
-            ),
-        });
-        pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
-        self.continue_share(pending, caller, context.out)
-    }
-
-    pub(super) fn resume_share<F: Fs>(
-        &mut self,
-        mut pending: Box<PendingShare>,
-        caller: &mut Caller<'_, F>,
-        out: &mut Outbox,
-    ) -> Served {
-        if std::mem::take(&mut pending.awaits_flush)
-            && let Some(error) = caller.share_flush_error()
+pub(super) fn share_fetch<F: Fs>(
+    request: &ShareFetchRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
+    let mut pending = PendingShare::new(request.group_id, request.member_id);
+    pending.fetch = Some(ShareFetch {
+        max_records: u64::try_from(request.max_records)
+            .ok()
+            .filter(|_| epoch != CLOSE)
+            .unwrap_or(0),
+        is_exact: request.share_acquire_mode == RECORD_LIMIT,
+        max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(
+            caller
+                .fetch_allowance(&context.client.quota_id)
+                .unwrap_or(u64::MAX),
+        ),
+        deadline: caller.now().mono + millis(request.max_wait_ms),
+    });
+    pending.result = pending.check_ids(caller).and_then(|()| {
+        if request.is_renew_ack
+            && [
+                request.max_bytes,
+                request.min_bytes,
+                request.max_records,
+                request.max_wait_ms,
+            ] != [0; 4]
         {
-            for partition in pending
-                .partitions
-                .values_mut()
-                .filter(|partition| partition.acknowledged == Some(Ok(())))
-            {
-                partition.acknowledged = Some(Err(error.clone()));
-            }
+            return Err(invalid_request(
+                "a request that renews locks must fetch nothing: set its limits and its wait to 0",
+            ));
         }
-        self.continue_share(pending, caller, out)
+        if epoch == OPEN && partitions(&request.topics).any(|(_, batches)| !batches.is_empty()) {
+            return Err(invalid_request(
+                "the request that opens a share session cannot acknowledge records",
+            ));
+        }
+        let added: Vec<_> = partitions(&request.topics).map(|(id, _)| id).collect();
+        let forgotten: Vec<_> =
+            super::consumer_groups::partition_set(&request.forgotten_topics_data)
+                .into_iter()
+                .collect();
+        caller.enter_share_session(
+            &pending.key,
+            (epoch != CLOSE).then_some(epoch),
+            &added,
+            &forgotten,
+        )
+    });
+    pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
+    pending.start(context)
+}
+
+pub(super) fn share_acknowledge<F: Fs>(
+    request: &ShareAcknowledgeRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
+    let mut pending = PendingShare::new(request.group_id, request.member_id);
+    pending.result = pending.check_ids(caller).and_then(|()| match epoch {
+        OPEN => Err(RequestError::new(
+            Code::Share(ShareFault::SessionEpoch),
+            "only ShareFetch opens a share session",
+        )),
+        _ => caller.enter_share_session(&pending.key, (epoch != CLOSE).then_some(epoch), &[], &[]),
+    });
+    pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
+    pending.start(context)
+}
+
+impl<F: Fs> Pending<F, Client> for PendingShare {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        if std::mem::take(&mut self.awaits_flush) {
+            if let Some(error) = context.caller.share_flush_error() {
+                let results = self
+                    .partitions
+                    .values_mut()
+                    .filter_map(|partition| partition.acknowledged.as_mut());
+                results
+                    .filter(|result| result.is_ok())
+                    .for_each(|result| *result = Err(error.clone()));
+            }
+            // It reads in this turn, but within the budget of waiting readers.
+            context.caller.wake_self();
+            return Step::Continue(self, Event::Wakeup);
+        }
+        if !self.try_fetch(&mut context.caller) {
+            return Step::Continue(self, Event::Wakeup);
+        }
+        context.caller.stop();
+        if self.fetch.is_some() {
+            let debt = context.charge(self.partitions.values().map(PartitionResult::bytes).sum());
+            self.write_fetched(debt, context.call, context.out);
+        } else {
+            self.write_acknowledged(context.call, context.out);
+        }
+        Step::Done
     }
 
-    fn continue_share<F: Fs>(
-        &mut self,
-        mut pending: Box<PendingShare>,
-        caller: &mut Caller<'_, F>,
-        out: &mut Outbox,
-    ) -> Served {
-        if pending.awaits_flush || !pending.try_fetch(caller) {
-            self.waiting = Some(Waiting::Share(pending));
-            return Served::Parked;
-        }
-        if pending.fetch.is_some() {
-            let bytes = pending
-                .partitions
-                .values()
-                .map(PartitionResult::bytes)
-                .sum();
-            pending.write_fetched(
-                caller.charge(Direction::Consume, &self.fetcher_id, bytes),
-                out,
-            );
-        } else {
-            pending.write_acknowledged(out);
-        }
-        Served::Answered
+    fn keeps_input(&self) -> bool {
+        true
+    }
+
+    fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        caller.expire_wait();
+        Ok(())
     }
 }
 
 impl PendingShare {
-    fn new(call: Call, group: Option<&str>, member: Option<&str>) -> Box<Self> {
+    fn start<F: Fs>(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        if self.awaits_flush {
+            Step::Continue(self, Event::Flush)
+        } else {
+            self.poll(context)
+        }
+    }
+
+    fn new(group: Option<&str>, member: Option<&str>) -> Box<Self> {
         let key = SessionKey {
             group: group.unwrap_or_default().into(),
             member: member.unwrap_or_default().into(),
         };
         Box::new(Self {
-            call,
             key,
             fetch: None,
             awaits_flush: false,
@@ -212,9 +224,6 @@ impl PendingShare {
         {
             self.result = Err(error);
         }
-        if self.awaits_flush {
-            caller.await_share_flush();
-        }
     }
 
     /// Returns false if the request waits for records.
@@ -233,7 +242,7 @@ impl PendingShare {
                 }
             }
             // The wait was canceled, or its session or permission ended. The acknowledgements stand; the next request gets any lasting error.
-            Err(_) => caller.stop(),
+            Err(_) => {}
         }
         true
     }
@@ -252,7 +261,7 @@ impl PendingShare {
         topics.into_iter()
     }
 
-    fn write_acknowledged(&self, out: &mut Outbox) {
+    fn write_acknowledged(&self, call: Call, out: &mut Outbox) {
         let topics = self.by_topic(|result, partition_index| {
             let (error_code, error_message) = status(result.acknowledged.as_ref());
             AcknowledgedPartition {
@@ -275,13 +284,13 @@ impl PendingShare {
                 .collect(),
             ..Default::default()
         };
-        encode(&response, self.call, out.tail_mut());
+        encode(&response, call, out.tail_mut());
     }
 
-    fn write_fetched(self, throttle: Duration, out: &mut Outbox) {
+    fn write_fetched(self, debt: Duration, call: Call, out: &mut Outbox) {
         let (error_code, error_message) = code_and_message(&self.result);
         let response = ShareFetchResponse {
-            throttle_time_ms: as_millis(throttle),
+            throttle_time_ms: throttle_time_ms(debt),
             error_code,
             error_message,
             acquisition_lock_timeout_ms: self.result.as_ref().copied().map_or(0, as_millis),
@@ -295,7 +304,7 @@ impl PendingShare {
             node_endpoints: Vec::new(),
         };
         let mut frame = Vec::new();
-        let places = encode(&response, self.call, &mut frame);
+        let places = encode(&response, call, &mut frame);
         let pieces = self.partitions.into_values().map(|result| {
             result
                 .fetched

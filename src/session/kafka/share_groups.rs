@@ -2,7 +2,7 @@
 
 use super::consumer_groups::{describe_groups, heartbeat_response};
 use super::errors::{code_and_message, code_of, invalid_request, message_of};
-use super::{Client, Context, Served, once};
+use super::{Context, Step, once};
 use crate::api::{GroupKind, Heartbeat, PartitionSet, Target};
 use crate::auth::Operation::Describe;
 use crate::auth::Resource::Topic;
@@ -17,60 +17,56 @@ use crate::protocol::wire::messages::share_groups::{
     ShareGroupDescribeResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     ShareGroupMember, TopicOffsets,
 };
-use crate::protocol::wire::{ErrorCode, Header, encode, encode_element};
+use crate::protocol::wire::{ErrorCode, encode, encode_element};
 
-impl Client {
-    pub(super) fn share_heartbeat<F: Fs>(
-        &self,
-        header: &Header<'_>,
-        request: &ShareGroupHeartbeatRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        let (epoch, topics) = (
-            request.member_epoch,
-            request.subscribed_topic_names.as_deref(),
-        );
-        let result = if request.member_id.trim().is_empty() || epoch < Heartbeat::LEAVE {
-            Err(invalid_request(
-                "a heartbeat needs a member id, and an epoch of -1 or more",
-            ))
-        } else if epoch == Heartbeat::JOIN && topics.is_none_or(<[_]>::is_empty) {
-            Err(invalid_request("joining needs topic names"))
-        } else {
-            context.caller.consumer_heartbeat(Heartbeat {
-                group: request.group_id,
-                is_share: true,
-                member: request.member_id,
-                epoch,
-                rack: request.rack_id,
-                client: header.client_id.unwrap_or_default(),
-                host: &self.host,
-                topics,
-                // It owns nothing and never revokes, so a request with topics has all fields.
-                rebalance_timeout_ms: topics.map(|_| 0),
-                owned: Some(PartitionSet::new()),
-                ..Heartbeat::default()
-            })
-        };
-        let response = heartbeat_response(&result);
-        context.answer(&ShareGroupHeartbeatResponse {
-            throttle_time_ms: 0,
-            error_code: response.error_code,
-            error_message: response.error_message,
-            member_id: response.member_id,
-            member_epoch: response.member_epoch,
-            heartbeat_interval_ms: response.heartbeat_interval_ms,
-            assignment: response.assignment,
+pub(super) fn heartbeat<F: Fs>(
+    request: &ShareGroupHeartbeatRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (epoch, topics) = (
+        request.member_epoch,
+        request.subscribed_topic_names.as_deref(),
+    );
+    let result = if request.member_id.trim().is_empty() || epoch < Heartbeat::LEAVE {
+        Err(invalid_request(
+            "a heartbeat needs a member id, and an epoch of -1 or more",
+        ))
+    } else if epoch == Heartbeat::JOIN && topics.is_none_or(<[_]>::is_empty) {
+        Err(invalid_request("joining needs topic names"))
+    } else {
+        context.caller.consumer_heartbeat(Heartbeat {
+            group: request.group_id,
+            is_share: true,
+            member: request.member_id,
+            epoch,
+            rack: request.rack_id,
+            client: context.client_id(),
+            host: &context.client.host,
+            topics,
+            // It owns nothing and never revokes, so a request with topics has all fields.
+            rebalance_timeout_ms: topics.map(|_| 0),
+            owned: Some(PartitionSet::new()),
+            ..Heartbeat::default()
         })
-    }
+    };
+    let response = heartbeat_response(&result);
+    context.answer(&ShareGroupHeartbeatResponse {
+        throttle_time_ms: 0,
+        error_code: response.error_code,
+        error_message: response.error_message,
+        member_id: response.member_id,
+        member_epoch: response.member_epoch,
+        heartbeat_interval_ms: response.heartbeat_interval_ms,
+        assignment: response.assignment,
+    })
 }
 
 pub(super) fn describe<F: Fs>(
     request: &ShareGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     describe_groups(
-        &ShareGroupDescribeResponse::default(),
+        ShareGroupDescribeResponse::default(),
         (&request.group_ids, GroupKind::Share),
         request.include_authorized_operations,
         context,
@@ -106,7 +102,7 @@ fn as_share_group(group: ConsumerGroup<'_>) -> ShareGroup<'_> {
 pub(super) fn describe_offsets<F: Fs>(
     request: &DescribeShareGroupOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let caller = &context.caller;
     let groups = once(&request.groups, |query| query.group_id)
         .into_iter()
@@ -131,7 +127,7 @@ pub(super) fn describe_offsets<F: Fs>(
         groups: groups.collect(),
     };
     encode(&response, context.call, context.out.tail_mut());
-    Served::Answered
+    Step::Done
 }
 
 fn group_offsets<'a, F: Fs>(
@@ -193,7 +189,7 @@ fn group_offsets<'a, F: Fs>(
 pub(super) fn alter_offsets<F: Fs>(
     request: &AlterShareGroupOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let offsets = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|start| {
             (
@@ -245,7 +241,7 @@ pub(super) fn alter_offsets<F: Fs>(
 pub(super) fn delete_offsets<F: Fs>(
     request: &DeleteShareGroupOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let topics: Vec<_> = once(&request.topics, |topic| topic.topic_name)
         .iter()
         .map(|topic| topic.topic_name)

@@ -13,7 +13,7 @@ use crate::protocol::wire::{self, ErrorCode};
 
 use super::errors::code_of;
 use super::topics::uuid_of;
-use super::{Context, NODE_ID, Served};
+use super::{Context, NODE_ID, Step};
 
 /// The most partitions in a page: Kafka's `max.request.partition.size.limit`.
 const PAGE_PARTITIONS_MAX: i32 = 2000;
@@ -21,7 +21,7 @@ const PAGE_PARTITIONS_MAX: i32 = 2000;
 pub(super) fn describe<F: Fs>(
     request: &DescribeTopicPartitionsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let caller = &context.caller;
     let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
     let from = request.cursor.clone().unwrap_or_default();
@@ -56,7 +56,7 @@ pub(super) fn describe<F: Fs>(
         )
     };
     wire::encode(&response, context.call, context.out.tail_mut());
-    Served::Answered
+    Step::Done
 }
 
 fn page<'a, F: Fs>(

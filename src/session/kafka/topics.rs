@@ -19,96 +19,103 @@ use crate::protocol::wire::messages::topics::{
 };
 use crate::protocol::wire::{ErrorCode, Uuid};
 use crate::record::Isolation;
+use crate::session::request::Event;
 use crate::work;
 
 use super::errors::{code_of, refused};
 use super::offsets::target;
-use super::progress::ITEM_BYTES;
 use super::topic_ids::NO_ID;
-use super::{Client, Context, NODE_ID, Refused, Served, configs, once, unique};
+use super::{Context, NODE_ID, Refused, Step, configs, once, unique};
 
 /// A topic as a response names it, with the number of its partitions or an error.
 type Found = (String, Result<u32, ErrorCode>);
 
-impl Client {
-    pub(super) fn metadata<F: Fs>(
-        &mut self,
-        request: &MetadataRequest<'_>,
-        context: &mut Context<'_, F>,
-    ) -> Served {
-        self.name_in_log(context);
-        let asked = request.topics.as_deref().unwrap_or_default();
-        let mut refused_ids = Vec::new();
-        let mut found: Vec<Found> = Vec::new();
-        if request.topics.is_none() {
-            found = context
-                .caller
-                .topic_sizes()
-                .map(|(name, n)| (name.to_owned(), Ok(n)))
-                .collect();
-        }
-        let asked = once(asked, |topic| {
-            (
-                topic.name.filter(|_| topic.topic_id == NO_ID),
-                topic.topic_id,
-            )
-        });
-        let may_create = request.allow_auto_topic_creation;
-        let items = asked
-            .iter()
-            .map(|topic| (topic.name.map(str::to_owned), topic.topic_id));
-        let results = context.each(items, ITEM_BYTES, move |(name, topic_id), context| {
+pub(super) fn metadata<F: Fs>(
+    request: &MetadataRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    name_in_log(context);
+    let asked = request.topics.as_deref().unwrap_or_default();
+    let asked = once(asked, |topic| {
+        (
+            topic.name.filter(|_| topic.topic_id == NO_ID),
+            topic.topic_id,
+        )
+    });
+    let may_create = request.allow_auto_topic_creation;
+    let items = asked
+        .iter()
+        .map(|topic| (topic.name.map(str::to_owned), topic.topic_id));
+    let is_of_all = request.topics.is_none();
+    let with_operations = [
+        request.include_cluster_authorized_operations,
+        request.include_topic_authorized_operations,
+    ];
+    context.each(
+        items,
+        move |(name, topic_id), context| {
             find_requested(name.as_deref(), topic_id, may_create, context)
-        });
-        let Some(results) = results else {
-            return Served::Unfinished;
-        };
-        for (topic, result) in asked.iter().zip(results) {
-            match result {
-                Ok(result) => found.push(result),
-                Err(code) => refused_ids.push((topic.topic_id, code)),
+                .map_err(|code| (topic_id, code))
+        },
+        move |mut results, context| {
+            if is_of_all {
+                results.extend(
+                    context
+                        .caller
+                        .topic_sizes()
+                        .map(|(name, n)| Ok((name.to_owned(), Ok(n)))),
+                );
             }
-        }
-        let with_operations = request.include_topic_authorized_operations;
-        let mut topics: Vec<_> = found
-            .iter()
-            .map(|topic| describe_topic(topic, with_operations, context))
-            .collect();
-        let refused_ids = refused_ids.into_iter();
-        topics.extend(refused_ids.map(|(topic_id, code)| MetadataTopicResult {
-            error_code: code,
-            topic_id,
-            ..MetadataTopicResult::default()
-        }));
-        let cluster_id = context.caller.cluster_id();
-        context.answer(&MetadataResponse {
-            brokers: vec![MetadataBroker {
-                node_id: NODE_ID,
-                host: &self.address.host,
-                port: i32::from(self.address.port),
-                rack: None,
-            }],
-            cluster_id: Some(&cluster_id),
-            controller_id: NODE_ID,
-            cluster_authorized_operations: context.operations(
-                request.include_cluster_authorized_operations,
-                Resource::Cluster,
-            ),
-            topics,
-            ..MetadataResponse::default()
-        })
-    }
+            answer_metadata(&results, with_operations, context)
+        },
+    )
+}
 
-    /// Says once for each kind of client and address what it is told: a wrong address is what goes wrong most often.
-    fn name_in_log<F: Fs>(&self, context: &mut Context<'_, F>) {
-        let (host, port) = (&self.address.host, self.address.port);
-        let words = format!(
-            "kafka software={} gets the address {host}:{port}",
-            self.software()
-        );
-        if context.shared.is_news(&words) {
-            log::info!("{words}; --advertise sets another");
-        }
+/// An `Err` is a topic id that was refused.
+fn answer_metadata<F: Fs>(
+    results: &[Result<Found, (Uuid, ErrorCode)>],
+    [with_cluster_operations, with_operations]: [bool; 2],
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let mut topics: Vec<_> = results
+        .iter()
+        .flatten()
+        .map(|topic| describe_topic(topic, with_operations, context))
+        .collect();
+    let refused_ids = results
+        .iter()
+        .filter_map(|result| result.as_ref().err().copied());
+    topics.extend(refused_ids.map(|(topic_id, code)| MetadataTopicResult {
+        error_code: code,
+        topic_id,
+        ..MetadataTopicResult::default()
+    }));
+    let (cluster_id, address) = (context.caller.cluster_id(), context.client.address.clone());
+    context.answer(&MetadataResponse {
+        brokers: vec![MetadataBroker {
+            node_id: NODE_ID,
+            host: &address.host,
+            port: i32::from(address.port),
+            rack: None,
+        }],
+        cluster_id: Some(&cluster_id),
+        controller_id: NODE_ID,
+        cluster_authorized_operations: context
+            .operations(with_cluster_operations, Resource::Cluster),
+        topics,
+        ..MetadataResponse::default()
+    })
+}
+
+/// Says once for each kind of client and address what it is told: a wrong address is what goes wrong most often.
+fn name_in_log<F: Fs>(context: &mut Context<'_, F>) {
+    let (host, port) = (&context.client.address.host, context.client.address.port);
+    let words = format!(
+        "kafka software={} gets the address {host}:{port}",
+        context.client.software()
+    );
+    if context.shared.kafka.is_news(&words) {
+        log::info!("{words}; --advertise sets another");
     }
 }
 
@@ -137,45 +144,44 @@ fn describe_topic<'a, F: Fs>(
 pub(super) fn delete_topics<F: Fs>(
     request: &DeleteTopicsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
+    if context.has_busy_topic(request.topics.iter().filter_map(|topic| topic.name)) {
+        return Step::Retry(Event::NextTurn);
+    }
     let topics = unique(&request.topics, |topic| (topic.name, topic.topic_id));
     let items = topics
         .iter()
         .map(|(topic, once)| (topic.name.map(str::to_owned), topic.topic_id, once.clone()));
-    let results = context.each(items, ITEM_BYTES, |(name, topic_id, once), context| {
-        let topic = &DeleteTopicState {
-            name: name.as_deref(),
-            topic_id,
-        };
-        let name = topic
-            .name
-            .or_else(|| context.caller.topic_name_for_deletion(topic.topic_id))
-            .map(str::to_owned);
-        let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
-        (name, result)
-    });
-    let Some(results) = results else {
-        return Served::Unfinished;
-    };
-    let responses = topics
-        .iter()
-        .zip(&results)
-        .map(|((topic, _), (name, result))| {
-            let error = result.as_ref().err();
-            DeletableTopicResult {
-                name: name
-                    .as_deref()
-                    .filter(|name| *name != HIDDEN_TOPIC)
-                    .or(topic.name),
-                topic_id: *result.as_ref().unwrap_or(&topic.topic_id),
-                error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
-                error_message: error.map(|(_, message)| message.as_str()),
-            }
-        });
-    context.answer(&DeleteTopicsResponse {
-        responses: responses.collect(),
-        ..DeleteTopicsResponse::default()
-    })
+    context.each(
+        items,
+        |(given, topic_id, once), context| {
+            let topic = &DeleteTopicState {
+                name: given.as_deref(),
+                topic_id,
+            };
+            let name = topic
+                .name
+                .or_else(|| context.caller.topic_name_for_deletion(topic_id))
+                .map(str::to_owned);
+            let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
+            let shown = name.filter(|name| name != HIDDEN_TOPIC).or(given);
+            (shown, *result.as_ref().unwrap_or(&topic_id), result.err())
+        },
+        |results, context| {
+            let responses = results
+                .iter()
+                .map(|(name, topic_id, error)| DeletableTopicResult {
+                    name: name.as_deref(),
+                    topic_id: *topic_id,
+                    error_code: error.as_ref().map_or(ErrorCode::NONE, |(code, _)| *code),
+                    error_message: error.as_ref().map(|(_, message)| message.as_str()),
+                });
+            context.answer(&DeleteTopicsResponse {
+                responses: responses.collect(),
+                ..DeleteTopicsResponse::default()
+            })
+        },
+    )
 }
 
 /// Deletes a topic and returns its id. `name` is the request's, or that of the request's id.
@@ -207,7 +213,7 @@ fn delete_topic<F: Fs>(
 pub(super) fn delete_records<F: Fs>(
     request: &DeleteRecordsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     context.caller.set_isolation(Isolation::Uncommitted);
     let wanted = request.topics.iter().flat_map(|topic| {
         let name: Rc<str> = topic.name.into();
@@ -219,9 +225,13 @@ pub(super) fn delete_records<F: Fs>(
             )
         })
     });
-    let results = context.each_then(
+    let topics: Vec<_> = request
+        .topics
+        .iter()
+        .map(|topic| (topic.name.to_owned(), topic.partitions.len()))
+        .collect();
+    context.each_then(
         wanted,
-        ITEM_BYTES,
         |(topic, index, offset), context| {
             // For the trim itself, which follows in this turn.
             work::charge(4 * work::CALL);
@@ -229,30 +239,25 @@ pub(super) fn delete_records<F: Fs>(
             (topic, index, offset)
         },
         trim_all,
-    );
-    let Some(results) = results else {
-        return Served::Unfinished;
-    };
-    let mut results = results.into_iter();
-    let mut topics = Vec::new();
-    for topic in &request.topics {
-        let mut partitions = Vec::new();
-        for (_, index, low) in results.by_ref().take(topic.partitions.len()) {
-            partitions.push(DeleteRecordsPartitionResult {
-                partition_index: index,
-                low_watermark: low.unwrap_or(-1),
-                error_code: low.err().unwrap_or(ErrorCode::NONE),
+        move |results, context| {
+            let mut results =
+                results
+                    .into_iter()
+                    .map(|(_, index, low)| DeleteRecordsPartitionResult {
+                        partition_index: index,
+                        low_watermark: low.unwrap_or(-1),
+                        error_code: low.err().unwrap_or(ErrorCode::NONE),
+                    });
+            let topics = topics.iter().map(|(name, count)| DeleteRecordsTopicResult {
+                name,
+                partitions: results.by_ref().take(*count).collect(),
             });
-        }
-        topics.push(DeleteRecordsTopicResult {
-            name: topic.name,
-            partitions,
-        });
-    }
-    context.answer(&DeleteRecordsResponse {
-        topics,
-        ..DeleteRecordsResponse::default()
-    })
+            context.answer(&DeleteRecordsResponse {
+                topics: topics.collect(),
+                ..DeleteRecordsResponse::default()
+            })
+        },
+    )
 }
 
 /// A partition of `DeleteRecords` with its new log start offset.

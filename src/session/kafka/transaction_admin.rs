@@ -1,10 +1,11 @@
 //! `DescribeProducers`, `DescribeTransactions` and `ListTransactions`.
 
 use std::collections::HashSet;
+use std::ops::ControlFlow::{Break, Continue};
 
 use super::errors::code_of;
 use super::offsets::target;
-use super::{Context, Served, once};
+use super::{Context, Step, once};
 use crate::api::{ProducerDescription, TxnDescription};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::transactions::{
@@ -31,7 +32,7 @@ const STATES: [&str; 8] = [
 pub(super) fn producers<F: Fs>(
     request: &DescribeProducersRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let mut seen = HashSet::new();
     let topics = request.topics.iter().map(|topic| {
         let indexes = topic
@@ -75,10 +76,10 @@ fn producer_state(found: &ProducerDescription) -> ProducerState {
 pub(super) fn describe<F: Fs>(
     request: &DescribeTransactionsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let ids = once(&request.transactional_ids, |id| *id).into_iter();
     context.list_each(
-        &DescribeTransactionsResponse::default(),
+        DescribeTransactionsResponse::default(),
         ids.map(|&id| id.to_owned()),
         |id, context, out| {
             let refused = |error_code| DescribedTransaction {
@@ -125,7 +126,7 @@ fn described(txn: &TxnDescription) -> DescribedTransaction<'_> {
 pub(super) fn list<F: Fs>(
     request: &ListTransactionsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let states: HashSet<String> = request
         .state_filters
         .iter()
@@ -141,16 +142,13 @@ pub(super) fn list<F: Fs>(
     let unknown = request
         .state_filters
         .iter()
-        .copied()
         .filter(|state| !STATES.contains(state));
-    let response = ListTransactionsResponse {
-        unknown_state_filters: unknown.collect(),
-        ..ListTransactionsResponse::default()
-    };
-    context.list(&response, Listing::default(), move |listing, context| {
+    let unknown: Vec<String> = unknown.map(|&state| state.to_owned()).collect();
+    let mut listing = Listing::default();
+    context.in_slices(move |context| {
         let (caller, version) = (&context.caller, context.call.version);
         let first = String::from_utf8_lossy(&listing.next).into_owned();
-        listing.scan(
+        let is_done = listing.scan(
             caller.transactions_from(&first),
             || caller.transaction_count(),
             context.work,
@@ -164,6 +162,14 @@ pub(super) fn list<F: Fs>(
                     encode_element::<ListTransactionsResponse<'_>>(&listed, version, out);
                 }
             },
-        )
+        );
+        if !is_done {
+            return Continue(listing.bytes());
+        }
+        let response = ListTransactionsResponse {
+            unknown_state_filters: unknown.iter().map(String::as_str).collect(),
+            ..ListTransactionsResponse::default()
+        };
+        Break(context.answer_list(&response, &listing))
     })
 }

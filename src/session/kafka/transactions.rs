@@ -1,7 +1,10 @@
 //! The requests of transactional producers. Each is answered after the flush.
+//!
+//! While the markers of an id's last transaction are being written, its requests wait. Kafka answers `CONCURRENT_TRANSACTIONS` there.
 
 use super::errors::code_of;
 use super::offsets::{METADATA_BYTES_MAX, code_of_commit, commit_refusal, target};
+use super::{Context, Step};
 use crate::api::{Asked, Code, CommittedOffset, Membership, RequestError, TxnError, TxnProducer};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -14,10 +17,9 @@ use crate::protocol::wire::messages::transactions::{
     TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetPartitionResult,
     TxnOffsetTopicResult,
 };
-use crate::protocol::wire::{self, Call, ErrorCode, Request, Response};
+use crate::protocol::wire::{Call, ErrorCode};
 use crate::record::{ProducerEpoch, TxnOutcome};
-use crate::session::settlement::Settlement;
-use crate::session::{Session, Turn};
+use crate::session::request::Event;
 
 /// `EndTxn` and `TxnOffsetCommit` use protocol 2 from this version on.
 const V2_FROM: i16 = 5;
@@ -25,63 +27,19 @@ const NO_PRODUCER: ProducerEpoch = ProducerEpoch { id: -1, epoch: -1 };
 
 type Status = Result<(), ErrorCode>;
 
-impl Session {
-    /// Serves a request to the transaction coordinator. `Some(false)`: it must be repeated after the flush. `None`: it is for another handler.
-    pub(super) fn serve_transactional<F: Fs>(
-        &mut self,
-        call: Call,
-        request: &Request<'_>,
-        turn: &mut Turn<'_, F>,
-    ) -> Option<bool> {
-        let id = match request {
-            Request::Produce(request) => request.transactional_id?,
-            Request::InitProducerId(request) => {
-                request.transactional_id.filter(|id| !id.is_empty())?
-            }
-            Request::AddPartitionsToTxn(request) => request.v3_and_below_transactional_id,
-            Request::AddOffsetsToTxn(request) => request.transactional_id,
-            Request::TxnOffsetCommit(request) => request.transactional_id,
-            Request::EndTxn(request) => request.transactional_id,
-            _ => return None,
-        };
-        // Kafka answers CONCURRENT_TRANSACTIONS here.
-        if turn.gate.is_txn_completing(id) {
-            self.await_settlement(None, turn.undecided);
-            return Some(false);
-        }
-        let caller = &mut turn.gate.caller(&self.identity);
-        let settlement = match request {
-            Request::Produce(_) => return None,
-            _ if self.undecided > 0 => return Some(false),
-            Request::InitProducerId(request) => Some(init(id, request, call, caller)),
-            Request::AddPartitionsToTxn(request) => Some(add_partitions(request, call, caller)),
-            Request::AddOffsetsToTxn(request) => Some(add_offsets(request, call, caller)),
-            Request::TxnOffsetCommit(request) => Some(commit_offsets(request, call, caller)),
-            Request::EndTxn(request) => end(request, call, caller),
-            _ => return None,
-        };
-        match settlement {
-            Some(_) => self.await_settlement(settlement, turn.undecided),
-            None => self.finish(),
-        }
-        Some(true)
-    }
-}
-
-/// Encodes a response for both results of the flush.
-fn settlement<R: Response>(id: &str, call: Call, response: impl Fn(Status) -> R) -> Settlement {
-    let [if_stored, if_pending] =
-        [Ok(()), Err(ErrorCode::COORDINATOR_NOT_AVAILABLE)].map(|flush| {
-            let mut bytes = Vec::new();
-            wire::encode(&response(flush), call, &mut bytes);
-            bytes
-        });
-    Settlement {
-        id: id.into(),
-        asked: Some(Asked::KafkaCommit),
-        if_stored,
-        if_pending,
-    }
+/// Responds once the flush has stored the change, or has failed to.
+fn after_flush<F: Fs>(
+    id: &str,
+    respond: impl FnOnce(Status, &mut Context<'_, F>) -> Step<F> + 'static,
+) -> Step<F> {
+    Step::after_transaction(id.into(), |is_stored, context| {
+        respond(
+            is_stored
+                .then_some(())
+                .ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE),
+            context,
+        )
+    })
 }
 
 fn sender(id: &str, producer_id: i64, epoch: i16, is_v2: bool) -> TxnProducer<'_> {
@@ -106,42 +64,58 @@ fn error_code<T>(result: Result<T, ErrorCode>, flush: Status) -> ErrorCode {
     result.and(flush).err().unwrap_or(ErrorCode::NONE)
 }
 
-fn init<F: Fs>(
-    id: &str,
+pub(super) fn init_producer_id<F: Fs>(
     request: &InitProducerIdRequest<'_>,
-    call: Call,
-    caller: &mut Caller<'_, F>,
-) -> Settlement {
+    context: &mut Context<'_, F>,
+) -> Step<F> {
     let own = ProducerEpoch {
         id: request.producer_id,
         epoch: request.producer_epoch,
     };
-    let result = if (own.id == -1) == (own.epoch == -1) {
-        let result = caller.init_transactional(
-            id,
-            request.transaction_timeout_ms,
-            (own != NO_PRODUCER).then_some(own),
-        );
-        result.map_err(|error| code(&error, call.version >= 4))
-    } else {
-        Err(ErrorCode::INVALID_REQUEST)
+    let is_valid = (own.id == -1) == (own.epoch == -1);
+    let (call, caller) = (context.call, &mut context.caller);
+    let result = match request.transactional_id {
+        Some(id) if caller.is_txn_completing(id) => return Step::Retry(Event::Flush),
+        id if !is_valid || id == Some("") => Err(ErrorCode::INVALID_REQUEST),
+        Some(id) => caller
+            .init_transactional(
+                id,
+                request.transaction_timeout_ms,
+                (own != NO_PRODUCER).then_some(own),
+            )
+            .map_err(|error| code(&error, call.version >= 4)),
+        None => caller
+            .new_producer_id()
+            .map(|id| ProducerEpoch { id, epoch: 0 })
+            .map_err(|error| code_of(&error)),
     };
-    settlement(id, call, |flush| {
+    let respond = move |flush: Status, context: &mut Context<'_, F>| {
         let producer = flush.and(result).unwrap_or(NO_PRODUCER);
-        InitProducerIdResponse {
+        context.answer(&InitProducerIdResponse {
             error_code: error_code(result, flush),
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             ..InitProducerIdResponse::default()
-        }
-    })
+        })
+    };
+    if let Some(id) = request.transactional_id.filter(|id| !id.is_empty()) {
+        return after_flush(id, respond);
+    }
+    context.profile.counted_as = Asked::KafkaOther;
+    respond(Ok(()), context)
 }
 
-fn add_partitions<F: Fs>(
+pub(super) fn add_partitions<F: Fs>(
     request: &AddPartitionsToTxnRequest<'_>,
-    call: Call,
-    caller: &mut Caller<'_, F>,
-) -> Settlement {
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    if context
+        .caller
+        .is_txn_completing(request.v3_and_below_transactional_id)
+    {
+        return Step::Retry(Event::Flush);
+    }
+    let (call, caller) = (context.call, &mut context.caller);
     let (id, topics) = (
         request.v3_and_below_transactional_id,
         &request.v3_and_below_topics,
@@ -170,11 +144,14 @@ fn add_partitions<F: Fs>(
     } else {
         Err(ErrorCode::OPERATION_NOT_ATTEMPTED)
     };
-    settlement(id, call, |flush| {
+    let topics: Vec<_> = topics
+        .iter()
+        .map(|topic| (topic.name.to_owned(), topic.partitions.clone()))
+        .collect();
+    after_flush(id, move |flush, context| {
         let mut refusals = refusals.iter();
-        let topics = topics.iter().map(|topic| {
-            let results = topic
-                .partitions
+        let topics = topics.iter().map(|(name, partitions)| {
+            let results = partitions
                 .iter()
                 .zip(&mut refusals)
                 .map(|(index, refusal)| AddPartitionResult {
@@ -182,22 +159,25 @@ fn add_partitions<F: Fs>(
                     partition_error_code: refusal.unwrap_or(error_code(added, flush)),
                 });
             AddPartitionsTopicResult {
-                name: topic.name,
+                name,
                 results_by_partition: results.collect(),
             }
         });
-        AddPartitionsToTxnResponse {
+        context.answer(&AddPartitionsToTxnResponse {
             throttle_time_ms: 0,
             results_by_topic_v3_and_below: topics.collect(),
-        }
+        })
     })
 }
 
-fn add_offsets<F: Fs>(
+pub(super) fn add_offsets<F: Fs>(
     request: &AddOffsetsToTxnRequest<'_>,
-    call: Call,
-    caller: &mut Caller<'_, F>,
-) -> Settlement {
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    if context.caller.is_txn_completing(request.transactional_id) {
+        return Step::Retry(Event::Flush);
+    }
+    let (call, caller) = (context.call, &mut context.caller);
     let sender = sender(
         request.transactional_id,
         request.producer_id,
@@ -207,9 +187,11 @@ fn add_offsets<F: Fs>(
     let added = caller
         .add_txn_group(sender, request.group_id)
         .map_err(|error| code(&error, call.version >= 2));
-    settlement(sender.id, call, |flush| AddOffsetsToTxnResponse {
-        throttle_time_ms: 0,
-        error_code: error_code(added, flush),
+    after_flush(sender.id, move |flush, context| {
+        context.answer(&AddOffsetsToTxnResponse {
+            throttle_time_ms: 0,
+            error_code: error_code(added, flush),
+        })
     })
 }
 
@@ -245,11 +227,14 @@ fn check_commit<F: Fs>(
     }
 }
 
-fn commit_offsets<F: Fs>(
+pub(super) fn commit_offsets<F: Fs>(
     request: &TxnOffsetCommitRequest<'_>,
-    call: Call,
-    caller: &mut Caller<'_, F>,
-) -> Settlement {
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    if context.caller.is_txn_completing(request.transactional_id) {
+        return Step::Retry(Event::Flush);
+    }
+    let (call, caller) = (context.call, &mut context.caller);
     let sender = sender(
         request.transactional_id,
         request.producer_id,
@@ -257,9 +242,9 @@ fn commit_offsets<F: Fs>(
         call.version >= V2_FROM,
     );
     let allowed = check_commit(sender, request, call, caller);
-    let mut results = Vec::new();
+    let mut topics = Vec::new();
     for topic in &request.topics {
-        results.extend(topic.partitions.iter().map(|partition| {
+        let results = topic.partitions.iter().map(|partition| {
             allowed.map_err(|code| {
                 commit_refusal(code, topic.name, partition.partition_index, caller)
             })?;
@@ -279,38 +264,42 @@ fn commit_offsets<F: Fs>(
                 &offset,
             );
             staged.map_err(|error| code(&error, false))
-        }));
+        });
+        let indexes = topic
+            .partitions
+            .iter()
+            .map(|partition| partition.partition_index);
+        topics.push((
+            topic.name.to_owned(),
+            indexes.zip(results).collect::<Vec<_>>(),
+        ));
     }
-    settlement(sender.id, call, |flush| {
-        let mut results = results.iter();
-        let topics = request.topics.iter().map(|topic| {
+    after_flush(sender.id, move |flush, context| {
+        let topics = topics.iter().map(|(name, results)| {
             let partitions =
-                topic
-                    .partitions
+                results
                     .iter()
-                    .zip(&mut results)
-                    .map(|(partition, result)| TxnOffsetPartitionResult {
-                        partition_index: partition.partition_index,
-                        error_code: error_code(*result, flush),
+                    .map(|&(partition_index, result)| TxnOffsetPartitionResult {
+                        partition_index,
+                        error_code: error_code(result, flush),
                     });
             TxnOffsetTopicResult {
-                name: topic.name,
+                name,
                 partitions: partitions.collect(),
             }
         });
-        TxnOffsetCommitResponse {
+        context.answer(&TxnOffsetCommitResponse {
             throttle_time_ms: 0,
             topics: topics.collect(),
-        }
+        })
     })
 }
 
-/// `None` closes the connection: a live client repeats the request on a new one.
-fn end<F: Fs>(
-    request: &EndTxnRequest<'_>,
-    call: Call,
-    caller: &mut Caller<'_, F>,
-) -> Option<Settlement> {
+pub(super) fn end<F: Fs>(request: &EndTxnRequest<'_>, context: &mut Context<'_, F>) -> Step<F> {
+    if context.caller.is_txn_completing(request.transactional_id) {
+        return Step::Retry(Event::Flush);
+    }
+    let (call, caller) = (context.call, &mut context.caller);
     let sender = sender(
         request.transactional_id,
         request.producer_id,
@@ -323,16 +312,17 @@ fn end<F: Fs>(
         TxnOutcome::Abort
     };
     let result = match caller.end_txn(sender, outcome) {
-        Err(error) if error.code == Code::Txn(TxnError::StaleConnection) => return None,
+        // A live client repeats the request on a new connection.
+        Err(error) if error.code == Code::Txn(TxnError::StaleConnection) => return Step::Close,
         result => result.map_err(|error| code(&error, call.version >= 2)),
     };
-    Some(settlement(sender.id, call, |flush| {
+    after_flush(sender.id, move |flush, context| {
         let next = flush.and(result).unwrap_or(NO_PRODUCER);
-        EndTxnResponse {
+        context.answer(&EndTxnResponse {
             throttle_time_ms: 0,
             error_code: error_code(result, flush),
             producer_id: next.id,
             producer_epoch: next.epoch,
-        }
-    }))
+        })
+    })
 }

@@ -13,14 +13,14 @@ use crate::protocol::wire::messages::security::{
 use crate::protocol::wire::{self, ErrorCode};
 
 use super::errors::{code_and_message, invalid_request};
-use super::{Context, Served};
+use super::{Context, Step};
 
 const NAMED_TWICE: &str = "the request names this user twice";
 
 pub(super) fn describe<F: Fs>(
     request: &DescribeUserScramCredentialsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let policy = context.caller.policy();
     let (error_code, error_message) = code_and_message(&policy);
     let mut names: BTreeMap<&str, u32> = BTreeMap::new();
@@ -66,13 +66,13 @@ pub(super) fn describe<F: Fs>(
         results: results.collect(),
     };
     wire::encode(&response, context.call, context.out.tail_mut());
-    Served::Answered
+    Step::Done
 }
 
 pub(super) fn alter<F: Fs>(
     request: &AlterUserScramCredentialsRequest<'_>,
     context: &mut Context<'_, F>,
-) -> Served {
+) -> Step<F> {
     let mut users: BTreeMap<&str, Vec<Alteration<'_>>> = BTreeMap::new();
     for deletion in &request.deletions {
         users

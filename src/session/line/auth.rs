@@ -3,95 +3,87 @@
 use std::task::Poll;
 
 use crate::api::{ErrorCode, RequestError};
+
 use crate::auth::text::parse_changes;
-use crate::auth::{Mechanism, Named};
+use crate::auth::{Mechanism, Named, Principal};
 use crate::fs::Fs;
 use crate::protocol::line::table;
-use crate::session::{Session, Turn};
+use crate::session::request::{Event, Protocol};
 
-impl Session {
-    /// Pauses the session while the password is verified; the line is then decoded again.
-    pub(super) fn auth<F: Fs>(
-        &mut self,
-        user: &[u8],
-        password: &[u8],
-        turn: &mut Turn<'_, F>,
-    ) -> Result<(), RequestError> {
-        let Poll::Ready(result) = turn
-            .gate
-            .caller(&self.identity)
-            .check_password(user, password)
-        else {
-            self.is_paused = true;
-            return Ok(());
-        };
-        self.identity.principal = result.inspect_err(|_| self.finish())?;
-        turn.gate.caller(&self.identity).recheck_transaction();
-        self.write_line(&format!("OK {}", self.identity.principal.name()));
-        Ok(())
-    }
+use super::{Client, Context, Step};
 
-    /// One of the two steps. The second may pause the session; the line is then decoded again.
-    pub(super) fn scram<F: Fs>(
-        &mut self,
-        mechanism: &[u8],
-        message: &[u8],
-        turn: &mut Turn<'_, F>,
-    ) -> Result<(), RequestError> {
-        let mut caller = turn.gate.caller(&self.identity);
-        let Some(scram) = &self.identity.scram else {
-            let mechanism = Mechanism::all().find(|known| known.name().as_bytes() == mechanism);
-            let cause = match mechanism.and_then(|known| caller.start_scram(known, message)) {
-                _ if !caller.is_protected() => "this broker has no users; connect without a login",
-                None => {
-                    "expected SCRAM-SHA-256 or SCRAM-SHA-512, and the first message of RFC 5802"
-                }
-                Some(scram) => {
-                    self.write_line(&format!("OK {}", scram.challenge));
-                    self.identity.scram = Some(Box::new(scram));
-                    return Ok(());
-                }
-            };
-            let error = caller.refuse_login(cause);
-            self.finish();
-            return Err(error);
-        };
-        let Poll::Ready(result) = caller.finish_scram(scram, message) else {
-            self.is_paused = true;
-            return Ok(());
-        };
-        let (principal, verifier) = result.inspect_err(|_| self.finish())?;
-        (self.identity.principal, self.identity.scram) = (principal, None);
-        turn.gate.caller(&self.identity).recheck_transaction();
-        self.write_line(&format!("OK {verifier}"));
-        Ok(())
-    }
-
-    /// Makes the changes, or without any lists users and ACLs.
-    pub(super) fn security<F: Fs>(
-        &mut self,
-        changes: &str,
-        turn: &mut Turn<'_, F>,
-    ) -> Result<(), RequestError> {
-        let changes = parse_changes(changes)
-            .map_err(|reason| RequestError::new(ErrorCode::BadArgument, reason))?;
-        let mut caller = turn.gate.caller(&self.identity);
-        let lines = if changes.is_empty() {
-            caller.policy()?.listing()
-        } else {
-            caller.change_policy(&changes)?;
-            Vec::new()
-        };
-        self.write_line(&format!("OK {}", lines.len()));
-        for line in &lines {
-            self.write_line(line);
+/// The line stays in the input while the password is verified.
+pub(super) fn log_in<F: Fs>(user: &[u8], password: &[u8], context: &mut Context<'_, F>) -> Step<F> {
+    match context.caller.check_password(user, password) {
+        Poll::Pending => Step::Retry(Event::Unpause),
+        Poll::Ready(Ok(principal)) => {
+            let line = format!("OK {}", principal.name());
+            logged_in(principal, &line, context)
         }
-        Ok(())
+        Poll::Ready(Err(error)) => refuse_login(error, context),
     }
+}
 
-    pub(super) fn write_line(&mut self, line: &str) {
-        self.outbox.tail_mut().extend(line.bytes().chain([b'\n']));
+/// One of the two steps. The second may pause the session, with the line still in the input.
+pub(super) fn scram<F: Fs>(
+    mechanism: &[u8],
+    message: &[u8],
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let caller = &mut context.caller;
+    let Some(scram) = &context.client.scram else {
+        let mechanism = Mechanism::all().find(|known| known.name().as_bytes() == mechanism);
+        let cause = match mechanism.and_then(|known| caller.start_scram(known, message)) {
+            _ if !caller.is_protected() => "this broker has no users; connect without a login",
+            None => "expected SCRAM-SHA-256 or SCRAM-SHA-512, and the first message of RFC 5802",
+            Some(scram) => {
+                context.write_line(&format!("OK {}", scram.challenge));
+                context.client.scram = Some(Box::new(scram));
+                return Step::Done;
+            }
+        };
+        return refuse_login(caller.refuse_login(cause), context);
+    };
+    match caller.finish_scram(scram, message) {
+        Poll::Pending => Step::Retry(Event::Unpause),
+        Poll::Ready(Ok((principal, verifier))) => {
+            context.client.scram = None;
+            logged_in(principal, &format!("OK {verifier}"), context)
+        }
+        Poll::Ready(Err(error)) => refuse_login(error, context),
     }
+}
+
+fn logged_in<F: Fs>(principal: Principal, response: &str, context: &mut Context<'_, F>) -> Step<F> {
+    context.caller.identity_mut().principal = principal;
+    context.caller.recheck_transaction();
+    context.write_line(response);
+    Step::Done
+}
+
+fn refuse_login<F: Fs>(error: RequestError, context: &mut Context<'_, F>) -> Step<F> {
+    Client::fail(error, context);
+    Step::Close
+}
+
+/// Makes the changes, or without any lists users and ACLs.
+pub(super) fn security<F: Fs>(
+    changes: &str,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    let changes = parse_changes(changes)
+        .map_err(|reason| RequestError::new(ErrorCode::BadArgument, reason))?;
+    let lines = if changes.is_empty() {
+        context.caller.policy()?.listing()
+    } else {
+        context.caller.change_policy(&changes)?;
+        Vec::new()
+    };
+    context.write_line(&format!("OK {}", lines.len()));
+    for line in &lines {
+        context.write_line(line);
+    }
+    Ok(Step::Done)
 }
 
 /// Whether the line is a HELP or VERSION, which the codec answers itself.

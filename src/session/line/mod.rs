@@ -1,400 +1,342 @@
-//! A session whose client speaks the text protocol.
+//! The handlers of the text protocol.
 
+mod appends;
 mod auth;
 mod lag;
-pub(crate) mod news;
+mod news;
 mod queue;
-pub(super) mod stranger;
+mod reads;
+mod stranger;
+mod stream;
 mod transactions;
 
-use std::time::Duration;
+use std::collections::VecDeque;
 
-use crate::api::{Asked, Consume, Payload, Request, RequestError, Response, TailFrom};
+use crate::api::{Asked, Request, RequestError, Response};
 use crate::auth::quota::Direction;
-use crate::broker::Outcome;
+use crate::auth::sasl::ScramServer;
+use crate::broker::{Caller, Outcome};
 use crate::fs::Fs;
-use crate::protocol::line::{LineCodec, LineRequest, Parsed, TxnRequest};
-use crate::record::Records;
+use crate::outbox::Outbox;
+use crate::protocol::line::{Limits, LineCodec, LineRequest, Parsed, TxnRequest};
 use crate::work;
 
-use super::login::Reading;
-use super::memory::WORK_PER_BYTE;
-use super::{Session, State, Turn};
+use self::appends::Unflushed;
+use self::stranger::Acquaintance;
+pub(super) use self::stream::TailLines;
+use self::stream::{Receipt, Stream};
+use super::Shared;
+use super::request::{self, Decoded, Event, Growth, Profile, Protocol};
 
-impl Session {
-    /// Decodes and executes the requests at the front of `bytes`; returns how many bytes it consumed.
-    pub(super) fn decode_lines<F: Fs>(&mut self, bytes: &[u8], turn: &mut Turn<'_, F>) -> usize {
-        let mut done = 0;
-        self.is_starved = false;
-        // A continued listing lifts the memory limit, which only the next turn restores.
-        let is_continued = self.listing.is_some();
-        while self.decodes() {
-            let pending = bytes.get(done..).unwrap_or_default();
-            if pending.is_empty() {
-                self.is_starved = true;
-                break;
-            }
-            if done > 0 && (is_continued || turn.work.is_spent()) {
-                break;
-            }
-            work::charge(work::ITEM * 4);
-            match self.codec.parse(pending) {
-                Parsed::Request {
-                    request: LineRequest::Api(request),
-                    ..
-                } if self.must_wait(&request, turn) => break,
-                Parsed::Request {
-                    request: LineRequest::Api(Request::Append(target, payload)),
-                    used,
-                } => {
-                    self.acquaintance.understood();
-                    let following = pending.get(used..).unwrap_or_default();
-                    let is_encoded = matches!(payload, Payload::Encoded { .. });
-                    let used = used + self.append(target, payload, (pending, following), turn);
-                    let mut caller = turn.gate.caller(&self.identity);
-                    caller.charge(Direction::Produce, "", used as u64);
-                    done += used;
-                    if is_encoded {
-                        turn.gate.take_unpacked_bytes();
-                    }
-                }
-                Parsed::Request { request, used } => {
-                    if self.undecided > 0 && !self.shares_flush(&request, turn) {
-                        // It stays in the input, and is decoded again after the flush.
-                        self.state = State::BeforeRequest;
-                        break;
-                    }
-                    if !self.execute_within_budgets(&request, turn) {
-                        break;
-                    }
-                    done += used;
-                }
-                Parsed::Skip { used } => done += used,
-                Parsed::Reply { used } => {
-                    let line = pending.get(..used).unwrap_or_default();
-                    if !turn.gate.caller(&self.identity).lacks_tls()
-                        || !auth::is_informational(line)
-                    {
-                        self.codec_reply(line, turn);
-                    } else if self.undecided > 0 {
-                        self.state = State::BeforeRequest;
-                        break;
-                    } else {
-                        // Where TLS is missing, HELP and VERSION get the refusal of a STOP.
-                        self.execute(&LineRequest::Stop, turn);
-                    }
-                    done += used;
-                }
-                Parsed::NeedMore => {
-                    self.is_starved = true;
-                    break;
-                }
-            }
+type Context<'a, F> = request::Context<'a, F, Client>;
+type Step<F> = request::Step<F, Client>;
+
+/// A text client's connection.
+#[derive(Debug)]
+pub(crate) struct Client {
+    codec: LineCodec,
+    /// The appends and commits that wait for the flush, in order.
+    unflushed: Vec<Unflushed>,
+    /// The running TAIL or CONSUME.
+    stream: Option<Box<Stream>>,
+    /// In the order in which they are sent.
+    receipts: VecDeque<Receipt>,
+    acquaintance: Acquaintance,
+    /// Between the two `SCRAM` requests.
+    scram: Option<Box<ScramServer>>,
+    /// Whether the append at the front of the input has started the creation of its topic.
+    creates_topic: bool,
+    /// Between `TXN BEGIN`, even a refused one, and `TXN COMMIT` or `TXN ABORT`.
+    in_transaction: bool,
+}
+
+/// What is at the front of the input.
+pub(super) enum Line<'a> {
+    Request(LineRequest<'a>),
+    /// The codec has the response.
+    Reply,
+    /// Bytes without a response.
+    Skip,
+}
+
+impl Client {
+    pub(super) fn new(limits: Limits) -> Self {
+        Self {
+            codec: LineCodec::new(limits),
+            unflushed: Vec::new(),
+            stream: None,
+            receipts: VecDeque::new(),
+            acquaintance: Acquaintance::default(),
+            scram: None,
+            creates_topic: false,
+            in_transaction: false,
         }
-        done
     }
 
-    /// Whether a request can be executed before the flush of the session's earlier ones. Pipelined commits and acknowledgements share a sync,
-    /// but wait for earlier appends, which may be the results of their records.
-    fn shares_flush<F: Fs>(&self, request: &LineRequest<'_>, turn: &Turn<'_, F>) -> bool {
+    /// The size of the partly received request, if it has announced one.
+    pub(super) fn declared_bytes(&self) -> Option<usize> {
+        self.codec.declared_bytes()
+    }
+
+    /// The first byte of a connection that was refused because of it; returned once.
+    pub(crate) fn take_foreign_byte(&mut self) -> Option<u8> {
+        let byte = self.codec.take_foreign_byte();
+        byte.inspect(|_| self.acquaintance.understood())
+    }
+
+    /// The first line of a peer that sends none which is a request; returned once.
+    pub(crate) fn take_stranger(&mut self, is_ended: bool) -> Option<String> {
+        self.acquaintance.take_stranger(is_ended)
+    }
+
+    #[inline]
+    fn profile(&self, request: &LineRequest<'_>) -> Profile {
+        let other = |growth| Profile::new(Asked::LineOther, growth);
+        // Pipelined commits and acknowledgements share a sync, but wait for earlier appends, which may be the results of their records.
+        let commit = |shares_flush| Profile {
+            shares_flush,
+            ..Profile::new(Asked::LineCommit, Growth::Bounded)
+        };
+        let follows_commit = || matches!(self.unflushed.last(), Some(Unflushed::Commit(_)));
         match request {
-            LineRequest::Api(Request::Ack { .. }) => self.codec.is_consuming(),
+            LineRequest::Api(Request::Append(..)) => {
+                Profile::new(Asked::LineAppend, Growth::Bounded)
+                    .sharing_flush()
+                    .with_quota(Direction::Produce)
+            }
+            LineRequest::Api(Request::Ack { .. }) => commit(self.codec.is_consuming()),
             LineRequest::Api(Request::Commit { .. }) => {
-                !self.in_transaction && self.follows_commit(turn)
+                commit(!self.in_transaction && follows_commit())
             }
-            LineRequest::Acknowledge(..) => self.follows_commit(turn),
-            _ => false,
+            LineRequest::Acknowledge(..) => commit(follows_commit()),
+            LineRequest::Api(
+                Request::Read { .. } | Request::Fetch { .. } | Request::Explain(..),
+            )
+            | LineRequest::Take(_) => {
+                Profile::new(Asked::LineRead, Growth::Bounded).with_quota(Direction::Consume)
+            }
+            LineRequest::Api(
+                Request::Topics
+                | Request::Describe(_)
+                | Request::Segments(_)
+                | Request::Offsets(_)
+                | Request::Committed { .. },
+            )
+            | LineRequest::Groups { .. }
+            | LineRequest::GroupLag(_)
+            | LineRequest::Queue(..)
+            | LineRequest::Security("")
+            | LineRequest::Txn(TxnRequest::List) => other(Growth::Contents),
+            _ => other(Growth::Bounded),
         }
     }
+}
 
-    /// Sends the reply that the codec has for a line, after the responses to earlier appends.
-    fn codec_reply<F: Fs>(&mut self, line: &[u8], turn: &mut Turn<'_, F>) {
-        turn.gate.count_answers(Asked::LineOther, 1);
-        if self.codec.own_is_error() {
-            turn.gate.add_errors(1);
-            self.acquaintance
-                .refused(auth::loggable(line, turn.gate.is_protected()));
-            self.abort_for_bad_line(line, turn);
-        } else {
-            self.acquaintance.understood();
-        }
-        if self.undecided > 0 {
-            self.state = State::BeforeReply;
-        } else {
-            self.reply_own();
-        }
-    }
+impl Protocol for Client {
+    type Request<'a> = Line<'a>;
+    type Call = ();
+    const NO_CALL: () = ();
 
-    /// As [`Self::execute`]. Also returns false if a listing must wait for memory.
-    fn execute_within_budgets<F: Fs>(
+    #[inline]
+    fn decode<'a, F: Fs>(
         &mut self,
-        request: &LineRequest<'_>,
-        turn: &mut Turn<'_, F>,
-    ) -> bool {
-        let start = self.outbox.tail_mut().len();
-        let before = self.outbox.buffered();
-        if self.listing.is_some() {
-            // Its memory is counted already, and only finishing frees it.
-            self.set_response_room(None);
-        }
-        let is_done = self.execute(request, turn);
-        if self.listing.is_some() && self.defer_if_limited() {
-            self.listing = None;
-        }
-        let is_listing = matches!(
+        input: &'a [u8],
+        caller: &mut Caller<'_, F>,
+        _: &Shared,
+    ) -> Option<Decoded<'a, Self>> {
+        work::charge(work::ITEM * 4);
+        let (request, size) = match self.codec.parse(input) {
+            Parsed::NeedMore => return None,
+            Parsed::Request { request, used } => (Line::Request(request), used),
+            Parsed::Skip { used } => (Line::Skip, used),
+            // Where TLS is missing, HELP and VERSION get the refusal of a STOP.
+            Parsed::Reply { used }
+                if caller.lacks_tls() && input.get(..used).is_some_and(auth::is_informational) =>
+            {
+                (Line::Request(LineRequest::Stop), used)
+            }
+            Parsed::Reply { used } => (Line::Reply, used),
+        };
+        let profile = match &request {
+            Line::Request(request) => self.profile(request),
+            // The codec has moved past these, so they must not be retried.
+            Line::Reply | Line::Skip => {
+                Profile::new(Asked::LineOther, Growth::Bounded).sharing_flush()
+            }
+        };
+        Some(Decoded {
             request,
-            LineRequest::Groups { .. }
-                | LineRequest::GroupLag(_)
-                | LineRequest::Security("")
-                | LineRequest::Txn(TxnRequest::List)
-        ) || matches!(request, LineRequest::Queue(_, changes) if changes.is_empty());
-        if is_listing {
-            self.charge_output(before);
-        }
-        let is_listing = is_listing
-            || matches!(request, LineRequest::Api(request) if is_broker_listing(request));
-        is_done && !(is_listing && self.defer_if_too_large(start))
-    }
-
-    /// Executes a request. Its handler writes the `OK` response to the outbox, or parks the session. Returns false if the handler waits for the flush
-    /// or a password check, or is unfinished, and needs the line again.
-    fn execute<F: Fs>(&mut self, request: &LineRequest<'_>, turn: &mut Turn<'_, F>) -> bool {
-        self.acquaintance.understood();
-        if !self.codec.is_consuming() {
-            self.reading = None;
-        }
-        let listing = self.listing.take();
-        let admitted = match request {
-            LineRequest::Api(_) => Ok(()),
-            LineRequest::Auth { .. } | LineRequest::Scram { .. } => {
-                turn.gate.caller(&self.identity).check_tls()
-            }
-            _ => turn.gate.caller(&self.identity).check_admitted(),
-        };
-        let start = self.outbox.tail_mut().len();
-        let result = match *request {
-            LineRequest::Api(ref request) => {
-                self.ask(request, turn);
-                return true;
-            }
-            // Even its errors are sent after the flush, in order.
-            LineRequest::Acknowledge(ref receipts, ack) => {
-                self.acknowledge(receipts, ack, turn);
-                return true;
-            }
-            _ if admitted.is_err() => admitted,
-            LineRequest::Take(_) if self.awaits_read_quota(&mut turn.gate) => return false,
-            LineRequest::Take(ref request) => match self.take(request, &mut turn.gate) {
-                Ok(()) => return true,
-                error => error,
-            },
-            LineRequest::Queue(ref queue, ref changes) => {
-                self.queue(queue, changes, &mut turn.gate)
-            }
-            LineRequest::Security(changes) => self.security(changes, turn),
-            LineRequest::Stop => {
-                self.write_line("OK");
-                Ok(())
-            }
-            LineRequest::Groups { with_lag } => {
-                self.list_groups(listing.unwrap_or_default(), with_lag, turn);
-                Ok(())
-            }
-            LineRequest::GroupLag(ref group) => self.group_lag(group, turn),
-            LineRequest::Txn(ref request) => self.transaction(request, turn),
-            LineRequest::Auth { user, password } => self.auth(user, password, turn),
-            LineRequest::Scram { mechanism, message } => self.scram(mechanism, message, turn),
-        };
-        let is_pending = self.state == State::BeforeRequest
-            || self.listing.is_some()
-            || matches!(request, LineRequest::Queue(..) | LineRequest::Groups { .. })
-                && self.defer_if_too_large(start)
-            || self.is_paused
-                && matches!(
-                    request,
-                    LineRequest::Auth { .. } | LineRequest::Scram { .. }
-                );
-        turn.gate
-            .count_answers(Asked::LineOther, u32::from(!is_pending));
-        if let Err(error) = result {
-            LineCodec::write_error(&error, &mut self.outbox);
-        }
-        self.note_owed();
-        !is_pending
+            size,
+            call: (),
+            profile,
+        })
     }
 
     #[inline]
-    fn must_wait<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
-        self.awaits_quota(request, turn) || self.awaits_topic(request, turn)
-    }
-
-    /// Whether the request stays in the input until its turn under a quota.
-    #[inline]
-    fn awaits_quota<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
-        match request {
-            Request::Append(..) => self
-                .quota_wait(Direction::Produce, "", &mut turn.gate)
-                .is_some(),
-            _ => reads_records(request) && self.awaits_read_quota(&mut turn.gate),
-        }
-    }
-
-    /// Whether the request changes a topic whose files are still being created or removed, or needs segments that are not loaded yet.
-    /// It stays in the input meanwhile.
-    #[inline]
-    fn awaits_topic<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) -> bool {
-        let topic = match *request {
-            Request::Append(target, ref payload) => {
-                let mut caller = turn.gate.caller(&self.identity);
-                if caller.is_topic_busy(target.topic) {
-                    return true;
-                }
-                // Only once: if the creation fails, the append repeats it and gets the error.
-                self.creates_topic = !self.creates_topic
-                    && caller.create_for_append(target, payload, self.in_transaction);
-                return self.creates_topic;
+    fn execute<F: Fs>(line: Line<'_>, context: &mut Context<'_, F>) -> Step<F> {
+        match line {
+            Line::Request(request) => {
+                context.client.acquaintance.understood();
+                execute(&request, context).unwrap_or_else(|error| Self::fail(error, context))
             }
-            Request::Create { topic, .. }
-            | Request::Alter { topic, .. }
-            | Request::Delete(topic)
-            | Request::Partitions(topic, _) => topic,
-            _ => return !turn.gate.caller(&self.identity).preload(request, turn.work),
-        };
-        turn.gate.caller(&self.identity).is_topic_busy(topic)
-    }
-
-    fn ask<F: Fs>(&mut self, request: &Request<'_>, turn: &mut Turn<'_, F>) {
-        if self.in_transaction && self.ask_in_transaction(request, turn) {
-            return;
-        }
-        turn.gate
-            .caller(&self.identity)
-            .set_isolation(self.codec.isolation());
-        let is_explain = matches!(request, Request::Explain(..));
-        let start = if is_explain {
-            turn.clock.now().mono
-        } else {
-            Duration::ZERO
-        };
-        let outcome = match turn.gate.caller(&self.identity).handle(request) {
-            Ok(outcome) => outcome,
-            Err(error) if matches!(request, Request::Ack { .. } | Request::Commit { .. }) => {
-                return self.committing(Err(error), turn.undecided);
-            }
-            Err(error) => {
-                turn.gate.count_answers(Asked::LineOther, 1);
-                return self.fail(&error);
-            }
-        };
-        if matches!(outcome, Outcome::Parked | Outcome::Streaming(_)) {
-            self.reading = Reading::of(request);
-        }
-        match outcome {
-            Outcome::Commit(commit) => self.committing(commit.map_err(Into::into), turn.undecided),
-            Outcome::Reply(mut response) => {
-                if let Response::Explained { explanation, .. } = &mut response {
-                    explanation.took = turn.clock.now().mono.saturating_sub(start);
-                }
-                turn.gate.count_answers(Asked::by_line(&response), 1);
-                let before = self.backlog();
-                self.answer(&response);
-                if reads_records(request) {
-                    self.throttle_output(before, &mut turn.gate);
-                }
-            }
-            Outcome::Parked => self.state = State::Parked,
-            Outcome::Streaming(Response::Records {
-                partition, records, ..
-            }) => {
-                self.add_read_part(partition, &records);
-                self.state = State::Parked;
-            }
-            Outcome::Streaming(response) => {
-                turn.gate.count_answers(Asked::LineOther, 1);
-                self.answer(&response);
-                if let Request::Tail(TailFrom::All(topic, _))
-                | Request::Consume(Consume { topic, .. }) = request
-                {
-                    for partition in turn.gate.caller(&self.identity).offline_partitions(topic) {
-                        self.write_line(&format!("# offline {partition}"));
-                    }
-                }
-                self.state = State::Tailing;
+            Line::Reply => reply(context),
+            Line::Skip => {
+                context.responses = 0;
+                Step::Done
             }
         }
     }
 
-    pub(super) fn add_read_part(&mut self, partition: u32, records: &Records) {
-        let parts = self.read_parts.get_or_insert_default();
-        work::charge(parts.push(&self.codec, partition, records) * WORK_PER_BYTE);
+    fn fail<F: Fs>(error: RequestError, context: &mut Context<'_, F>) -> Step<F> {
+        context.client.codec.encode_error(&error, context.out);
+        context.profile.counted_as = Asked::LineOther;
+        context.after_response()
     }
 
-    pub(super) fn answer(&mut self, response: &Response) {
-        if let Some(mut parts) = self.read_parts.take()
-            && let Response::Records {
-                partition,
-                records,
-                next_offset,
-                high_watermark,
-            } = response
-        {
-            work::charge(parts.push(&self.codec, *partition, records) * WORK_PER_BYTE);
-            parts.finish(
-                &self.codec,
-                [*next_offset, *high_watermark],
-                &mut self.outbox,
-            );
-            // It was admitted with its first part, and must not count as waiting for memory.
-            self.set_response_room(None);
-            return self.after_response();
+    fn reauthorize<F: Fs>(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        if self.in_transaction {
+            caller.recheck_transaction();
         }
-        let before = self.outbox.buffered();
-        self.codec.encode(response, &mut self.outbox);
-        self.charge_output(before);
-        self.after_response();
+        self.stream
+            .as_ref()
+            .map_or(Ok(()), |stream| stream.source.check(caller))
     }
 
-    /// Responds with an error, which also ends a TAIL or CONSUME.
-    pub(super) fn fail(&mut self, error: &RequestError) {
-        self.codec.encode_error(error, &mut self.outbox);
-        self.after_response();
+    fn is_streaming(&self) -> bool {
+        self.stream.is_some()
     }
 
-    fn after_response(&mut self) {
-        self.news = None;
-        self.read_parts = None;
-        self.note_owed();
-        self.state = if self.codec.is_closing() {
-            State::Closing
-        } else {
-            State::Open
-        };
+    fn push<F: Fs>(is_behind: bool, context: &mut Context<'_, F>) -> Step<F> {
+        stream::push(is_behind, context)
     }
 
-    pub(super) fn reply_own(&mut self) {
-        self.codec.encode_own(&mut self.outbox);
-        self.note_owed();
-        if self.codec.is_closing() {
-            self.state = State::Closing;
+    /// A CONSUME ends as by STOP. A TAIL continues, as for `printf 'TAIL t\n' | nc`.
+    fn end_of_input(&mut self, out: &mut Outbox) {
+        if self.codec.is_consuming() {
+            self.codec.encode(&Response::Done, out);
+            self.stream = None;
         }
     }
 }
 
-fn reads_records(request: &Request<'_>) -> bool {
-    matches!(
-        request,
-        Request::Read { .. } | Request::Fetch { .. } | Request::Explain(..)
-    )
+impl<F: Fs> Context<'_, F> {
+    /// Writes a response, which also ends a TAIL or CONSUME.
+    fn respond(&mut self, response: &Response) -> Step<F> {
+        self.client.codec.encode(response, self.out);
+        self.profile.counted_as = Asked::by_line(response);
+        self.after_response()
+    }
+
+    fn after_response(&mut self) -> Step<F> {
+        work::charge(work::CALL);
+        self.client.stream = None;
+        self.done()
+    }
+
+    fn done(&self) -> Step<F> {
+        if self.client.codec.is_closing() {
+            Step::Close
+        } else {
+            Step::Done
+        }
+    }
+
+    fn write_line(&mut self, line: &str) {
+        self.out.tail_mut().extend(line.bytes().chain([b'\n']));
+    }
 }
 
-/// Whether a request changes nothing, and its response grows with the broker's contents. The broker itself holds back reads of records.
-fn is_broker_listing(request: &Request<'_>) -> bool {
-    matches!(
-        request,
-        Request::Topics
-            | Request::Describe(_)
-            | Request::Segments(_)
-            | Request::Offsets(_)
-            | Request::Committed { .. }
-    )
+#[inline]
+fn execute<F: Fs>(
+    request: &LineRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    match request {
+        // These check the login themselves.
+        LineRequest::Api(_) | LineRequest::Acknowledge(..) => {}
+        LineRequest::Auth { .. } | LineRequest::Scram { .. } => context.caller.check_tls()?,
+        _ => context.caller.check_admitted()?,
+    }
+    match request {
+        LineRequest::Api(Request::Append(target, payload)) => {
+            Ok(appends::append(*target, payload, context))
+        }
+        LineRequest::Api(request) => ask(request, context),
+        LineRequest::Stop => Ok(context.respond(&Response::Done)),
+        LineRequest::Groups { with_lag } => Ok(lag::list_groups(*with_lag, context)),
+        LineRequest::GroupLag(group) => lag::group_lag(group, context),
+        LineRequest::Take(request) => queue::take(request, context),
+        LineRequest::Acknowledge(receipts, ack) => Ok(queue::acknowledge(receipts, *ack, context)),
+        LineRequest::Queue(name, changes) => queue::configure(name, changes, context),
+        LineRequest::Txn(request) => transactions::execute(request, context),
+        LineRequest::Auth { user, password } => Ok(auth::log_in(user, password, context)),
+        LineRequest::Scram { mechanism, message } => Ok(auth::scram(mechanism, message, context)),
+        LineRequest::Security(changes) => auth::security(changes, context),
+    }
+}
+
+/// Sends the response that the codec has for a line, after those of earlier appends.
+fn reply<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+    let line = context.input.get(..context.size).unwrap_or_default();
+    if context.client.codec.own_is_error() {
+        context.caller.count_error();
+        let shown = auth::loggable(line, context.caller.is_protected());
+        context.client.acquaintance.refused(shown);
+        transactions::abort_for_bad_line(line, context);
+    } else {
+        context.client.acquaintance.understood();
+    }
+    let write = |context: &mut Context<'_, F>| {
+        context.client.codec.encode_own(context.out);
+        context.done()
+    };
+    if context.client.unflushed.is_empty() {
+        write(context)
+    } else {
+        Step::after(Event::Flush, write)
+    }
+}
+
+/// Passes a request to the broker.
+fn ask<F: Fs>(
+    request: &Request<'_>,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    let is_ready = match *request {
+        Request::Create { topic, .. }
+        | Request::Alter { topic, .. }
+        | Request::Delete(topic)
+        | Request::Partitions(topic, _) => !context.caller.is_topic_busy(topic),
+        _ => context.caller.preload(request, context.work),
+    };
+    if !is_ready {
+        return Ok(Step::Retry(Event::NextTurn));
+    }
+    if context.client.in_transaction
+        && let Some(result) = transactions::intercept(request, &mut context.caller)
+    {
+        return result.map(|()| context.respond(&Response::Done));
+    }
+    context
+        .caller
+        .set_isolation(context.client.codec.isolation());
+    let start = matches!(request, Request::Explain(..)).then(|| context.clock.now().mono);
+    Ok(match context.caller.handle(request) {
+        Err(error) if matches!(request, Request::Ack { .. } | Request::Commit { .. }) => {
+            appends::await_commit(Err(error), context)
+        }
+        Err(error) => return Err(error),
+        Ok(Outcome::Commit(ticket)) => appends::await_commit(ticket.map_err(Into::into), context),
+        Ok(Outcome::Reply(mut response)) => {
+            if let (Some(start), Response::Explained { explanation, .. }) = (start, &mut response) {
+                explanation.took = context.clock.now().mono.saturating_sub(start);
+            }
+            context.respond(&response)
+        }
+        Ok(Outcome::Parked) => reads::wait(request),
+        Ok(Outcome::Streaming(Response::Records {
+            partition, records, ..
+        })) => reads::read_on(request, partition, &records, context),
+        Ok(Outcome::Streaming(response)) => stream::start(request, &response, context),
+    })
 }

@@ -40,7 +40,7 @@ impl Bench {
             let now = self.clock.now();
             while let Some(ready) = self.broker.next_ready(now) {
                 assert_eq!(ready, self.session.id());
-                self.session.resume_other(&mut self.broker.gate(now));
+                self.turn(|session, _, turn| _ = session.wake(turn));
             }
             self.flush();
             if !self.session.is_waiting() {
@@ -104,20 +104,13 @@ fn topics_are_made_over_several_turns_and_answered_together() {
         2,
         &create(&[("few", 2), ("many", MANY), ("last", 3)]),
     );
-    bench
-        .session
-        .resume_other(&mut bench.broker.gate(bench.clock.now()));
+    bench.turn(|session, _, turn| _ = session.wake(turn));
     assert!(bench.session.is_waiting());
     assert_eq!(bench.broker.partition_count(b"few"), Some(2));
     assert_eq!(bench.broker.partition_count(b"many"), None);
 
     // Another client meanwhile.
-    let other = Session::new(
-        ConnectionId(2),
-        ("other".into(), None),
-        Box::new(LineCodec::new(Limits::new(1 << 20))),
-        1 << 20,
-    );
+    let other = Session::new(ConnectionId(2), ("other".into(), None), 1 << 20);
     let first = std::mem::replace(&mut bench.session, other);
     let named = [&1_i32.to_be_bytes()[..], &string("many")].concat();
     bench.send(METADATA, 1, &named);

@@ -6,21 +6,20 @@ mod making;
 
 use std::time::Duration;
 
+use super::memory::REPLY_BYTES_MAX;
 use super::*;
-use crate::broker::{Broker, Resumed, Settings};
+use crate::api::Now;
+use crate::broker::{Broker, Settings};
 use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
-use crate::protocol::line::Limits;
 
 /// A session, and the loop around it by hand.
 struct Bench {
     broker: Broker<MemFs>,
     clock: ManualClock,
-    undecided: Vec<Undecided>,
-    kafka: Shared,
-    http: Access,
+    shared: Shared,
     buffer: ReadBuffer,
-    session: Session,
+    session: Session<MemFs>,
 }
 
 impl Bench {
@@ -28,33 +27,26 @@ impl Bench {
         let clock = ManualClock::new(Now::default());
         let settings = Settings::new("/data");
         let broker = Broker::open(MemFs::new(), settings, &clock, || Ok(())).unwrap();
-        let codec = Box::new(LineCodec::new(Limits::new(1 << 20)));
+
         Self {
             broker,
             clock,
-            undecided: Vec::new(),
-            kafka: Shared::default(),
-            http: Access::new(),
+            shared: Shared::new(Limits::new(1 << 20)),
             buffer: ReadBuffer::new(),
-            session: Session::new(
-                ConnectionId(1),
-                ("peer".into(), None),
-                codec,
-                backlog_bytes_max,
-            ),
+            session: Session::new(ConnectionId(1), ("peer".into(), None), backlog_bytes_max),
         }
     }
 
-    fn turn(&mut self, work: impl FnOnce(&mut Session, &mut ReadBuffer, &mut Turn<'_, MemFs>)) {
+    fn turn(
+        &mut self,
+        work: impl FnOnce(&mut Session<MemFs>, &mut ReadBuffer, &mut Turn<'_, MemFs>),
+    ) {
         let mut turn = Turn {
             gate: self.broker.gate(self.clock.now()),
             clock: &self.clock,
-            now: self.clock.now(),
-            read_budget: 0,
+
             work: crate::work::Budget::new(usize::MAX),
-            undecided: &mut self.undecided,
-            kafka: &mut self.kafka,
-            http: &self.http,
+            shared: &mut self.shared,
         };
         work(&mut self.session, &mut self.buffer, &mut turn);
     }
@@ -72,10 +64,7 @@ impl Bench {
 
     fn flush(&mut self) {
         self.broker.flush(&self.clock);
-        for Undecided { append, .. } in self.undecided.drain(..) {
-            self.session
-                .decided(&append, &mut self.broker.gate(self.clock.now()));
-        }
+        self.turn(|session, _, turn| session.flushed(turn));
         self.broker.end_turn();
     }
 
@@ -88,10 +77,10 @@ impl Bench {
 }
 
 #[test]
-fn appends_in_a_row_are_one_run_and_are_answered_after_the_flush() {
+fn appends_in_a_row_are_answered_after_the_flush() {
     let mut bench = Bench::new(20 * REPLY_BYTES_MAX);
     bench.receive(&"PUT t x\n".repeat(20));
-    assert_eq!(bench.undecided.len(), 1);
+    assert_eq!(bench.session.unflushed, 20);
     assert_eq!(bench.sent(), "", "nothing is answered before the flush");
     bench.flush();
     assert!(bench.sent().ends_with("OK 0 18\nOK 0 19\n"));
@@ -101,20 +90,10 @@ fn appends_in_a_row_are_one_run_and_are_answered_after_the_flush() {
 fn answers_to_come_count_as_owed() {
     let mut bench = Bench::new(4 * REPLY_BYTES_MAX);
     bench.receive(&"PUT t x\n".repeat(7));
-    let decoded: u32 = bench
-        .undecided
-        .iter()
-        .map(|undecided| match &undecided.append {
-            Append::Run(run) => run.count,
-            Append::Refused(_)
-            | Append::Commit(_)
-            | Append::Produce(_)
-            | Append::ProducePart
-            | Append::Offsets(_)
-            | Append::Transaction(_) => 1,
-        })
-        .sum();
-    assert_eq!(decoded, 5, "one more than fits, as with any reply");
+    assert_eq!(
+        bench.session.unflushed, 5,
+        "one more than fits, as with any reply"
+    );
     bench.flush();
     bench.go_on();
     bench.flush();
@@ -197,12 +176,7 @@ fn a_parked_session_decodes_nothing_until_it_is_answered() {
     bench.clock.set(Now { wall_ms: 5, mono });
     let now = bench.clock.now();
     assert_eq!(bench.broker.next_ready(now), Some(ConnectionId(1)));
-    let Resumed::Reply(response) = bench.broker.resume(ConnectionId(1), now) else {
-        panic!("its time is over");
-    };
-    bench
-        .session
-        .answered(&response, &mut bench.broker.gate(now));
+    bench.turn(|session, _, turn| _ = session.wake(turn));
     assert!(bench.session.can_go_on());
     bench.go_on();
     assert_eq!(bench.sent(), "OK 0 0 0 0\nOK PONG\n");
@@ -212,16 +186,14 @@ fn a_parked_session_decodes_nothing_until_it_is_answered() {
 fn the_end_of_input_closes_when_every_whole_line_is_answered() {
     let mut bench = Bench::new(1000);
     bench.receive("PUT t x\n");
-    let now = bench.clock.now();
-    bench.session.end_of_input(&mut bench.broker.gate(now));
+    bench.turn(|session, _, turn| session.end_of_input(turn));
     assert!(!bench.session.is_closing(), "an answer is due");
     bench.flush();
     assert!(bench.session.is_closing());
 
     let mut bench = Bench::new(1000);
     bench.receive("PUT t x\nPING\nPUT t y");
-    let now = bench.clock.now();
-    bench.session.end_of_input(&mut bench.broker.gate(now));
+    bench.turn(|session, _, turn| session.end_of_input(turn));
     assert!(!bench.session.is_closing(), "answers are due");
     bench.flush();
     bench.go_on();

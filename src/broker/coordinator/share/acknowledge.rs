@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
-use crate::api::{Code, CommitAnswer, ConnectionId, ErrorCode, RequestError, ShareFault};
+use crate::api::{Code, CommitAnswer, ErrorCode, RequestError, ShareFault};
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::spans::Place;
-use crate::broker::read::waiters::Wait;
+
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
 
@@ -80,12 +80,6 @@ impl<F: Fs> Broker<F> {
             shares.acknowledge(id, offsets.clone(), *ack, &config, mono);
         }
         Ok(())
-    }
-
-    /// Parks a connection until the flush is over. If that cannot store the acknowledgements, the wait ends with its error.
-    pub(in crate::broker) fn await_share_flush(&mut self, connection: ConnectionId) {
-        self.waiters.park(connection, Wait::News(Vec::new()), None);
-        self.groups.shares.awaiting_flush.push(connection);
     }
 }
 

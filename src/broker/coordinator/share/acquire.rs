@@ -6,6 +6,7 @@ use crate::api::{ApiError, ConnectionId};
 use crate::broker::Broker;
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::spans::{Holder, ShareId};
+use crate::broker::read::reader::Reader;
 use crate::broker::read::waiters::Wait;
 use crate::fs::Fs;
 use crate::record::Isolation;
@@ -27,8 +28,8 @@ pub(super) trait Response<F: Fs> {
 
 /// One attempt to acquire records.
 #[derive(Debug)]
-pub(super) struct Acquisition {
-    pub(super) connection: ConnectionId,
+pub(super) struct Acquisition<'a> {
+    pub(super) reader: Reader<'a>,
     pub(super) config: ShareConfig,
     pub(super) isolation: Isolation,
     pub(super) max_records: u64,
@@ -42,7 +43,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn acquire(
         &mut self,
         ids: &[ShareId],
-        request: &Acquisition,
+        request: &Acquisition<'_>,
         response: &mut impl Response<F>,
         mono: Duration,
     ) -> Option<Vec<(ShareId, ApiError)>> {
@@ -71,28 +72,28 @@ impl<F: Fs> Broker<F> {
                 errors.push((id, error));
             }
         }
-        let is_interrupted = budget.is_spent() || self.response_memory.is_wanted();
+        let is_interrupted = budget.is_spent() || request.reader.wants_memory();
         if left < request.max_records
             || !errors.is_empty()
             || request.deadline <= mono && !is_interrupted
         {
-            self.end_share_wait(request.connection);
+            self.end_share_wait(request.reader.connection);
             return Some(errors);
         }
         let group = ids.first().map_or(0, |id| id.group);
         if !self.waiters.enqueue(
-            request.connection,
+            request.reader.connection,
             group,
             ids.iter().map(|id| id.key).collect(),
             request.deadline,
         ) {
             // Too many partitions are followed, so this connection polls.
-            self.waiters.retry(request.connection, mono);
+            self.waiters.retry(request.reader.connection, mono);
         }
         if budget.is_spent() {
-            self.waiters.wake_one(request.connection);
+            self.waiters.wake_one(request.reader.connection);
         } else {
-            self.wake_successors(request.connection);
+            self.wake_successors(request.reader.connection);
         }
         None
     }
@@ -112,7 +113,7 @@ impl<F: Fs> Broker<F> {
     fn acquire_from(
         &mut self,
         id: ShareId,
-        request: &Acquisition,
+        request: &Acquisition<'_>,
         response: &mut impl Response<F>,
         left: &mut u64,
         budget: Budget,

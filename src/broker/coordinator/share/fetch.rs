@@ -5,17 +5,20 @@ use std::time::Duration;
 
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{AcquiredBatches, PartitionId, SessionKey, ShareFetch, ShareFetched};
-use crate::api::{ApiError, ConnectionId, ErrorCode, Now, Piece, RequestError};
+use crate::api::{ApiError, ErrorCode, Now, Piece, RequestError};
 use crate::broker::Broker;
 use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::spans::{Lock, ShareId};
 use crate::broker::read::batches::Room;
+use crate::broker::read::reader::Reader;
 use crate::broker::read::waiters::Wait;
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::storage::{Batches, Error, Selection, Wanted};
 
-struct FetchResponse {
+struct FetchResponse<'a> {
+    reader: Reader<'a>,
+
     /// Each with the offset after its last batch.
     partitions: BTreeMap<ShareId, (AcquiredBatches, i64)>,
     room: Room,
@@ -26,14 +29,15 @@ impl<F: Fs> Broker<F> {
     /// Acquires records of a session's partitions, except in the `refused` topics. `None` if the connection waits, and then calls this again.
     pub(in crate::broker) fn share_fetch(
         &mut self,
-        (connection, key): (ConnectionId, &SessionKey),
+        reader: Reader<'_>,
+        key: &SessionKey,
         fetch: ShareFetch,
         refused: &BTreeMap<[u8; 16], RequestError>,
         now: Now,
     ) -> Result<Option<ShareFetched>, RequestError> {
         if let Some(error) = self
             .waiters
-            .get(connection)
+            .get(reader.connection)
             .and_then(|waiter| waiter.ended.clone())
         {
             return Err(error.into());
@@ -70,8 +74,9 @@ impl<F: Fs> Broker<F> {
             }
         }
         let mut response = FetchResponse {
+            reader,
             partitions: BTreeMap::new(),
-            room: self.response_room(fetch.max_bytes.min(self.settings.max_fetch_bytes)),
+            room: self.response_room(reader, fetch.max_bytes.min(self.settings.max_fetch_bytes)),
             lock: Lock {
                 holder,
                 receipt: None,
@@ -85,7 +90,7 @@ impl<F: Fs> Broker<F> {
             Duration::ZERO
         };
         let request = Acquisition {
-            connection,
+            reader,
             config,
             isolation,
             max_records: fetch.max_records,
@@ -155,7 +160,7 @@ impl<F: Fs> Broker<F> {
     }
 }
 
-impl<F: Fs> Response<F> for FetchResponse {
+impl<F: Fs> Response<F> for FetchResponse<'_> {
     fn add(
         &mut self,
         broker: &mut Broker<F>,
@@ -178,7 +183,7 @@ impl<F: Fs> Response<F> for FetchResponse {
         if selection.records == 0 {
             return Ok((0, selection.next));
         }
-        if matches!(&selection.batches, Some((piece @ Piece::Bytes(_), _)) if !broker.response_memory.admits(piece.len()))
+        if matches!(&selection.batches, Some((piece @ Piece::Bytes(_), _)) if !self.reader.admits(piece.len()))
         {
             return Ok((0, start));
         }

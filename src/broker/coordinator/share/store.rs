@@ -19,7 +19,7 @@ impl<F: Fs> Broker<F> {
             .next_deadline()
             .filter(|_| self.state_error().is_none());
         if due.is_none_or(|due| due > clock.now().mono) {
-            return !self.groups.shares.awaiting_flush.is_empty();
+            return false;
         }
         let now = clock.now();
         self.finish_failed(now);
@@ -32,17 +32,10 @@ impl<F: Fs> Broker<F> {
         true
     }
 
-    /// After the flush: answers acknowledgements, ends locks and delays, and wakes workers.
+    /// After the flush: ends locks and delays, and wakes workers.
     pub(in crate::broker) fn decide_shares(&mut self, clock: &dyn Clock) {
-        let error = self.state_error().cloned();
-        let shares = &mut self.groups.shares;
-        for connection in shares.awaiting_flush.drain(..) {
-            match &error {
-                Some(error) => self.waiters.end_one(connection, error.clone()),
-                None => self.waiters.wake_one(connection),
-            }
-        }
-        if error.is_none() {
+        if self.state_error().is_none() {
+            let shares = &mut self.groups.shares;
             shares.run_timers(&self.groups.configs, clock.now().mono);
             for id in std::mem::take(&mut shares.woken) {
                 self.waiters.wake_queued(id.key, id.group, 0);

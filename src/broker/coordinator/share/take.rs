@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{Delivery, Jobs, Take};
-use crate::api::{ApiError, ConnectionId, CrcMode, Now, StartAt};
+use crate::api::{ApiError, CrcMode, Now, StartAt};
 use crate::broker::Broker;
 use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::PendingTake;
 use crate::broker::groups::share::cache::{Decoded, Kind};
 use crate::broker::groups::share::spans::{Holder, Lock, ShareId};
+use crate::broker::read::reader::Reader;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::{Error, Wanted};
@@ -21,7 +22,8 @@ const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
 /// The size of a job in a response, without its payload.
 const JOB_BYTES: u64 = 64;
 
-struct TakeResponse {
+struct TakeResponse<'a> {
+    reader: Reader<'a>,
     jobs: Jobs,
     bytes_left: u64,
     lock: Lock,
@@ -32,9 +34,8 @@ impl<F: Fs> Broker<F> {
     /// `None` if the connection waits for [`Self::try_take`].
     pub(in crate::broker) fn take_jobs(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         take: &Take<'_>,
-        max_bytes: u64,
         now: Now,
     ) -> Result<Option<Jobs>, ApiError> {
         self.check_any_online(take.topic)?;
@@ -42,7 +43,8 @@ impl<F: Fs> Broker<F> {
             group: take.queue.into(),
             topic: self.find_topic(take.topic)?.1.name.clone(),
             max: take.max,
-            max_bytes,
+            // A larger response would pause the connection, and with it the acknowledgements, until the locks expire.
+            max_bytes: reader.within_quota(u64::MAX),
             lock: take.lock,
             release_on_close: take.release_on_close,
             deadline: now.mono.saturating_add(take.wait),
@@ -51,12 +53,12 @@ impl<F: Fs> Broker<F> {
             StartAt::Earliest => OffsetReset::Earliest,
             StartAt::Latest => OffsetReset::Latest,
         });
-        self.try_take(connection, &pending, from, now)
+        self.try_take(reader, &pending, from, now)
     }
 
     pub(in crate::broker) fn try_take(
         &mut self,
-        connection: ConnectionId,
+        reader: Reader<'_>,
         take: &Rc<PendingTake>,
         from: Option<OffsetReset>,
         now: Now,
@@ -72,15 +74,16 @@ impl<F: Fs> Broker<F> {
         self.groups.shares.seed_receipts()?;
         let duration = take.lock.unwrap_or(config.lock);
         let mut response = TakeResponse {
+            reader,
             jobs: Jobs::default(),
             bytes_left: RESPONSE_BYTES_MAX
                 .min(take.max_bytes)
                 .min(self.settings.max_fetch_bytes)
-                .min(self.response_memory.room().unwrap_or(u64::MAX)),
+                .min(reader.room().unwrap_or(u64::MAX)),
             lock: Lock {
                 holder: take
                     .release_on_close
-                    .then_some(Holder::Connection(connection)),
+                    .then_some(Holder::Connection(reader.connection)),
                 receipt: None,
                 duration,
                 until: now.mono.saturating_add(duration),
@@ -88,7 +91,7 @@ impl<F: Fs> Broker<F> {
             mono: now.mono,
         };
         let request = Acquisition {
-            connection,
+            reader,
             config,
             isolation,
             max_records: take.max.into(),
@@ -104,7 +107,7 @@ impl<F: Fs> Broker<F> {
             .filter(|id| !self.is_offline(id.key))
             .collect();
         let Some(mut errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
-            self.groups.shares.park_take(connection, take);
+            self.groups.shares.park_take(reader.connection, take);
             return Ok(None);
         };
         match errors.pop() {
@@ -147,7 +150,7 @@ impl<F: Fs> Broker<F> {
     }
 }
 
-impl<F: Fs> Response<F> for TakeResponse {
+impl<F: Fs> Response<F> for TakeResponse<'_> {
     fn add(
         &mut self,
         broker: &mut Broker<F>,
@@ -175,7 +178,7 @@ impl<F: Fs> Response<F> for TakeResponse {
         {
             let bytes = stored.record.payload_bytes() as u64;
             let fits = if self.jobs.records.is_empty() {
-                broker.response_memory.admits(bytes)
+                self.reader.admits(bytes)
             } else {
                 JOB_BYTES + bytes <= self.bytes_left
             };

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{AckMode, ApiError, Consume, PartitionKey, StartAt};
+use crate::record::Isolation;
 use crate::record::Records;
 
 use super::unacked::{RunCount, Unacked};
@@ -72,6 +73,8 @@ pub(in crate::broker) struct Member {
     pub(in crate::broker) name: Box<str>,
     pub(in crate::broker) ack: AckMode,
     pub(in crate::broker) from: StartAt,
+    /// Decides where the latest offset is.
+    pub(in crate::broker) isolation: Isolation,
     max_inflight: u64,
     ack_wait: Option<Duration>,
     /// By number.
@@ -110,6 +113,7 @@ impl Member {
             name,
             ack: consume.ack,
             from: consume.from,
+            isolation: Isolation::Committed,
             max_inflight: consume.max_inflight,
             ack_wait: consume.ack_wait,
             held: Vec::new(),

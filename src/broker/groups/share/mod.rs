@@ -96,8 +96,6 @@ pub(in crate::broker) struct Shares {
     chains: BTreeMap<ShareId, snapshot::Chain>,
     /// The partitions that may have records for a waiting worker.
     pub(in crate::broker) woken: BTreeSet<ShareId>,
-    /// The connections that are parked until the flush has stored their acknowledgements.
-    pub(in crate::broker) awaiting_flush: Vec<ConnectionId>,
     pub(in crate::broker) counters: ShareCounters,
 }
 
@@ -110,7 +108,7 @@ impl Shares {
             sessions: old.sessions,
             takes: old.takes,
             last_receipt: old.last_receipt,
-            awaiting_flush: old.awaiting_flush,
+
             counters: old.counters,
             ..Self::default()
         };

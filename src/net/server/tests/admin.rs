@@ -98,7 +98,7 @@ fn deleting_acls_by_name_compares_only_those_of_that_name() {
     rig.server
         .broker
         .gate(rig.clock.now())
-        .caller(&owner)
+        .caller(&mut owner)
         .change_policy(&changes.unwrap())
         .unwrap();
     let filters = names.iter().map(|name| DescribeAclsRequest {

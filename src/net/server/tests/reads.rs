@@ -3,6 +3,7 @@
 use super::*;
 use crate::broker::Outcome;
 use crate::outbox::Outbox;
+use crate::protocol::line::LineCodec;
 use crate::protocol::{Codec, Decoded};
 
 /// The response of the library, which reads in one piece.

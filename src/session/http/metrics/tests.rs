@@ -57,13 +57,13 @@ fn scrape(broker: &mut Broker<MemFs>, partitions: usize) -> Scrape {
         commits: 10,
     };
     let stats = stats(broker);
-    Scrape::with(limits, &stats, &broker.gate(NOW).caller(&peer()))
+    Scrape::with(limits, &stats, &broker.gate(NOW).caller(&mut peer()))
 }
 
 /// The next piece, and whether it was the last.
 fn piece(scrape: &mut Scrape, broker: &mut Broker<MemFs>) -> (String, bool) {
     let mut out = Vec::new();
-    let is_last = scrape.write(&broker.gate(NOW).caller(&peer()), &mut out);
+    let is_last = scrape.write(&broker.gate(NOW).caller(&mut peer()), &mut out);
     (String::from_utf8(out).unwrap(), is_last)
 }
 

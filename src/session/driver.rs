@@ -1,0 +1,390 @@
+//! Takes the requests of any protocol through their life: decode, admit, execute, wait, respond.
+//!
+//! Responses keep the order of their requests, because nothing is decoded while a request is pending. The exception are requests that share
+//! a flush: they are pending together, and are polled in order after it.
+//!
+//! Every step of a handler passes [`Session::step`], which alone applies the memory limit, charges work and quotas, and counts responses.
+
+use std::collections::VecDeque;
+
+use crate::api::Asked;
+use crate::auth::quota::Direction;
+use crate::fs::Fs;
+use crate::record::Isolation;
+use crate::work;
+
+use super::request::{
+    Context, Decoded, Event, Growth, Pending, Profile, Protocol, Step, WORK_PER_BYTE,
+};
+use super::{Session, Turn};
+
+/// A longer request with [`Growth::Request`] waits while memory is short: with an error message for each item, its response can be far longer.
+const SMALL_REQUEST_BYTES: usize = 1024;
+
+/// An idle connection keeps room for so many pending requests.
+const IDLE_PENDING_MAX: usize = 4;
+
+/// Why the driver runs.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Trigger {
+    /// It is the connection's turn to take input.
+    Input,
+    EndOfInput,
+    Flushed,
+    Woken,
+    PolicyChanged,
+}
+
+/// The protocol state of a connection, and its pending requests in order.
+#[derive(Debug)]
+pub(super) struct Requests<F: Fs, P: Protocol> {
+    pub(super) client: P,
+    pending: VecDeque<Suspended<F, P>>,
+}
+
+impl<F: Fs, P: Protocol> Requests<F, P> {
+    pub(super) fn new(client: P) -> Box<Self> {
+        Box::new(Self {
+            client,
+            pending: VecDeque::new(),
+        })
+    }
+}
+
+#[derive(Debug)]
+struct Suspended<F: Fs, P: Protocol> {
+    pending: Box<dyn Pending<F, P>>,
+    event: Event,
+    carried: Carried<P>,
+}
+
+/// What a request carries from one [`Context`] to the next.
+#[derive(Debug)]
+struct Carried<P: Protocol> {
+    call: P::Call,
+    profile: Profile,
+    /// Its bytes at the front of the input.
+    size: usize,
+    responses: u32,
+    isolation: Isolation,
+}
+
+impl<P: Protocol> Carried<P> {
+    fn new(call: P::Call, profile: Profile, size: usize) -> Self {
+        Self {
+            call,
+            profile,
+            size,
+            responses: 1,
+            isolation: Isolation::Committed,
+        }
+    }
+
+    fn of_stream() -> Self {
+        let profile = Profile::new(Asked::LineOther, Growth::Bounded);
+        Self::new(P::NO_CALL, profile.with_quota(Direction::Consume), 0)
+    }
+}
+
+impl<F: Fs> Session<F> {
+    /// Does what the trigger allows. Returns how many bytes of the input are consumed.
+    pub(super) fn drive<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        trigger: Trigger,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        let used = match trigger {
+            Trigger::Input => self.advance(requests, input, turn),
+            Trigger::EndOfInput => 0,
+            Trigger::Flushed => self.poll_flushed(requests, input, turn),
+            Trigger::Woken => self.poll_woken(requests, input, turn),
+            Trigger::PolicyChanged => self.reauthorize(requests, turn),
+        };
+        let is_idle = self.awaits.is_none() && self.unflushed == 0;
+        self.is_starved |= is_idle && used == input.len() && !matches!(trigger, Trigger::Input);
+        if is_idle && self.is_starved && self.is_ended && !self.is_closing {
+            requests.client.end_of_input(&mut self.outbox);
+            if !requests.client.is_streaming() {
+                self.finish();
+            }
+        }
+        used
+    }
+
+    /// Continues the request that an earlier turn began, or executes requests until one must wait.
+    fn advance<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        self.is_starved = false;
+        if !self.can_go_on() {
+            return 0;
+        }
+        if let Some(event) = self.awaits.take()
+            && let Some(request) = requests.pending.pop_back_if(|last| last.event == event)
+        {
+            return self.poll(requests, request, input, turn);
+        }
+        let mut done = 0;
+        while self.decodes() && !(done > 0 && P::ONE_PER_TURN) {
+            let rest = input.get(done..).unwrap_or_default();
+            if rest.is_empty() {
+                self.is_starved = true;
+                break;
+            }
+            if done > 0 && turn.work.is_spent() {
+                break;
+            }
+            let caller = &mut turn.gate.caller(&mut self.identity);
+            let Some(decoded) = requests.client.decode(rest, caller, turn.shared) else {
+                self.is_starved = true;
+                break;
+            };
+            done += self.execute(requests, decoded, rest, turn);
+        }
+        done
+    }
+
+    /// Starts a request, unless it must first wait for earlier ones, for memory or for its quota.
+    #[inline]
+    fn execute<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        decoded: Decoded<'_, P>,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        let Decoded {
+            request,
+            size,
+            call,
+            profile,
+        } = decoded;
+        let must_await_flush = self.unflushed > 0 && !profile.shares_flush;
+        let must_await_memory = profile.growth == Growth::Request
+            && size > SMALL_REQUEST_BYTES
+            && self.memory.room().is_some();
+        let carried = Carried::new(call, profile, size);
+        self.step(requests, carried, input, turn, |context| {
+            if must_await_flush {
+                return Step::Retry(Event::Flush);
+            }
+            if must_await_memory {
+                return Step::Retry(Event::Memory);
+            }
+            if let Some(direction) = profile.quota {
+                let wait = context
+                    .caller
+                    .quota_wait(direction, context.client.quota_id());
+                if !wait.is_zero() {
+                    context.profile.quota = None;
+                    return P::throttle(&request, wait, context);
+                }
+            }
+            P::execute(request, context)
+        })
+    }
+
+    fn poll_flushed<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        self.unflushed = 0;
+        self.awaits.take_if(|event| *event == Event::Flush);
+        let mut used = 0;
+        // Only the last request can be suspended again, or still be in the input.
+        for _ in 0..requests.pending.len() {
+            let flushed = requests
+                .pending
+                .pop_front_if(|first| matches!(first.event, Event::Flush | Event::SharedFlush));
+            // A closing session has dropped its input.
+            if let Some(request) = flushed.filter(|it| !self.is_closing || it.carried.size == 0) {
+                used += self.poll(requests, request, input, turn);
+            }
+        }
+        requests.pending.shrink_to(IDLE_PENDING_MAX);
+        used
+    }
+
+    fn poll_woken<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        if self
+            .awaits
+            .take_if(|event| *event == Event::Wakeup)
+            .is_some()
+            && let Some(request) = requests.pending.pop_back()
+        {
+            return self.poll(requests, request, input, turn);
+        }
+        let is_behind = self.is_stream_behind();
+        self.step(requests, Carried::of_stream(), &[], turn, |context| {
+            P::push(is_behind, context)
+        })
+    }
+
+    /// Ends the pending request or stream if the policy no longer allows it.
+    fn reauthorize<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        let caller = &mut turn.gate.caller(&mut self.identity);
+        let allowed = requests.client.reauthorize(caller).and_then(|()| {
+            let last = requests.pending.back();
+            last.map_or(Ok(()), |last| last.pending.reauthorize(caller))
+        });
+        let Some(error) = allowed.err().filter(|_| !self.is_closing) else {
+            return 0;
+        };
+        caller.stop();
+        (self.awaits, self.unfinished_bytes) = (None, 0);
+        let last = requests.pending.pop_back();
+        let carried = last.map_or_else(Carried::of_stream, |last| last.carried);
+        self.step(requests, carried, &[], turn, |context| {
+            context.profile.quota = None;
+            P::fail(error, context)
+        })
+    }
+
+    fn poll<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        request: Suspended<F, P>,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+    ) -> usize {
+        if std::mem::take(&mut self.unfinished_bytes) > 0 {
+            // Its memory is counted already. The connection's next turn restores the limit.
+            self.set_response_room(None);
+        }
+        let input = if request.carried.size > 0 { input } else { &[] };
+        self.step(requests, request.carried, input, turn, |context| {
+            request.pending.poll(context)
+        })
+    }
+
+    /// Runs a handler, and accounts for what it did. Returns how many bytes of the input are consumed.
+    #[inline]
+    fn step<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        carried: Carried<P>,
+        input: &[u8],
+        turn: &mut Turn<'_, F>,
+        handler: impl FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
+    ) -> usize {
+        let (start, backlog) = (self.outbox.tail_mut().len(), self.outbox.len());
+        let mut context = Context {
+            unflushed_room: self.unflushed_room(),
+            now: turn.gate.now(),
+            caller: turn
+                .gate
+                .caller(&mut self.identity)
+                .with_memory(&self.memory),
+            client: &mut requests.client,
+            shared: turn.shared,
+            out: &mut self.outbox,
+            clock: turn.clock,
+            work: turn.work,
+            input,
+            size: carried.size,
+            responses: carried.responses,
+            call: carried.call,
+            profile: carried.profile,
+        };
+        context.caller.set_isolation(carried.isolation);
+        let mut step = handler(&mut context);
+        let written = context.out.tail_mut().len() - start;
+        work::charge(written * WORK_PER_BYTE);
+        // Only a request that has just started can be taken back.
+        let growth = std::mem::replace(&mut context.profile.growth, Growth::Bounded);
+        if growth == Growth::Contents
+            && let Some(room) = self.memory.room()
+            && (written as u64 > room
+                || matches!(&step, Step::Continue(pending, _) if pending.memory_bytes() > 0))
+        {
+            context.out.truncate(start);
+            step = Step::Retry(Event::Memory);
+        }
+        let used = match &step {
+            Step::Retry(_) => 0,
+            Step::Continue(pending, _) if pending.keeps_input() => 0,
+            _ => std::mem::take(&mut context.size),
+        };
+        let output = context.out.len() - backlog;
+        let metered = match context.profile.quota {
+            Some(Direction::Produce) => used as u64,
+            Some(Direction::Consume) => output,
+            None => 0,
+        };
+        if metered > 0 {
+            context.charge(metered);
+        }
+        let carried = Carried {
+            call: context.call,
+            profile: context.profile,
+            size: context.size,
+            responses: context.responses,
+            isolation: context.caller.isolation(),
+        };
+        if matches!(step, Step::Done | Step::Merged) || matches!(step, Step::Close) && output > 0 {
+            turn.gate
+                .count_answers(carried.profile.counted_as, carried.responses);
+        }
+        self.apply(requests, step, carried);
+        used
+    }
+
+    /// Moves the session to the state that follows a step.
+    #[inline]
+    fn apply<P: Protocol>(
+        &mut self,
+        requests: &mut Requests<F, P>,
+        step: Step<F, P>,
+        carried: Carried<P>,
+    ) {
+        self.is_full |= self.outbox.len() > self.backlog_max();
+        self.is_streaming = requests.client.is_streaming();
+        match step {
+            Step::Done => {}
+            Step::Merged => self.unflushed += u64::from(carried.responses),
+            Step::Retry(event) => _ = self.suspend(event, 0),
+            Step::Continue(pending, event) => {
+                self.unfinished_bytes = pending.memory_bytes();
+                requests.pending.push_back(Suspended {
+                    pending,
+                    event: self.suspend(event, carried.responses),
+                    carried,
+                });
+            }
+            Step::Close => self.finish(),
+        }
+    }
+
+    /// Returns the event that the driver gets. A pause and a lack of memory only hold back the connection's next turn.
+    fn suspend(&mut self, event: Event, responses: u32) -> Event {
+        self.is_paused |= event == Event::Unpause;
+        self.is_deferred |= event == Event::Memory && self.memory.room().is_some();
+        let event = match event {
+            Event::SharedFlush if responses > 0 => {
+                self.unflushed += u64::from(responses);
+                return event;
+            }
+            Event::SharedFlush => Event::Flush,
+            Event::Unpause | Event::Memory => Event::NextTurn,
+            event => event,
+        };
+        self.awaits = Some(event);
+        event
+    }
+}

@@ -1,0 +1,148 @@
+//! From the frames of a Kafka client to their handlers.
+
+use std::time::Duration;
+
+use crate::api::{RequestError, counted, quoted};
+use crate::auth::quota::metered_id;
+use crate::broker::Caller;
+use crate::fs::Fs;
+use crate::protocol::wire::{self, Call, Refusal, Request};
+use crate::session::Shared;
+use crate::session::request::{Decoded, Event, Protocol};
+use crate::work;
+
+use super::{Client, Context, Step, apis, fetch, sasl, topic_ids};
+
+/// Larger frames are refused: Kafka's own limit.
+const FRAME_BYTES_MAX: usize = 100 * 1024 * 1024;
+
+/// Whether a connection that begins with this byte speaks Kafka's protocol: the first byte of a frame's size.
+pub(in crate::session) fn is_first_byte(byte: u8) -> bool {
+    usize::from(byte) <= FRAME_BYTES_MAX >> 24
+}
+
+pub(in crate::session) enum Frame<'a> {
+    Request(Request<'a>),
+    /// A part of a login, or a frame that must not pass without one.
+    Sasl,
+    Refused(Refusal<'a>),
+    /// No Kafka client sends this size.
+    Impossible(i32),
+}
+
+impl Protocol for Client {
+    type Request<'a> = Frame<'a>;
+    type Call = Call;
+    const NO_CALL: Call = Call {
+        version: 0,
+        correlation_id: 0,
+    };
+
+    fn decode<'a, F: Fs>(
+        &mut self,
+        input: &'a [u8],
+        caller: &mut Caller<'_, F>,
+        shared: &Shared,
+    ) -> Option<Decoded<'a, Self>> {
+        let other = |request, size| Decoded {
+            request,
+            size,
+            call: Self::NO_CALL,
+            profile: apis::SMALL,
+        };
+        let (prefix, rest) = input.split_first_chunk::<4>()?;
+        let announced = i32::from_be_bytes(*prefix);
+        let frame = match usize::try_from(announced) {
+            Ok(len @ 1..=FRAME_BYTES_MAX)
+                if shared.kafka.frame_bytes_max.is_none_or(|max| len <= max) =>
+            {
+                rest.get(..len)?
+            }
+            _ => return Some(other(Frame::Impossible(announced), input.len())),
+        };
+        let size = prefix.len() + frame.len();
+        work::charge(work::CALL);
+        if self.sasl.intercepts(frame, caller) {
+            return Some(other(Frame::Sasl, size));
+        }
+        let (header, request) = match wire::decode(frame) {
+            Ok(decoded) => decoded,
+            Err(refusal) => return Some(other(Frame::Refused(refusal), size)),
+        };
+        let profile = apis::profile(&request);
+        if profile.quota.is_some() {
+            metered_id(header.client_id.unwrap_or_default()).clone_into(&mut self.quota_id);
+        }
+        Some(Decoded {
+            request: Frame::Request(request),
+            size,
+            call: header.call,
+            profile,
+        })
+    }
+
+    fn execute<F: Fs>(frame: Frame<'_>, context: &mut Context<'_, F>) -> Step<F> {
+        let words = match frame {
+            Frame::Request(request) => {
+                let mut names = Vec::new();
+                let mut request = request;
+                topic_ids::resolve(&mut request, &context.caller, &mut names);
+                return apis::execute(&request, context);
+            }
+            Frame::Sasl => return sasl::serve((), context),
+            Frame::Refused(refusal) => {
+                context.caller.count_error();
+                if refusal.encode(context.out.tail_mut()) {
+                    return Step::Done;
+                }
+                let client = quoted(context.client_id().as_bytes());
+                format!(
+                    "client={client} software={}: {refusal}",
+                    context.client.software()
+                )
+            }
+            Frame::Impossible(size) => format!(
+                "software={}: a frame of {}, where the limit is 100 MiB or half of --max-memory-bytes",
+                context.client.software(),
+                counted(size, "byte")
+            ),
+        };
+        if context.shared.kafka.is_news(&words) {
+            log::warn!(
+                "peer={} {words}; its connection is closed",
+                context.client.host
+            );
+        }
+        Step::Close
+    }
+
+    /// Only a Fetch is answered early: the others carry records or acknowledgements.
+    fn throttle<F: Fs>(frame: &Frame<'_>, wait: Duration, context: &mut Context<'_, F>) -> Step<F> {
+        match frame {
+            Frame::Request(Request::Fetch(_)) => fetch::throttle(wait, context),
+            _ => Step::Retry(Event::Unpause),
+        }
+    }
+
+    /// The protocol has no error that fits every response.
+    fn fail<F: Fs>(_: RequestError, _: &mut Context<'_, F>) -> Step<F> {
+        Step::Close
+    }
+
+    fn quota_id(&self) -> &str {
+        &self.quota_id
+    }
+}
+
+impl<'a, F: Fs> Context<'a, F> {
+    /// The request's frame, without its size.
+    pub(super) fn frame(&self) -> &'a [u8] {
+        self.input
+            .get(size_of::<i32>()..self.size)
+            .unwrap_or_default()
+    }
+
+    pub(super) fn client_id(&self) -> &'a str {
+        wire::client_id(self.frame()).unwrap_or_default()
+    }
+}

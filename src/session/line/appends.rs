@@ -1,0 +1,132 @@
+//! Appends and commits, whose responses wait for the flush. They are queued by value, so that a pipeline allocates nothing for each.
+
+use crate::api::{Payload, RequestError, Run, Target};
+use crate::broker::Ticket;
+use crate::fs::Fs;
+use crate::protocol::line::LineCodec;
+use crate::session::request::Event;
+
+use super::{Context, Step, transactions};
+
+/// An idle connection keeps room for so many entries.
+const IDLE_UNFLUSHED_MAX: usize = 4;
+
+/// The result of an append or commit before the flush.
+#[derive(Debug)]
+pub(super) enum Unflushed {
+    Run(Run),
+    /// An append that was refused.
+    Refused(RequestError),
+    /// An ACK, a COMMIT, or the acknowledgement of jobs.
+    Commit(Result<Ticket, RequestError>),
+}
+
+/// Executes an append, and the plain ones to the same target that follow it.
+#[inline]
+pub(super) fn append<F: Fs>(
+    target: Target<'_>,
+    first: &Payload<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let (caller, client) = (&mut context.caller, &mut *context.client);
+    if caller.is_topic_busy(target.topic) {
+        return Step::Retry(Event::NextTurn);
+    }
+    // Only once: if the creation fails, the append repeats it and gets the error.
+    client.creates_topic =
+        !client.creates_topic && caller.create_for_append(target, first, client.in_transaction);
+    if client.creates_topic {
+        return Step::Retry(Event::NextTurn);
+    }
+    let (input, work, mut room) = (context.input, context.work, context.unflushed_room);
+    let more = std::iter::from_fn(|| {
+        room = room.checked_sub(1).filter(|_| !work.is_spent())?;
+        let (record, used) = client.codec.again(input, input.get(context.size..)?)?;
+        context.size += used;
+        context.responses += 1;
+        Some(record)
+    });
+    let (run, error) = if client.in_transaction {
+        match caller.append_in_transaction(target, first, more) {
+            Ok(run) => (Some(run), None),
+            Err(error) => (None, Some(error)),
+        }
+    } else {
+        caller.append_many(target, first, more)
+    };
+    if matches!(first, Payload::Encoded { .. }) {
+        caller.replace_over_limit(false);
+    }
+    let step = await_flush(&client.unflushed);
+    match (run, client.unflushed.last_mut()) {
+        (Some(run), Some(Unflushed::Run(last))) if continues(last, &run) => last.count += run.count,
+        (Some(run), _) => client.unflushed.push(Unflushed::Run(run)),
+        (None, _) => {}
+    }
+    if let Some(error) = error {
+        if client.in_transaction {
+            // The whole run is refused. Its last request caused the error.
+            let aborted = transactions::abort_for_write(&error, caller);
+            let earlier = (1..context.responses).map(|_| Unflushed::Refused(aborted.clone()));
+            client.unflushed.extend(earlier);
+        }
+        client.unflushed.push(Unflushed::Refused(error));
+    }
+    step
+}
+
+/// Sends the result of a commit after the flush, even if it is an error.
+pub(super) fn await_commit<F: Fs>(
+    ticket: Result<Ticket, RequestError>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let step = await_flush(&context.client.unflushed);
+    context.client.unflushed.push(Unflushed::Commit(ticket));
+    step
+}
+
+/// The first request of a turn writes the responses of all.
+fn await_flush<F: Fs>(earlier: &[Unflushed]) -> Step<F> {
+    if earlier.is_empty() {
+        Step::after(Event::SharedFlush, respond)
+    } else {
+        Step::Merged
+    }
+}
+
+fn respond<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+    let (caller, client, out) = (&mut context.caller, &mut *context.client, &mut *context.out);
+    for unflushed in client.unflushed.drain(..) {
+        match unflushed {
+            Unflushed::Run(run) => {
+                let verdict = caller.verdict(&run);
+                LineCodec::write_run(&run, verdict, out);
+                if client.in_transaction
+                    && run.first_offset + i64::from(run.count) > verdict.good_below
+                {
+                    caller.fail_transaction("a write could not be stored");
+                }
+            }
+            Unflushed::Refused(error) | Unflushed::Commit(Err(error)) => {
+                LineCodec::write_error(&error, out)
+            }
+            Unflushed::Commit(Ok(ticket)) => {
+                LineCodec::write_commit(
+                    caller.commit_error(ticket).map_or(Ok(ticket.answer), Err),
+                    out,
+                );
+            }
+        }
+    }
+    client.unflushed.shrink_to(IDLE_UNFLUSHED_MAX);
+    Step::Done
+}
+
+/// Whether `run` continues `last`, so that one run can stand for both.
+fn continues(last: &Run, run: &Run) -> bool {
+    last.key == run.key
+        && !last.is_batch
+        && !run.is_batch
+        && last.first_offset.checked_add(i64::from(last.count)) == Some(run.first_offset)
+        && last.count.checked_add(run.count).is_some()
+}

@@ -1,0 +1,125 @@
+//! Requests that wait in the broker: READ, FETCH, SYNC, and the creation of many partitions.
+
+use crate::api::{Request, RequestError, Response, TailEvent, TailFrom, word};
+use crate::auth::{Operation, Resource};
+use crate::broker::{Caller, Resumed};
+use crate::fs::Fs;
+use crate::protocol::line::parts::ReadParts;
+use crate::record::Records;
+
+use crate::session::request::{Event, Pending, WORK_PER_BYTE};
+use crate::work;
+
+use super::{Client, Context, Step};
+
+/// What a waiting request or a stream reads, to check its permissions again.
+#[derive(Debug, Default)]
+pub(super) struct Source {
+    pub(super) topic: Option<Box<[u8]>>,
+    pub(super) group: Option<Box<[u8]>>,
+}
+
+impl Source {
+    pub(super) fn of(request: &Request<'_>) -> Self {
+        let (topic, group) = match *request {
+            Request::Read { target, .. }
+            | Request::Fetch { target, .. }
+            | Request::Tail(TailFrom::One(target, _)) => (target.topic, None),
+            Request::Tail(TailFrom::All(topic, _)) => (topic, None),
+            Request::Consume(consume) => {
+                (consume.topic, word::unescape(consume.group).map(Into::into))
+            }
+            _ => return Self::default(),
+        };
+        Self {
+            topic: Some(topic.into()),
+            group,
+        }
+    }
+
+    pub(super) fn check<F: Fs>(&self, caller: &Caller<'_, F>) -> Result<(), RequestError> {
+        let (group, topic) = (self.group.as_deref(), self.topic.as_deref());
+        let mut resources = group
+            .map(Resource::Group)
+            .into_iter()
+            .chain(topic.map(Resource::Topic));
+        resources.try_for_each(|resource| caller.check(Operation::Read, resource))
+    }
+}
+
+struct Parked {
+    source: Source,
+    /// The encoded records of a long READ. Its first line counts them, so nothing is sent before the last.
+    parts: Option<ReadParts>,
+}
+
+pub(super) fn wait<F: Fs>(request: &Request<'_>) -> Step<F> {
+    Step::Continue(Parked::new(request), Event::Wakeup)
+}
+
+/// Continues a READ whose first part is `records`. The broker wakes it in this turn.
+pub(super) fn read_on<F: Fs>(
+    request: &Request<'_>,
+    partition: u32,
+    records: &Records,
+    context: &Context<'_, F>,
+) -> Step<F> {
+    let mut parked = Parked::new(request);
+    parked.add_part(partition, records, context.client);
+    Step::Continue(parked, Event::Wakeup)
+}
+
+impl Parked {
+    fn new(request: &Request<'_>) -> Box<Self> {
+        Box::new(Self {
+            source: Source::of(request),
+            parts: None,
+        })
+    }
+
+    fn add_part(&mut self, partition: u32, records: &Records, client: &Client) {
+        let parts = self.parts.get_or_insert_default();
+        work::charge(parts.push(&client.codec, partition, records) * WORK_PER_BYTE);
+    }
+}
+
+impl<F: Fs> Pending<F, Client> for Parked {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        let response = loop {
+            match context.caller.resume() {
+                Resumed::Reply(response) | Resumed::Ended(response) => break response,
+                Resumed::Event(TailEvent::Records { partition, records }) => {
+                    self.add_part(partition, &records, context.client);
+                    if context.work.is_spent() {
+                        return Step::Continue(self, Event::NextTurn);
+                    }
+                }
+                Resumed::Event(_) | Resumed::Waiting => return Step::Continue(self, Event::Wakeup),
+            }
+        };
+        let (
+            Some(mut parts),
+            Response::Records {
+                partition,
+                records,
+                next_offset,
+                high_watermark,
+            },
+        ) = (self.parts, &response)
+        else {
+            return context.respond(&response);
+        };
+        let codec = &context.client.codec;
+        work::charge(parts.push(codec, *partition, records) * WORK_PER_BYTE);
+        parts.finish(codec, [*next_offset, *high_watermark], context.out);
+        Step::Done
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.parts.as_ref().map_or(0, ReadParts::bytes)
+    }
+
+    fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        self.source.check(caller)
+    }
+}

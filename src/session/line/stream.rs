@@ -1,0 +1,171 @@
+//! TAIL and CONSUME, which push records while the client may send lines.
+//!
+//! What was encoded for one tail is given as it is to others that are at the same offset and print in the same form.
+
+use std::collections::HashMap;
+use std::rc::Rc;
+
+use crate::api::{Consume, PartitionKey, Request, Response, TailEvent, TailFrom};
+use crate::broker::{ConsumeId, Resumed};
+use crate::fs::Fs;
+use crate::session::request::Event;
+
+use super::news::News;
+use super::reads::Source;
+use super::{Client, Context, Step};
+
+#[derive(Debug)]
+pub(super) struct Stream {
+    pub(super) source: Source,
+    /// Changes of a consumer's partitions, held back until it has read some of its backlog.
+    news: Option<Box<News>>,
+}
+
+/// Records of an `ack=auto` consumer. They are committed once the peer's machine has received them.
+#[derive(Debug)]
+pub(super) struct Receipt {
+    /// Where they end, counted in bytes of everything sent on the connection.
+    at: u64,
+    consume: ConsumeId,
+    end: End,
+}
+
+/// Where the records of an event end.
+#[derive(Debug, Clone, Copy)]
+struct End {
+    partition: u32,
+    next_offset: i64,
+    payload_bytes: u64,
+}
+
+/// The lines that were encoded for tails in this turn, by partition, first offset and form.
+#[derive(Debug, Default)]
+pub(crate) struct TailLines {
+    encoded: HashMap<(PartitionKey, i64, u8), (Rc<[u8]>, End)>,
+    buffer: Vec<u8>,
+}
+
+impl TailLines {
+    /// Partition keys and offsets mean the same only within a turn.
+    pub(crate) fn end_turn(&mut self) {
+        self.encoded.clear();
+    }
+}
+
+impl Client {
+    pub(in crate::session) fn has_receipts(&self) -> bool {
+        !self.receipts.is_empty()
+    }
+
+    /// CONSUME, partition and next offset of the next `ack=auto` records within the first `taken` bytes of the connection.
+    pub(crate) fn next_receipt(&mut self, taken: u64) -> Option<(ConsumeId, u32, i64)> {
+        let Receipt { consume, end, .. } =
+            self.receipts.pop_front_if(|receipt| receipt.at <= taken)?;
+        Some((consume, end.partition, end.next_offset))
+    }
+}
+
+pub(super) fn start<F: Fs>(
+    request: &Request<'_>,
+    response: &Response,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let step = context.respond(response);
+    if let Request::Tail(TailFrom::All(topic, _)) | Request::Consume(Consume { topic, .. }) =
+        request
+    {
+        for partition in context.caller.offline_partitions(topic) {
+            context.write_line(&format!("# offline {partition}"));
+        }
+    }
+    context.client.stream = Some(Box::new(Stream {
+        source: Source::of(request),
+        news: None,
+    }));
+    step
+}
+
+/// Writes the next event. While the peer `is_behind`, changes of its partitions are held back.
+pub(super) fn push<F: Fs>(is_behind: bool, context: &mut Context<'_, F>) -> Step<F> {
+    let (caller, client, out) = (&mut context.caller, &mut *context.client, &mut *context.out);
+    let (Some(stream), codec) = (&mut client.stream, &client.codec) else {
+        return Step::Done;
+    };
+    for event in stream
+        .news
+        .take_if(|_| !is_behind)
+        .into_iter()
+        .flat_map(|news| news.events())
+    {
+        codec.encode_tail(&event, out.tail_mut());
+    }
+    caller.set_isolation(codec.isolation());
+    let lines = &mut context.shared.tail_lines;
+    let place = codec.tail_form().and_then(|form| {
+        let (key, partition, offset) = caller.tail_position()?;
+        Some(((key, offset, form), partition))
+    });
+    if let Some((bytes, end)) = place.and_then(|(key, _)| lines.encoded.get(&key))
+        && caller
+            .fetch_allowance("")
+            .is_none_or(|allowed| bytes.len() as u64 <= allowed)
+    {
+        if !caller.has_memory_for(bytes.len() as u64) {
+            return Step::Retry(Event::Wakeup);
+        }
+        out.push_shared(Rc::clone(bytes));
+        caller.skip_tail(end.partition, end.next_offset, end.payload_bytes);
+        return Step::Retry(Event::NextTurn);
+    }
+    match (caller.resume(), place) {
+        (Resumed::Waiting, _) => return Step::Retry(Event::Wakeup),
+        (Resumed::Reply(response) | Resumed::Ended(response), _) => {
+            return context.respond(&response);
+        }
+        (Resumed::Event(TailEvent::Assigned(numbers)), _) if is_behind => {
+            News::replace(&mut stream.news, numbers)
+        }
+        (Resumed::Event(event), Some((key, partition))) => {
+            lines.buffer.clear();
+            codec.encode_tail(&event, &mut lines.buffer);
+            let bytes: Rc<[u8]> = Rc::from(lines.buffer.as_slice());
+            out.push_shared(Rc::clone(&bytes));
+            // If that partition had only removed offsets left, the event is of the next one, in which other tails may be elsewhere.
+            if let Some(end) = end_of(&event).filter(|end| end.partition == partition) {
+                lines.encoded.insert(key, (bytes, end));
+            }
+        }
+        (Resumed::Event(event), None) => {
+            codec.encode_tail(&event, out.tail_mut());
+            if let Some(consume) = caller.commits_taken()
+                && let Some(end) = end_of(&event)
+            {
+                let at = out.sent_total() + out.len();
+                client.receipts.push_back(Receipt { at, consume, end });
+            }
+        }
+    }
+    Step::Retry(Event::NextTurn)
+}
+
+/// Where an event ends, if it is about a piece of a partition.
+fn end_of(event: &TailEvent) -> Option<End> {
+    match event {
+        TailEvent::Records { partition, records } => Some(End {
+            partition: *partition,
+            next_offset: records
+                .iter()
+                .last()
+                .map_or(0, |last| last.offset.saturating_add(1)),
+            payload_bytes: records.payload_bytes() as u64,
+        }),
+        TailEvent::Corrupt {
+            partition, next, ..
+        } => Some(End {
+            partition: *partition,
+            next_offset: *next,
+            payload_bytes: 0,
+        }),
+        TailEvent::Assigned(_) | TailEvent::Reset { .. } | TailEvent::Inflight(_) => None,
+    }
+}

@@ -1,0 +1,301 @@
+//! What the driver and the handlers of all protocols agree on.
+//!
+//! A [`Protocol`] decodes a request and gives its [`Profile`]. Its handler gets a [`Context`], and returns a [`Step`]. If it cannot finish at once, the
+//! step has a [`Pending`] and the [`Event`] after which the driver polls it.
+
+use std::fmt::{self, Debug};
+use std::ops::ControlFlow::{self, Break, Continue};
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::{Asked, Now, RequestError};
+use crate::auth::quota::Direction;
+use crate::broker::Caller;
+use crate::clock::Clock;
+use crate::fs::Fs;
+use crate::outbox::Outbox;
+use crate::work::Budget;
+
+use super::Shared;
+
+/// The work of encoding one byte of a response.
+pub(super) const WORK_PER_BYTE: usize = 4;
+
+/// A connection's state in one protocol, and the handlers of that protocol.
+pub(super) trait Protocol: Debug + Sized + 'static {
+    /// A request that borrows from the input.
+    type Request<'a>;
+    /// What a response must know of its request's header.
+    type Call: Copy + Debug;
+    /// The call of output that answers no request.
+    const NO_CALL: Self::Call;
+    /// Whether a turn executes only one request of a connection.
+    const ONE_PER_TURN: bool = false;
+
+    /// The request at the front of the input; `None` if it is incomplete. A request that is retried is decoded again.
+    fn decode<'a, F: Fs>(
+        &mut self,
+        input: &'a [u8],
+        caller: &mut Caller<'_, F>,
+        shared: &Shared,
+    ) -> Option<Decoded<'a, Self>>;
+
+    fn execute<F: Fs>(
+        request: Self::Request<'_>,
+        context: &mut Context<'_, F, Self>,
+    ) -> Step<F, Self>;
+
+    /// Takes the place of [`Self::execute`] while the client must wait for its quota.
+    fn throttle<F: Fs>(
+        _: &Self::Request<'_>,
+        _wait: Duration,
+        _: &mut Context<'_, F, Self>,
+    ) -> Step<F, Self> {
+        Step::Retry(Event::Unpause)
+    }
+
+    /// Ends a pending request or a stream with an error.
+    fn fail<F: Fs>(error: RequestError, context: &mut Context<'_, F, Self>) -> Step<F, Self>;
+
+    /// The client id that quotas apply to.
+    fn quota_id(&self) -> &str {
+        ""
+    }
+
+    /// As [`Pending::reauthorize`], for what outlasts a request.
+    fn reauthorize<F: Fs>(&self, _: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        Ok(())
+    }
+
+    /// Whether records are pushed to the client, which may send requests meanwhile.
+    fn is_streaming(&self) -> bool {
+        false
+    }
+
+    /// Writes the next part of the stream. Returns `Retry(NextTurn)` if more may follow, `Retry(Wakeup)` if nothing does, and `Done` after its end.
+    fn push<F: Fs>(_is_behind: bool, _: &mut Context<'_, F, Self>) -> Step<F, Self> {
+        Step::Retry(Event::Wakeup)
+    }
+
+    /// The client will send no more. The connection closes unless a stream continues.
+    fn end_of_input(&mut self, _: &mut Outbox) {}
+}
+
+pub(super) struct Decoded<'a, P: Protocol> {
+    pub(super) request: P::Request<'a>,
+    /// Its bytes in the input.
+    pub(super) size: usize,
+    pub(super) call: P::Call,
+    pub(super) profile: Profile,
+}
+
+/// How the driver treats a request.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Profile {
+    /// The label of its response in the metrics.
+    pub(super) counted_as: Asked,
+    /// Whether it may start while earlier requests wait for [`Event::SharedFlush`].
+    pub(super) shares_flush: bool,
+    pub(super) growth: Growth,
+    /// The quota that it waits for. A write is charged its own size, a read that of its response.
+    pub(super) quota: Option<Direction>,
+}
+
+/// What a response grows with, which decides what happens while memory is short.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Growth {
+    /// It is small, or the broker limits the records in it.
+    Bounded,
+    /// With the broker's contents. The request is safe to repeat, so a response that does not fit is discarded and built again later.
+    Contents,
+    /// With the request, which changes things and gets a result for each. A long one does not start.
+    Request,
+}
+
+impl Profile {
+    pub(super) const fn new(counted_as: Asked, growth: Growth) -> Self {
+        Self {
+            counted_as,
+            shares_flush: false,
+            growth,
+            quota: None,
+        }
+    }
+
+    pub(super) const fn sharing_flush(self) -> Self {
+        Self {
+            shares_flush: true,
+            ..self
+        }
+    }
+
+    pub(super) const fn with_quota(self, direction: Direction) -> Self {
+        Self {
+            quota: Some(direction),
+            ..self
+        }
+    }
+}
+
+/// What a handler has achieved.
+pub(super) enum Step<F: Fs, P: Protocol> {
+    /// The response is in the outbox.
+    Done,
+    /// An earlier request that waits for [`Event::SharedFlush`] writes this response too.
+    Merged,
+    /// It has not started. The request stays in the input, and is executed after the event.
+    Retry(Event),
+    /// It has started, and is polled after the event.
+    Continue(Box<dyn Pending<F, P>>, Event),
+    /// The connection closes after what is in the outbox.
+    Close,
+}
+
+/// What a request waits for. Except for a shared flush, later requests of its connection wait too.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Event {
+    /// The next flush.
+    Flush,
+    /// The next flush, while later requests that share it may start. The poll must finish the request.
+    SharedFlush,
+    /// The broker wakes the connection: for records, a deadline, a rebalance or a finished task. It may do so early.
+    Wakeup,
+    /// The connection's next work budget.
+    NextTurn,
+    /// The end of a pause that the broker has set, for a login or a quota.
+    Unpause,
+    /// Memory for a response of any size.
+    Memory,
+    /// The peer has read all output.
+    OutputDrained,
+}
+
+/// A request that has started. A type without fields takes no allocation, and a poll may keep the box for a later request.
+pub(super) trait Pending<F: Fs, P: Protocol> {
+    fn poll(self: Box<Self>, context: &mut Context<'_, F, P>) -> Step<F, P>;
+
+    /// Whether the request stays in the input, and so in the memory budget. It must if this holds a copy of it, or reads it again.
+    fn keeps_input(&self) -> bool {
+        false
+    }
+
+    /// The memory of its unfinished response. With any, it never waits for memory, because only finishing frees that.
+    fn memory_bytes(&self) -> usize {
+        0
+    }
+
+    /// Checks its permissions after a change of the policy. An error ends it.
+    fn reauthorize(&self, _: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        Ok(())
+    }
+}
+
+impl<F: Fs, P: Protocol> Debug for dyn Pending<F, P> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Pending")
+    }
+}
+
+/// What a handler may use, for one step of one request.
+pub(super) struct Context<'a, F: Fs, P: Protocol> {
+    pub(super) caller: Caller<'a, F>,
+    pub(super) client: &'a mut P,
+    pub(super) shared: &'a mut Shared,
+    pub(super) out: &'a mut Outbox,
+    pub(super) clock: &'a dyn Clock,
+    pub(super) now: Now,
+    /// When this is spent, the request continues in the next turn.
+    pub(super) work: Budget,
+    /// The input from this request on. Empty in a poll, unless [`Pending::keeps_input`].
+    pub(super) input: &'a [u8],
+    /// The request's bytes in `input`. A handler that also executes the following requests raises this and `responses`.
+    pub(super) size: usize,
+    pub(super) responses: u32,
+    /// How many more responses may wait for a shared flush.
+    pub(super) unflushed_room: u64,
+    pub(super) call: P::Call,
+    pub(super) profile: Profile,
+}
+
+impl<F: Fs, P: Protocol> Context<'_, F, P> {
+    /// Charges the request's quota, once, and returns the client's debt. The driver does it, unless the response must tell the debt.
+    pub(super) fn charge(&mut self, bytes: u64) -> Duration {
+        self.profile
+            .quota
+            .take()
+            .map_or(Duration::ZERO, |direction| {
+                self.caller.charge(direction, self.client.quota_id(), bytes)
+            })
+    }
+
+    /// Calls `slice` now and in each turn, with a new work budget, until it breaks. It continues with the memory that the response needs.
+    pub(super) fn in_slices(
+        &mut self,
+        slice: impl FnMut(&mut Context<'_, F, P>) -> ControlFlow<Step<F, P>, usize> + 'static,
+    ) -> Step<F, P> {
+        Box::new(Sliced { slice, bytes: 0 }).poll(self)
+    }
+}
+
+impl<F: Fs, P: Protocol> Step<F, P> {
+    /// Continues with `then` after the event.
+    pub(super) fn after(
+        event: Event,
+        then: impl FnOnce(&mut Context<'_, F, P>) -> Self + 'static,
+    ) -> Self {
+        Self::Continue(Box::new(Then(then)), event)
+    }
+
+    /// Continues after the flushes that store a transaction's change and write its markers. `then` learns whether the change is stored.
+    pub(super) fn after_transaction(
+        id: Rc<str>,
+        then: impl FnOnce(bool, &mut Context<'_, F, P>) -> Self + 'static,
+    ) -> Self {
+        Self::after(Event::Flush, move |context| {
+            if context.caller.is_txn_completing(&id) {
+                return Self::after_transaction(id, then);
+            }
+            then(context.caller.is_txn_settled(&id), context)
+        })
+    }
+}
+
+struct Then<T>(T);
+
+impl<F: Fs, P: Protocol, T> Pending<F, P> for Then<T>
+where
+    T: FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
+{
+    fn poll(self: Box<Self>, context: &mut Context<'_, F, P>) -> Step<F, P> {
+        self.0(context)
+    }
+}
+
+struct Sliced<T> {
+    slice: T,
+    bytes: usize,
+}
+
+impl<F: Fs, P: Protocol, T> Pending<F, P> for Sliced<T>
+where
+    T: FnMut(&mut Context<'_, F, P>) -> ControlFlow<Step<F, P>, usize> + 'static,
+{
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F, P>) -> Step<F, P> {
+        context.work = context.work.renewed();
+        match (self.slice)(context) {
+            Break(step) => step,
+            Continue(bytes) => {
+                self.bytes = bytes;
+                Step::Continue(self, Event::NextTurn)
+            }
+        }
+    }
+
+    fn keeps_input(&self) -> bool {
+        true
+    }
+
+    fn memory_bytes(&self) -> usize {
+        self.bytes
+    }
+}
