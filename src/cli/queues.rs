@@ -16,7 +16,7 @@ use crate::api::share::{DEAD_LETTER_HEADER_PREFIX, DEAD_LETTER_TOPIC, REPLAY_GRO
 use crate::api::{ErrorCode, OffsetSpec, counted, quoted};
 use crate::client::{
     Admin, Consumer, ConsumerOptions, Endpoint, Error, Fetched, Message, Producer, ProducerOptions,
-    TransactionOptions,
+    Records, TransactionOptions,
 };
 
 use super::online::{self, Cell, Connect, Rows};
@@ -166,7 +166,7 @@ impl<'a> Replay<'a> {
                 if next <= position {
                     continue;
                 }
-                let records = records.iter().flat_map(|records| records.iter());
+                let records = records.iter().flat_map(Records::iter);
                 let letters: Vec<_> = records
                     .filter(|record| record.offset < next)
                     .filter_map(|record| self.letter(record))

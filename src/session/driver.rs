@@ -43,11 +43,11 @@ pub(super) struct Requests<F: Fs, P: Protocol> {
 }
 
 impl<F: Fs, P: Protocol> Requests<F, P> {
-    pub(super) fn new(client: P) -> Box<Self> {
-        Box::new(Self {
+    pub(super) fn new(client: P) -> Self {
+        Self {
             client,
             pending: VecDeque::new(),
-        })
+        }
     }
 }
 
@@ -275,6 +275,10 @@ impl<F: Fs> Session<F> {
 
     /// Runs a handler, and accounts for what it did. Returns how many bytes of the input are consumed.
     #[inline]
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "the request continues with new values"
+    )]
     fn step<P: Protocol>(
         &mut self,
         requests: &mut Requests<F, P>,

@@ -60,14 +60,16 @@ impl<F: Fs> Session<F> {
             None => Speaks::Unknown(local),
             Some(&first) if kafka::is_first_byte(first) => {
                 let address = shared.kafka.address_for(local.as_deref(), tls.as_deref());
-                Speaks::Kafka(Requests::new(kafka::Client::new(
+                Speaks::Kafka(Box::new(Requests::new(kafka::Client::new(
                     self.identity.peer(),
                     address,
-                )))
+                ))))
             }
             Some(_) => match first_line(input) {
-                First::Http => Speaks::Http(Requests::new(http::Client::new(local, tls))),
-                First::Other => Speaks::Lines(Requests::new(line::Client::new(shared.line_limits))),
+                First::Http => Speaks::Http(Box::new(Requests::new(http::Client::new(local, tls)))),
+                First::Other => Speaks::Lines(Box::new(Requests::new(line::Client::new(
+                    shared.line_limits,
+                )))),
                 First::Part => Speaks::Unknown(local),
             },
         }

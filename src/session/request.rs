@@ -58,6 +58,10 @@ pub(super) trait Protocol: Debug + Sized + 'static {
     fn fail<F: Fs>(error: RequestError, context: &mut Context<'_, F, Self>) -> Step<F, Self>;
 
     /// The client id that quotas apply to.
+    #[expect(
+        clippy::unnecessary_literal_bound,
+        reason = "a Kafka client returns its own id"
+    )]
     fn quota_id(&self) -> &str {
         ""
     }

@@ -61,7 +61,7 @@ fn corrupt_checkpoint(sim: &Sim) {
     let (name, text) = match sim.random(0..3) {
         0 => (format!("{topic}-0/append-times"), "0 7\n1 7\n".to_owned()),
         1 => {
-            // Without this file, an unwritten sector counts as damage: see "Not guaranteed" in docs/RELIABILITY.md.
+            // Without this file, an unwritten sector counts as damage: see docs/format.md#damage-together-with-a-crash.
             if sim.disk.borrow().may_have_holes {
                 return;
             }

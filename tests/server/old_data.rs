@@ -244,7 +244,7 @@ fn compaction_resumes_in_a_topic_that_0_3_0_left_with_a_torn_write() {
         .start()
         .unwrap();
     let mut client = crate::harness::Client::connect(broker.addr().parse().unwrap());
-    let deadline = std::time::Instant::now() + Duration::from_secs(120);
+    let deadline = std::time::Instant::now() + Duration::from_mins(2);
     let has_deleted_key = |row: &String| row.contains("\tanna\t");
     while client
         .list("READ users earliest")

@@ -20,6 +20,7 @@ use super::template::Template;
 /// --follow, it also waits for a broker that is not running yet.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub struct Args {
     /// Topic or partition to read
     #[arg(value_name = "TOPIC[/PARTITION]")]

@@ -108,7 +108,7 @@ fn respond<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
                 }
             }
             Unflushed::Refused(error) | Unflushed::Commit(Err(error)) => {
-                LineCodec::write_error(&error, out)
+                LineCodec::write_error(&error, out);
             }
             Unflushed::Commit(Ok(ticket)) => {
                 LineCodec::write_commit(

@@ -54,7 +54,7 @@ struct Parked {
 }
 
 pub(super) fn wait<F: Fs>(request: &Request<'_>) -> Step<F> {
-    Step::Continue(Parked::new(request), Event::Wakeup)
+    Step::Continue(Box::new(Parked::new(request)), Event::Wakeup)
 }
 
 /// Continues a READ whose first part is `records`. The broker wakes it in this turn.
@@ -64,17 +64,17 @@ pub(super) fn read_on<F: Fs>(
     records: &Records,
     context: &Context<'_, F>,
 ) -> Step<F> {
-    let mut parked = Parked::new(request);
+    let mut parked = Box::new(Parked::new(request));
     parked.add_part(partition, records, context.client);
     Step::Continue(parked, Event::Wakeup)
 }
 
 impl Parked {
-    fn new(request: &Request<'_>) -> Box<Self> {
-        Box::new(Self {
+    fn new(request: &Request<'_>) -> Self {
+        Self {
             source: Source::of(request),
             parts: None,
-        })
+        }
     }
 
     fn add_part(&mut self, partition: u32, records: &Records, client: &Client) {

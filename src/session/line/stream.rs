@@ -38,10 +38,13 @@ struct End {
     payload_bytes: u64,
 }
 
-/// The lines that were encoded for tails in this turn, by partition, first offset and form.
+/// Partition, first offset and form.
+type LinesKey = (PartitionKey, i64, u8);
+
+/// The lines that were encoded for tails in this turn.
 #[derive(Debug, Default)]
 pub(crate) struct TailLines {
-    encoded: HashMap<(PartitionKey, i64, u8), (Rc<[u8]>, End)>,
+    encoded: HashMap<LinesKey, (Rc<[u8]>, End)>,
     buffer: Vec<u8>,
 }
 
@@ -123,7 +126,7 @@ pub(super) fn push<F: Fs>(is_behind: bool, context: &mut Context<'_, F>) -> Step
             return context.respond(&response);
         }
         (Resumed::Event(TailEvent::Assigned(numbers)), _) if is_behind => {
-            News::replace(&mut stream.news, numbers)
+            News::replace(&mut stream.news, numbers);
         }
         (Resumed::Event(event), Some((key, partition))) => {
             lines.buffer.clear();
