@@ -98,7 +98,7 @@ impl<F: Fs> Broker<F> {
     fn write_backup_ends(&self) -> io::Result<()> {
         let mut whole: Vec<_> = self.unserved.keys().cloned().collect();
         if self.journal.is_kept() {
-            whole.extend(JOURNAL.map(str::to_owned));
+            whole.extend(JOURNAL.map(|file| format!("./{file}")));
         }
         let mut text = String::new();
         for partition in self.partitions.iter() {
@@ -107,7 +107,7 @@ impl<F: Fs> Broker<F> {
             };
             let (name, number, log) = (&topic.name, partition.number, &partition.log);
             if log.is_offline() {
-                whole.push(partition_dir_name(name, number));
+                whole.push(format!("./{}", partition_dir_name(name, number)));
             }
             let id = if topic.has_duplicate_id {
                 0

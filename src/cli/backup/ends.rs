@@ -43,6 +43,11 @@ pub(super) struct Ends {
 }
 
 impl Ends {
+    /// Whether a partition directory or journal file is copied whole. The prefix keeps it apart from a topic of the same name.
+    pub(super) fn is_whole_path(&self, name: &str) -> bool {
+        self.whole.contains(&format!("./{name}"))
+    }
+
     /// `None` if the file is missing or incomplete.
     fn read(root: &Path) -> Option<Self> {
         let source = Source::open(&root.join(BACKUP_ENDS)).ok()?;

@@ -169,7 +169,7 @@ impl Backup<'_> {
         let (from, to) = (self.from, self.to);
         retain(to, |name| self.partitions.contains_key(name))?;
         // The segments have all records of a journal that is in use.
-        if ends.is_none_or(|ends| ends.whole.contains(JOURNAL[0])) {
+        if ends.is_none_or(|ends| ends.is_whole_path(JOURNAL[0])) {
             copy_journal(from, to)?;
         }
         // Listed first, because a topic's file is written before its directories.
@@ -224,7 +224,7 @@ impl Backup<'_> {
         };
         let copied = partitions.iter().filter(|_| !is_new).try_for_each(|&name| {
             let text = name.to_string_lossy();
-            let named = named.filter(|_| ends.is_some_and(|ends| !ends.whole.contains(&*text)));
+            let named = named.filter(|_| ends.is_some_and(|ends| !ends.is_whole_path(&text)));
             let end = named
                 .zip(parse_partition_dir(&text))
                 .map(|(named, (_, number))| {
