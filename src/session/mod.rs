@@ -168,7 +168,7 @@ impl<F: Fs> Session<F> {
 
     /// Whether it waits without queued output. Output shows by itself whether the peer is still there.
     pub(crate) fn is_idle(&self) -> bool {
-        self.is_waiting() && self.outbox.is_empty()
+        self.is_waiting() && self.outbox.is_empty() && self.unfinished_bytes == 0
     }
 
     /// Whether the connection ends with its queued output.
