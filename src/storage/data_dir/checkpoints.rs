@@ -24,7 +24,7 @@ const SPARE_BYTES: u64 = 64 * 1024;
 const TEXT_BYTE_COST: usize = 8;
 
 /// Changes are appended to log-start-offset until it has grown fourfold, and at least up to this size.
-const APPENDED_BYTES_MIN: u64 = if cfg!(test) { 0 } else { 4096 };
+const APPENDED_BYTES_MIN: u64 = if cfg!(test) { 1 } else { 4096 };
 
 /// Whether to rewrite a text file that may lag behind, after `changes` changes and `data_bytes` of records. Short files are always rewritten.
 /// For long ones, the bytes written stay proportional to the changes and the data.

@@ -273,7 +273,7 @@ impl Queue {
         match action {
             Action::Accept | Action::Reject => delivery.finished = Some(sim.step()),
             Action::Release { delay_ms } | Action::Postpone { delay_ms } => {
-                delivery.held_until = sent + delay_ms
+                delivery.held_until = sent + delay_ms;
             }
             Action::Renew => delivery.lease_end = sent + LOCK_MS,
         }
