@@ -180,7 +180,7 @@ pub fn without_records(first: i64, next: i64) -> Vec<u8> {
 /// producer, and the last offset that the batch stands for. Returns the new head: its count is 0 where nothing was kept.
 ///
 /// # Errors
-/// As [`records`]; `out` is then as it was.
+/// As `records`; `out` is then as it was.
 pub fn retain(
     entry: &[u8],
     scratch: &mut Vec<u8>,
