@@ -8,7 +8,6 @@
 
 mod batches;
 mod browse;
-#[cfg(feature = "broker")]
 mod error;
 mod figures;
 #[cfg(feature = "broker")]
@@ -20,7 +19,6 @@ pub(crate) mod messages;
 #[cfg(feature = "broker")]
 pub(crate) mod share;
 mod text;
-#[cfg(feature = "broker")]
 mod transactions;
 pub(crate) mod units;
 pub(crate) mod word;
@@ -39,7 +37,6 @@ pub use batches::{
 pub use browse::{
     Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
 };
-#[cfg(feature = "broker")]
 pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType, ShareFault};
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
 #[cfg(feature = "broker")]
@@ -60,7 +57,6 @@ pub use members::{
     Joined, JoinedMember, MemberAnswer, Membership,
 };
 pub use text::{QUOTED_BYTES_MAX, counted, escape, quoted};
-#[cfg(feature = "broker")]
 pub(crate) use transactions::{
     ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,
 };

@@ -20,7 +20,6 @@ pub(crate) fn escape(name: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Reverses [`escape`]; `None` if an `=` is not followed by two hexadecimal digits.
-#[cfg(feature = "broker")]
 pub(crate) fn unescape(name: &[u8]) -> Option<Cow<'_, [u8]>> {
     if !name.contains(&b'=') {
         return Some(Cow::Borrowed(name));
