@@ -23,6 +23,8 @@ const ALLOWANCE_MAX: usize = 64 * 1024;
 
 /// Peers that must still log in share this fraction of the budget.
 const UNAUTHENTICATED_SHARE: usize = 16;
+/// The least that they get. One request without a declared size, such as an HTTP login, reserves half of it.
+const UNAUTHENTICATED_BYTES_MIN: usize = 2 * UNDECLARED_BYTES_MAX;
 
 /// Such a peer is read in pieces of this size, so that what it sends after its login waits in the socket.
 const UNAUTHENTICATED_READ_BYTES: usize = 4096;
@@ -90,7 +92,7 @@ impl Memory {
 
     /// The bytes that peers without a login must give up. Above their share, that frees a quarter of it too, so that it is rarely needed.
     pub(super) fn unauthenticated_excess(&self) -> usize {
-        let share = self.limit / UNAUTHENTICATED_SHARE;
+        let share = (self.limit / UNAUTHENTICATED_SHARE).max(UNAUTHENTICATED_BYTES_MIN);
         if self.unauthenticated > share {
             self.unauthenticated - share / 4 * 3
         } else {
