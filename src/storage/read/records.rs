@@ -298,6 +298,17 @@ impl<F: Fs> Log<F> {
     }
 
     pub(super) fn segment_info(&mut self, base: i64) -> Result<SegmentInfo, Error> {
+        // After a failed roll, an empty active segment may have no file.
+        if base == self.active.base && base >= self.marks.next() {
+            return Ok(SegmentInfo {
+                base_offset: base,
+                bytes: 0,
+                records: 0,
+                index_entries: 0,
+                first_timestamp: None,
+                last_timestamp: None,
+            });
+        }
         let known = self.segments.get(&base).map(|segment| segment.known);
         let info = match known.and_then(|known| known.info) {
             Some(info) => info,

@@ -24,6 +24,10 @@ impl<F: Fs> Log<F> {
         let log_start = self.earliest;
         let mut base = self.floor_base(log_start);
         loop {
+            // Such a segment has no visible record, and after a failed roll no file.
+            if base >= self.marks.published().offset {
+                return Ok(None);
+            }
             if self.is_earlier(base, timestamp)?
                 && let Some(next) = self.next_base(base)
             {
