@@ -208,6 +208,10 @@ impl<F: Fs> DataDir<F> {
         }
         self.mark_owner()?;
         self.checkpoints.remove_tmp()?;
+        // The last appended change may never have been synced, and readers are about to see it.
+        if let Err(error) = self.checkpoints.confirm_log_starts() {
+            log::warn!("a power cut can undo the last TRIM that was not acknowledged: {error}");
+        }
         let topics = self.root.join(TOPICS);
         match self.fs.create_dir(&topics) {
             Err(e) if e.kind() == io::ErrorKind::AlreadyExists => {}
