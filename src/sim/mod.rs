@@ -136,11 +136,11 @@ fn sweep(
 
 #[test]
 fn random_runs_keep_every_guarantee() {
-    run_seeds(workloads::start, SEEDS_LONG);
+    run_seeds(workloads::start, SEEDS_LONG, &[]);
 }
 
-/// Runs the seeds that the environment selects.
-fn run_seeds(start: fn(&Sim), seeds_long: u64) {
+/// Runs the seeds that the environment selects. A long run must reach every event but the `optional` ones.
+fn run_seeds(start: fn(&Sim), seeds_long: u64, optional: &[&str]) {
     if let Some(seed) = env_number("SEED") {
         println!("{:?}", run_seed(seed, start));
         return;
@@ -166,7 +166,9 @@ fn run_seeds(start: fn(&Sim), seeds_long: u64) {
     println!("{runs} runs: {:?}", total.events);
     assert!(failed.is_empty(), "replay these with SEED=<n>: {failed:?}");
     if is_long() {
-        total.events.retain(|_, count| *count == 0);
+        total
+            .events
+            .retain(|event, count| *count == 0 && !optional.contains(event));
         assert!(
             total.events.is_empty(),
             "never happened: {:?}",

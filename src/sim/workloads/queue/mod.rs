@@ -416,5 +416,6 @@ fn a_full_disk_costs_no_job_a_delivery() {
 
 #[test]
 fn random_runs_of_a_queue_alone_keep_its_guarantees() {
-    crate::sim::run_seeds(spawn_clients, 100);
+    // A queue alone rarely writes enough partitions at once to leave entries in the journal. The run of all workloads damages them.
+    crate::sim::run_seeds(spawn_clients, 100, &["damaged journal"]);
 }
