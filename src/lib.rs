@@ -121,7 +121,7 @@ mod work;
 #[doc(hidden)]
 pub use auth::fuzz::fuzz_security;
 
-/// The examples of docs/client.md, run with those of the code.
+/// The examples of docs/rust.md, run with those of the code.
 #[cfg(doctest)]
-#[doc = include_str!("../docs/client.md")]
+#[doc = include_str!("../docs/rust.md")]
 pub struct ClientPage;
