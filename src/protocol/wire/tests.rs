@@ -272,14 +272,14 @@ fn the_released_decoder_accepts_exactly_the_versions_that_it_advertises() {
 
 #[test]
 fn every_api_is_documented_with_its_versions() {
-    let page =
-        std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/kafka.md")).unwrap();
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/kafka-differences.md");
+    let page = std::fs::read_to_string(path).unwrap();
     for api in APIS {
         let row = match (api.served_from, *api.advertised.end()) {
             (first, last) if first == last => format!("| {} | {first} |", api.name),
             (first, last) => format!("| {} | {first} to {last} |", api.name),
         };
-        assert!(page.contains(&row), "docs/kafka.md lacks {row}");
+        assert!(page.contains(&row), "{path} lacks {row}");
     }
 }
 

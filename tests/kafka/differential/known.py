@@ -1,4 +1,4 @@
-"""Intended differences. Each key of `KNOWN` is the first cell of a row in docs/kafka.md."""
+"""Intended differences. Each key of `KNOWN` is the first cell of a row in docs/kafka-differences.md."""
 
 import operator
 import re
