@@ -58,7 +58,15 @@ pub(super) fn issue(folder: &Folder, hosts: &[String]) -> Result<String, Failure
     let mut names = hosts.to_vec();
     if let Some(earlier) = certificate(folder, SERVER_CHAIN)? {
         if let Some(obstacle) = obstacle(folder, &earlier) {
-            return match hosts.iter().find(|host| !covers(&earlier.names, host)) {
+            let read = |name| Pem::read(&folder.path.join(name));
+            read(SERVER_CHAIN)
+                .and_then(|pem| pem.with_key(&read(SERVER_KEY)?))
+                .map_err(|cause| {
+                    Failure::Failed(format!(
+                        "{cause}; the certificate is not issued again because {obstacle}"
+                    ))
+                })?;
+            return match hosts.iter().find(|host| !covers(&earlier.hosts(), host)) {
                 Some(host) => Err(Failure::Failed(format!(
                     "{} does not cover {host}, and {obstacle}; replace it, or remove the folder to get a new CA",
                     chain.display()
@@ -126,6 +134,9 @@ pub(super) fn is_ours(certificate: &Certificate) -> bool {
 fn obstacle(folder: &Folder, certificate: &Certificate) -> Option<&'static str> {
     if !is_ours(certificate) {
         return Some("it comes from another issuer");
+    }
+    if folder.path.join(SERVER_CHAIN).is_symlink() {
+        return Some("it is a link");
     }
     is_absent(&folder.path.join(CA_KEY)).then_some("there is no ca.key to renew it with")
 }

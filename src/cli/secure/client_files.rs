@@ -9,29 +9,40 @@ use crate::client::endpoint::PemSource;
 use crate::net::tls::certificate::Certificate;
 use crate::net::tls::identity::{SERVER_CHAIN, TLS_DIR};
 use crate::properties::escape_java;
-use crate::tls::Pem;
+use crate::tls::{Pem, covers};
 
 use super::certificates::{CA_CERTIFICATE, is_ours};
 use super::folder::{Folder, PUBLIC, SECRET};
 
-/// The file in the TLS folder that remembers `secure --port`.
+/// The files in the TLS folder that remember `secure --port` and the first `--host`.
 pub(super) const PORT_FILE: &str = "port";
+pub(super) const HOST_FILE: &str = "host";
 const DEFAULT_PORT: u16 = 9092;
 
 /// How clients reach the broker of a data directory.
 pub(in crate::cli) fn endpoint_of(data_dir: &Path) -> Result<Endpoint, Failure> {
     let dir = data_dir.join(TLS_DIR);
     let read = |name| Pem::read_if_present(&dir.join(name)).map_err(Failure::Failed);
-    let port = std::fs::read_to_string(dir.join(PORT_FILE))
-        .ok()
-        .and_then(|text| text.trim().parse().ok())
+    let remembered = |name| {
+        Some(
+            std::fs::read_to_string(dir.join(name))
+                .ok()?
+                .trim()
+                .to_owned(),
+        )
+    };
+    let port = remembered(PORT_FILE)
+        .and_then(|text| text.parse().ok())
         .unwrap_or(DEFAULT_PORT);
     let Some(chain) = read(SERVER_CHAIN)? else {
         return Ok(Endpoint::new(&format!("127.0.0.1:{port}"))?);
     };
     let server = Certificate::first_of(&chain).map_err(Failure::Failed)?;
-    let mut names = server.names.iter().cloned().chain(server.common_host());
-    let host = names
+    let names = server.hosts();
+    let host = remembered(HOST_FILE)
+        .filter(|host| covers(&names, host))
+        .into_iter()
+        .chain(names)
         .find(|name| !name.starts_with('*'))
         .unwrap_or_else(|| "localhost".to_owned());
     let address = if host.contains(':') {

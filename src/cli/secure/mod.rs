@@ -13,7 +13,7 @@ use crate::net::tls::identity::{TLS_DIR, TLS_MARKER};
 
 use super::security::{Store, failed, new_password, new_user};
 use super::{Failure, stdio};
-use client_files::{ClientFiles, PORT_FILE, endpoint_of};
+use client_files::{ClientFiles, HOST_FILE, PORT_FILE, endpoint_of};
 use folder::{Folder, PUBLIC};
 
 const ADMIN: &str = "admin";
@@ -72,6 +72,9 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
     Folder::create_in(dir, ".")?.write(TLS_MARKER, "", PUBLIC)?;
     if let Some(port) = args.port {
         folder.write(PORT_FILE, &format!("{port}\n"), PUBLIC)?;
+    }
+    if let Some(host) = args.host.iter().find(|host| !host.starts_with('*')) {
+        folder.write(HOST_FILE, &format!("{host}\n"), PUBLIC)?;
     }
     if has_users {
         report(

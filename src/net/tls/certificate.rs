@@ -81,6 +81,15 @@ impl Certificate {
         })
     }
 
+    /// The names under which some client accepts it.
+    pub(crate) fn hosts(&self) -> Vec<String> {
+        self.names
+            .iter()
+            .cloned()
+            .chain(self.common_host())
+            .collect()
+    }
+
     /// The common name as a host. Java and librdkafka accept it from a certificate without DNS names.
     pub(crate) fn common_host(&self) -> Option<String> {
         let name = self.common_name.as_deref()?;
