@@ -129,11 +129,16 @@ impl Policy {
 
     /// The principal of a peer that has proved to be this user.
     pub(crate) fn principal(&self, user: &[u8]) -> Option<Principal> {
-        let (name, user) = self.users.get_key_value(std::str::from_utf8(user).ok()?)?;
+        self.certified(std::str::from_utf8(user).ok()?, None)
+    }
+
+    /// The same, with the subject of the client certificate that proved it.
+    pub(crate) fn certified(&self, user: &str, subject: Option<&str>) -> Option<Principal> {
+        let (name, user) = self.users.get_key_value(user)?;
         Some(Principal::User {
             name: Rc::clone(name),
             serial: user.serial,
-            subject: None,
+            subject: subject.map(Into::into),
         })
     }
 

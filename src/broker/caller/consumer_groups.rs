@@ -148,8 +148,16 @@ impl<F: Fs> Caller<'_, F> {
         }
         let identity = self.identity();
         let is_restricted = self.general().is_protected() && identity.principal != Principal::Owner;
-        let user =
-            is_restricted.then(|| format!("{}@{}", identity.principal.name(), identity.host()));
+        let peer = identity.principal.peer(None);
+        let subject = peer.subject.map(|subject| format!("\n{subject}"));
+        let user = is_restricted.then(|| {
+            format!(
+                "{}@{}{}",
+                peer.user,
+                identity.host(),
+                subject.unwrap_or_default()
+            )
+        });
         Ok(self
             .authorize_change(AlterConfigs, Group(group.as_bytes()))?
             .alter_group_configs(group, changes, user, validate_only, now)?)

@@ -72,11 +72,8 @@ impl Identity {
             self.certificate_problem = Some(NO_CERTIFICATE.into());
             return;
         };
-        let problem = match common_name.map(|name| policy.principal(name.as_bytes())) {
-            Some(Some(mut principal)) => {
-                if let Principal::User { subject: slot, .. } = &mut principal {
-                    *slot = Some(subject.into());
-                }
+        let problem = match common_name.map(|name| policy.certified(&name, Some(&subject))) {
+            Some(Some(principal)) => {
                 (self.initial, self.principal) = (principal.clone(), principal);
                 return;
             }

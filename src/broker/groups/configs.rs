@@ -1,11 +1,11 @@
 //! Configs of single groups. They are durable, and independent of the group's existence.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::time::Duration;
 
 use crate::api::share::{DEAD_LETTER_TOPIC, LOCK_MS};
 use crate::api::{ApiError, ConfigSource, ErrorCode, quoted};
+use crate::auth::Peer;
 use crate::broker::configs::{DEFAULT, Setting, Source, Type};
 use crate::broker::registry::check_own_name;
 use crate::record::Isolation;
@@ -16,7 +16,8 @@ pub(in crate::broker) const TAG: &str = "config";
 /// Groups with configs of their own, at most. Names and values are short, so this bounds their memory.
 const GROUPS_MAX: usize = 10_000;
 
-/// Stored beside the configs, but none itself: `<user>@<host>` who set the dead-letter topic of a protected broker.
+/// Stored beside the configs, but none itself: `<user>@<host>` who set the dead-letter topic of a protected broker. If a client certificate
+/// logged the user in, a line feed and its subject follow.
 pub(in crate::broker) const DEAD_LETTER_SETTER: &str = "dead-letter-setter";
 
 /// A group config.
@@ -312,12 +313,14 @@ impl GroupConfigs {
         self.of(group).get(DEAD_LETTER_TOPIC).map(String::as_str)
     }
 
-    pub(in crate::broker) fn dead_letter_setter(
-        &self,
-        group: &str,
-    ) -> Option<(&str, Option<IpAddr>)> {
-        let (user, host) = self.of(group).get(DEAD_LETTER_SETTER)?.rsplit_once('@')?;
-        Some((user, host.parse().ok()))
+    pub(in crate::broker) fn dead_letter_setter(&self, group: &str) -> Option<Peer<'_>> {
+        let mut lines = self.of(group).get(DEAD_LETTER_SETTER)?.splitn(2, '\n');
+        let (user, host) = lines.next()?.rsplit_once('@')?;
+        Some(Peer {
+            user,
+            subject: lines.next(),
+            address: host.parse().ok(),
+        })
     }
 
     /// The groups that have overrides.

@@ -156,6 +156,63 @@ fn acls_apply_to_the_common_name_and_to_the_full_subject() {
 }
 
 #[test]
+fn dead_letters_obey_the_acls_of_their_setters_subject() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(
+        dir,
+        "mb secure --data-dir data; mb users add app --data-dir data
+        mb acls allow User:CN=app all --topic '*' --data-dir data
+        mb acls allow app all --group g --data-dir data",
+    );
+    issue(dir, "app", &params(&[(DnType::CommonName, "app")], 1));
+    let server = with_client_ca(dir);
+    let settings = format!(
+        "bootstrap.servers={}\nsecurity.protocol=SSL\nssl.ca.location=admin/ca.pem\nssl.certificate.location=app.pem\nssl.key.location=app.key\n",
+        server.address
+    );
+    fs::write(dir.join("app.conf"), settings).unwrap();
+    let output = succeeds(
+        dir,
+        r#"export MINI_BROKER_CONNECT=file:app.conf
+        mb shell 'PUT t job' 'CREATE dead' 'QUEUE g errors.deadletterqueue.topic.name=dead' >/dev/null
+        mb shell "REJECT $(mb shell 'TAKE g t' | grep -o '^[0-9a-f]\{16\}')" 'READ dead 0 wait=20000'"#,
+    );
+    assert!(output.contains("job"), "{output}");
+}
+
+#[test]
+fn client_files_use_the_given_host_with_a_certificate_of_another_issuer() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    without_users(dir);
+    let names = ["a.test", "*.a.test"].map(str::to_owned);
+    issue(dir, "own", &CertificateParams::new(names).unwrap());
+    install(dir, "own");
+    succeeds(
+        dir,
+        "mb secure --data-dir data --host b.a.test; mb users add ann --out ann --data-dir data
+        for user in admin ann; do grep -x bootstrap.servers=b.a.test:9092 $user/client.conf; done",
+    );
+}
+
+#[test]
+fn secure_keeps_a_linked_certificate_and_fails_if_a_kept_one_has_no_key() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(
+        dir,
+        r#"mb secure --data-dir other; mb secure --data-dir data
+        ln -sf "$PWD"/other/tls/server.* data/tls; mb secure --data-dir data; test -L data/tls/server.pem"#,
+    );
+    fails(
+        dir,
+        "rm other/tls/*.key; mb secure --data-dir other",
+        "server.key",
+    );
+}
+
+#[test]
 fn the_log_names_a_useless_client_certificate_and_the_cause() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

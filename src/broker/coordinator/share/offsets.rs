@@ -102,13 +102,11 @@ impl<F: Fs> Broker<F> {
             .configs
             .dead_letter_setter(group)
             .filter(|_| policy.is_protected());
-        setter.is_none_or(|(user, address)| {
-            let principal = policy
-                .principal(user.as_bytes())
-                .unwrap_or(Principal::Anonymous);
+        setter.is_none_or(|setter| {
+            let principal = policy.certified(setter.user, setter.subject);
             policy.allows(
-                &principal,
-                address,
+                &principal.unwrap_or(Principal::Anonymous),
+                setter.address,
                 operation,
                 Resource::Topic(topic.as_bytes()),
             )
