@@ -367,3 +367,41 @@ fn a_failure_or_power_cut_during_shutdown_forgets_no_producer() {
         }
     }
 }
+
+/// Offsets of the first batches of 3,000 producers, whose snapshot is twice as large as `spare`.
+fn send_first_batches(rig: &mut Rig) -> Vec<i64> {
+    let now = rig.now();
+    let send = |producer| {
+        let bytes = batch_of(producer, 0, 0);
+        let sent = rig
+            .broker
+            .append_encoded(target_of("a/0"), &bytes, true, now);
+        sent.unwrap().run.first_offset
+    };
+    let offsets = (0..3000).map(send).collect();
+    rig.turn();
+    offsets
+}
+
+#[test]
+fn retention_frees_a_full_disk_without_room_for_the_snapshot_and_forgets_no_producer() {
+    for stays_full in [false, true] {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        let configs = [("record.version", "3"), ("retention.ms", "60000")];
+        rig.create("a", 1, &configs);
+        let offsets = send_first_batches(&mut rig);
+        let used = rig.mem.used_bytes();
+        // Another program may take all the space that the broker frees.
+        rig.mem
+            .set_capacity(Some(if stays_full { 0 } else { used }));
+        rig.later(Duration::from_mins(10));
+        assert_eq!(rig.offsets("a"), [(0, 6000, 6000)], "{stays_full}");
+        assert!(rig.mem.used_bytes() < used - 100_000, "{stays_full}");
+        if stays_full {
+            rig.mem.set_capacity(None);
+            rig.later(Duration::from_mins(10));
+        }
+        let mut rig = rig.crashed();
+        assert!(send_first_batches(&mut rig) == offsets, "{stays_full}");
+    }
+}
