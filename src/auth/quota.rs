@@ -125,15 +125,24 @@ impl Meters {
         quota
     }
 
-    /// The size of one read: what is left of the burst, and an equal part of one second's worth.
-    pub(crate) fn allowance(&self, quota: (QuotaKey, u64), now: Duration) -> u64 {
-        let rate = quota.1;
+    /// The size of one read: what is left of the burst, and an equal part of one second's worth. A long poll that wakes up to a debt has no
+    /// turn, and gets the least that a read returns.
+    pub(crate) fn allowance(
+        &self,
+        quota: (QuotaKey, u64),
+        connection: ConnectionId,
+        now: Duration,
+    ) -> u64 {
+        let (rate, waiter) = (quota.1, (connection, quota.0.direction));
         let (used, waiters) = self
             .by_quota
             .get(&self.key(quota))
             .map_or((Duration::ZERO, 0), |meter| {
                 (meter.idle_at.saturating_sub(now), meter.waiters)
             });
+        if used > BURST && !self.turns.contains_key(&waiter) {
+            return 1;
+        }
         let burst = BURST.saturating_sub(used).as_nanos() * u128::from(rate) / NANOS_PER_SECOND;
         u64::try_from(burst)
             .unwrap_or(u64::MAX)

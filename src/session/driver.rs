@@ -248,11 +248,16 @@ impl<F: Fs> Session<F> {
         };
         caller.stop();
         (self.awaits, self.unfinished_bytes) = (None, 0);
-        let last = requests.pending.pop_back();
-        let carried = last.map_or_else(Carried::of_stream, |last| last.carried);
+        let (pending, carried) = match requests.pending.pop_back() {
+            Some(last) => (Some(last.pending), last.carried),
+            None => (None, Carried::of_stream()),
+        };
         self.step(requests, carried, &[], turn, |context| {
             context.profile.quota = None;
-            P::fail(error, context)
+            match pending {
+                Some(pending) => pending.fail(error, context),
+                None => P::fail(error, context),
+            }
         })
     }
 

@@ -188,9 +188,14 @@ pub(super) trait Pending<F: Fs, P: Protocol> {
         0
     }
 
-    /// Checks its permissions after a change of the policy. An error ends it.
+    /// Checks its permissions after a change of the policy. An error ends it through [`Self::fail`].
     fn reauthorize(&self, _: &mut Caller<'_, F>) -> Result<(), RequestError> {
         Ok(())
+    }
+
+    /// Responds with an error. A Kafka request must do this itself, because each API has its own response.
+    fn fail(self: Box<Self>, error: RequestError, context: &mut Context<'_, F, P>) -> Step<F, P> {
+        P::fail(error, context)
     }
 }
 

@@ -78,10 +78,15 @@ impl<'a, F: Fs> Caller<'a, F> {
     }
 
     pub(super) fn reader(&self) -> Reader<'a> {
+        self.reader_as("")
+    }
+
+    /// A reader under the quota of this client id.
+    pub(super) fn reader_as(&self, client_id: &str) -> Reader<'a> {
         Reader {
             connection: self.connection(),
             isolation: self.isolation,
-            quota: self.fetch_allowance(""),
+            quota: self.fetch_allowance(client_id),
             memory: self.memory,
         }
     }

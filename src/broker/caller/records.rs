@@ -119,6 +119,7 @@ impl<F: Fs> Caller<'_, F> {
         &mut self,
         mut changes: Vec<(usize, Option<FetchPart>)>,
         options: FetchOptions,
+        client_id: &str,
     ) -> Option<SlotResults> {
         let mut allowed: Option<Rc<str>> = None;
         for (_, change) in &mut changes {
@@ -135,7 +136,7 @@ impl<F: Fs> Caller<'_, F> {
                 *change = None;
             }
         }
-        let (reader, now) = (self.reader(), self.now());
+        let (reader, now) = (self.reader_as(client_id), self.now());
         self.own_state().start_fetch(reader, changes, options, now)
     }
 
@@ -156,8 +157,8 @@ impl<F: Fs> Caller<'_, F> {
         self.own_state().waiters.fetches.close(connection);
     }
 
-    pub(crate) fn poll_fetch(&mut self) -> Option<SlotResults> {
-        let (reader, now) = (self.reader(), self.now());
+    pub(crate) fn poll_fetch(&mut self, client_id: &str) -> Option<SlotResults> {
+        let (reader, now) = (self.reader_as(client_id), self.now());
         self.own_state().poll_fetch(reader, now)
     }
 }

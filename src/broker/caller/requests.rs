@@ -142,8 +142,9 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Ends whatever the connection waits for.
     pub(crate) fn stop(&mut self) {
-        let connection = self.connection();
+        let (connection, mono) = (self.connection(), self.now().mono);
         self.own_state().stop(connection);
+        self.own_state().classic.forget(connection, mono);
     }
 
     fn authorize_request(&mut self, request: &Request<'_>) -> Result<&mut Broker<F>, RequestError> {

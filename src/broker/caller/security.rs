@@ -124,7 +124,7 @@ impl<F: Fs> Caller<'_, F> {
             self.general()
                 .security
                 .meters
-                .allowance(quota, self.now().mono)
+                .allowance(quota, self.connection(), self.now().mono)
         })
     }
 

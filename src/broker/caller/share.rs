@@ -12,6 +12,7 @@ use crate::api::share::{
 use crate::api::{Code, ErrorCode, GroupFault, RequestError, Target, quoted};
 use crate::auth::Operation::{Create, Delete, Read, Write};
 use crate::auth::Resource::{Group, Topic};
+use crate::broker::groups::share::PendingTake;
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
 
@@ -59,13 +60,7 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn poll_take(&mut self) -> Result<Option<Jobs>, RequestError> {
         let (reader, now) = (self.reader(), self.now());
-        let Some(take) = self
-            .general()
-            .groups
-            .shares
-            .pending_take(reader.connection)
-            .cloned()
-        else {
+        let Some(take) = self.pending_take() else {
             return Ok(Some(Jobs::default()));
         };
         let jobs = self
@@ -75,6 +70,19 @@ impl<F: Fs> Caller<'_, F> {
                 Ok(broker.counted(jobs)?)
             });
         jobs.inspect_err(|_| self.stop())
+    }
+
+    /// Checks the permissions of the connection's waiting TAKE again.
+    pub(crate) fn reauthorize_take(&mut self) -> Result<(), RequestError> {
+        self.pending_take().map_or(Ok(()), |take| {
+            self.authorize_worker(&take.group, take.topic.as_bytes())
+                .map(drop)
+        })
+    }
+
+    fn pending_take(&self) -> Option<Rc<PendingTake>> {
+        let shares = &self.general().groups.shares;
+        shares.pending_take(self.connection()).cloned()
     }
 
     /// Acknowledges all receipts or none. The flush decides on the ticket.
@@ -181,8 +189,10 @@ impl<F: Fs> Caller<'_, F> {
         &mut self,
         key: &SessionKey,
         fetch: ShareFetch,
+        client_id: &str,
     ) -> Result<Option<ShareFetched>, RequestError> {
-        let (reader, now, group) = (self.reader(), self.now(), Group(key.group.as_bytes()));
+        let (reader, now) = (self.reader_as(client_id), self.now());
+        let group = Group(key.group.as_bytes());
         let session = self.view(Read, group)?.groups.shares.sessions.get(key)?;
         let mut topics: Vec<_> = session.partitions.iter().map(|(id, _)| *id).collect();
         topics.dedup();

@@ -137,7 +137,7 @@ impl<F: Fs> Broker<F> {
         is_over: bool,
         now: Now,
     ) -> Option<SlotResults> {
-        if !is_over && !self.has_min_bytes(&mut fetch) {
+        if !is_over && !self.has_min_bytes(reader, &mut fetch) {
             self.waiters.fetches.keep(fetch);
             return None;
         }
@@ -187,14 +187,12 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Counts what the changed partitions have gained. Returns whether the fetch should respond now.
-    fn has_min_bytes(&mut self, fetch: &mut BatchFetch) -> bool {
+    fn has_min_bytes(&mut self, reader: Reader<'_>, fetch: &mut BatchFetch) -> bool {
         let mut last = None;
         let budget = Budget::new(work::PHASE);
-        let FetchSize {
-            min_bytes,
-            max_bytes,
-            ..
-        } = fetch.options.size;
+        let mut options = fetch.options;
+        options.size.max_bytes = reader.within_quota(options.size.max_bytes);
+        let (min_bytes, max_bytes) = (options.size.min_bytes, options.size.max_bytes);
         while !fetch.is_ready
             && let Some(index) = fetch.changed.pop()
         {
@@ -207,7 +205,7 @@ impl<F: Fs> Broker<F> {
                 self.waiters
                     .fetches
                     .watch(slot, key, (fetch.connection, index));
-                self.count_new_bytes(key, slot, fetch.options)
+                self.count_new_bytes(key, slot, options)
             });
             fetch.bytes += gained.unwrap_or(0);
             fetch.is_ready = gained.is_none_or(|gained| {
@@ -256,7 +254,7 @@ impl<F: Fs> Broker<F> {
 
     pub(in crate::broker) fn response_room(&self, reader: Reader<'_>, bytes: u64) -> Room {
         Room {
-            bytes,
+            bytes: reader.within_quota(bytes),
             memory: reader.room().unwrap_or(MEMORY_BYTES_MAX),
             files: self.context.files_per_response(),
             work: Budget::new(work::PHASE),

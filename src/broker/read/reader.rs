@@ -38,7 +38,7 @@ impl ResponseMemory {
 pub(in crate::broker) struct Reader<'a> {
     pub(in crate::broker) connection: ConnectionId,
     pub(in crate::broker) isolation: Isolation,
-    /// The most bytes that the quota of a text client allows in one read.
+    /// The most bytes that its quota allows now. A request that waits must not keep this, because others use the quota meanwhile.
     pub(in crate::broker) quota: Option<u64>,
     /// `None` for a user of the library.
     pub(in crate::broker) memory: Option<&'a ResponseMemory>,

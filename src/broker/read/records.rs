@@ -43,8 +43,9 @@ impl<F: Fs> Broker<F> {
         let mut records = Records::new();
         let log = &mut self.written(at.key)?.log;
         let high_watermark = log.read_end(isolation);
+        let allowed = limits.within(reader.within_quota(u64::MAX));
         let (next_offset, rest) =
-            match log.read_part(isolation, at.offset, *limits, crc, &mut records) {
+            match log.read_part(isolation, at.offset, allowed, crc, &mut records) {
                 Ok((outcome, rest)) => (outcome.next_offset, rest),
                 // The earlier parts are returned, and the next READ gets the error.
                 Err(_) if limits.is_continued => (at.offset, None),

@@ -151,7 +151,7 @@ impl<F: Fs> Broker<F> {
             at,
             limits: ReadLimits::new(
                 max_records,
-                reader.within_quota(self.settings.max_fetch_bytes),
+                self.settings.max_fetch_bytes,
                 reader.takes_parts(),
             ),
             crc,
@@ -175,9 +175,7 @@ impl<F: Fs> Broker<F> {
             offset: self.offset_of(key, from, reader.isolation, now)?,
         };
         let portion = Portion {
-            max_bytes: portion
-                .max_bytes
-                .min(reader.within_quota(self.settings.max_fetch_bytes)),
+            max_bytes: portion.max_bytes.min(self.settings.max_fetch_bytes),
             min_bytes: portion.min_bytes.max(1),
             ..portion
         };
@@ -254,6 +252,7 @@ impl<F: Fs> Broker<F> {
             min_bytes,
             takes_batches,
         } = portion;
+        let max_bytes = reader.within_quota(max_bytes);
         let is_in_range = (partition.log.log_start_offset()..=high_watermark).contains(&at.offset);
         let mut fetch = |offset| {
             partition

@@ -137,7 +137,7 @@ impl Rig {
             deadline: Duration::ZERO,
         };
         let fetched = self
-            .call(CAROL, |caller| caller.share_fetch(&session(), fetch))
+            .call(CAROL, |caller| caller.share_fetch(&session(), fetch, ""))
             .unwrap()
             .unwrap();
         fetched
@@ -393,7 +393,7 @@ fn a_fetch_that_began_before_a_rejoin_acquires_nothing() {
         max_bytes: 1,
         deadline: Duration::MAX,
     };
-    let poll = |rig: &mut Rig| rig.call(CAROL, |caller| caller.share_fetch(&session(), fetch));
+    let poll = |rig: &mut Rig| rig.call(CAROL, |caller| caller.share_fetch(&session(), fetch, ""));
     rig.open_share_session();
     assert!(poll(&mut rig).unwrap().is_none());
     rig.open_share_session();

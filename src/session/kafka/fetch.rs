@@ -52,19 +52,15 @@ pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_,
     let options = FetchOptions {
         size: FetchSize {
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
-            max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(
-                context
-                    .caller
-                    .fetch_allowance(&context.client.quota_id)
-                    .unwrap_or(u64::MAX),
-            ),
+            max_bytes: u64::try_from(request.max_bytes).unwrap_or(0),
             wait: millis(if may_wait { request.max_wait_ms } else { 0 }),
         },
         isolation: session.isolation,
         is_session: session.is_kept,
         first_slot: (session.id == 0).then_some(session.first_slot),
     };
-    let results = context.caller.start_fetch(changes, options);
+    let client_id = &context.client.quota_id;
+    let results = context.caller.start_fetch(changes, options, client_id);
     session.finish(results, context)
 }
 
@@ -138,7 +134,7 @@ fn take_session<F: Fs>(
 /// A waiting Fetch is its session, which then returns to the client: waiting allocates nothing.
 impl<F: Fs> Pending<F, Client> for FetchSession {
     fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        self.finish(context.caller.poll_fetch(), context)
+        self.finish(context.caller.poll_fetch(&context.client.quota_id), context)
     }
 
     /// The response follows in this turn, with an error for each partition that is no longer allowed.

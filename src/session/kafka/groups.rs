@@ -7,11 +7,12 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use crate::api::{
     GroupDescription, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined, MemberAnswer,
-    Membership,
+    Membership, RequestError,
 };
-use crate::auth::Resource;
+use crate::auth::{Operation, Resource};
+use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::session::request::Event;
+use crate::session::request::{Event, Pending};
 
 use crate::protocol::wire::messages::groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
@@ -26,7 +27,7 @@ use crate::session::listing::Listing;
 use super::errors::{code_of, code_of_fault, code_of_result};
 use super::offsets::sync_deletions;
 use super::topics::millis;
-use super::{Context, Step, once};
+use super::{Client, Context, Step, once};
 
 /// From this version on a new member is told its id first and joins with it.
 const JOIN_WITH_ID: i16 = 4;
@@ -34,6 +35,14 @@ const JOIN_WITH_ID: i16 = 4;
 const JOIN_WITH_SKIP: i16 = 9;
 /// From this version on a sync must name the protocol and its type.
 const SYNC_WITH_PROTOCOL: i16 = 5;
+
+/// A `JoinGroup` or `SyncGroup`, which may wait for the other members.
+#[derive(Debug)]
+struct MemberRequest {
+    group: Box<str>,
+    /// `None` for a join.
+    sync: Option<Named>,
+}
 
 /// The protocol that a sync named, which its response repeats.
 #[derive(Debug, Default)]
@@ -63,14 +72,8 @@ pub(super) fn join_group<F: Fs>(
         asks_for_id: context.call.version >= JOIN_WITH_ID,
         knows_skip: context.call.version >= JOIN_WITH_SKIP,
     };
-    match context.caller.join_group(&join) {
-        Ok(result) => answer_or_wait(Named::default(), result, context),
-        Err(error) => context.answer(&JoinGroupResponse {
-            error_code: code_of(&error),
-            protocol_name: Some(""),
-            ..JoinGroupResponse::default()
-        }),
-    }
+    let result = context.caller.join_group(&join);
+    MemberRequest::new(request.group_id, None).respond(result, context)
 }
 
 pub(super) fn sync_group<F: Fs>(
@@ -99,13 +102,7 @@ pub(super) fn sync_group<F: Fs>(
         protocol: request.protocol_name.map(Into::into),
     };
     let result = context.caller.sync_group(&membership, said, &assignments);
-    match result {
-        Ok(result) => answer_or_wait(named, result, context),
-        Err(error) => context.answer(&SyncGroupResponse {
-            error_code: code_of(&error),
-            ..SyncGroupResponse::default()
-        }),
-    }
+    MemberRequest::new(request.group_id, Some(named)).respond(result, context)
 }
 
 pub(super) fn heartbeat<F: Fs>(
@@ -281,32 +278,64 @@ impl<'a> Hosts<'a> {
     }
 }
 
-/// Responds to a join or sync, once its group has decided.
-fn answer_or_wait<F: Fs>(
-    named: Named,
-    answer: Option<MemberAnswer>,
-    context: &mut Context<'_, F>,
-) -> Step<F> {
-    match answer {
-        None => Step::after(Event::Wakeup, |context| {
-            answer_or_wait(named, context.caller.poll_member(), context)
-        }),
-        Some(MemberAnswer::Joined(Ok(joined))) => context.answer(&joined_response(&joined)),
-        Some(MemberAnswer::Joined(Err(JoinRefusal { fault, member }))) => {
-            context.answer(&JoinGroupResponse {
-                error_code: code_of_fault(fault),
-                member_id: &member,
-                protocol_name: Some(""),
-                ..JoinGroupResponse::default()
-            })
+impl MemberRequest {
+    fn new(group: &str, sync: Option<Named>) -> Box<Self> {
+        let group = group.into();
+        Box::new(Self { group, sync })
+    }
+
+    /// Responds if the group has decided; otherwise the request waits.
+    fn respond<F: Fs>(
+        self: Box<Self>,
+        result: Result<Option<MemberAnswer>, RequestError>,
+        context: &mut Context<'_, F>,
+    ) -> Step<F> {
+        let (error_code, member_id) = match &result {
+            Ok(None) => return Step::Continue(self, Event::Wakeup),
+            Ok(Some(MemberAnswer::Joined(Ok(joined)))) => {
+                return context.answer(&joined_response(joined));
+            }
+            Ok(Some(MemberAnswer::Synced(result))) => {
+                let named = self.sync.unwrap_or_default();
+                return context.answer(&SyncGroupResponse {
+                    error_code: code_of_result(result),
+                    protocol_type: named.kind.as_deref(),
+                    protocol_name: named.protocol.as_deref(),
+                    assignment: result.as_deref().unwrap_or_default(),
+                    ..SyncGroupResponse::default()
+                });
+            }
+            Ok(Some(MemberAnswer::Joined(Err(JoinRefusal { fault, member })))) => {
+                (code_of_fault(*fault), &**member)
+            }
+            Err(error) => (code_of(error), ""),
+        };
+        if self.sync.is_some() {
+            return context.answer(&SyncGroupResponse {
+                error_code,
+                ..SyncGroupResponse::default()
+            });
         }
-        Some(MemberAnswer::Synced(result)) => context.answer(&SyncGroupResponse {
-            error_code: code_of_result(&result),
-            protocol_type: named.kind.as_deref(),
-            protocol_name: named.protocol.as_deref(),
-            assignment: result.as_deref().unwrap_or_default(),
-            ..SyncGroupResponse::default()
-        }),
+        context.answer(&JoinGroupResponse {
+            error_code,
+            member_id,
+            protocol_name: Some(""),
+            ..JoinGroupResponse::default()
+        })
+    }
+}
+
+impl<F: Fs> Pending<F, Client> for MemberRequest {
+    fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        self.respond(Ok(context.caller.poll_member()), context)
+    }
+
+    fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        caller.check(Operation::Read, Resource::Group(self.group.as_bytes()))
+    }
+
+    fn fail(self: Box<Self>, error: RequestError, context: &mut Context<'_, F>) -> Step<F> {
+        self.respond(Err(error), context)
     }
 }
 

@@ -62,11 +62,7 @@ pub(super) fn share_fetch<F: Fs>(
             .filter(|_| epoch != CLOSE)
             .unwrap_or(0),
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
-        max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(
-            caller
-                .fetch_allowance(&context.client.quota_id)
-                .unwrap_or(u64::MAX),
-        ),
+        max_bytes: u64::try_from(request.max_bytes).unwrap_or(0),
         deadline: caller.now().mono + millis(request.max_wait_ms),
     });
     pending.result = pending.check_ids(caller).and_then(|()| {
@@ -136,7 +132,7 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
             context.caller.wake_self();
             return Step::Continue(self, Event::Wakeup);
         }
-        if !self.try_fetch(&mut context.caller) {
+        if !self.try_fetch(&mut context.caller, &context.client.quota_id) {
             return Step::Continue(self, Event::Wakeup);
         }
         context.caller.stop();
@@ -227,21 +223,24 @@ impl PendingShare {
     }
 
     /// Returns false if the request waits for records.
-    fn try_fetch<F: Fs>(&mut self, caller: &mut Caller<'_, F>) -> bool {
+    fn try_fetch<F: Fs>(&mut self, caller: &mut Caller<'_, F>, client_id: &str) -> bool {
         let Some(fetch) = self
             .fetch
             .filter(|fetch| fetch.max_records > 0 && self.result.is_ok())
         else {
             return true;
         };
-        match caller.share_fetch(&self.key, fetch) {
+        match caller.share_fetch(&self.key, fetch, client_id) {
             Ok(None) => return false,
             Ok(Some(fetched)) => {
                 for (id, result) in fetched {
                     self.partitions.entry(id).or_default().fetched = Some(result);
                 }
             }
-            // The wait was canceled, or its session or permission ended. The acknowledgements stand; the next request gets any lasting error.
+            Err(error) if matches!(error.code, Code::NotAuthorized(_) | Code::AuthRequired(_)) => {
+                self.result = Err(error);
+            }
+            // The wait was canceled, or its session ended. The acknowledgements stand; the next request gets any lasting error.
             Err(_) => {}
         }
         true

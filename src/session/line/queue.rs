@@ -9,7 +9,6 @@ use crate::protocol::line::table::queue::{write_jobs, write_queue};
 use crate::protocol::line::{Form, TakeRequest};
 use crate::session::request::{Event, Pending, Protocol};
 
-use super::reads::Source;
 use super::{Client, Context, Step, appends};
 
 pub(super) fn take<F: Fs>(
@@ -20,19 +19,11 @@ pub(super) fn take<F: Fs>(
     if let Some(jobs) = context.caller.take(&take)? {
         return Ok(send_jobs(&jobs, form, context));
     }
-    let source = Source {
-        topic: Some(take.topic.into()),
-        group: Some(take.queue.as_bytes().into()),
-    };
-    Ok(Step::Continue(
-        Box::new(Taking { source, form }),
-        Event::Wakeup,
-    ))
+    Ok(Step::Continue(Box::new(Taking { form }), Event::Wakeup))
 }
 
 /// A TAKE that waits for jobs.
 struct Taking {
-    source: Source,
     form: Form,
 }
 
@@ -46,7 +37,7 @@ impl<F: Fs> Pending<F, Client> for Taking {
     }
 
     fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
-        self.source.check(caller)
+        caller.reauthorize_take()
     }
 }
 

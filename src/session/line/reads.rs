@@ -15,8 +15,8 @@ use super::{Client, Context, Step};
 /// What a waiting request or a stream reads, to check its permissions again.
 #[derive(Debug, Default)]
 pub(super) struct Source {
-    pub(super) topic: Option<Box<[u8]>>,
-    pub(super) group: Option<Box<[u8]>>,
+    topic: Option<Box<[u8]>>,
+    group: Option<Box<[u8]>>,
 }
 
 impl Source {

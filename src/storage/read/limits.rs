@@ -32,6 +32,14 @@ impl ReadLimits {
             is_continued: false,
         }
     }
+
+    /// Lowers the byte limit of a read that has not begun.
+    pub(crate) fn within(mut self, bytes: u64) -> Self {
+        if !self.is_continued {
+            self.bytes = self.bytes.min(bytes.max(1));
+        }
+        self
+    }
 }
 
 /// What a read has given so far, and may give.

@@ -43,8 +43,6 @@ impl<F: Fs> Broker<F> {
             group: take.queue.into(),
             topic: self.find_topic(take.topic)?.1.name.clone(),
             max: take.max,
-            // A larger response would pause the connection, and with it the acknowledgements, until the locks expire.
-            max_bytes: reader.within_quota(u64::MAX),
             lock: take.lock,
             release_on_close: take.release_on_close,
             deadline: now.mono.saturating_add(take.wait),
@@ -76,8 +74,9 @@ impl<F: Fs> Broker<F> {
         let mut response = TakeResponse {
             reader,
             jobs: Jobs::default(),
-            bytes_left: RESPONSE_BYTES_MAX
-                .min(take.max_bytes)
+            // A response above the quota would pause the connection, and with it the acknowledgements, until the locks expire.
+            bytes_left: reader
+                .within_quota(RESPONSE_BYTES_MAX)
                 .min(self.settings.max_fetch_bytes)
                 .min(reader.room().unwrap_or(u64::MAX)),
             lock: Lock {

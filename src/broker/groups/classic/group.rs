@@ -149,7 +149,7 @@ impl Group {
             events::left(
                 self.name.as_bytes(),
                 id,
-                "its connection closed while it was joining",
+                "it disconnected or lost its permission while it was joining",
             );
             return true;
         }

@@ -67,7 +67,6 @@ pub(in crate::broker) struct PendingTake {
     pub(in crate::broker) group: Box<str>,
     pub(in crate::broker) topic: Box<str>,
     pub(in crate::broker) max: u32,
-    pub(in crate::broker) max_bytes: u64,
     pub(in crate::broker) lock: Option<Duration>,
     pub(in crate::broker) release_on_close: bool,
     pub(in crate::broker) deadline: Duration,

@@ -16,6 +16,9 @@ use crate::auth::sasl::ScramClient;
 use crate::auth::{Change, Credential, Mechanism, Named, Policy};
 use crate::broker::policy_store;
 use crate::protocol::wire::messages::security::{SaslAuthenticateRequest, SaslHandshakeRequest};
+use crate::protocol::wire::messages::share_groups::{
+    ShareFetchRequest, ShareGroupHeartbeatRequest, SharePartition, ShareTopic,
+};
 use crate::sim::connection::{Connection, Result, check};
 use crate::sim::machine::Machine;
 use crate::sim::world::Sim;
@@ -70,6 +73,32 @@ impl Sim {
         client.plain(user, PASSWORD).await.unwrap();
         client
     }
+}
+
+/// A connection of `ann` that has joined a share group and sent a `ShareFetch` for partition 0.
+async fn waiting_share_fetch(sim: &Sim, group: &str, topic: &str) -> Connection {
+    let (mut client, member) = (sim.kafka_user("ann").await, sim.time().to_string());
+    let join = ShareGroupHeartbeatRequest {
+        group_id: group,
+        member_id: &member,
+        subscribed_topic_names: Some(vec![topic]),
+        ..Default::default()
+    };
+    let assignment = client.call(1, &join).await.unwrap().assignment.unwrap();
+    let request = ShareFetchRequest {
+        group_id: Some(group),
+        member_id: Some(&member),
+        max_wait_ms: 20_000,
+        max_bytes: 1 << 20,
+        max_records: 500,
+        topics: vec![ShareTopic {
+            topic_id: assignment.topic_partitions[0].topic_id,
+            partitions: vec![SharePartition::default()],
+        }],
+        ..Default::default()
+    };
+    client.send_request(1, &request);
+    client
 }
 
 impl Connection {

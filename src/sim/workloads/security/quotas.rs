@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use super::{PASSWORD, basic, scenario};
+use super::{PASSWORD, basic, scenario, waiting_share_fetch};
 use crate::protocol::wire::messages::produce_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::wire::messages::security::{
     AlterClientQuotasRequest, QuotaAlteration, QuotaEntity, QuotaOp,
@@ -90,8 +90,62 @@ fn take_locks_no_more_than_the_quota_lets_a_worker_receive() {
     });
 }
 
-/// Returns the next offset.
-async fn fetch(client: &mut Connection, fetch_offset: i64) -> i64 {
+#[test]
+fn reads_that_wait_together_share_one_burst() {
+    const READERS: usize = 6;
+    for method in ["READ", "FETCH", "TAKE", "Fetch", "ShareFetch"] {
+        scenario(async move |sim, mut root| {
+            root.must("CREATE t").await;
+            root.must("SECURITY acl allow User:ann read topic literal t * acl allow User:ann read group literal * * quota name:ann - consumer_byte_rate 4000").await;
+            let mut readers = Vec::new();
+            for number in 0..READERS {
+                let reader = match method {
+                    "ShareFetch" => waiting_share_fetch(&sim, &format!("q{number}"), "t").await,
+                    "Fetch" => {
+                        let mut reader = sim.kafka_user("ann").await;
+                        reader.send_request(12, &fetch_request(0, 20_000));
+                        reader
+                    }
+                    _ => {
+                        let reader = sim.text_user("ann").await;
+                        reader.send_line(&match method {
+                            "READ" => "READ t 0 max=500 wait=20000".to_owned(),
+                            "FETCH" => "FETCH t 0 wait=20000".to_owned(),
+                            _ => format!("TAKE q{number} t max=500 wait=20000"),
+                        });
+                        reader
+                    }
+                };
+                readers.push(reader);
+            }
+            sim.sleep(100).await;
+            // The commit makes all records visible at once.
+            root.must("TXN BEGIN").await;
+            for group in (0..READERS).filter(|_| method == "ShareFetch") {
+                let config = format!("QUEUE q{group} share.isolation.level=read_committed");
+                sim.text_user("root").await.listing(&config).await.unwrap();
+            }
+            for _ in 0..100 {
+                let value: String = (0..1000)
+                    .map(|_| char::from(sim.random(b'A'..b'[')))
+                    .collect();
+                root.must(&format!("PUT t {value}")).await;
+            }
+            root.must("TXN COMMIT").await;
+            sim.sleep(100).await;
+            assert!(readers.iter().all(Connection::is_readable), "{method}");
+            let stats = root.listing("STATS").await.unwrap();
+            let sent = stats
+                .iter()
+                .find_map(|line| line.strip_prefix("records_out_total\t"));
+            let sent: usize = sent.unwrap().parse().unwrap();
+            // Eleven seconds' worth, and one record for each of the others.
+            assert!((35..=50 + READERS).contains(&sent), "{method}: {sent}");
+        });
+    }
+}
+
+fn fetch_request(fetch_offset: i64, max_wait_ms: i32) -> FetchRequest<'static> {
     let partitions = vec![FetchPartition {
         fetch_offset,
         partition_max_bytes: 1 << 20,
@@ -102,16 +156,19 @@ async fn fetch(client: &mut Connection, fetch_offset: i64) -> i64 {
         partitions,
         ..FetchTopic::default()
     }];
-    let response = client
-        .call(
-            12,
-            &FetchRequest {
-                topics,
-                ..FetchRequest::default()
-            },
-        )
-        .await
-        .unwrap();
+    FetchRequest {
+        topics,
+        max_wait_ms,
+        min_bytes: 1,
+        isolation_level: 1,
+        ..FetchRequest::default()
+    }
+}
+
+/// Returns the next offset.
+async fn fetch(client: &mut Connection, fetch_offset: i64) -> i64 {
+    let request = fetch_request(fetch_offset, 0);
+    let response = client.call(12, &request).await.unwrap();
     assert_eq!(response.throttle_time_ms > 0, response.responses.is_empty());
     response.responses.first().map_or(fetch_offset, |topic| {
         batch::decode(topic.partitions[0].records.bytes(), fetch_offset).1

@@ -1,7 +1,10 @@
 //! Changes apply to connections that are already open.
 
-use super::{PASSWORD, basic, credential, scenario};
+use super::{PASSWORD, basic, credential, scenario, waiting_share_fetch};
 use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::groups::{
+    JoinGroupProtocol, JoinGroupRequest, SyncGroupRequest,
+};
 use crate::protocol::wire::messages::produce_fetch::{FetchPartition, FetchRequest, FetchTopic};
 use crate::protocol::wire::messages::share_groups::{
     AcknowledgementBatch, ShareFetchRequest, SharePartition, ShareTopic,
@@ -339,4 +342,85 @@ fn a_prefix_allows_no_name_that_the_broker_chose() {
         }
         root.must("TXN COMMIT").await;
     });
+}
+
+#[test]
+fn a_waiting_join_or_sync_is_refused_and_holds_nobody_up() {
+    let join = |member_id| JoinGroupRequest {
+        group_id: "g",
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        member_id,
+        protocol_type: "consumer",
+        protocols: vec![JoinGroupProtocol {
+            name: "range",
+            metadata: b"",
+        }],
+        ..Default::default()
+    };
+    for waits_in_sync in [false, true] {
+        let first = join("");
+        scenario(async move |sim, mut root| {
+            root.must(&format!("SECURITY {GROUP}")).await;
+            let (mut leader, mut ann) = (sim.kafka_user("root").await, sim.kafka_user("ann").await);
+            let id = leader.call(3, &first).await.unwrap().member_id.to_owned();
+            let again = JoinGroupRequest {
+                member_id: &id,
+                ..first.clone()
+            };
+            ann.send_request(3, &first);
+            sim.sleep(100).await;
+            if waits_in_sync {
+                leader.call(3, &again).await.unwrap();
+                let joined = ann.read_response::<JoinGroupRequest<'_>>().await.unwrap();
+                let (member, generation_id) = (joined.member_id.to_owned(), joined.generation_id);
+                let sync = SyncGroupRequest {
+                    group_id: "g",
+                    generation_id,
+                    member_id: &member,
+                    ..Default::default()
+                };
+                ann.send_request(3, &sync);
+                sim.sleep(100).await;
+            }
+            root.must(&format!("SECURITY remove-{GROUP}")).await;
+            let code = if waits_in_sync {
+                let response = ann.read_response::<SyncGroupRequest<'_>>().await;
+                response.unwrap().error_code
+            } else {
+                assert_eq!(leader.call(3, &again).await.unwrap().members.len(), 1);
+                let response = ann.read_response::<JoinGroupRequest<'_>>().await;
+                response.unwrap().error_code
+            };
+            assert_eq!(code, ErrorCode::GROUP_AUTHORIZATION_FAILED);
+            assert!(sim.time() < 20_000);
+        });
+    }
+}
+
+#[test]
+fn a_waiting_worker_of_either_protocol_learns_of_each_revocation() {
+    const DEAD: &str = "acl allow User:ann write topic literal dead *";
+    for (revoked, code) in [
+        (TOPIC, "TOPIC_AUTHORIZATION_FAILED"),
+        (DEAD, "TOPIC_AUTHORIZATION_FAILED"),
+        (GROUP, "GROUP_AUTHORIZATION_FAILED"),
+    ] {
+        scenario(async move |sim, mut root| {
+            root.must("CREATE t").await;
+            root.must(&format!("SECURITY {TOPIC} {GROUP} {DEAD}")).await;
+            root.listing("QUEUE g errors.deadletterqueue.topic.name=dead")
+                .await
+                .unwrap();
+            let mut text = sim.text_user("ann").await;
+            text.send_line("TAKE g t wait=20000");
+            let mut kafka = waiting_share_fetch(&sim, "g", "t").await;
+            sim.sleep(100).await;
+            root.must(&format!("SECURITY remove-{revoked}")).await;
+            assert!(text.read_ok().await.unwrap_err().has_code("NOT_AUTHORIZED"));
+            let response = kafka.read_response::<ShareFetchRequest<'_>>().await;
+            assert!(format!("{response:?}").contains(code), "{response:?}");
+            assert!(sim.time() < 20_000);
+        });
+    }
 }
