@@ -189,7 +189,8 @@ fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
             ("topics", topics.into()),
         ]);
     }
-    rows.print()
+    rows.print()?;
+    online::warn_if_filtered(admin, &["groups", "topics"])
 }
 
 fn list_long(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
@@ -204,7 +205,8 @@ fn list_long(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
             ("lag", lag.into()),
         ]);
     }
-    rows.print()
+    rows.print()?;
+    online::warn_if_filtered(admin, &["groups", "topics"])
 }
 
 /// The topics in which the group has committed offsets or consumers, each with all its partitions.
@@ -235,6 +237,7 @@ fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Commit
             used.push((topic, partitions));
         }
     }
+    online::warn_if_filtered(admin, &["topics"])?;
     if used.is_empty() {
         say(&format!(
             "group {} has no committed offsets and no consumers",

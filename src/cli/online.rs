@@ -52,6 +52,19 @@ impl Connect {
     }
 }
 
+/// Warns on stderr if the user's permissions may hide any of these kinds (`topics`, `groups`, `transactions`) from the output.
+pub(super) fn warn_if_filtered(admin: &mut Admin, kinds: &[&str]) -> Result<(), Failure> {
+    let mut filtered = admin.filtered_kinds().map_err(failure)?;
+    filtered.retain(|kind| kinds.contains(&kind.as_str()));
+    if !filtered.is_empty() {
+        log::warn!(
+            "the result covers only the {} that this user may describe",
+            filtered.join(" and ")
+        );
+    }
+    Ok(())
+}
+
 /// An address whose port may be left out, or Kafka's `bootstrap.servers`, for clap.
 pub(super) fn endpoint(text: &str) -> Result<Endpoint, String> {
     let is_host = !text.starts_with("file:") && !text.starts_with("unix:") && !text.contains('@');

@@ -225,7 +225,8 @@ fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
             ("bytes", topic.bytes.into()),
         ]);
     }
-    rows.print()
+    rows.print()?;
+    online::warn_if_filtered(admin, &["topics"])
 }
 
 fn describe(admin: &mut Admin, topic: &str, is_json: bool) -> Result<(), Failure> {

@@ -422,6 +422,18 @@ impl Admin {
         }
     }
 
+    /// Which of `topics`, `groups` and `transactions` the user's permissions may hide; none if the broker is too old to say.
+    #[cfg(feature = "cli")]
+    pub(crate) fn filtered_kinds(&mut self) -> Result<Vec<String>, Error> {
+        let line = match self.with(|connection| connection.ask("WHOAMI")) {
+            Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => return Ok(Vec::new()),
+            line => line?,
+        };
+        let line = String::from_utf8_lossy(&line);
+        let kinds = line.rsplit(' ').next().unwrap_or_default().split(',');
+        Ok(kinds.filter(|&kind| kind != "-").map(Into::into).collect())
+    }
+
     /// Deletes a group that nobody consumes in, with all that it committed.
     ///
     /// # Errors

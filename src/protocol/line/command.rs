@@ -38,6 +38,7 @@ pub(crate) enum LineRequest<'a> {
         message: &'a [u8],
     },
     Security(&'a str),
+    WhoAmI,
 }
 
 /// A `TAKE` line.

@@ -3,7 +3,9 @@
 #![forbid(unsafe_code)]
 
 use crate::api::messages::split_verb_advice;
-use crate::api::{ApiError, Code, ErrorCode, RequestError};
+use crate::api::{ApiError, Code, ErrorCode, RequestError, ResourceType};
+use crate::broker::Caller;
+use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::{Refusal, Status};
 
@@ -90,6 +92,18 @@ fn status_of(code: ErrorCode) -> Status {
         }
         _ => Status::BAD_REQUEST,
     }
+}
+
+/// Ends a listing's object, with `"filtered":true` if the caller's permissions may hide any of these kinds from it.
+pub(super) fn end_listing<F: Fs>(
+    kinds: &[ResourceType],
+    caller: &Caller<'_, F>,
+    out: &mut Vec<u8>,
+) {
+    if !kinds.iter().all(|&kind| caller.sees_all(kind)) {
+        out.extend_from_slice(b",\"filtered\":true");
+    }
+    out.extend_from_slice(b"}\n");
 }
 
 /// An object with the members that `write` gives it, and an LF behind it for who reads it in a terminal.

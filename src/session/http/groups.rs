@@ -5,13 +5,13 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use crate::api::{GroupMember, Now, Target};
+use crate::api::{GroupMember, Now, ResourceType, Target};
 use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 
 use super::budget::{Budget, FILE_LOOKS};
-use super::fault::Fault;
+use super::fault::{Fault, end_listing};
 
 /// `/api/groups`: a list that is made in pieces.
 #[derive(Debug, Default)]
@@ -51,7 +51,8 @@ impl GroupList {
             write_group(&group, caller, &mut lags, out);
             self.after = Some(group);
         }
-        out.extend_from_slice(b"]}\n");
+        out.push(b']');
+        end_listing(&[ResourceType::Group, ResourceType::Topic], caller, out);
         true
     }
 }
@@ -135,7 +136,8 @@ impl GroupPage {
             self.write_partition(&topic, self.next.1, caller, &mut budget, out);
             self.next.1 += 1;
         }
-        out.extend_from_slice(b"]}\n");
+        out.push(b']');
+        end_listing(&[ResourceType::Topic], caller, out);
         true
     }
 

@@ -5,7 +5,8 @@
 use std::rc::Rc;
 
 use crate::api::{
-    ConfigSource, PartitionOverview, Request as Ask, Response, RetentionOutlook, Target,
+    ConfigSource, PartitionOverview, Request as Ask, ResourceType, Response, RetentionOutlook,
+    Target,
 };
 use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
@@ -13,7 +14,7 @@ use crate::json;
 use crate::protocol::http::Query;
 
 use super::budget::{Budget, FILE_LOOKS};
-use super::fault::Fault;
+use super::fault::{Fault, end_listing};
 use super::{Context, parameters};
 
 /// `/api/topics/T`.
@@ -86,7 +87,7 @@ impl TopicPage {
                     .text("reason", outlook.reason);
             }),
         }
-        out.extend_from_slice(b"}\n");
+        end_listing(&[ResourceType::Group], caller, out);
         true
     }
 

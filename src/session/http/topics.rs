@@ -5,14 +5,14 @@
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use crate::api::TopicSummary;
+use crate::api::{ResourceType, TopicSummary};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
 
 use super::budget::Budget;
-use super::fault::Fault;
+use super::fault::{Fault, end_listing};
 use super::parameters;
 
 /// Topics that one answer lists at most.
@@ -108,7 +108,7 @@ impl TopicList {
             Some(name) => json::string(&name, out),
             None => out.extend_from_slice(b"null"),
         }
-        out.extend_from_slice(b"}\n");
+        end_listing(&[ResourceType::Topic, ResourceType::Group], caller, out);
         true
     }
 }

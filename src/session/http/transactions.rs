@@ -1,8 +1,8 @@
 //! `/api/transactions`: the open transactions, oldest first.
 
-use super::fault::Fault;
+use super::fault::{Fault, end_listing};
 use super::parameters;
-use crate::api::TxnDescription;
+use crate::api::{ResourceType, TxnDescription};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
@@ -26,7 +26,9 @@ pub(super) fn list<F: Fs>(query: Query<'_>, caller: &Caller<'_, F>) -> Result<Ve
                 });
             });
     });
-    out.push(b'\n');
+    out.pop();
+    let kinds = [ResourceType::TransactionalId, ResourceType::Topic];
+    end_listing(&kinds, caller, &mut out);
     Ok(out)
 }
 

@@ -1,8 +1,8 @@
-//! `AUTH`, `SCRAM` and `SECURITY`.
+//! `AUTH`, `SCRAM`, `SECURITY` and `WHOAMI`.
 
 use std::task::Poll;
 
-use crate::api::{ErrorCode, RequestError};
+use crate::api::{ErrorCode, RequestError, ResourceType};
 
 use crate::auth::text::parse_changes;
 use crate::auth::{Mechanism, Named, Principal};
@@ -84,6 +84,28 @@ pub(super) fn security<F: Fs>(
         context.write_line(line);
     }
     Ok(Step::Done)
+}
+
+/// Clients accept no further field in the responses of listings, so this says whether those are filtered.
+pub(super) fn who_am_i<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+    let caller = &context.caller;
+    let kinds = [
+        (ResourceType::Topic, "topics"),
+        (ResourceType::Group, "groups"),
+        (ResourceType::TransactionalId, "transactions"),
+    ];
+    let filtered: Vec<_> = kinds
+        .into_iter()
+        .filter_map(|(kind, word)| (!caller.sees_all(kind)).then_some(word))
+        .collect();
+    let filtered = if filtered.is_empty() {
+        "-".to_owned()
+    } else {
+        filtered.join(",")
+    };
+    let line = format!("OK {} {filtered}", caller.identity().principal.name());
+    context.write_line(&line);
+    Step::Done
 }
 
 /// Whether the line is a HELP or VERSION, which the codec answers itself.

@@ -272,6 +272,7 @@ fn execute<F: Fs>(
         LineRequest::Auth { user, password } => Ok(auth::log_in(user, password, context)),
         LineRequest::Scram { mechanism, message } => Ok(auth::scram(mechanism, message, context)),
         LineRequest::Security(changes) => auth::security(changes, context),
+        LineRequest::WhoAmI => Ok(auth::who_am_i(context)),
     }
 }
 

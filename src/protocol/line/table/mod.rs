@@ -496,6 +496,17 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         syntax: Syntax::Line(auth::security),
     },
     SCRAM,
+    VerbSpec {
+        name: "WHOAMI",
+        usage: "WHOAMI",
+        reply: "OK <user> <filtered>",
+        shape: Shape::Line,
+        options: &[],
+        about: &[
+            "Shows your user, and which of topics,groups,transactions your permissions may hide from listings and lag; - for none.",
+        ],
+        syntax: Syntax::Line(|args| alone(args, request(LineRequest::WhoAmI))),
+    },
 ];
 
 /// The row of a verb, whatever its case.

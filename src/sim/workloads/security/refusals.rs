@@ -54,7 +54,7 @@ const ANY_USER: &str = "any user";
 #[rustfmt::skip]
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "SCRAM SCRAM-SHA-256 n,,n=ann,r=x", "/health"]),
-    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
+    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "WHOAMI", "SYNC", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
     // Unknown receipts name no resource. Real ones are tested in revocation.rs.
     (ANY_USER, &["ACCEPT 0000000000000000", "RELEASE 0000000000000000", "REJECT 0000000000000000", "RENEW 0000000000000000"]),
     (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/api/transactions", "/none"]),
@@ -481,6 +481,14 @@ fn a_monitor_gets_the_count_of_what_it_may_not_name() {
                 broker.contains(&format!("\"filtered\":{is_filtered}")),
                 "{acls}"
             );
+            for path in ["topics", "groups", "groups/named", "transactions"] {
+                let listing = exchange(&sim, Some("ann"), &format!("/api/{path}")).await;
+                assert!(
+                    listing.contains("\"error\"")
+                        || listing.contains("\"filtered\":true") == is_filtered,
+                    "{acls}: {listing}"
+                );
+            }
             let metrics = exchange(&sim, Some("ann"), "/metrics").await;
             for series in ["partitions", "commits"].into_iter().filter(|_| is_healthy) {
                 let none = format!("mini_broker_metrics_omitted{{series_of=\"{series}\"}} 0\n");
