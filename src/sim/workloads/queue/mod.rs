@@ -309,19 +309,12 @@ fn is_not_acquired(error: &Error) -> bool {
 async fn dead_letters(client: &mut Connection) -> Result<BTreeMap<String, i64>> {
     let (mut jobs, mut offset) = (BTreeMap::new(), 0);
     loop {
-        let lines = match client
+        let lines = client
             .listing(&format!("READ {DEAD} {offset} as=json"))
-            .await
-        {
-            Ok(lines) if lines.is_empty() => return Ok(jobs),
-            Err(Error::Text(error))
-                if error.starts_with("CORRUPT") && client.sim.may_be_lost_since(0) =>
-            {
-                offset = numbers(error.split_once("next=").unwrap().1)[0];
-                continue;
-            }
-            lines => lines?,
-        };
+            .await?;
+        if lines.is_empty() {
+            return Ok(jobs);
+        }
         for line in lines {
             let record: serde_json::Value = serde_json::from_str(&line).unwrap();
             let header = record["headers"]
