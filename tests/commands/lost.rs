@@ -157,7 +157,8 @@ fn a_topic_that_is_deleted_meanwhile_hides_no_other_of_a_group() {
 }
 
 /// A broker with a partition `t/0` of 4 records. The first two connections that consume it end at their ACK, after 3 records and after 1.
-fn twice_lost() -> String {
+/// On the third, the records from offset `replaced` on are other ones.
+fn twice_lost(replaced: usize) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let lost = Arc::new(AtomicUsize::new(0));
@@ -172,8 +173,13 @@ fn twice_lost() -> String {
                         Some("OFFSETS") => "OK 1\n0\t0\t4\n".to_owned(),
                         Some("CONSUME") => {
                             let record = |n| {
+                                let new = if times == 2 && n >= replaced {
+                                    "new "
+                                } else {
+                                    ""
+                                };
                                 format!(
-                                    r#"{{"partition":0,"offset":{n},"timestamp":0,"key":null,"value":"{n}"}}"#
+                                    r#"{{"partition":0,"offset":{n},"timestamp":0,"key":null,"value":"{new}{n}"}}"#
                                 ) + "\n"
                             };
                             let count = [3, 1, 4][times];
@@ -197,8 +203,16 @@ fn twice_lost() -> String {
 }
 
 #[test]
+fn records_that_replace_printed_ones_are_printed_too() {
+    let six = ["consume", "t", "--group", "g", "--count", "6"];
+    let ended = ended(spawn_at(&twice_lost(1), &six));
+    let expected = "0\n1\n2\nnew 1\nnew 2\nnew 3\n";
+    assert_eq!((ended.code, ended.text().as_str()), (0, expected));
+}
+
+#[test]
 fn a_connection_that_is_lost_again_prints_nothing_twice() {
     let four = ["consume", "t", "--group", "g", "--count", "4"];
-    let ended = ended(spawn_at(&twice_lost(), &four));
+    let ended = ended(spawn_at(&twice_lost(4), &four));
     assert_eq!((ended.code, ended.text().as_str()), (0, "0\n1\n2\n3\n"));
 }

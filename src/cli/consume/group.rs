@@ -5,11 +5,14 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
+use std::hash::BuildHasher;
 use std::time::Instant;
 
 use crate::api::{ErrorCode, INFLIGHT_MAX, OffsetSpec};
-use crate::client::{Admin, Consumer, Error, GroupOptions, PartitionOffsets, Records, StartAt};
+use crate::client::{
+    Admin, Consumer, Error, Fetched, GroupOptions, PartitionOffsets, Records, StartAt,
+};
 
 use super::super::Failure;
 use super::super::failure::Stop;
@@ -28,6 +31,10 @@ struct Share<'a> {
     has_passed_over: bool,
     /// What was printed when the connection was lost before its commit: it comes again, and is not printed twice.
     printed: BTreeMap<u32, i64>,
+    /// The hashes of those records. A log that lost its end has other records at their offsets.
+    hashes: HashSet<u64>,
+    /// The polls since the last commit.
+    uncommitted: Vec<Records>,
     /// Whether it was told that this consumer got nothing to do.
     is_idle_told: bool,
     /// When the broker was asked last what is left.
@@ -43,18 +50,34 @@ impl Share<'_> {
         self.ends.as_ref().map_or(i64::MAX, end)
     }
 
-    /// Whether the record before `next` was printed on a connection that was lost since.
-    fn is_printed(&mut self, partition: u32, next: i64) -> bool {
-        let printed = self.printed.get(&partition).copied();
-        if printed.is_some_and(|printed| printed <= next) {
+    fn hash(&self, record: &Fetched<'_>) -> u64 {
+        let content = (record.timestamp, record.key, record.value);
+        let hasher = self.hashes.hasher();
+        hasher.hash_one((record.partition, record.offset, content))
+    }
+
+    /// Whether the record was printed on a connection that was lost since.
+    fn is_printed(&mut self, record: &Fetched<'_>) -> bool {
+        let Some(&end) = self.printed.get(&record.partition) else {
+            return false;
+        };
+        let is_printed = record.offset < end && self.hashes.contains(&self.hash(record));
+        if !is_printed || record.offset + 1 == end {
             // From here on all is new.
-            self.printed.remove(&partition);
+            self.printed.remove(&record.partition);
         }
-        printed.is_some_and(|printed| next <= printed)
+        is_printed
     }
 
     /// Takes down what was printed and not committed. What came again before the connection was lost anew may be only a part of it.
     fn note_printed(&mut self, printed: BTreeMap<u32, i64>) {
+        if self.printed.is_empty() {
+            self.hashes.clear();
+        }
+        let polls = std::mem::take(&mut self.uncommitted);
+        for record in polls.iter().flat_map(Records::iter) {
+            self.hashes.insert(self.hash(&record));
+        }
         for (partition, next) in printed {
             let known = self.printed.entry(partition).or_insert(next);
             *known = next.max(*known);
@@ -90,6 +113,8 @@ impl Run<'_> {
             is_counted: self.left.is_some(),
             has_passed_over: false,
             printed: BTreeMap::new(),
+            hashes: HashSet::new(),
+            uncommitted: Vec::new(),
             is_idle_told: false,
             asked: Instant::now(),
             unfinished: Vec::new(),
@@ -108,7 +133,11 @@ impl Run<'_> {
             }
             self.print_share(records.as_ref(), &mut share)?;
             self.flush()?;
+            share.uncommitted.extend(records.filter(|_| !is_idle));
             self.commit(&mut consumer, &mut share)?;
+            if self.printed.is_empty() {
+                share.uncommitted.clear();
+            }
             if is_idle {
                 self.tell_of_no_share(&mut share, &consumer, &mut admin);
             }
@@ -197,7 +226,7 @@ impl Run<'_> {
             let next = record.offset + 1;
             if record.offset >= share.end_of(record.partition) {
                 share.has_passed_over = true;
-            } else if share.is_printed(record.partition, next) {
+            } else if share.is_printed(&record) {
                 self.printed.insert(record.partition, next);
             } else if self.left == Some(0) {
                 share.has_passed_over = true;
