@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { readFile } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { createRequire } from 'node:module';
 import { connect } from 'node:net';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
@@ -218,6 +218,21 @@ test('the page outlives its broker', async () => {
   await broker.say('PUT orders after the restart');
   await page.getByText('after the restart').waitFor();
   await page.getByText('Not connected').waitFor({ state: 'hidden' });
+  forgiveOutage();
+});
+
+test('a tail shows the records that replace lost ones', async () => {
+  await broker.say(...numbered('orders', 0, 5));
+  await open('#/topic/orders/records?follow=1');
+  await page.getByText('value number 4').waitFor();
+  // The log must grow past the cursor before the page asks again.
+  await hide(true);
+  await broker.kill();
+  await rm(`${broker.directory}/data`, { recursive: true });
+  await broker.restart();
+  await broker.say(...numbered('orders', 10, 17));
+  await hide(false);
+  await page.getByText('value number 10', { exact: true }).waitFor();
   forgiveOutage();
 });
 

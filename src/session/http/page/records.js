@@ -73,7 +73,7 @@ export function records({ main, parts: [, topic], query, signal }) {
     h('div.progress', {}, done, words, more), says, h('div.split', {}, all.element, detail));
   detail.addEventListener('keydown', (event) => event.key === 'Escape' && close());
 
-  const state = { query: {}, cursor: null, items: [], covered: null, found: 0, skipped: 0, latest: new Map() };
+  const state = { query: {}, cursor: null, items: [], covered: null, found: 0, skipped: 0, latest: new Map(), started: null };
   let run = new AbortController();
   signal.addEventListener('abort', () => run.abort(), { once: true });
 
@@ -89,7 +89,7 @@ export function records({ main, parts: [, topic], query, signal }) {
     text.value = asked.search ?? '';
     isolation.value = asked.isolation ?? '';
     partition.value = asked.partition ?? '';
-    Object.assign(state, { items: [], covered: { records: 0, bytes: 0 }, found: 0, skipped: 0, newest: null });
+    Object.assign(state, { items: [], covered: { records: 0, bytes: 0 }, found: 0, skipped: 0, newest: null, started: null });
     all.show([]);
     go(asked, asked.from || (asked.search ? 'earliest' : null));
   }
@@ -157,6 +157,13 @@ export function records({ main, parts: [, topic], query, signal }) {
     return partitions.filter((each) => !state.query.partition || String(each.partition) === state.query.partition);
   }
 
+  /** A restarted broker may have lost the end of a log, and have new records below the cursor. A tail then starts over. */
+  async function hasRestarted(mine) {
+    const { started } = await insist(['broker'], {}, mine);
+    state.started ??= started;
+    return state.started !== started;
+  }
+
   async function read(parameters, mine) {
     const answer = await insist(['topics', topic, 'records'], { ...parameters, isolation: state.query.isolation }, mine);
     if (state.query.isolation) for (const record of answer.records) record.uncommitted = true;
@@ -175,6 +182,10 @@ export function records({ main, parts: [, topic], query, signal }) {
     let behind = 0;
     says.say(null);
     try {
+      if (asked.follow && await hasRestarted(mine)) {
+        start(asked);
+        return;
+      }
       const partitions = await ends(mine);
       let refreshed = Date.now();
       if (cursor === null) {
@@ -205,6 +216,10 @@ export function records({ main, parts: [, topic], query, signal }) {
         if (asked.follow) await sleep(BREATH);
         if (asked.follow) await seen(mine);
         if (asked.follow && Date.now() - refreshed >= REFRESH) {
+          if (await hasRestarted(mine)) {
+            start(asked);
+            return;
+          }
           const added = (await ends(mine)).slice(places(cursor).length);
           cursor = [cursor, ...added.map((each) => `${each.partition}:${each.earliest}`)].join();
           refreshed = Date.now();
