@@ -398,7 +398,9 @@ fn a_broker_that_knows_no_batches_is_asked_for_records() {
         let mut lines = BufReader::new(stream.try_clone().unwrap()).lines();
         while let Some(Ok(line)) = lines.next() {
             let mut answer = Vec::new();
-            if line.contains(" version=") {
+            if line.starts_with("EPOCH") {
+                answer = b"ERR UNKNOWN_VERB there is no verb 'EPOCH'\n".to_vec();
+            } else if line.contains(" version=") {
                 answer = b"ERR BAD_ARGUMENT FETCH has no option 'version'\n".to_vec();
             } else if line.starts_with("FETCH t/0 0 ") {
                 let record = Record {

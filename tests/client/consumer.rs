@@ -304,6 +304,80 @@ fn a_broker_that_went_away_and_came_back_is_read_on() {
     drop(broker);
 }
 
+/// A consumer that has read offsets 0 to 9 of `t/0`, and a broker that lost all but three of them and has 12 new records since.
+fn after_a_loss(home: &Home, reset: Reset) -> (Broker, Consumer) {
+    let broker = home.start();
+    put(&broker, "t", 3);
+    let segment = home.0.path().join("data/t-0/00000000000000000000.log");
+    let kept = fs::read(&segment).unwrap();
+    put(&broker, "t", 7);
+    let options = ConsumerOptions {
+        reset,
+        auto_commit: false,
+        ..ConsumerOptions::default()
+    };
+    let mut consumer = Consumer::with_options(broker.addr(), options).unwrap();
+    consumer.assign("t", &[0], OffsetSpec::Earliest).unwrap();
+    assert_eq!(offsets(&mut consumer).len(), 10);
+    broker.stop().unwrap();
+    fs::write(segment, kept).unwrap();
+    for name in ["clean-shutdown", "recovery-point"] {
+        fs::remove_file(home.0.path().join("data").join(name)).unwrap();
+    }
+    let broker = home.start();
+    put(&broker, "t", 12);
+    assert!(consumer.poll(PATIENCE).unwrap_err().is_retryable());
+    (broker, consumer)
+}
+
+#[test]
+fn records_that_replace_lost_ones_are_not_skipped() {
+    for seek in [None, Some(8)] {
+        let home = Home::new();
+        let (_broker, mut consumer) = after_a_loss(&home, Reset::Nearest);
+        if let Some(offset) = seek {
+            consumer.seek("t", 0, OffsetSpec::Offset(offset)).unwrap();
+        }
+        let error = consumer.poll(PATIENCE).unwrap_err();
+        let position = seek.unwrap_or(10);
+        assert!(
+            matches!(error, Error::Reset { from, to: 3, .. } if from == position),
+            "{error}"
+        );
+        let expected: Vec<_> = (3..15).map(|offset| (0, offset)).collect();
+        assert_eq!(offsets(&mut consumer), expected);
+    }
+}
+
+#[test]
+fn without_a_reset_a_lost_position_fails_until_a_seek() {
+    for to in [3, 10] {
+        let home = Home::new();
+        let (_broker, mut consumer) = after_a_loss(&home, Reset::Fail);
+        for _ in 0..2 {
+            let error = consumer.poll(PATIENCE).unwrap_err();
+            assert!(error.is_refusal(ErrorCode::OffsetOutOfRange), "{error}");
+            assert!(error.to_string().contains("seek to 3"), "{error}");
+        }
+        consumer.seek("t", 0, OffsetSpec::Offset(to)).unwrap();
+        assert_eq!(first(&mut consumer), to);
+    }
+}
+
+#[test]
+fn a_lost_position_is_not_committed() {
+    let home = Home::new();
+    let (broker, mut consumer) = after_a_loss(&home, Reset::Nearest);
+    let mut admin = Admin::connect(broker.addr()).unwrap();
+    consumer.commit_to("all").unwrap();
+    consumer.commit().unwrap();
+    consumer.commit_to("one").unwrap();
+    consumer.commit_offset("t", 0, 9).unwrap();
+    for group in ["all", "one"] {
+        assert_eq!(admin.committed(group, "t").unwrap()[0].offset, Some(3));
+    }
+}
+
 #[test]
 fn records_stay_as_they_are_while_they_are_held() {
     let broker = filled(1, 1000);

@@ -8,6 +8,7 @@
 
 #![forbid(unsafe_code)]
 
+mod epochs;
 mod replies;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -53,6 +54,8 @@ struct Slot {
     takes_batches: bool,
     /// When the last fetch found it offline.
     offline_at: Option<Instant>,
+    /// The leader epoch in which the position was last known to be valid.
+    epoch: Option<i64>,
 }
 
 impl Slot {
@@ -74,9 +77,11 @@ impl Slot {
     }
 }
 
-/// A FETCH whose reply did not come yet.
+/// A request for a slot whose reply did not come yet.
 #[derive(Debug)]
 struct Asked {
+    /// EPOCH instead of FETCH.
+    is_epoch: bool,
     slot: usize,
     from: OffsetSpec,
     /// Which assignment the slot is of.
@@ -90,6 +95,8 @@ pub(super) struct Assigned {
     endpoint: Endpoint,
     options: Options,
     connection: Option<Connection>,
+    /// The broker's leader epoch, once it is known on this connection.
+    epoch: Option<i64>,
     admin: Admin,
     slots: Vec<Slot>,
     /// The index in `slots` of each topic and partition.
@@ -112,6 +119,7 @@ impl Assigned {
     pub(super) fn connect(endpoint: Endpoint, options: Options) -> Result<Self, Error> {
         Ok(Self {
             connection: Some(Connection::open(&endpoint)?),
+            epoch: None,
             admin: Admin::lazy(endpoint.clone()),
             endpoint,
             options,
@@ -163,6 +171,7 @@ impl Assigned {
                 is_idle: false,
                 takes_batches: true,
                 offline_at: None,
+                epoch: None,
             };
             let index = *indexes.entry(partition).or_insert(self.slots.len());
             match self.slots.get_mut(index) {
@@ -207,6 +216,10 @@ impl Assigned {
     ) -> Result<(), Error> {
         offset_words(to)?;
         let slot = self.slot(topic, partition)?;
+        // A seek backwards names a record of the log that was read, so it still needs validation.
+        if !matches!(to, OffsetSpec::Offset(to) if Some(to) < slot.offset()) {
+            slot.epoch = None;
+        }
         slot.position = to;
         slot.is_idle = false;
         Ok(())
@@ -242,6 +255,10 @@ impl Assigned {
         );
         if is_broken {
             self.connection = None;
+            self.epoch = None;
+            for slot in &mut self.slots {
+                slot.is_idle = false;
+            }
             self.asked.clear();
             self.silent_since = None;
         }
@@ -383,12 +400,37 @@ impl Assigned {
         self.ask_from(at, None, wait)
     }
 
-    /// Sends a FETCH, from the slot's position where no other offset is given.
+    /// Sends a FETCH, from the slot's position where no other offset is given, or the EPOCH that must precede it.
     fn ask_from(&mut self, at: usize, from: Option<i64>, wait: Duration) -> Result<(), Error> {
         let Some(slot) = self.slots.get(at) else {
             return Ok(());
         };
         let from = from.map_or(slot.position, OffsetSpec::Offset);
+        let is_epoch = self.epoch.is_none() || slot.epoch.is_some() && slot.epoch != self.epoch;
+        let (mut line, wait) = if is_epoch {
+            (slot.epoch_line(), Duration::ZERO)
+        } else {
+            (self.fetch_line(slot, from, wait)?, wait)
+        };
+        line.push('\n');
+        if self.connection.is_none() {
+            self.connection = Some(Connection::open(&self.endpoint)?);
+        }
+        if let Some(connection) = &mut self.connection {
+            connection.send(line.as_bytes())?;
+        }
+        self.turn = at + 1;
+        self.asked.push_back(Asked {
+            is_epoch,
+            slot: at,
+            from,
+            generation: self.generation,
+            wait,
+        });
+        Ok(())
+    }
+
+    fn fetch_line(&self, slot: &Slot, from: OffsetSpec, wait: Duration) -> Result<String, Error> {
         let mut line = format!(
             "FETCH {}/{} {} max_bytes={}",
             slot.topic,
@@ -405,21 +447,7 @@ impl Assigned {
             line += " wait=";
             line += &wait.as_millis().max(1).to_string();
         }
-        line.push('\n');
-        if self.connection.is_none() {
-            self.connection = Some(Connection::open(&self.endpoint)?);
-        }
-        if let Some(connection) = &mut self.connection {
-            connection.send(line.as_bytes())?;
-        }
-        self.turn = at + 1;
-        self.asked.push_back(Asked {
-            slot: at,
-            from,
-            generation: self.generation,
-            wait,
-        });
-        Ok(())
+        Ok(line)
     }
 
     /// Asks for what comes next, while a reply is still being read.

@@ -25,7 +25,7 @@ use group::Member;
 /// What becomes of a consumer whose place in a partition does not exist any more: retention or TRIM overtook it, or the log lost its end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Reset {
-    /// It goes on at the nearest offset there is, and the poll says so with [`Error::Reset`].
+    /// It goes on at the nearest offset there is, or at the first record that replaced a lost one, and the poll says so with [`Error::Reset`].
     #[default]
     Nearest,
     /// Every poll fails with `OFFSET_OUT_OF_RANGE` until the program seeks.
@@ -416,11 +416,12 @@ impl Chosen {
     /// Commits every position; returns what was refused.
     fn commit_positions(&mut self) -> Result<Vec<Error>, Error> {
         let group = self.group.clone().ok_or_else(no_group)?;
-        let positions: Vec<Position> = self
+        let mut positions: Vec<Position> = self
             .assigned
             .positions()
             .map(|(topic, partition, offset)| (topic.to_owned(), partition, offset))
             .collect();
+        self.assigned.limit_to_log(&mut positions)?;
         let refused = self.assigned.admin().commit_all(&group, &positions)?;
         self.committed = Instant::now();
         let mut refusals = Vec::new();
@@ -443,6 +444,9 @@ impl Chosen {
 
     fn commit_one(&mut self, topic: &str, partition: u32, next: i64) -> Result<(), Error> {
         let group = self.group.as_ref().ok_or_else(no_group)?;
+        let mut position = [(topic.to_owned(), partition, next)];
+        self.assigned.limit_to_log(&mut position)?;
+        let [(_, _, next)] = position;
         let next = OffsetSpec::Offset(next);
         self.assigned.admin().commit(group, topic, partition, next)
     }

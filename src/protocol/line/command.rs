@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 
 use crate::api::share::{Ack, Receipt, Take};
-use crate::api::{ApiError, Request};
+use crate::api::{ApiError, Request, Target};
 
 use super::forms::{Form, Remember};
 use super::lexer::Args;
@@ -39,6 +39,8 @@ pub(crate) enum LineRequest<'a> {
     },
     Security(&'a str),
     WhoAmI,
+    /// With a partition and an earlier epoch, it also asks where that one ends.
+    Epoch(Option<(Target<'a>, i32)>),
 }
 
 /// A `TAKE` line.

@@ -273,6 +273,7 @@ fn execute<F: Fs>(
         LineRequest::Scram { mechanism, message } => Ok(auth::scram(mechanism, message, context)),
         LineRequest::Security(changes) => auth::security(changes, context),
         LineRequest::WhoAmI => Ok(auth::who_am_i(context)),
+        LineRequest::Epoch(earlier) => reads::epoch(*earlier, context),
     }
 }
 

@@ -1,6 +1,6 @@
-//! Requests that wait in the broker: READ, FETCH, SYNC, and the creation of many partitions.
+//! Requests that wait in the broker: READ, FETCH, SYNC, and the creation of many partitions. Also EPOCH, which validates a position.
 
-use crate::api::{Request, RequestError, Response, TailEvent, TailFrom, word};
+use crate::api::{Request, RequestError, Response, TailEvent, TailFrom, Target, word};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Resumed};
 use crate::fs::Fs;
@@ -51,6 +51,23 @@ struct Parked {
     source: Source,
     /// The encoded records of a long READ. Its first line counts them, so nothing is sent before the last.
     parts: Option<ReadParts>,
+}
+
+/// Responds to EPOCH.
+pub(super) fn epoch<F: Fs>(
+    earlier: Option<(Target<'_>, i32)>,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    let current = context.caller.leader_epoch();
+    let line = match earlier {
+        None => format!("OK {current}"),
+        Some((target, epoch)) => {
+            let end = context.caller.end_of_epoch(target, epoch)?;
+            format!("OK {current} {}", end.map_or(-1, |(_, offset)| offset))
+        }
+    };
+    context.write_line(&line);
+    Ok(Step::Done)
 }
 
 pub(super) fn wait<F: Fs>(request: &Request<'_>) -> Step<F> {

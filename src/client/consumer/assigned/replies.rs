@@ -12,11 +12,12 @@ use crate::client::words::{corrupt_range, numbers};
 
 use super::super::Reset;
 use super::super::records::{Chunk, Records};
+use super::epochs::NO_EPOCHS;
 use super::{Asked, Assigned};
 
 impl Assigned {
     /// Whether a reply is of no use any more.
-    fn is_stale(&self, asked: &Asked) -> bool {
+    pub(super) fn is_stale(&self, asked: &Asked) -> bool {
         asked.generation != self.generation
             || self
                 .slots
@@ -24,13 +25,17 @@ impl Assigned {
                 .is_none_or(|slot| slot.is_paused || slot.position != asked.from)
     }
 
-    /// Reads the reply to a FETCH; `None` where nothing is there, or nobody wants it any more.
+    /// Reads the reply to a request; `None` where nothing is there, or nobody wants it any more.
     pub(super) fn reply(&mut self, asked: &Asked) -> Result<Option<Records>, Error> {
         let Some(connection) = &mut self.connection else {
             return Ok(None);
         };
         let head = match connection.reply() {
+            Ok(head) if asked.is_epoch => return self.validate(asked, &head).map(|()| None),
             Ok(head) => head,
+            Err(error) if error.is_refusal(ErrorCode::UnknownVerb) && asked.is_epoch => {
+                return self.validate(asked, NO_EPOCHS).map(|()| None);
+            }
             Err(error @ Error::Refused(_)) if self.is_stale(asked) => {
                 log::debug!("a fetch that is no longer needed was refused: {error}");
                 return Ok(None);
@@ -51,6 +56,7 @@ impl Assigned {
         let is_stale = self.is_stale(asked);
         if !is_stale && let Some(slot) = self.slots.get_mut(asked.slot) {
             slot.offline_at = None;
+            slot.epoch = self.epoch;
             slot.is_idle = next >= latest;
             if len == 0 {
                 slot.position = OffsetSpec::Offset(next);

@@ -507,6 +507,18 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         ],
         syntax: Syntax::Line(|args| alone(args, request(LineRequest::WhoAmI))),
     },
+    VerbSpec {
+        name: "EPOCH",
+        usage: "EPOCH [<topic>[/<partition>] <earlier epoch>]",
+        reply: "OK <epoch>, or OK <epoch> <end offset of the earlier epoch, or -1>",
+        shape: Shape::Line,
+        options: &[],
+        about: &[
+            "Shows the leader epoch, which rises at each start. After reconnecting, ask where the epoch of your last read ends:",
+            "if that is below your position, the log lost its end, and new records begin there.",
+        ],
+        syntax: Syntax::Line(parse::epoch),
+    },
 ];
 
 /// The row of a verb, whatever its case.

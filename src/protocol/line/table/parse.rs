@@ -9,7 +9,7 @@ use crate::api::{
 };
 
 use super::PUT;
-use crate::protocol::line::command::{Command, alone, broker, own, reading};
+use crate::protocol::line::command::{Command, LineRequest, alone, broker, own, reading, request};
 use crate::protocol::line::forms::{Remember, form, isolation};
 use crate::protocol::line::lexer::{Args, bad, is_batch_version, next_field, number, target};
 use crate::protocol::line::offsets;
@@ -276,6 +276,15 @@ pub(super) fn trim(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let offset = number("the offset", args.required("the offset")?, 0)?;
     alone(args, broker(Request::Trim(target, offset)))
+}
+
+pub(super) fn epoch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    if args.is_empty() {
+        return Ok(request(LineRequest::Epoch(None)));
+    }
+    let target = target(args.required("the topic")?)?;
+    let epoch = number("the epoch", args.required("the earlier epoch")?, 0)?;
+    alone(args, request(LineRequest::Epoch(Some((target, epoch)))))
 }
 
 pub(super) fn help(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {

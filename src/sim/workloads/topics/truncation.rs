@@ -1,4 +1,4 @@
-//! A Kafka consumer that keeps its position across restarts, and validates it by leader epoch (KIP-320). It must get the records that are
+//! A consumer that keeps its position across restarts, and validates it by leader epoch (KIP-320, or EPOCH). It must get the records that are
 //! written at the offsets of lost ones, and must not be sent back unless something was lost.
 
 use std::collections::BTreeSet;
@@ -20,6 +20,8 @@ use crate::sim::world::Sim;
 /// Reads partition 0.
 #[derive(Debug, Default)]
 struct Consumer {
+    /// Whether it speaks the line protocol instead of Kafka's.
+    is_text: bool,
     position: i64,
     /// The leader epoch of the last batch.
     last_epoch: Option<i32>,
@@ -38,7 +40,10 @@ pub(super) fn start(sim: &Sim, slot: &Slot) {
             let (topic, is_last) = (slot.borrow().clone(), sim.is_ending());
             if let Some(topic) = topic {
                 if !followed.ptr_eq(&Rc::downgrade(&topic)) {
-                    (followed, consumer) = (Rc::downgrade(&topic), Consumer::default());
+                    (followed, consumer) = (
+                        Rc::downgrade(&topic),
+                        Consumer::new(sim.pick(&[false, true])),
+                    );
                 }
                 let mut client = sim.connect("validating consumer").await;
                 let result = if is_last {
@@ -58,8 +63,64 @@ pub(super) fn start(sim: &Sim, slot: &Slot) {
 }
 
 impl Consumer {
+    fn new(is_text: bool) -> Self {
+        Self {
+            is_text,
+            ..Self::default()
+        }
+    }
+
+    /// Validates the position, then reads a few times.
+    async fn poll_text(&mut self, client: &mut Connection, topic: &Topic) -> Result {
+        let request = match self.last_epoch {
+            Some(epoch) => format!("EPOCH {}/0 {epoch}", topic.name),
+            None => "EPOCH".to_owned(),
+        };
+        let response = client.command(&request).await?;
+        if let Some(&end) = response.get(1) {
+            self.truncate(topic, end);
+        }
+        self.leader_epoch = i32::try_from(response[0]).unwrap();
+        self.last_epoch = Some(self.leader_epoch);
+        let start = offsets(client, topic, 0).await?.start;
+        if self.position < start {
+            self.skip_to(start);
+        }
+        for _ in 0..5 {
+            let protocol = topic.sim.pick(&[Protocol::LineFetch, Protocol::LineRead]);
+            let fetched = read(client, topic, protocol, (0, self.position)).await?;
+            if fetched.high_watermark == i64::MAX {
+                // The offset is deleted.
+                self.skip_to(fetched.next_offset);
+            }
+            self.received.extend(fetched.records);
+            self.position = fetched.next_offset;
+        }
+        Ok(())
+    }
+
+    /// Moves back to the end of the last epoch, if the position is after it. Returns whether it was.
+    fn truncate(&mut self, topic: &Topic, end: i64) -> bool {
+        let sim = &topic.sim;
+        let is_truncated = sim.sometimes("truncated position", end < self.position);
+        if is_truncated {
+            let is_explained = sim.may_be_lost_since(0) || topic.history.borrow().may_be_deleted();
+            assert!(
+                end >= 0 && is_explained,
+                "{sim:?}: offset {} of epoch {:?} is sent back to {end}",
+                self.position,
+                self.last_epoch
+            );
+            (self.position, self.floor) = (end, self.floor.min(end));
+        }
+        is_truncated
+    }
+
     /// Fetches a few times. Like Kafka's clients, it looks for a new leader epoch only when it is fenced.
     async fn poll(&mut self, client: &mut Connection, topic: &Topic) -> Result {
+        if self.is_text {
+            return self.poll_text(client, topic).await;
+        }
         for _ in 0..5 {
             match self.fetch(client, topic).await {
                 Err(error) if error.is("", ErrorCode::FENCED_LEADER_EPOCH) => {
@@ -114,7 +175,7 @@ impl Consumer {
     }
 
     async fn validate(&mut self, client: &mut Connection, topic: &Topic) -> Result {
-        let (sim, current) = (&topic.sim, leader_epoch(client, topic).await?);
+        let current = leader_epoch(client, topic).await?;
         if let Some(last_epoch) = self.last_epoch {
             let request = OffsetForLeaderEpochRequest {
                 topics: vec![OffsetForLeaderTopic {
@@ -130,16 +191,8 @@ impl Consumer {
             let response = client.call(4, &request).await?;
             let end = &response.topics[0].partitions[0];
             check(end.error_code)?;
-            if sim.sometimes("truncated position", end.end_offset < self.position) {
-                let is_explained =
-                    sim.may_be_lost_since(0) || topic.history.borrow().may_be_deleted();
-                assert!(
-                    end.end_offset >= 0 && is_explained,
-                    "{sim:?}: offset {} of epoch {last_epoch} is sent back to {end:?}",
-                    self.position
-                );
-                (self.position, self.last_epoch) = (end.end_offset, Some(end.leader_epoch));
-                self.floor = self.floor.min(self.position);
+            if self.truncate(topic, end.end_offset) {
+                self.last_epoch = Some(end.leader_epoch);
             }
         }
         self.leader_epoch = current;
@@ -189,11 +242,11 @@ fn a_consumer_gets_the_records_that_replace_lost_ones() {
     use crate::sim::machine::Machine;
     use crate::sim::world::Crash;
 
-    let truncations = (0..9).map(|seed| {
+    let truncations = (0..12).map(|seed| {
         let sim = Sim::new(seed);
         sim.settings.borrow_mut().fsync = crate::storage::FsyncPolicy::Never;
         sim.spawn("script", async move |sim| {
-            let (topic, mut consumer) = (Topic::new(&sim, "a", 1), Consumer::default());
+            let (topic, mut consumer) = (Topic::new(&sim, "a", 1), Consumer::new(seed % 2 == 1));
             for count in [3, 5, 8] {
                 let client = &mut sim.connect("producer").await;
                 let create = format!("a record.version={}", seed % 3 + 1);
