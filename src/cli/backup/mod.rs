@@ -270,7 +270,7 @@ impl Backup<'_> {
             let is_copied = self.to.join(TOPICS).join(topic).exists();
             let named = ends.topics.get(topic).filter(|_| is_copied);
             let rewind = |(&number, end): (&u32, &End)| {
-                let point = checkpoints.recovery_point(topic, number);
+                let point = checkpoints.recovery_line(topic, number);
                 let start = checkpoints.log_start(topic, number).min(end.log_start);
                 (number, point.map(|point| point.min(end.offset)), start)
             };

@@ -14,6 +14,9 @@ use crate::fs::{Fs, may_be_transient, read_file};
 /// The line between the table and its appended changes.
 pub(super) const CHANGES: &str = "changes\n";
 
+/// In place of a recovery point that was lost, until its log is opened. Without a line, the log would count as new, and all of it as unsynced.
+pub(in crate::storage) const UNKNOWN: i64 = -1;
+
 /// One of the files.
 #[derive(Debug, Default)]
 pub(super) struct Table {
@@ -30,6 +33,8 @@ pub(super) struct Table {
     pub(super) is_unconfirmed: bool,
     /// Whether the file existed and was valid at startup.
     pub(super) was_loaded: bool,
+    /// Whether startup found an offset lost.
+    pub(super) had_unknown: bool,
     /// Why the file could not be read, if it may be intact.
     pub(super) read_error: Option<std::io::Error>,
 }
@@ -58,6 +63,12 @@ impl Table {
             .or_default()
             .insert(partition, offset);
         self.is_dirty = true;
+    }
+
+    pub(super) fn mark_unknown(&mut self, topic: &str, partition: u32) {
+        let partitions = self.offsets.entry(topic.to_owned()).or_default();
+        self.is_dirty |= partitions.insert(partition, UNKNOWN).is_some();
+        self.had_unknown = true;
     }
 
     pub(super) fn forget(&mut self, topic: &str, partition: u32) {
@@ -100,9 +111,11 @@ pub type Offsets = BTreeMap<String, BTreeMap<u32, i64>>;
 /// # Errors
 /// Why it cannot be read; it then counts as 0 everywhere.
 pub fn read_checkpoint<F: Fs>(fs: &F, path: &Path) -> Result<Offsets, String> {
-    read_table(fs, path)
-        .map(|table| table.offsets)
-        .map_err(|error| error.to_string())
+    let mut table = read_table(fs, path).map_err(|error| error.to_string())?;
+    for partitions in table.offsets.values_mut() {
+        partitions.retain(|_, offset| *offset != UNKNOWN);
+    }
+    Ok(table.offsets)
 }
 
 fn read_table<F: Fs>(fs: &F, path: &Path) -> io::Result<Table> {
@@ -138,6 +151,8 @@ fn read_table<F: Fs>(fs: &F, path: &Path) -> io::Result<Table> {
         ));
     }
     table.is_unconfirmed = table.is_dirty;
+    let mut offsets = table.offsets.values().flat_map(BTreeMap::values);
+    table.had_unknown = offsets.any(|offset| *offset == UNKNOWN);
     Ok(table)
 }
 
@@ -175,7 +190,7 @@ fn parse(text: &str) -> Result<Offsets, String> {
 fn parse_line(line: &str) -> Option<(&str, u32, i64)> {
     let mut fields = line.split(' ');
     let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
-    let offset = offset.parse().ok().filter(|&offset| offset >= 0)?;
+    let offset = offset.parse().ok().filter(|&offset| offset >= UNKNOWN)?;
     let is_line = fields.next().is_none() && is_topic_name(topic);
     is_line.then_some((topic, partition.parse().ok()?, offset))
 }

@@ -9,10 +9,13 @@ use std::path::{Path, PathBuf};
 use crate::fs::{File, Fs, OpenMode, is_read_only};
 use crate::storage::Error;
 
-use super::checkpoint_table::{CHANGES, Table, change_line, load_table};
+use super::checkpoint_table::{CHANGES, Table, UNKNOWN, change_line, load_table};
 use super::checksum::with_checksum;
 use super::leader_epochs::LeaderEpochs;
-use super::{FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, PROPERTIES, properties, read_text};
+use super::{
+    FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, PROPERTIES, parse_partition_dir, properties,
+    read_text,
+};
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
 pub(super) const LOG_START: &str = "log-start-offset";
@@ -82,6 +85,21 @@ impl<F: Fs> Checkpoints<F> {
             .map_err(Error::io("read", &self.root.join(LOG_START)))
     }
 
+    /// If recovery-point is missing or damaged, marks every partition as unknown. Each later write keeps the mark until that log is opened.
+    pub(super) fn mark_lost_recovery_points(&self) -> Result<(), Error> {
+        let mut table = self.recovery.borrow_mut();
+        if table.was_loaded {
+            return Ok(());
+        }
+        let entries = self.fs.read_dir(&self.root);
+        for entry in entries.map_err(Error::io("read", &self.root))? {
+            if let Some((topic, partition)) = entry.name.to_str().and_then(parse_partition_dir) {
+                table.mark_unknown(topic, partition);
+            }
+        }
+        Ok(())
+    }
+
     /// Whether the file system of the data directory can only be read.
     pub fn is_read_only(&self) -> bool {
         self.is_read_only.get()
@@ -109,18 +127,19 @@ impl<F: Fs> Checkpoints<F> {
 
     /// The offset below which everything is durable; `None` where the file has no line for the partition (or could not be read).
     pub fn recovery_point(&self, topic: &str, partition: u32) -> Option<i64> {
-        self.recovery.borrow().get(topic, partition)
+        self.recovery_line(topic, partition)
+            .filter(|point| *point != UNKNOWN)
     }
 
-    /// Whether startup found a valid recovery-point. A partition without a line in it is new.
-    pub(in crate::storage) fn has_loaded_recovery_points(&self) -> bool {
-        self.recovery.borrow().was_loaded
+    /// The number in the partition's line, which is -1 if its recovery point was lost. A partition without a line is new.
+    pub(crate) fn recovery_line(&self, topic: &str, partition: u32) -> Option<i64> {
+        self.recovery.borrow().get(topic, partition)
     }
 
     /// Writes recovery-point if startup found it missing or wrong, so that the next one can tell unsynced records from damage.
     pub(crate) fn restore_recovery_points(&self) -> Result<(), Error> {
         let mut table = self.recovery.borrow_mut();
-        if table.was_loaded && table.removed.is_empty() {
+        if table.was_loaded && !table.had_unknown && table.removed.is_empty() {
             return Ok(());
         }
         table.is_dirty = true;
@@ -130,7 +149,9 @@ impl<F: Fs> Checkpoints<F> {
 
     /// Whether no partition has a recovery point.
     pub(super) fn has_no_recovery_point(&self) -> bool {
-        self.recovery.borrow().offsets.is_empty()
+        let table = self.recovery.borrow();
+        let mut points = table.offsets.values().flat_map(|points| points.values());
+        points.all(|point| *point == UNKNOWN)
     }
 
     /// Moves it in memory, never back. [`Checkpoints::write_recovery_point`] puts it on the disk.
@@ -159,7 +180,8 @@ impl<F: Fs> Checkpoints<F> {
 
     /// The log start offset; 0 where the file has no line for the partition.
     pub fn log_start(&self, topic: &str, partition: u32) -> i64 {
-        self.start.borrow().get(topic, partition).unwrap_or(0)
+        let start = self.start.borrow().get(topic, partition);
+        start.map_or(0, |start| start.max(0))
     }
 
     /// Moves it in memory, never back. [`Checkpoints::write_log_start`] puts it on the disk.
@@ -235,9 +257,9 @@ impl<F: Fs> Checkpoints<F> {
         }
     }
 
-    /// Takes away a recovery point that the log belies; the next write of the file leaves it out.
+    /// Marks a recovery point that contradicts the log as unknown.
     pub(in crate::storage) fn forget_recovery_point(&self, topic: &str, partition: u32) {
-        self.recovery.borrow_mut().forget(topic, partition);
+        self.recovery.borrow_mut().mark_unknown(topic, partition);
     }
 
     /// Takes away a log start offset that the log belies, on the disk too: later records would come to lie below it.

@@ -43,6 +43,7 @@ use crate::fs::{Fs, OpenMode, is_read_only, move_directory_aside, read_file};
 use super::Error;
 
 pub use append_times::append_time_faults;
+pub(super) use checkpoint_table::UNKNOWN;
 pub use checkpoint_table::{Offsets, read_checkpoint};
 pub use checkpoints::Checkpoints;
 pub(super) use checkpoints::{remove_if_there, replace_whole};
@@ -169,6 +170,7 @@ impl<F: Fs> DataDir<F> {
         let identity = read_identity(&fs, &root.join(PROPERTIES))?;
         let checkpoints = Rc::new(Checkpoints::load(fs.clone(), root));
         checkpoints.check_log_starts()?;
+        checkpoints.mark_lost_recovery_points()?;
         Ok(Self {
             root: root.to_owned(),
             fs,

@@ -11,6 +11,7 @@ use crate::fs::{File, Fs, OpenMode};
 
 use super::{Health, Obstacle, OpenReport, Opening, StartFrom, Unsure};
 use crate::storage::context::LogContext;
+use crate::storage::data_dir::UNKNOWN;
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::log::Log;
 use crate::storage::names::segment_file;
@@ -235,18 +236,14 @@ impl<'o, F: Fs> Opening<'o, F> {
             .map_err(Error::io("read", &self.dir))?;
         self.written_ms = std::mem::take(&mut listing.written_ms);
         let last_base = listing.logs.last_key_value().map(|(base, _)| *base);
-        let point = self.believed_recovery_point(last_base);
-        self.recovery_point = point.unwrap_or(0);
-        let checkpoints = &context.checkpoints;
-        let has_line = checkpoints
-            .recovery_point(self.topic, self.partition)
-            .is_some();
-        if is_clean && !has_line {
+        self.recovery_point = self.believed_recovery_point(last_base).unwrap_or(0);
+        let line = context
+            .checkpoints
+            .recovery_line(self.topic, self.partition);
+        if is_clean && line.is_none_or(|point| point == UNKNOWN) {
             // Only the checkpoint is lost. A clean stop synced everything, so missing records are damage, not the work of a power cut.
             self.unsure = Unsure::Nothing;
-        } else if point.is_some()
-            && (reopened_at.is_some() || checkpoints.has_loaded_recovery_points())
-        {
+        } else if line != Some(UNKNOWN) {
             self.unsure = Unsure::AfterRecoveryPoint;
         }
         let log_start = context.checkpoints.log_start(self.topic, self.partition);
