@@ -10,6 +10,7 @@ use std::io;
 use std::ops::Range;
 
 use crate::fs::{File, Fs, OpenMode};
+use crate::storage::FsyncPolicy;
 use crate::storage::data_dir::cleaned::Cleaned;
 use crate::storage::data_dir::torn::quarantine;
 use crate::storage::names::segment_file;
@@ -39,10 +40,17 @@ pub(super) struct Short {
 }
 
 impl<F: Fs> Opening<'_, F> {
-    /// The offset from which a crash may have left sectors unwritten, if that is known.
-    pub(super) fn unsynced_from(&self) -> Option<i64> {
+    /// The offset from which a crash may have left sectors of a segment unwritten, if that is known.
+    pub(super) fn unsynced_from(&self, is_last: bool) -> Option<i64> {
         let replayed = self.context.replayed_end(self.topic, self.partition);
-        (self.unsure == Unsure::AfterRecoveryPoint).then(|| self.recovery_point.max(replayed))
+        self.is_loss_allowed(is_last)
+            .then(|| self.recovery_point.max(replayed))
+    }
+
+    /// Whether a segment's records above the recovery point may be unsynced. Under `always`, a roll syncs a segment before it creates the next.
+    fn is_loss_allowed(&self, is_last: bool) -> bool {
+        self.unsure == Unsure::AfterRecoveryPoint
+            && (is_last || self.context.fsync != FsyncPolicy::Always)
     }
 
     /// Remembers that a failed sync took visible records from the last segment, which has `bytes` left.
@@ -131,7 +139,7 @@ impl<F: Fs> Opening<'_, F> {
             cleaned.note_short(short.base, short.bytes, start.abs_diff(short.base));
             self.report.damaged += 1;
             self.report.torn_bytes += length - good;
-            self.health.is_damaged |= self.unsure == Unsure::Everything;
+            self.health.is_damaged |= !self.is_loss_allowed(false);
             log::error!(
                 "{}: offsets {start} to {} had not reached the disk, and are lost; readers continue at {end}",
                 self.label(),

@@ -300,7 +300,7 @@ impl<F: Fs> Opening<'_, F> {
             recovery_point: self.recovery_point,
             is_last: upper == i64::MAX,
             may_be_short: self.unsure != Unsure::Nothing,
-            unsynced_from: self.unsynced_from(),
+            unsynced_from: self.unsynced_from(upper == i64::MAX),
             new_layout: self.config.record_version,
         };
         let scanned = scan.run(&file)?;

@@ -44,7 +44,7 @@ fn zero_sector(fs: &Faulty, position: u64) {
 
 /// The readable offsets after a start, and whether there is damage.
 fn recovered(fs: &Faulty, layout: Layout) -> (Vec<i64>, bool) {
-    let mut world = World::start(fs, FsyncPolicy::Always, config(layout), NOW).unwrap();
+    let mut world = World::start(fs, FsyncPolicy::Never, config(layout), NOW).unwrap();
     let offsets = read_all(&mut world.log).0.into_iter();
     let offsets = offsets.map(|(offset, _)| offset).collect();
     (offsets, world.log.is_damaged())

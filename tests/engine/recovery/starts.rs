@@ -71,7 +71,7 @@ fn readers_pass_over_what_was_not_synced_and_only_that() {
             let text = format!("t 0 {point}\n");
             put_file(&fs, Path::new("/data/recovery-point"), text.as_bytes());
             damage(&fs, sealed);
-            let mut world = start(&fs);
+            let mut world = World::start(&fs, FsyncPolicy::Never, small_config(), NOW).unwrap();
             let is_named = world.report.damaged > 0;
             assert!(is_named || !is_explained, "{what}: a start names it");
             let expected = if is_explained { vec![] } else { vec![(22, 24)] };
