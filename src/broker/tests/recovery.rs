@@ -166,3 +166,101 @@ fn a_sealed_time_index_that_lacks_any_entry_is_rebuilt() {
         assert_eq!(read_file(&rig.mem, Path::new(INDEX), 99).unwrap().len(), 48);
     }
 }
+
+const FIRST_LOG: &str = "/data/a-0/00000000000000000000.log";
+const RECOVERY_POINT: &str = "/data/recovery-point";
+
+/// Topic `a` with six records of 1,000 bytes in partition 0.
+fn filled(fsync: FsyncPolicy, partitions: u32, configs: &[(&str, &str)]) -> Rig {
+    let mut rig = Rig::new(fsync);
+    rig.create("a", partitions, configs);
+    for key in ["0", "1", "2", "3", "4", "5"] {
+        rig.append("a/0", Some(key), &"x".repeat(1000)).unwrap();
+        rig.turn();
+    }
+    rig
+}
+
+/// Overwrites a sector of the second record of [`filled`].
+fn zero_sector(mem: &MemFs) {
+    edit(mem, FIRST_LOG, |log| log[1536..2048].fill(0));
+}
+
+fn first_log(rig: &mut Rig) -> &mut crate::storage::Log<TestFs> {
+    &mut rig.broker.partitions.iter_mut().next().unwrap().log
+}
+
+#[test]
+fn a_recovery_point_that_is_lost_while_its_log_is_offline_stays_unknown() {
+    // With one partition, the whole topic is not served.
+    for partitions in [1, 2] {
+        let (log, saved) = (Path::new(FIRST_LOG), Path::new("/data/a-0/saved"));
+        let rig = restart(filled(FsyncPolicy::Always, partitions, &[]), |mem| {
+            zero_sector(mem);
+            mem.rename(log, saved).unwrap();
+            mem.create_dir(log).unwrap();
+            mem.remove_file(Path::new(RECOVERY_POINT)).unwrap();
+        });
+        rig.mem.remove_dir(log).unwrap();
+        rig.mem.rename(saved, log).unwrap();
+        let mut rig = rig.killed();
+        assert_eq!(first_log(&mut rig).log_end_offset(), 6, "{partitions}");
+        assert!(first_log(&mut rig).is_damaged());
+        let points = read_file(&rig.mem, Path::new(RECOVERY_POINT), 99).unwrap();
+        assert!(points.starts_with(b"a 0 6\n"));
+    }
+}
+
+#[test]
+fn a_crash_during_startup_does_not_hide_that_the_recovery_points_were_lost() {
+    let mut rig = filled(FsyncPolicy::Always, 1, &[]);
+    zero_sector(&rig.mem);
+    edit(&rig.mem, RECOVERY_POINT, |text| *text = b"a 0".to_vec());
+    // The journal's replay and the end of a deletion write the file before the logs are opened.
+    let mem = rig.mem.kill();
+    let dir = crate::storage::data_dir::DataDir::lock(mem.clone(), Path::new("/data")).unwrap();
+    dir.checkpoints().write_recovery_point().unwrap();
+    rig = Rig::start(mem.kill(), rig.settings.clone()).unwrap();
+    assert_eq!(first_log(&mut rig).log_end_offset(), 6);
+}
+
+#[test]
+fn only_a_weak_policy_explains_a_loss_in_a_sealed_segment() {
+    let truncate = |mem: &MemFs| edit(mem, FIRST_LOG, |log| log.truncate(1536));
+    for fsync in [FsyncPolicy::Always, FsyncPolicy::Never] {
+        for (damage, is_hole) in [(zero_sector as fn(&MemFs), true), (truncate, false)] {
+            let rig = filled(fsync, 1, &[("segment.bytes", "4500")]);
+            damage(&rig.mem);
+            edit(&rig.mem, RECOVERY_POINT, |text| *text = b"a 0 0\n".to_vec());
+            let mut rig = rig.killed();
+            let is_always = fsync == FsyncPolicy::Always;
+            assert_eq!(first_log(&mut rig).is_damaged(), is_always, "{is_hole}");
+            let kept = read_file(&rig.mem, Path::new(FIRST_LOG), 1 << 20).unwrap();
+            assert_eq!(kept.len() > 4000, is_always && is_hole, "{fsync:?}");
+        }
+    }
+}
+
+#[test]
+fn a_loss_that_an_older_release_marked_with_a_torn_file_stays_a_loss() {
+    let configs = [("segment.bytes", "4500"), ("cleanup.policy", "compact")];
+    for (format, records, is_lost) in [(b'3', 3, true), (b'3', 4, false), (b'4', 3, false)] {
+        let mut rig = restart(filled(FsyncPolicy::Always, 1, &configs), |mem| {
+            edit(mem, FIRST_LOG, |log| log.truncate(log.len() / 4 * records));
+            let torn = Path::new(FIRST_LOG).with_extension("torn");
+            mem.open(&torn, OpenMode::CreateNew).unwrap();
+            edit(mem, "/data/broker.properties", |text| text[7] = format);
+            if format == b'3' {
+                mem.remove_file(Path::new("/data/leader-epochs")).unwrap();
+            }
+        });
+        for _ in 0..2 {
+            assert_eq!(first_log(&mut rig).is_damaged(), is_lost, "{format}");
+            if is_lost {
+                let error = rig.error(&read("a/0", OffsetSpec::Offset(3), 0));
+                assert_eq!(error.code, ErrorCode::Corrupt);
+            }
+            rig = rig.restarted();
+        }
+    }
+}

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 
@@ -21,6 +21,8 @@ pub(in crate::storage) struct Listing {
     pub(in crate::storage) logs: BTreeMap<i64, u64>,
     /// When each `.log` was last written to, by the file system's clock.
     pub(in crate::storage) written_ms: BTreeMap<i64, i64>,
+    /// Bases of the segments that have a `.torn` file.
+    pub(in crate::storage) torn: BTreeSet<i64>,
     /// Whether there is a list of what a clean-up replaces that makes no sense.
     pub(in crate::storage) has_strange_manifest: bool,
     /// Whether there is the file that knows the idempotent producers.
@@ -111,6 +113,9 @@ impl Listing {
                 if let Some(written_ms) = entry.modified_ms {
                     self.written_ms.insert(base, written_ms);
                 }
+            }
+            FileKind::Torn(base) => {
+                self.torn.insert(base);
             }
             FileKind::Producers => self.has_producers = true,
             FileKind::Kafka => self.has_txn_index |= txn_index_base(entry).is_some(),

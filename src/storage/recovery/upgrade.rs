@@ -1,13 +1,18 @@
-//! A one-time pass over a directory of 0.2.0, which built time indexes from the max timestamps that producers claimed.
+//! One-time passes over the directory of an older release.
+//!
+//! 0.2.0 built time indexes from the max timestamps that producers claimed. Up to 0.3.0, a `.torn` file marked the gap after its segment as a loss.
 
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
+use super::scan::Scan;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::{Fs, OpenMode};
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::data_dir::{
-    FORMAT, Loaded, PROPERTIES, TIMESTAMPS_CHECKED, partition_dir_name, read_text,
+    Cleaned, FORMAT, LEADER_EPOCHS, Loaded, PROPERTIES, TIMESTAMPS_CHECKED, partition_dir_name,
+    read_text,
 };
 use crate::storage::log::views::LOOKUP_CHUNK_BYTES;
 use crate::storage::names::segment_file;
@@ -17,13 +22,49 @@ use crate::storage::segment::window::Window;
 use crate::storage::{Error, LogConfig, LogContext, TimeRow};
 
 impl<F: Fs> LogContext<F> {
-    /// Rebuilds the time indexes that may hold a wrong max timestamp, unless an earlier start did. Call it before the logs are opened.
+    /// Runs the passes that no earlier start has completed. Call it before the logs are opened.
     pub(crate) fn upgrade(&self, root: &Path, loaded: &Loaded) {
-        if !self.checkpoints.is_read_only()
-            && let Err(error) = self.upgrade_time_indexes(root, loaded)
-        {
+        if self.checkpoints.is_read_only() {
+            return;
+        }
+        if let Err(error) = self.upgrade_time_indexes(root, loaded) {
             log::warn!("{error}; the next start checks the batch headers again");
         }
+        // The first start in format 4 creates this file after it has opened the logs.
+        if matches!(self.fs.exists(&root.join(LEADER_EPOCHS)), Ok(true)) {
+            return;
+        }
+        for topic in &loaded.topics {
+            for partition in 0..topic.partitions {
+                if let Err(error) = self.record_losses(root, &topic.name, partition) {
+                    log::error!(
+                        "{error}; readers may skip records that an older version lost there"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Marks a segment as `lost` in `cleaned` if it has a `.torn` file, and synced records are missing after it.
+    fn record_losses(&self, root: &Path, topic: &str, partition: u32) -> Result<(), Error> {
+        let dir = root.join(partition_dir_name(topic, partition));
+        let listing = Listing::take(&self.fs, &dir, false).map_err(Error::io("read", &dir))?;
+        let point = self.checkpoints.recovery_point(topic, partition);
+        let uppers = listing.logs.keys().copied().skip(1);
+        for ((&base, &size), upper) in listing.logs.iter().zip(uppers) {
+            if !listing.torn.contains(&base) {
+                continue;
+            }
+            let end = segment_end(&self.fs, sealed_name(&dir, base..upper, size))
+                .map_err(Error::io("read", &dir))?;
+            let mut cleaned = Cleaned::read(&self.fs, &dir);
+            // A segment with a count is short or was compacted, which explains its gap.
+            if end < upper.min(point.unwrap_or(upper)) && !cleaned.records().contains_key(&base) {
+                cleaned.note_lost(base, size);
+                cleaned.write_recovered(&self.fs, &self.checkpoints, &dir)?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the first error, after trying all partitions.
@@ -52,6 +93,31 @@ impl<F: Fs> LogContext<F> {
     }
 }
 
+fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SealedName<'_> {
+    SealedName {
+        dir,
+        base: offsets.start,
+        upper: offsets.end,
+        size,
+        interval: LogConfig::default().index_interval_bytes,
+    }
+}
+
+/// The offset after the last valid record of a sealed segment.
+fn segment_end<F: Fs>(fs: &F, name: SealedName<'_>) -> io::Result<i64> {
+    let log = fs.open(&segment_file(name.dir, name.base, "log"), OpenMode::Read)?;
+    let scan = Scan {
+        fs,
+        name,
+        recovery_point: i64::MAX,
+        is_last: false,
+        may_be_short: false,
+        unsynced_from: None,
+        new_layout: LogConfig::default().record_version,
+    };
+    Ok(scan.run(&log)?.end)
+}
+
 fn upgrade_partition<F: Fs>(fs: &F, dir: &Path) -> io::Result<()> {
     let mut logs = Listing::take(fs, dir, false)?.logs.into_iter().peekable();
     while let Some((base, size)) = logs.next() {
@@ -59,17 +125,7 @@ fn upgrade_partition<F: Fs>(fs: &F, dir: &Path) -> io::Result<()> {
             continue;
         }
         if let Some(&(upper, _)) = logs.peek() {
-            let interval = LogConfig::default().index_interval_bytes;
-            sealed_indexes(
-                fs,
-                &SealedName {
-                    dir,
-                    base,
-                    upper,
-                    size,
-                    interval,
-                },
-            )?;
+            sealed_indexes(fs, &sealed_name(dir, base..upper, size))?;
         } else {
             // The active segment may have a torn end, so recovery rebuilds its index.
             cut_index::<F, TimeRow>(fs, &segment_file(dir, base, "timeindex"), 0)?;
