@@ -384,7 +384,8 @@ impl<F: Fs> Opening<'_, F> {
         }
         let cut = (cut_at.is_some() || is_lost).then_some(PendingCut::at(bytes));
         self.report.torn_bytes += size - bytes;
-        let mut rows = (scanned.offset_rows(), scanned.time_rows());
+        let all_rows = (scanned.offset_rows(), scanned.time_rows());
+        let mut rows = all_rows;
         let name = self.name(base, i64::MAX, size);
         let fs = &self.context.fs;
         if self.health.is_unwritable {
@@ -406,7 +407,7 @@ impl<F: Fs> Opening<'_, F> {
             time_rows: rows.1,
         };
         let mut active = self.activate(base, extent, scanned.layout)?;
-        active.must_roll = is_lost || scanned.has_damage_to_keep;
+        active.must_roll = is_lost || scanned.has_damage_to_keep || rows != all_rows;
         Ok(Last {
             active,
             end: scanned.end,

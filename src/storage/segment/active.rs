@@ -59,7 +59,7 @@ pub(in crate::storage) struct Active<F: Fs> {
     pub(in crate::storage) written: Extent,
     /// Milliseconds of the broker's clock at the last append.
     pub(in crate::storage) last_append_ms: i64,
-    /// The next append rolls, whatever the rules say: there is damage behind which nothing may be appended.
+    /// The next append rolls, whatever the rules say: nothing may follow damage, or a gap in an index.
     pub(in crate::storage) must_roll: bool,
     /// Writeback was requested up to here, bytes.
     pub(in crate::storage) writeback_from: u64,
@@ -270,6 +270,7 @@ impl<F: Fs> Active<F> {
     fn match_indexes(&mut self) {
         if self.index.last().is_some() != self.time.last().is_some() {
             self.unmap_indexes();
+            self.must_roll = true;
         }
     }
 
