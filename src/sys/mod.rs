@@ -20,12 +20,16 @@ use rustix::process::{Resource, getrlimit, setrlimit, umask};
 mod credentials;
 mod deprecated;
 mod interfaces;
+#[cfg(feature = "cli")]
+mod jobs;
 mod map;
 
 pub(crate) use credentials::{peer_credentials, with_file_owner};
 pub use deprecated::*;
 #[cfg(feature = "cli")]
 pub(crate) use interfaces::interface_addresses;
+#[cfg(feature = "cli")]
+pub(crate) use jobs::{in_new_session, stopped_groups};
 pub use map::RawMap;
 
 /// Sends up to `len` bytes of `file` from `position` to a socket, without a copy through this process; the file's own cursor does not

@@ -190,13 +190,19 @@ fn the_jobs_of_a_killed_worker_end_with_all_their_processes() {
 
 #[test]
 fn a_stopped_job_is_reported() {
-    let broker = with_jobs("a\n");
-    let mut child = worker(&broker, &["--exec", "kill -s STOP $$; echo continued"]);
-    let report = told(&mut child);
-    let (_, group) = report.split_once("`kill -CONT -").expect(&report);
-    let group = group.split('`').next().unwrap().parse().unwrap();
-    kill_process_group(Pid::from_raw(group).unwrap(), Signal::CONT).unwrap();
-    assert_eq!(ended(child).good(), "continued\n");
+    for script in [
+        "kill -s STOP $$; echo continued",
+        "sh -c 'kill -s STOP $$'; echo continued",
+        "timeout 300 sh -c 'kill -s STOP $$'; echo continued",
+    ] {
+        let broker = with_jobs("a\n");
+        let mut child = worker(&broker, &["--exec", script]);
+        let report = told(&mut child);
+        let (_, group) = report.split_once("`kill -CONT -").expect(&report);
+        let group = group.split('`').next().unwrap().parse().unwrap();
+        kill_process_group(Pid::from_raw(group).unwrap(), Signal::CONT).unwrap();
+        assert_eq!(ended(child).good(), "continued\n");
+    }
 }
 
 #[test]

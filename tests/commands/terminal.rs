@@ -116,3 +116,19 @@ fn a_line_that_the_terminal_may_have_cut_off_is_not_stored() {
     drop(person);
     assert_eq!(run(&broker, &["consume", "t"]).good(), "short\nafter\n");
 }
+
+#[test]
+fn a_job_cannot_wait_for_the_terminal_of_its_worker() {
+    let broker = Broker::start();
+    run_with_input(&broker, &["produce", "t"], b"a\n").good();
+    let (_person, program) = terminal();
+    let script = "timeout 20 sh -c 'exec 3</dev/tty' 2>/dev/null || echo no terminal";
+    let worker = Command::new("setsid")
+        .args(["--ctty", "--wait", BINARY, "consume", "t", "--queue", "q"])
+        .args(["--exec", script, "--connect", broker.addr()])
+        .stdin(program)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn();
+    assert_eq!(ended(worker.unwrap()).good(), "no terminal\n");
+}

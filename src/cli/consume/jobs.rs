@@ -1,6 +1,6 @@
 //! The processes of a queue worker's jobs: it reaps them, and ends them when it ends.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -8,18 +8,19 @@ use std::process::{Child, ChildStderr, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, WaitOptions, wait};
-use signal_hook::consts::{SIGCHLD, SIGTTIN, SIGTTOU};
+use signal_hook::consts::SIGCHLD;
 use signal_hook::low_level::pipe;
 
 use super::exec::Outcome;
 use crate::api::share::STDERR_BYTES_MAX;
 use crate::cli::stdio;
+use crate::sys;
 
 /// Outlives a killed worker and then kills its jobs. Each input line is `+ PID` or `- PID` for a job that starts or ends, or
-/// `SIGNAL [PID]`. It signals the process group of every descendant, because `timeout` starts a group of its own.
+/// a signal's name. It signals the process group of every descendant, because `timeout` starts a group of its own.
 const GUARD: &str = r#"
 trap '' HUP INT QUIT TERM
 groups() { for pid; do echo "-$pid"; groups $(cat /proc/"$pid"/task/*/children); done; }
@@ -27,7 +28,7 @@ while read -r action job; do
   case $action in
     +) jobs="$jobs $job " ;;
     -) jobs="${jobs%% $job *}${jobs#* $job }" ;;
-    *) kill -s "$action" -- $(groups ${job:-$jobs}) ;;
+    *) kill -s "$action" -- $(groups $jobs) ;;
   esac
 done
 kill -s KILL -- $(groups $jobs)
@@ -35,18 +36,21 @@ kill -s KILL -- $(groups $jobs)
 
 /// How long a job's stderr may stay open, held by a process that it left running.
 const STDERR_WAIT: Duration = Duration::from_millis(500);
+/// How often jobs are checked for stopped processes. Only a process's parent gets a signal for that.
+const STOP_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What happened to a job.
 pub(super) enum JobEvent {
     Ended(Outcome),
-    /// It was stopped by a signal, and waits for SIGCONT.
-    Stopped(Pid),
+    /// A process of it in this process group was stopped by a signal, and waits for SIGCONT.
+    Stopped(i32),
 }
 
 struct Process<K> {
     key: K,
     stderr: Option<StderrTail>,
-    used_terminal: bool,
+    /// The process groups that were reported as stopped.
+    stopped: BTreeSet<i32>,
 }
 
 /// The running jobs, each with a key of the worker.
@@ -55,6 +59,7 @@ pub(super) struct JobProcesses<K> {
     /// Receives a byte for each SIGCHLD.
     child_signals: UnixStream,
     by_pid: BTreeMap<i32, Process<K>>,
+    checked_at: Instant,
 }
 
 impl<K: Copy> JobProcesses<K> {
@@ -72,19 +77,20 @@ impl<K: Copy> JobProcesses<K> {
             guard,
             child_signals,
             by_pid: BTreeMap::new(),
+            checked_at: Instant::now(),
         })
     }
 
     /// Starts a job. If its stderr is piped, the end of it is kept for the outcome.
     pub(super) fn start(&mut self, key: K, mut command: Command) -> io::Result<()> {
-        // A terminal sends Ctrl-C to the worker's whole process group.
-        let mut child = command.process_group(0).spawn()?;
+        // A terminal would send it the worker's Ctrl-C, and stop it when it reads.
+        let mut child = sys::in_new_session(&mut command).spawn()?;
         let pid = Pid::from_child(&child).as_raw_pid();
         self.instruct_guard(&format!("+ {pid}"));
         let process = Process {
             key,
             stderr: child.stderr.take().and_then(StderrTail::follow),
-            used_terminal: false,
+            stopped: BTreeSet::new(),
         };
         self.by_pid.insert(pid, process);
         Ok(())
@@ -108,33 +114,28 @@ impl<K: Copy> JobProcesses<K> {
             let _ = self.child_signals.read(&mut [0; 4096]);
         }
         let mut events = Vec::new();
-        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
+        while let Ok(Some((pid, status))) = wait(WaitOptions::NOHANG) {
             let number = pid.as_raw_pid();
-            let Some(mut process) = self.by_pid.remove(&number) else {
+            let Some(process) = self.by_pid.remove(&number) else {
                 continue;
             };
-            if let Some(signal) = status.stopping_signal() {
-                // A background process group cannot get the terminal, so the job would wait forever.
-                if signal == SIGTTIN || signal == SIGTTOU {
-                    process.used_terminal = true;
-                    self.instruct_guard(&format!("KILL {number}"));
-                } else {
-                    events.push((process.key, JobEvent::Stopped(pid)));
-                }
-                self.by_pid.insert(number, process);
-                continue;
-            }
             self.instruct_guard(&format!("- {number}"));
             let mut outcome = Outcome::of(status);
             // This also waits until its last lines are forwarded.
             let stderr = process.stderr.as_ref().map(StderrTail::bytes);
             if let Outcome::Failed(failure) | Outcome::Rejected(failure) = &mut outcome {
-                if process.used_terminal {
-                    failure.reason = "killed because it needed the terminal".into();
-                }
                 failure.stderr = stderr;
             }
             events.push((process.key, JobEvent::Ended(outcome)));
+        }
+        if self.checked_at.elapsed() >= STOP_CHECK_INTERVAL {
+            self.checked_at = Instant::now();
+            for (&pid, process) in &mut self.by_pid {
+                let stopped = sys::stopped_groups(pid);
+                let new = stopped.difference(&process.stopped);
+                events.extend(new.map(|&group| (process.key, JobEvent::Stopped(group))));
+                process.stopped = stopped;
+            }
         }
         events
     }

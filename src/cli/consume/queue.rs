@@ -284,11 +284,10 @@ impl Worker<'_, '_> {
                     let lease = self.running.remove(&id).flatten();
                     self.complete(id, lease, outcome);
                 }
-                JobEvent::Stopped(pid) => {
-                    let pid = pid.as_raw_pid();
+                JobEvent::Stopped(group) => {
                     self.report(
                         id,
-                        &format!("the job is stopped; `kill -CONT -{pid}` continues it"),
+                        &format!("the job is stopped; `kill -CONT -{group}` continues it"),
                     );
                 }
             }
