@@ -14,7 +14,7 @@ use crate::format::DecodeError;
 use crate::format::batch::{self, BatchBuilder, BatchHead, UNPACKED_BYTES_MAX};
 use crate::format::compression::Codec;
 use crate::protocol::wire::messages::produce_fetch::FetchPartitionResult;
-use crate::record::{Record, TxnOutcome};
+use crate::record::{NO_TIMESTAMP, Record, TxnOutcome};
 
 /// Smaller uncompressed batches are merged, because a request carries only one batch for each partition.
 const MERGE_BELOW_BYTES: usize = 32 << 10;
@@ -26,19 +26,43 @@ const BATCHES_MAX: usize = 4096;
 const BATCH_BYTES: usize = 512 << 10;
 /// What a record's deltas and length can add to its size as the only one in a batch.
 const DELTA_BYTES_MAX: usize = 16;
+/// The copy waits for a record that the target will admit within a year. A later timestamp is usually in the wrong unit.
+const TIMESTAMP_WAIT_MAX_MS: i64 = 366 * 86_400_000;
 
 /// What a target topic admits.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Limits {
     pub(super) batch_bytes: usize,
     pub(super) needs_key: bool,
+    /// The range of timestamps.
+    pub(super) earliest: i64,
+    pub(super) latest: i64,
 }
 
 impl Limits {
     pub(super) const NONE: Self = Self {
         batch_bytes: usize::MAX,
         needs_key: false,
+        earliest: i64::MIN,
+        latest: i64::MAX,
     };
+
+    /// Why the target will never store a record, whatever its size.
+    fn refusal(&self, record: &Record<'_>) -> Option<Refusal> {
+        let admitted = self.earliest..=self.latest.saturating_add(TIMESTAMP_WAIT_MAX_MS);
+        if self.needs_key && record.key.is_none() {
+            Some(Refusal::Key)
+        } else if record.timestamp != NO_TIMESTAMP && !admitted.contains(&record.timestamp) {
+            Some(Refusal::Timestamp)
+        } else {
+            None
+        }
+    }
+
+    /// Whether the target will admit the record's timestamp only later.
+    fn is_early(&self, record: &Record<'_>) -> bool {
+        record.timestamp > self.latest && self.refusal(record).is_none()
+    }
 }
 
 /// A record, reduced to what comparisons need.
@@ -202,13 +226,17 @@ impl<'a> Fetched<'a> {
         last
     }
 
-    fn has_keys(&self, head: &BatchHead, bytes: &[u8]) -> Result<bool> {
-        let mut has_keys = true;
-        self.decode(head, bytes, |_, record, _| {
-            has_keys &= record.key.is_some();
-            Ok(())
-        })?;
-        Ok(has_keys)
+    /// Whether the target admits the batch as it is.
+    fn is_admitted(&self, head: &BatchHead, bytes: &[u8], limits: Limits) -> Result<bool> {
+        let mut is_admitted =
+            bytes.len() <= limits.batch_bytes && head.max_timestamp <= limits.latest;
+        if is_admitted && (limits.needs_key || limits.earliest > i64::MIN) {
+            self.decode(head, bytes, |_, record, _| {
+                is_admitted &= limits.refusal(record).is_none();
+                Ok(())
+            })?;
+        }
+        Ok(is_admitted)
     }
 
     fn decode(
@@ -246,7 +274,7 @@ impl<'a> Fetched<'a> {
             .find(|codec| *codec != Codec::None)
             .unwrap_or(Codec::None);
         self.for_each(|offset, record, headers| {
-            if map.to_source(map.to_target(offset)) == offset {
+            if map.find(offset).is_some() {
                 packer.push(record, Some(headers))?;
             }
             Ok(())
@@ -255,14 +283,14 @@ impl<'a> Fetched<'a> {
         Ok(packer.finish().pop().filter(|batch| batch.count == count))
     }
 
-    /// For a target that ends at `target_end`.
+    /// For a target that ends at `target_end`. Stops before a record that the target admits only later.
     pub(super) fn repack(&self, target_end: i64, limits: Limits) -> Result<Repacked> {
         let mut map = OffsetMap::at(self.range.start, target_end);
         let mut packer = Packer::new(limits);
         let mut refused = Vec::new();
         let mut end = self.range.end;
         for (head, bytes) in &self.batches {
-            if packer.batches.len() >= BATCHES_MAX {
+            if packer.batches.len() >= BATCHES_MAX || end < self.range.end {
                 end = end.min(head.base_offset);
                 break;
             }
@@ -281,8 +309,7 @@ impl<'a> Fetched<'a> {
             if is_whole
                 && !is_broker_stamped
                 && !is_small
-                && bytes.len() <= limits.batch_bytes
-                && (!limits.needs_key || self.has_keys(head, bytes)?)
+                && self.is_admitted(head, bytes, limits)?
             {
                 packer.flush();
                 packer.batches.push(Batch {
@@ -296,9 +323,12 @@ impl<'a> Fetched<'a> {
                 packer.codec = codec;
             }
             self.decode(head, bytes, |offset, record, headers| {
-                match packer.push(record, Some(headers))? {
-                    None => map.push(offset, 1),
-                    Some(refusal) => refused.push((offset, refusal)),
+                if offset >= end || limits.is_early(record) {
+                    end = end.min(offset);
+                } else if let Some(refusal) = packer.push(record, Some(headers))? {
+                    refused.push((offset, refusal));
+                } else {
+                    map.push(offset, 1);
                 }
                 Ok(())
             })?;
@@ -350,8 +380,8 @@ impl Packer {
         record: &Record<'_>,
         raw_headers: Option<&[u8]>,
     ) -> Result<Option<Refusal>> {
-        if self.limits.needs_key && record.key.is_none() {
-            return Ok(Some(Refusal::Key));
+        if let Some(refusal) = self.limits.refusal(record) {
+            return Ok(Some(refusal));
         }
         let record = &Record {
             headers: &[],

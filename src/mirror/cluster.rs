@@ -1,7 +1,6 @@
 //! One side of the mirror: its nodes, topics and leaders.
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fmt;
 use std::rc::Rc;
 
@@ -43,6 +42,13 @@ pub(super) struct Topic {
     is_replicated: bool,
 }
 
+/// What is known about a node's limit for the size of a request.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum RequestLimit {
+    AtLeast(usize),
+    Exactly(usize),
+}
+
 /// Values for partitions, grouped by topic as requests need them.
 pub(super) type ByTopic<'a, T> = Vec<(&'a str, Uuid, Vec<T>)>;
 
@@ -57,6 +63,8 @@ pub(super) struct Cluster {
     pub(super) any: Connection,
     /// By group.
     pub(super) coordinators: BTreeMap<String, i32>,
+    /// By node.
+    pub(super) request_limits: BTreeMap<i32, RequestLimit>,
     names: BTreeMap<Uuid, String>,
     endpoint: Endpoint,
     scram: Option<Mechanism>,
@@ -81,6 +89,7 @@ impl Cluster {
                 topics: BTreeMap::new(),
                 any,
                 coordinators: BTreeMap::new(),
+                request_limits: BTreeMap::new(),
                 names: BTreeMap::new(),
                 endpoint: endpoint.clone(),
                 scram: bootstrap.scram,
@@ -140,19 +149,23 @@ impl Cluster {
     }
 
     pub(super) fn node(&mut self, id: i32) -> Result<&mut Connection> {
-        Ok(match self.connections.entry(id) {
-            Entry::Occupied(entry) => entry.into_mut(),
-            Entry::Vacant(entry) => {
-                let address = self.nodes.get(&id).ok_or_else(|| {
-                    Error::Retriable(format!("node {id} of {} is down", self.side))
-                })?;
-                let endpoint = Endpoint {
-                    address: Address::Tcp(address.clone()),
-                    ..self.endpoint.clone()
-                };
-                entry.insert(Connection::open(&endpoint, self.scram)?)
-            }
-        })
+        let connection = match self.connections.remove(&id) {
+            Some(connection) => connection,
+            None => self.connect_to(id)?,
+        };
+        Ok(self.connections.entry(id).or_insert(connection))
+    }
+
+    pub(super) fn connect_to(&self, id: i32) -> Result<Connection> {
+        let address = self
+            .nodes
+            .get(&id)
+            .ok_or_else(|| Error::Retriable(format!("node {id} of {} is down", self.side)))?;
+        let endpoint = Endpoint {
+            address: Address::Tcp(address.clone()),
+            ..self.endpoint.clone()
+        };
+        Connection::open(&endpoint, self.scram)
     }
 
     /// 0 if the topic does not exist.

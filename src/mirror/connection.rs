@@ -199,6 +199,21 @@ impl Connection {
             .map_err(|error| io_error(&self.address, &error))
     }
 
+    /// Sends only the size of a request, and returns whether the broker closes the connection within `wait`.
+    pub(super) fn closes_for_size(mut self, bytes: usize, wait: Duration) -> Result<bool> {
+        let size = i32::try_from(bytes).unwrap_or(i32::MAX).to_be_bytes();
+        self.stream
+            .write_all(&size)
+            .and_then(|()| self.stream.socket.set_read_timeout(Some(wait)))
+            .map_err(|error| io_error(&self.address, &error))?;
+        Ok(self.stream.read_exact(&mut [0]).is_err_and(|error| {
+            matches!(
+                error.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+            )
+        }))
+    }
+
     /// The response to the oldest request in flight.
     pub(super) fn receive(&mut self) -> Result<Frame> {
         self.read_frame()

@@ -5,11 +5,12 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use super::Session;
-use super::batches::{Batch, Fetched, Repacked};
-use super::cluster::{Partition, TARGET};
+use super::batches::{Batch, Fetched, Limits, Repacked};
+use super::cluster::{Cluster, Partition, TARGET};
 use super::error::{Cause, Error, Refusal, Result};
 use super::offset_map::OffsetMap;
 use super::placement::{History, InFlight, Placement};
+use super::request_size::request_bytes;
 use super::requests::Bound;
 use super::state::State;
 use super::topics::{TopicPlan, foreign_records};
@@ -18,8 +19,10 @@ use crate::protocol::wire::Uuid;
 /// Rounds start small and double, so that a link that often breaks still completes some.
 const ROUND_BYTES_MIN: usize = 128 << 10;
 const ROUND_BYTES_MAX: usize = 8 << 20;
-/// Every broker accepts a request of this size.
-const REQUEST_BYTES_SAFE: usize = 1 << 20;
+/// The target is assumed to accept a request with one batch of this size, a little more than Kafka's default for batches.
+const REQUEST_BYTES_USUAL: usize = 1025 << 10;
+/// After a lost write, only this much is assumed, of any request.
+const REQUEST_BYTES_SAFE: usize = 64 << 10;
 const IDLE_WAIT_MS: u16 = 200;
 /// How often groups are synchronized and new topics are looked for.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
@@ -55,6 +58,18 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
+    /// What the copy admits when the target's clock shows `now_ms`.
+    fn limits(&self, target: &Cluster, now_ms: i64) -> Limits {
+        let limits = self.plan.settings.limits(now_ms);
+        let room = target
+            .request_bytes_max(&self.target)
+            .saturating_sub(request_bytes(&self.target, 0));
+        Limits {
+            batch_bytes: limits.batch_bytes.min(room),
+            ..limits
+        }
+    }
+
     /// Whether a tombstone for a key in the copy can have expired. Its retention begins when compaction removes the key's other
     /// records, which is after the mirror has read one of them.
     fn can_miss_tombstones(&self) -> bool {
@@ -80,14 +95,21 @@ impl Chunk {
         fetched: Fetched<'_>,
         cursor: &Cursor,
         placement: &Placement,
+        limits: Limits,
         can_fetch_more: bool,
     ) -> Result<Option<Self>> {
-        let limits = cursor.plan.settings.limits();
         let Repacked {
             mut map,
             mut batches,
             mut refused,
         } = fetched.repack(cursor.target_end, limits)?;
+        if map.source_end == fetched.range.start {
+            let message = format!(
+                "the copy waits at offset {} of {source} until message.timestamp.after.max.ms on the target admits its timestamp",
+                map.source_end
+            );
+            return Err(Refusal::Timestamp.error(TARGET, &cursor.target.topic, message));
+        }
         let is_stamped = !batches.is_empty() && cursor.plan.settings.replaces_timestamps();
         let stamped = is_stamped.then_some((fetched.range.start, Refusal::Timestamp));
         let mut refusals = refused.iter().chain(&stamped);
@@ -123,8 +145,7 @@ impl Chunk {
     }
 
     /// A message for each range of records that do not arrive as they are.
-    fn losses(&self, cursor: &Cursor) -> Vec<String> {
-        let (source, settings) = (&self.source, &cursor.plan.settings);
+    fn losses(&self, limits: Limits) -> Vec<String> {
         let mut messages = Vec::new();
         for run in self.refused.chunk_by(|a, b| (a.0 + 1, a.1) == *b) {
             let (Some((first, refusal)), Some((last, _))) = (run.first(), run.last()) else {
@@ -135,14 +156,15 @@ impl Chunk {
             } else {
                 format!("offsets {first} to {last}")
             };
-            messages.push(if *refusal == Refusal::Size {
-                format!(
-                    "skipped {offsets} of {source}: max.message.bytes and segment.bytes of the copy limit the size of a batch to {}",
-                    settings.limits().batch_bytes
-                )
-            } else {
-                format!("skipped {offsets} of {source}: a compacted topic takes no record without a key")
-            });
+            let reason = match refusal {
+                Refusal::Size => format!(
+                    "max.message.bytes, segment.bytes and the target's limit for requests limit the size of a batch to {}",
+                    limits.batch_bytes
+                ),
+                Refusal::Key => "a compacted topic takes no record without a key".to_owned(),
+                Refusal::Timestamp => "the timestamp is outside message.timestamp.before.max.ms or message.timestamp.after.max.ms of the copy".to_owned(),
+            };
+            messages.push(format!("skipped {offsets} of {}: {reason}", self.source));
         }
         messages
     }
@@ -268,6 +290,7 @@ impl Session<'_> {
             .map(|(source, cursor)| (source.clone(), cursor.position))
             .collect();
         let mut chunks = Vec::new();
+        let now_ms = self.state.journal.target_time_ms();
         self.source
             .fetch(&positions, max_bytes, wait_ms.into(), |source, result| {
                 if let Some(cursor) = self.cursors.get_mut(source)
@@ -286,6 +309,7 @@ impl Session<'_> {
                             fetched,
                             cursor,
                             placement,
+                            cursor.limits(&self.target, now_ms),
                             max_bytes < ROUND_BYTES_MAX,
                         )?);
                     }
@@ -293,11 +317,15 @@ impl Session<'_> {
                 }
                 Ok(())
             })?;
+        if self.find_request_limits(&chunks)? {
+            // This packs the same records within the limit.
+            return self.read(max_bytes, 0);
+        }
         for chunk in &chunks {
             let Some(cursor) = self.cursors.get(&chunk.source) else {
                 continue;
             };
-            for message in chunk.losses(cursor) {
+            for message in chunk.losses(cursor.limits(&self.target, now_ms)) {
                 log::warn!("{message}");
                 self.state.report.has_failures = true;
             }
@@ -309,6 +337,33 @@ impl Session<'_> {
             }
         }
         Ok(chunks)
+    }
+
+    /// Checks unusual request sizes before the journal plans their records. Returns whether that found a limit.
+    fn find_request_limits(&mut self, chunks: &[Chunk]) -> Result<bool> {
+        // By node: the largest request for one batch, and for a batch of each partition.
+        let mut sizes: BTreeMap<i32, (usize, usize)> = BTreeMap::new();
+        for chunk in chunks {
+            if let Some(cursor) = self.cursors.get(&chunk.source)
+                && let Some(bytes) = chunk.batches.iter().map(|batch| batch.bytes.len()).max()
+            {
+                let bytes = request_bytes(&cursor.target, bytes);
+                let (one, all) = sizes
+                    .entry(self.target.leader(&cursor.target)?)
+                    .or_default();
+                (*one, *all) = (bytes.max(*one), bytes + *all);
+            }
+        }
+        let mut is_found = false;
+        for (node, (one, all)) in sizes {
+            let (bytes, assumed) = if self.state.has_lost_write {
+                (all, REQUEST_BYTES_SAFE)
+            } else {
+                (one, REQUEST_BYTES_USUAL)
+            };
+            is_found |= self.target.find_request_limit(node, bytes, assumed)?;
+        }
+        Ok(is_found)
     }
 
     /// Makes the journal cover the chunks.
@@ -472,16 +527,17 @@ impl Session<'_> {
             self.state.advance(partition, planned + count);
             Ok(())
         });
-        // A broker closes the connection for a request above its limit, which must not stop the other topics.
+        self.state.has_lost_write |= matches!(result, Err(Error::Retriable(_)));
+        // A link or proxy that breaks during each large request must not stop the other topics.
         let largest = waves.iter().flatten().max_by_key(|(_, batch)| batch.len());
-        let huge = largest.filter(|(_, batch)| batch.len() > REQUEST_BYTES_SAFE);
+        let huge = largest.filter(|(_, batch)| batch.len() > REQUEST_BYTES_USUAL);
         match (result, huge) {
             (Err(Error::Retriable(message)), Some((partition, batch))) => {
                 let next = expected.get(partition).and_then(VecDeque::front);
                 let offset =
                     source_offset(self.state, partition, next.map_or(i64::MAX, |next| next.0));
                 Err(Error::Retriable(format!(
-                    "{message} during the write of a batch of size {} to {partition}, at source offset {offset}; check the target's limit for requests",
+                    "{message} during the write of a batch of size {} to {partition}, at source offset {offset}",
                     batch.len()
                 ))
                 .in_topic(TARGET, &partition.topic))

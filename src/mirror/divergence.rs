@@ -109,7 +109,7 @@ impl Comparison<'_> {
         let map = placement.map_at(cursor.target_end);
         let at = map.to_target(original.offset);
         let mut copies = Reader::open(self.target, &cursor.target)?;
-        let differs = if at >= cursor.target_end || map.to_source(at) != original.offset {
+        let differs = if at >= cursor.target_end || map.find(original.offset).is_none() {
             // The map is pruned below the start of the copy.
             are_gaps_final
                 && at > copies.stored.start
@@ -200,14 +200,27 @@ fn changed(record: &Digest) -> Continuity {
 }
 
 impl Session<'_> {
+    /// `None` for a partition that is not being copied.
+    pub(super) fn comparison<'a>(&'a mut self, partition: &'a Partition) -> Option<Comparison<'a>> {
+        let cursor = self.cursors.get(partition)?;
+        Some(Comparison {
+            placement: self.state.journal.placement(&self.target, &cursor.target)?,
+            source: &mut self.source,
+            target: &mut self.target,
+            partition,
+            cursor,
+        })
+    }
+
     /// Checks that each source partition is still the log that was copied. Their ends are in the order of the cursors.
     pub(super) fn check_sources(&mut self, ends: &[i64]) -> Result<()> {
         let unchanged = self.probe(ends)?;
         let (mut entries, mut failures) = (Vec::new(), Failures::default());
-        for ((partition, cursor), &end) in self.cursors.iter().zip(ends) {
-            let Some(placement) = self.state.journal.placements.get(&cursor.target) else {
+        for (partition, &end) in self.partitions().0.iter().zip(ends) {
+            let Some(mut comparison) = self.comparison(partition) else {
                 continue;
             };
+            let (cursor, placement) = (comparison.cursor, comparison.placement);
             let mut history = placement.history;
             let read_end = history.last_read.map_or(cursor.position, |read| read.end);
             let is_deleted = read_end <= cursor.source_start && cursor.position <= end;
@@ -218,13 +231,6 @@ impl Session<'_> {
             history.may_lack_tombstones |= history.last_read.is_none()
                 && cursor.target_end > 0
                 && cursor.plan.source_settings.is_compacted();
-            let mut comparison = Comparison {
-                source: &mut self.source,
-                target: &mut self.target,
-                partition,
-                cursor,
-                placement,
-            };
             failures.note(comparison.check_continuity(&mut history))?;
             entries.extend(placement.history_entries(&cursor.target, history));
         }
@@ -279,24 +285,19 @@ impl Session<'_> {
     /// Compares the keys of partitions that have caught up after compaction overtook the mirror.
     pub(super) fn check_tombstones(&mut self) -> Result<()> {
         let mut entries = Vec::new();
-        for (partition, cursor) in &self.cursors {
-            let Some(placement) = self.state.journal.placements.get(&cursor.target) else {
+        let stale = self.state.stale.clone();
+        for partition in &self.partitions().0 {
+            let Some(mut comparison) = self.comparison(partition) else {
                 continue;
             };
+            let (cursor, placement) = (comparison.cursor, comparison.placement);
             let copy = (placement.target_id, partition.index);
             if !placement.history.may_lack_tombstones
                 || !(cursor.is_at_end || cursor.position >= cursor.goal)
-                || self.state.stale.contains(&copy)
+                || stale.contains(&copy)
             {
                 continue;
             }
-            let mut comparison = Comparison {
-                source: &mut self.source,
-                target: &mut self.target,
-                partition,
-                cursor,
-                placement,
-            };
             if let Some(message) = comparison.find_deleted_keys()? {
                 // The journal stays as it is, so every later run reports them too.
                 self.state.stale.insert(copy);

@@ -1,7 +1,7 @@
 //! The mirror's state, in a compacted topic on the target. Memory changes only by applying entries that the topic holds.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +127,8 @@ pub(super) struct Journal {
     process: String,
     owner: Option<(String, Producer)>,
     has_owned: bool,
+    /// The timestamp of the last entry that was read, and when that was.
+    clock: (i64, Instant),
     topic_id: Uuid,
     end: i64,
 }
@@ -143,6 +145,7 @@ impl Journal {
             process,
             owner: None,
             has_owned: false,
+            clock: (0, Instant::now()),
             topic_id: Uuid::default(),
             end: 0,
         }
@@ -192,6 +195,7 @@ impl Journal {
             target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, |_, result| {
                 let fetched = Fetched::parse(&partition, result, self.end..end)?;
                 fetched.for_each(|offset, record, _| {
+                    self.clock = (record.timestamp, Instant::now());
                     self.apply(offset, decode(record).map_err(|error| {
                         Error::Fatal(format!("offset {offset} of {partition} is not a mirror's state ({error}); use another --name"))
                     })?);
@@ -208,6 +212,12 @@ impl Journal {
             )));
         }
         Ok(())
+    }
+
+    /// The time on the target, which stamps each entry. A session has just read its own claim.
+    pub(super) fn target_time_ms(&self) -> i64 {
+        let (timestamp, read_at) = self.clock;
+        timestamp.saturating_add(i64::try_from(read_at.elapsed().as_millis()).unwrap_or(0))
     }
 
     fn own_producer(&self) -> Result<Producer> {

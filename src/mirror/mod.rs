@@ -28,6 +28,7 @@ mod offset_map;
 mod origins;
 mod placement;
 mod reader;
+mod request_size;
 mod requests;
 mod resume;
 mod settings;

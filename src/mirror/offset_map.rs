@@ -102,6 +102,12 @@ impl OffsetMap {
         })
     }
 
+    /// The target offset of the record at `source`, if it is copied.
+    pub(super) fn find(&self, source: i64) -> Option<i64> {
+        let target = self.to_target(source);
+        (target < self.target_end && self.to_source(target) == source).then_some(target)
+    }
+
     /// Whether `tail` places the same records at the same offsets, as far as both have read the source.
     pub(super) fn agrees_with(&self, tail: &Self) -> bool {
         let (start, end) = (tail.target_start(), self.source_end.min(tail.source_end));

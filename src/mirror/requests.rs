@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::cluster::{Cluster, Partition};
 use super::connection::REQUEST_TIMEOUT_MS;
 use super::error::{Error, Failures, Refusal, Result, check};
+use super::request_size::request_bytes;
 use crate::protocol::wire::messages::produce_fetch::{
     FetchPartition, FetchPartitionResult, FetchRequest, FetchTopic, ListOffsetsPartition,
     ListOffsetsRequest, ListOffsetsTopic, ProducePartition, ProduceRequest, ProduceTopic,
@@ -170,6 +171,7 @@ impl Cluster {
     ) -> Result<()> {
         let mut requests = VecDeque::new();
         let mut in_flight = 0;
+        let waves: Vec<_> = waves.iter().flat_map(|wave| self.split(wave)).collect();
         for wave in waves {
             while in_flight + wave.len() > BATCHES_IN_FLIGHT_MAX
                 && let Some(node) = requests.pop_front()
@@ -214,6 +216,20 @@ impl Cluster {
             )));
         }
         Ok(())
+    }
+
+    /// Divides a wave so that no request exceeds a measured limit.
+    fn split<'a>(&self, wave: &'a [(Partition, Vec<u8>)]) -> Vec<&'a [(Partition, Vec<u8>)]> {
+        let limits = wave.iter().map(|(p, _)| self.request_bytes_max(p));
+        let limit = limits.min().unwrap_or(usize::MAX);
+        let size = |(p, batch): &(Partition, Vec<u8>)| request_bytes(p, batch.len());
+        let mut bytes = wave.first().map_or(0, size);
+        let parts = wave.chunk_by(|_, next| {
+            let fits = bytes + size(next) <= limit;
+            bytes = size(next) + if fits { bytes } else { 0 };
+            fits
+        });
+        parts.collect()
     }
 
     fn receive_acks(

@@ -59,6 +59,8 @@ const OVERRIDES: [&str; 12] = [
 /// The batch sizes that a copy should admit: what fits in a request of 100 MiB, or less if the target has a policy against that.
 const COPY_BATCH_BYTES: [u64; 2] = [99 << 20, 8 << 20];
 const KAFKA_SEGMENT_BYTES_MIN: u64 = 1 << 20;
+/// A record that becomes too old within this time would not reach the target before that.
+const TRANSIT_MS: i64 = 1000;
 const SET_ON_TOPIC: i8 = 1;
 const TOPIC_RESOURCE: i8 = 2;
 
@@ -117,11 +119,20 @@ impl Settings {
         self.limit(TOMBSTONE_MS)
     }
 
-    pub(super) fn limits(&self) -> Limits {
+    /// What the topic admits when its broker's clock shows `now_ms`.
+    pub(super) fn limits(&self, now_ms: i64) -> Limits {
         let bytes = self.limit(MAX_BYTES).min(self.limit(SEGMENT_BYTES));
+        let [max_age, max_ahead] = [MAX_AGE, MAX_AHEAD].map(|name| match self.get(name).parse() {
+            Ok(ms) if ms < i64::MAX && !self.replaces_timestamps() => Some::<i64>(ms),
+            _ => None,
+        });
         Limits {
             batch_bytes: usize::try_from(bytes).unwrap_or(usize::MAX),
             needs_key: self.is_compacted(),
+            earliest: max_age.map_or(i64::MIN, |ms| {
+                now_ms.saturating_sub(ms - TRANSIT_MS.min(ms / 10))
+            }),
+            latest: max_ahead.map_or(i64::MAX, |ms| now_ms.saturating_add(ms)),
         }
     }
 

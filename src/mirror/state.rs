@@ -37,6 +37,8 @@ pub(super) struct State {
     pub(super) stopped: BTreeMap<String, Stop>,
     /// Stopped topics that are being tried again. Their first error stops them.
     pub(super) on_trial: BTreeSet<String>,
+    /// Whether a connection broke during a write, which may have been too large for the target.
+    pub(super) has_lost_write: bool,
     pub(super) report: Report,
     warnings: BTreeSet<String>,
     /// When the current outage began, and the last message about it.
@@ -54,6 +56,7 @@ impl State {
             stale: BTreeSet::new(),
             stopped: BTreeMap::new(),
             on_trial: BTreeSet::new(),
+            has_lost_write: false,
             report: Report::default(),
             warnings: BTreeSet::new(),
             outage: None,

@@ -68,22 +68,18 @@ impl Session<'_> {
             .ok_or_else(not_copied)?;
         let position = placement.position(cursor.target_end);
         cursor.position = position.unwrap_or(placement.map.source_end);
-        let mut comparison = Comparison {
-            source: &mut self.source,
-            target: &mut self.target,
-            partition,
-            cursor,
-            placement,
-        };
+        let mut comparison = self.comparison(partition).ok_or_else(not_copied)?;
+        let mut history = comparison.placement.history;
+        let may_lack_tombstones = history.may_lack_tombstones;
         let equal = comparison.compare_records(stable_end)?.map_err(differs)?;
         if position.is_none() {
             return Err(foreign_records(&comparison.cursor.target));
         }
-        comparison.check_continuity(&mut { placement.history })?;
+        comparison.check_continuity(&mut history)?;
         let plan = &comparison.cursor.plan;
         if (plan.source_settings.is_compacted()
             || plan.settings.is_compacted()
-            || placement.history.may_lack_tombstones)
+            || may_lack_tombstones)
             && let Some(message) = comparison.find_deleted_keys()?
         {
             return Err(differs(message));
@@ -112,12 +108,10 @@ impl Comparison<'_> {
         while let Some(original) = originals.seek(next)?.filter(|record| record.offset < end) {
             let offset = original.offset;
             next = offset + 1;
-            let at = map.to_target(offset);
-            if !(copies.stored.start..cursor.target_end).contains(&at)
-                || map.to_source(at) != offset
-            {
+            let stored = copies.stored.start..cursor.target_end;
+            let Some(at) = map.find(offset).filter(|at| stored.contains(at)) else {
                 return Ok(Err(missing(offset)));
-            }
+            };
             if let Some(key) = original.key() {
                 compacted.remove(&key);
             }

@@ -126,3 +126,67 @@ fn records_that_the_target_cannot_store_are_reported_and_the_rest_arrives() {
     pair.mirror("--verify")
         .fails_with("offset 5 of t/0 is missing");
 }
+
+#[test]
+fn a_record_above_the_request_limit_is_reported_and_smaller_requests_carry_the_rest() {
+    let mut pair = Pair::start();
+    let limits = [
+        "--max-memory-bytes=4000000",
+        "--max-batch-bytes=1500000",
+        "--max-fetch-bytes=1500000",
+    ];
+    pair.target = crate::harness::Server::start(&pair.directory.path().join("small"), &limits);
+    pair.to = pair.target.address.to_string();
+    run(
+        &pair.source,
+        "topics alter t --config max.message.bytes=3000000",
+    );
+    for lines in [record(2_000_000), record(1_999_000), record(5)] {
+        feed(&pair.source, "t", &lines);
+    }
+    pair.mirror("").fails_with("skipped offset 5 of t/0");
+    let copied = run(&pair.target, "consume t --from 5");
+    assert!(copied == record(1_999_000) + &record(5));
+
+    // Each of these fits, but the rounds grow until a request holds several.
+    run(&pair.source, "topics create wide --partitions 8");
+    for partition in (0..8).chain(0..8) {
+        let arguments = format!("wide/{partition}");
+        feed(&pair.source, &arguments, &record(1_000_000));
+    }
+    assert_eq!(pair.mirror("").output(0), "t\t0\nwide\t16\n");
+}
+
+#[test]
+fn a_timestamp_that_the_target_will_never_admit_is_skipped_and_a_near_one_awaited() {
+    let pair = Pair::start();
+    pair.mirror("").output(0);
+    run(
+        &pair.target,
+        "topics alter t --config message.timestamp.before.max.ms=1d --config message.timestamp.after.max.ms=1h",
+    );
+    restrict(&pair.target);
+    run(
+        &pair.source,
+        "topics alter t --config message.timestamp.after.max.ms=9000000000000000",
+    );
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+    let (old, near) = (now - 2 * 86_400_000, now + 86_400_000);
+    let lines = [old, now, now * 1000, now, near, now]
+        .map(|time| format!("{{\"value\":\"{time}\",\"timestamp\":{time}}}\n"));
+    feed(&pair.source, "t --json", &lines.concat());
+    let message = pair.mirror("").output(1);
+    for text in [
+        "skipped offset 5 ",
+        "skipped offset 7 ",
+        "waits at offset 9 ",
+    ] {
+        assert!(message.contains(text), "{message}");
+    }
+    super::permissions::administer(&pair.target, "acls allow ANONYMOUS alter-configs --topic *");
+    assert_eq!(pair.mirror("").output(0), "t\t2\n");
+    assert_eq!(
+        run(&pair.target, "consume t --from 5"),
+        format!("{now}\n{now}\n{near}\n{now}\n")
+    );
+}

@@ -3,7 +3,7 @@
 use super::{Pair, Running, run};
 use crate::harness::Server;
 
-fn administer(server: &Server, line: &str) {
+pub(super) fn administer(server: &Server, line: &str) {
     Running::start(&format!("{line} --data-dir {}", server.data_dir.display())).output(0);
 }
 

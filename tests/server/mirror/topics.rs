@@ -96,7 +96,7 @@ fn going_back_to_the_original_fails_instead_of_skipping_it() {
 }
 
 #[test]
-fn a_record_above_the_targets_request_limit_stops_only_its_topic() {
+fn a_record_above_the_targets_request_limit_does_not_stop_a_follower() {
     let pair = Pair::start();
     let flags = ["memory", "batch", "fetch"].map(|limit| format!("--max-{limit}-bytes=1048576"));
     let small = Server::start(
@@ -109,9 +109,9 @@ fn a_record_above_the_targets_request_limit_stops_only_its_topic() {
     );
     feed(&pair.source, "large", &("x".repeat(3 << 20) + "\n"));
     let mut follower = mirror(&pair.source, &small, "--follow");
-    follower.wait_for_message("to large/0, at source offset 0");
-    produce(&pair.source, "t", 5..6);
-    run(&small, "consume t --follow --count 6 --timeout 120000");
+    follower.wait_for_message("skipped offset 0 of large/0");
+    produce(&pair.source, "large", 0..1);
+    run(&small, "consume large --follow --count 1 --timeout 120000");
 }
 
 #[test]
