@@ -89,6 +89,9 @@ impl Source {
         if inside.starts_with("compat/kafka/") || inside.starts_with("compat/line/") {
             return "protocol";
         }
+        if inside == "compat/broker.rs" {
+            return "broker";
+        }
         let first = inside.split('/').next().unwrap_or_default();
         match first.strip_suffix(".rs").unwrap_or(first) {
             "lib" | "main" => "",
@@ -198,6 +201,39 @@ fn modules_name_only_what_is_below_them() {
         }
     }
     assert_none("layers are broken", &found);
+}
+
+#[test]
+fn the_store_names_no_coordinator() {
+    let store = [
+        "read/",
+        "registry.rs",
+        "store.rs",
+        "topics/",
+        "upkeep/",
+        "write/",
+    ];
+    let above = [
+        "Broker<",
+        "Coordinator",
+        "coordinator::",
+        "groups::",
+        "security::",
+        "transactions::",
+    ];
+    let mut found = Vec::new();
+    for source in sources("src/broker", ".rs") {
+        let path = source.path.trim_start_matches("src/broker/");
+        if source.is_test() || !store.iter().any(|part| path.starts_with(part)) {
+            continue;
+        }
+        for (number, line) in source.code() {
+            if above.iter().any(|name| line.contains(name)) {
+                found.push(format!("{}:{number}: {}", source.path, line.trim()));
+            }
+        }
+    }
+    assert_none("the store names what is above it", &found);
 }
 
 #[test]

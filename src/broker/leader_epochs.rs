@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use super::Broker;
 use crate::api::{ApiError, Target};
+use crate::broker::store::Store;
 use crate::fs::{Fs, may_be_transient};
 use crate::storage::Error;
 use crate::storage::data_dir::{EpochHistory, LEADER_EPOCHS, LeaderEpochs};
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Begins a new epoch at the end of every open log, with one write for all. Call it before the first append.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! The broker: topics and partitions, the durability point of a turn, readers that wait.
+//! The broker: a store of topics and partitions (`store.rs`), and above it the coordinator of groups and transactions (`coordinator/`).
 //!
 //! It is handed requests and the time, and hands back responses; it knows neither protocols nor sockets. A turn of the
 //! event loop uses it in this order:
@@ -16,6 +16,8 @@
 #![forbid(unsafe_code)]
 
 mod caller;
+#[path = "../compat/broker.rs"]
+mod compat;
 pub mod configs;
 mod coordinator;
 mod errors;
@@ -28,44 +30,29 @@ mod registry;
 mod security;
 mod start;
 mod stats;
+mod store;
 mod topics;
 mod transactions;
+mod turn;
 mod upkeep;
 mod write;
 
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
-use std::rc::Rc;
-use std::time::Duration;
 
 use crate::api::{
-    ApiError, ConnectionId, ErrorCode, Now, PartitionKey, Request, Response, TailEvent,
+    ApiError, ConnectionId, ErrorCode, Now, Request, Response, TailEvent, counted, quoted,
 };
 use crate::fs::Fs;
 
-use crate::storage::data_dir::DataDir;
-use crate::storage::{FsyncPolicy, LogContext};
+use crate::storage::FsyncPolicy;
 
-use configs::{Defaults, Overrides};
 pub(crate) use coordinator::lag::TopicLags;
-use groups::classic::Classic;
 use groups::{Groups, Leave};
-use partition::Partitions;
 use read::reader::Reader;
-use read::waiters::Waiters;
-use registry::Topics;
-use stats::Stats;
-use topics::making::Making;
-use upkeep::compaction::Cleaner;
-use upkeep::deletions::Removals;
-use upkeep::retention::Retention;
-use write::durability::Durability;
-use write::ownership::Ownership;
-use write::route::LastTarget;
-use write::space::Space;
+use store::Store;
 
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
 pub use groups::{ConsumeId, Ticket};
@@ -128,51 +115,15 @@ pub enum Resumed {
     Waiting,
 }
 
-/// The broker.
+/// The broker: a store, and the state that the coordinator keeps in it.
 #[derive(Debug)]
 pub struct Broker<F: Fs> {
-    fs: F,
-    settings: Settings,
-    context: Rc<LogContext<F>>,
-    /// The values of `--config`.
-    defaults: Overrides,
-    /// What `defaults` was merged from.
-    defaults_by_source: Defaults,
-    topics: Topics,
-    /// Topics that are there and could not be opened, with the reason.
-    unserved: BTreeMap<String, String>,
-    /// The target of the append before; cleared when a topic changes or is deleted.
-    last: Option<LastTarget>,
-    partitions: Partitions<F>,
-    /// The number of this turn of the loop.
-    turn: u64,
-    /// Time of a client's last request, by the monotonic clock.
-    last_heard: Duration,
-    /// Which partitions are to be written and synced, and when.
-    durability: Durability,
-    journal: write::journal::Journaling<F>,
-    waiters: Waiters,
     groups: Groups,
-    classic: Classic,
     transactions: transactions::Transactions,
     suspension: coordinator::suspension::Suspension,
-    retention: Retention,
-    cleaner: Cleaner<F>,
-    backup: upkeep::backup::Backup,
-    snapshots: upkeep::producers::SnapshotQueue,
-    space: Space,
-    ownership: Ownership,
     security: security::Security,
-    /// Files on their way out.
-    removals: Removals<F>,
-    /// Topics whose partitions are being made, and how many there were so far.
-    making: VecDeque<Making<F>>,
-    makings: u64,
-    /// Partitions that were made at once in this turn.
-    made_in_turn: u32,
-    stats: Stats,
-    /// The last field, so that the lock is released when no task works in the directory any more.
-    data_dir: DataDir<F>,
+    /// The last field, because it holds the lock of the data directory.
+    store: Store<F>,
 }
 
 impl<F: Fs> Broker<F> {
@@ -182,13 +133,14 @@ impl<F: Fs> Broker<F> {
     }
 
     fn handle_for(&mut self, reader: Reader<'_>, request: &Request<'_>, now: Now) -> Outcome {
-        let reply = Outcome::Reply;
-        self.last_heard = now.mono;
+        let (reply, connection) = (Outcome::Reply, reader.connection);
+        self.store.last_heard = now.mono;
         if is_change(request)
-            && let Err(error) = self.look_at_owner(now)
+            && let Err(error) = self.store.look_at_owner(now)
         {
-            return reply(self.refusal(error));
+            return reply(self.store.refusal(error));
         }
+        let store = &mut self.store;
         let outcome = match request {
             Request::Append(..) => Err(ApiError::new(
                 ErrorCode::BadArgument,
@@ -200,16 +152,16 @@ impl<F: Fs> Broker<F> {
                 max_records,
                 wait,
                 crc,
-            } => self.read(reader, *target, *from, (*max_records, *crc), (*wait, now)),
+            } => store.read(reader, *target, *from, (*max_records, *crc), (*wait, now)),
             Request::Fetch {
                 target,
                 from,
                 portion,
                 wait,
-            } => self.fetch(reader, *target, *from, *portion, (*wait, now)),
-            Request::Tail(from) => self.tail(reader, *from, now),
+            } => store.fetch(reader, *target, *from, *portion, (*wait, now)),
+            Request::Tail(from) => store.tail(reader, *from, now),
             Request::Stop => {
-                self.stop(reader.connection);
+                self.stop(connection);
                 Ok(reply(Response::Done))
             }
             Request::Consume(_)
@@ -218,30 +170,35 @@ impl<F: Fs> Broker<F> {
             | Request::Committed { .. }
             | Request::Groups
             | Request::Forget(_) => self.handle_group(reader, request, now),
-            Request::Offsets(target) => self.offsets(reader, *target).map(reply),
-            Request::At(target, time) => self.at(reader, *target, *time, now).map(reply),
-            Request::Explain(target, from) => self.explain(*target, *from, now).map(reply),
+            Request::Offsets(target) => store.offsets(reader, *target).map(reply),
+            Request::At(target, time) => store.at(reader, *target, *time, now).map(reply),
+            Request::Explain(target, from) => store.explain(*target, *from, now).map(reply),
             Request::Create {
                 topic,
                 partitions,
                 configs,
-            } => self.create_topic(Some(reader.connection), topic, *partitions, configs, now),
+            } => {
+                self.coordinator()
+                    .create_topic(Some(connection), topic, *partitions, configs, now)
+            }
             Request::Delete(topic) => self
+                .coordinator()
                 .delete_topic(topic, now)
                 .map(|()| reply(Response::Done)),
-            Request::Alter { topic, configs } => self.alter_topic(topic, configs, now).map(reply),
-            Request::Partitions(name, n) => self.add_partitions(reader.connection, name, *n, now),
-            Request::Trim(target, offset) => self.trim(*target, *offset, now).map(reply),
-            Request::Topics => Ok(reply(self.list_topics())),
-            Request::Describe(topic) => self.describe_topic(topic).map(reply),
-            Request::Segments(target) => self.segments(*target).map(reply),
+            Request::Alter { topic, configs } => store.alter_topic(topic, configs, now).map(reply),
+            Request::Partitions(name, n) => store.add_partitions(connection, name, *n, now),
+            Request::Trim(target, offset) => store.trim(*target, *offset, now).map(reply),
+            Request::Topics => Ok(reply(store.list_topics())),
+            Request::Describe(topic) => store.describe_topic(topic).map(reply),
+            Request::Segments(target) => store.segments(*target).map(reply),
             Request::Sync => {
-                self.park_sync(reader.connection);
+                store.park_sync(connection);
                 Ok(Outcome::Parked)
             }
             Request::Stats => Ok(reply(self.stats(now))),
         };
-        outcome.unwrap_or_else(|error| reply(self.refusal(error)))
+        self.coordinator().rebalance_grown();
+        outcome.unwrap_or_else(|error| reply(self.store.refusal(error)))
     }
 
     /// A request about consumer groups.
@@ -252,18 +209,20 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<Outcome, ApiError> {
         match *request {
-            Request::Consume(ref consume) => self.consume(reader, consume, now),
+            Request::Consume(ref consume) => self.coordinator().consume(reader, consume, now),
             Request::Ack { partition, offset } => {
-                let ticket = self.acknowledge(reader.connection, partition, offset, now);
-                Ok(Outcome::Commit(self.counted(ticket)))
+                let ticket =
+                    self.coordinator()
+                        .acknowledge(reader.connection, partition, offset, now);
+                Ok(Outcome::Commit(self.store.counted(ticket)))
             }
             Request::Commit {
                 group,
                 target,
                 offset,
             } => {
-                let ticket = self.commit(group, target, offset, now);
-                Ok(Outcome::Commit(self.counted(ticket)))
+                let ticket = self.coordinator().commit(group, target, offset, now);
+                Ok(Outcome::Commit(self.store.counted(ticket)))
             }
             Request::Committed { group, target } => {
                 self.committed(group, target).map(Outcome::Reply)
@@ -275,118 +234,70 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// An error as a response, counted.
-    fn refusal(&mut self, error: ApiError) -> Response {
-        self.stats.errors += 1;
-        Response::Error(error)
-    }
-
-    /// A result whose error is counted.
-    fn counted<T, E>(&mut self, result: Result<T, E>) -> Result<T, E> {
-        self.stats.errors += u64::from(result.is_err());
-        result
-    }
-
-    /// Topic and number of a partition, for messages.
-    fn place(&self, key: PartitionKey) -> (&str, u32) {
-        let partition = self.partitions.get(key);
-        let topic = partition.and_then(|partition| self.topics.get(partition.topic));
-        let name = topic.map_or("a deleted topic", |topic| &topic.name);
-        (name, partition.map_or(0, |partition| partition.number))
-    }
-
-    /// A connection whose parked request or tail can go on: records came, its time is over, its topic was deleted. A connection is named once
-    /// for each such change, in slices: the caller goes on with the next turn where a budget ends.
-    pub fn next_ready(&mut self, now: Now) -> Option<ConnectionId> {
-        // What came since the turn began is not read yet, and may be a heartbeat.
-        self.expire_members(now);
-        let connection = self.waiters.next_ready(now.mono)?;
-        if self.groups.has_members() {
-            self.check_ack_wait(connection, now);
-        }
-        Some(connection)
-    }
-
-    /// Passes the answers to joins and syncs to the sessions that wait for them.
-    pub(crate) fn wake_members(&mut self) {
-        for (connection, answer) in self.take_member_answers() {
-            self.waiters.answer_member(connection, answer);
-        }
-    }
-
     /// The connection is gone: ends whatever it waits for.
     pub fn forget(&mut self, connection: ConnectionId) {
-        self.waiters.fetches.close(connection);
-        self.end_share_wait(connection);
-        self.disconnect_worker(connection);
-        self.leave(connection, Leave::Gone);
+        self.store.waiters.fetches.close(connection);
+        self.coordinator().end_share_wait(connection);
+        self.coordinator().disconnect_worker(connection);
+        self.coordinator().leave(connection, Leave::Gone);
         self.give_up(connection);
         self.security.forget(connection);
 
-        self.transactions.disconnect(connection, self.last_heard);
+        self.transactions
+            .disconnect(connection, self.store.last_heard);
         self.groups.forget_name(connection);
-        self.classic.forget(connection, self.last_heard);
+        self.groups
+            .classic
+            .forget(connection, self.store.last_heard);
     }
 
     /// The connection wants no more of what it waits for; what it was sent is on its way.
     pub fn stop(&mut self, connection: ConnectionId) {
-        self.end_share_wait(connection);
-        self.leave(connection, Leave::Stopped);
+        self.coordinator().end_share_wait(connection);
+        self.coordinator().leave(connection, Leave::Stopped);
     }
 
     /// Closes files that are open only because somebody may read them again, where their descriptors are wanted. Returns whether there were any.
     pub fn let_go_descriptors(&self) -> bool {
-        self.context.let_go_descriptors()
-    }
-
-    /// When [`Broker::flush`], [`Broker::next_ready`] or [`Broker::tick`] wants to be called at the latest, by the monotonic clock: zero for
-    /// at once, `None` for no hurry.
-    #[must_use]
-    pub fn next_deadline(&self) -> Option<Duration> {
-        if self.ownership.is_refused() {
-            let is_urgent = self.groups.is_urgent() || self.classic.has_answers();
-            let times = [self.waiters.next_deadline(), self.membership_deadline()];
-            let urgent = is_urgent.then_some(Duration::ZERO);
-            return times.into_iter().flatten().chain(urgent).min();
-        }
-        let is_urgent =
-            self.groups.is_urgent() || !self.making.is_empty() || self.classic.has_answers();
-        let paused = self.backup.paused_until();
-        [
-            is_urgent.then_some(Duration::ZERO),
-            self.durability.next_deadline(),
-            self.has_too_many_producers().then_some(Duration::ZERO),
-            self.context
-                .has_damaged_txn_index
-                .get()
-                .then_some(Duration::ZERO),
-            self.snapshots.next_deadline(),
-            self.removals.next_deadline(),
-            self.waiters.next_deadline(),
-            paused.or(Some(self.retention.next_deadline())),
-            paused.or(self.cleaner.next_deadline()),
-            self.state_deadline(),
-            self.membership_deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        self.store.context.let_go_descriptors()
     }
 
     /// Tells how many connections there are now, for STATS.
     pub fn set_connections(&mut self, connections: u64) {
-        self.stats.connections = connections;
+        self.store.stats.connections = connections;
     }
 
     /// Counts errors that were answered without asking the broker (an unknown verb, a line too long), for STATS.
     pub fn add_errors(&mut self, errors: u64) {
-        self.stats.errors += errors;
+        self.store.stats.errors += errors;
     }
 
     /// What it was started with.
     #[must_use]
     pub fn settings(&self) -> &Settings {
-        &self.settings
+        &self.store.settings
+    }
+
+    /// FORGET.
+    fn forget_group(&mut self, group: &[u8], now: Now) -> Result<(), ApiError> {
+        self.check_known(group)?;
+        let members = self.groups.group_summary(group).members;
+        if members > 0 {
+            return Err(ApiError::new(
+                ErrorCode::BadArgument,
+                format!(
+                    "group {} has {}; only an empty group can be deleted",
+                    quoted(group),
+                    counted(members, "consumer")
+                ),
+            ));
+        }
+        self.coordinator().delete_group(group, now)
+    }
+
+    /// Names a connection that may consume. COMMITTED shows the name.
+    pub fn introduce(&mut self, connection: ConnectionId, name: &str) {
+        self.groups.introduce(connection, name);
     }
 }
 

@@ -7,12 +7,13 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, PartitionKey, Target, counted, quoted};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
 
 use super::configs::{InForce, Overrides};
+use super::errors;
 use super::partitioner::Sticky;
-use super::{Broker, errors};
 
 /// The longest name.
 const NAME_BYTES_MAX: usize = 249;
@@ -234,7 +235,7 @@ pub(super) fn check_own_name(name: &[u8]) -> Result<&str, ApiError> {
     Ok(name)
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// The configs in force for a topic with these overrides.
     pub(super) fn in_force<'a>(&'a self, overrides: Option<&'a Overrides>) -> InForce<'a> {
         InForce {

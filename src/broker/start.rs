@@ -8,7 +8,8 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::PartitionKey;
+use crate::api::{Now, PartitionKey};
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
@@ -96,11 +97,11 @@ impl<F: Fs> Broker<F> {
         context.note_time(clock.now());
         context.sync_at_once(is_synced);
         context.upgrade(&settings.data_dir, &loaded);
-        let mut broker = Self {
+        let groups = Groups::new(started.mono, Classic::new(random_id().map_err(words)?));
+        let mut store = Store {
             fs,
             space: Space::new(settings.min_free_bytes),
             ownership: Ownership::default(),
-            security,
             settings,
             data_dir,
             context: Rc::clone(&context),
@@ -115,31 +116,69 @@ impl<F: Fs> Broker<F> {
             durability: Durability::default(),
             journal: Journaling::new(replayed.kept.is_some()),
             waiters: Waiters::default(),
-
-            groups: Groups::new(started.mono),
-            classic: Classic::new(random_id().map_err(words)?),
             retention: Retention::new(started.mono.saturating_add(delay)),
             cleaner: Cleaner::new(),
             backup: Backup::default(),
             snapshots: SnapshotQueue::default(),
-            transactions: Transactions::default(),
-            suspension: Suspension::default(),
             removals: Removals::new(loaded.unfinished),
             making: VecDeque::new(),
             makings: 0,
             made_in_turn: 0,
+            grown: Vec::new(),
             stats: Stats::since(started),
         };
-        broker.open_all(&loaded.topics, StartFrom { is_clean }, clock)?;
+        store.open_all(&loaded.topics, StartFrom { is_clean }, clock)?;
         let mut unserved = loaded.unserved.iter();
-        unserved.try_for_each(|(topic, error)| broker.leave_unserved(topic, error))?;
-        broker.unserved.extend(loaded.unread);
-        broker.mark_damaged(&loaded.lost, replayed);
-        broker.begin_leader_epoch(started.wall_ms).map_err(words)?;
-        broker.after_open(is_clean, clock);
-        Ok(broker)
+        unserved.try_for_each(|(topic, error)| store.leave_unserved(topic, error))?;
+        store.unserved.extend(loaded.unread);
+        store.mark_damaged(&loaded.lost, replayed);
+        store.begin_leader_epoch(started.wall_ms).map_err(words)?;
+        store.after_open(is_clean, clock.now());
+        Ok(Self::load(store, groups, security, is_clean, clock))
     }
 
+    /// Restores the groups and transactions from the logs of an open store.
+    fn load(
+        store: Store<F>,
+        groups: Groups,
+        security: Security,
+        is_clean: bool,
+        clock: &dyn Clock,
+    ) -> Self {
+        let mut broker = Self {
+            groups,
+            transactions: Transactions::default(),
+            suspension: Suspension::default(),
+            security,
+            store,
+        };
+        broker.load_coordinators(is_clean, clock);
+        broker.store.plan_snapshots();
+        broker
+    }
+
+    /// Syncs and closes every partition, then writes clean-shutdown.
+    ///
+    /// # Errors
+    /// One line; no marker was written then, and the process exits with 1.
+    pub fn close(&mut self, clock: &dyn Clock) -> Result<(), String> {
+        if self.store.data_dir.is_read_only() {
+            return Ok(());
+        }
+        self.store
+            .check_owner(clock.now())
+            .map_err(|error| error.message)?;
+        self.store.remove_backup_ends();
+        self.store.complete_makings(clock.now());
+        self.coordinator().rebalance_grown();
+        self.coordinator().note_members(clock.now());
+        self.transactions.marker_work = None;
+        self.flush_with(usize::MAX, clock);
+        self.store.close_files(clock)
+    }
+}
+
+impl<F: Fs> Store<F> {
     /// Sets the health of partitions with a loss that their own files do not show.
     fn mark_damaged(&mut self, without_dir: &[(String, u32)], replayed: &Replayed) {
         let without_dir: BTreeSet<_> = without_dir
@@ -172,7 +211,7 @@ impl<F: Fs> Broker<F> {
     /// read-only, nothing waits for a sync any more, and all are opened anew for reading.
     ///
     /// # Errors
-    /// As [`Broker::leave_unserved`].
+    /// As [`Store::leave_unserved`].
     fn open_all(
         &mut self,
         files: &[TopicFile],
@@ -263,8 +302,7 @@ impl<F: Fs> Broker<F> {
         Ok(())
     }
 
-    fn after_open(&mut self, is_clean: bool, clock: &dyn Clock) {
-        let now = clock.now();
+    fn after_open(&mut self, is_clean: bool, now: Now) {
         if self.data_dir.is_read_only() {
             let refusal = errors::read_only(&self.settings.data_dir);
             self.durability.failed = Some(refusal.clone());
@@ -298,14 +336,6 @@ impl<F: Fs> Broker<F> {
                 self.fail_sync(key, &Error::ReadOnly);
             }
         }
-        let delay_ms = self
-            .in_force(None)
-            .number("group.initial.rebalance.delay.ms");
-        self.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
-        let settings = self.in_force(None).describe_all();
-        self.groups.configs.set_defaults(settings);
-        self.load_coordinators(is_clean, clock);
-        self.plan_snapshots();
     }
 
     /// Closes all logs. Many are synced by one call: a stop is a kill where it takes more than some seconds. Returns what failed first.
@@ -368,21 +398,8 @@ impl<F: Fs> Broker<F> {
         false
     }
 
-    /// Syncs and closes every partition, then writes clean-shutdown.
-    ///
-    /// # Errors
-    /// One line; no marker was written then, and the process exits with 1.
-    pub fn close(&mut self, clock: &dyn Clock) -> Result<(), String> {
-        if self.data_dir.is_read_only() {
-            return Ok(());
-        }
-        self.check_owner(clock.now())
-            .map_err(|error| error.message)?;
-        self.remove_backup_ends();
-        self.complete_makings(clock.now());
-        self.note_members(clock.now());
-        self.transactions.marker_work = None;
-        self.flush_with(usize::MAX, clock);
+    /// Closes the logs and the journal after the last flush, and writes clean-shutdown.
+    fn close_files(&mut self, clock: &dyn Clock) -> Result<(), String> {
         let mut failure = self
             .durability
             .failed
@@ -394,7 +411,7 @@ impl<F: Fs> Broker<F> {
             .or(unclosed)
             .or(journal.err().map(|error| error.to_string()));
         // The last files need descriptors, which the logs may all hold.
-        self.let_go_descriptors();
+        self.context.let_go_descriptors();
         for id in self.topics.doubtful() {
             if let Err(error) = self.restore_topic(id) {
                 failure.get_or_insert(error.message);

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::api::{Asked, Histogram, Now, PartitionHealth, PartitionKey, Response, Times, Traffic};
+use crate::api::{Asked, Histogram, Now, PartitionHealth, Response, Times, Traffic};
 use crate::fs::Fs;
 
 use super::Broker;
@@ -77,26 +77,21 @@ impl Stats {
 }
 
 impl<F: Fs> Broker<F> {
-    /// Counts records of a partition that readers are given.
-    pub(super) fn count_out(&mut self, key: PartitionKey, records: u64, bytes: u64) {
-        self.stats.traffic.add_out(records, bytes);
-        if let Some(partition) = self.partitions.get_mut(key) {
-            partition.traffic.add_out(records, bytes);
-        }
-    }
-
     pub(crate) fn set_memory_use(&mut self, bytes: usize, waiters: usize) {
-        (self.stats.memory_bytes, self.stats.memory_waiters) = (bytes, waiters);
+        (
+            self.store.stats.memory_bytes,
+            self.store.stats.memory_waiters,
+        ) = (bytes, waiters);
     }
 
     pub(crate) fn set_certificate_validity(&mut self, expiry_ms: u64, lifetime_ms: u64) {
-        self.stats.certificate_expiry_ms = expiry_ms;
-        self.stats.certificate_lifetime_ms = lifetime_ms;
+        self.store.stats.certificate_expiry_ms = expiry_ms;
+        self.store.stats.certificate_lifetime_ms = lifetime_ms;
     }
 
     /// Counts requests that are answered in this turn.
     pub fn count_answers(&mut self, asked: Asked, requests: u32) {
-        if let Some(answered) = self.stats.answered.get_mut(asked as usize) {
+        if let Some(answered) = self.store.stats.answered.get_mut(asked as usize) {
             *answered += requests;
         }
     }
@@ -104,7 +99,7 @@ impl<F: Fs> Broker<F> {
     /// Takes note of how long a turn of the loop took: so long the broker had the requests that the turn answered. The time that a request waited for
     /// records does not count.
     pub fn note_turn(&mut self, took: Duration) {
-        let stats = &mut self.stats;
+        let stats = &mut self.store.stats;
         stats.turn_times.note(took, 1);
         for (answered, times) in stats.answered.iter_mut().zip(&mut stats.answer_times) {
             if *answered > 0 {
@@ -117,28 +112,29 @@ impl<F: Fs> Broker<F> {
     #[must_use]
     pub fn times(&self) -> Times<'_> {
         Times {
-            fsyncs: &self.stats.fsync_times,
-            turns: &self.stats.turn_times,
-            requests: &self.stats.answer_times,
+            fsyncs: &self.store.stats.fsync_times,
+            turns: &self.store.stats.turn_times,
+            requests: &self.store.stats.answer_times,
         }
     }
 
     /// When the broker started.
     #[must_use]
     pub fn started(&self) -> Now {
-        self.stats.started
+        self.store.stats.started
     }
 
     /// STATS.
     pub(super) fn stats(&mut self, now: Now) -> Response {
-        let is_ready = self.check_appends(now).is_ok();
-        let stats = &self.stats;
+        let is_ready = self.store.check_appends(now).is_ok();
+        let store = &self.store;
+        let stats = &store.stats;
         let uptime = now.mono.saturating_sub(stats.started.mono);
-        let count = |is: fn(&&Partition<F>) -> bool| self.partitions.iter().filter(is).count();
+        let count = |is: fn(&&Partition<F>) -> bool| store.partitions.iter().filter(is).count();
         let read_only = count(|p| p.log.is_read_only());
         let damaged = count(|p| p.health() == PartitionHealth::Damaged);
-        let stored = self.partitions.iter().map(|p| p.log.bytes()).sum();
-        let free = self.fs.free_bytes(&self.settings.data_dir).unwrap_or(0);
+        let stored = store.partitions.iter().map(|p| p.log.bytes()).sum();
+        let free = store.fs.free_bytes(&store.settings.data_dir).unwrap_or(0);
         let small = |n: usize| u64::try_from(n).unwrap_or(u64::MAX);
         let whole = |n: u128| u64::try_from(n).unwrap_or(u64::MAX);
         let queues = self.groups.shares.counters;
@@ -146,9 +142,9 @@ impl<F: Fs> Broker<F> {
         Response::Stats(vec![
             ("uptime_ms", whole(uptime.as_millis())),
             ("connections", stats.connections),
-            ("topics", small(self.topics.len())),
-            ("partitions", u64::from(self.partitions.len())),
-            ("groups", small(self.group_count())),
+            ("topics", small(store.topics.len())),
+            ("partitions", u64::from(store.partitions.len())),
+            ("groups", small(self.groups.group_count())),
             ("records_in_total", stats.traffic.records_in),
             ("bytes_in_total", stats.traffic.bytes_in),
             ("records_out_total", stats.traffic.records_out),
@@ -163,21 +159,21 @@ impl<F: Fs> Broker<F> {
             ("retention_bytes_total", stats.retired_bytes),
             (
                 "deleted_files_waiting",
-                small(self.removals.files.waiting()),
+                small(store.removals.files.waiting()),
             ),
-            ("cleaner_is_running", u64::from(self.cleaner.is_running())),
+            ("cleaner_is_running", u64::from(store.cleaner.is_running())),
             ("cleaner_runs_total", stats.cleaner_runs),
             ("cleaner_slices_total", stats.cleaner_slices),
             ("cleaner_records_before_total", stats.cleaner_records_before),
             ("cleaner_records_after_total", stats.cleaner_records_after),
             ("cleaner_bytes_before_total", stats.cleaner_bytes_before),
             ("cleaner_bytes_after_total", stats.cleaner_bytes_after),
-            ("uncleanable_partitions", small(self.cleaner.uncleanable())),
+            ("uncleanable_partitions", small(store.cleaner.uncleanable())),
             ("ready", u64::from(is_ready)),
-            ("offline_topics", small(self.unserved.len())),
+            ("offline_topics", small(store.unserved.len())),
             (
                 "coordinators_suspended",
-                u64::from(self.state_error().is_some()),
+                u64::from(store.state_error().is_some()),
             ),
             ("transactional_ids", txn.ids),
             ("transactions_open", txn.open),

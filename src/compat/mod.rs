@@ -1,4 +1,4 @@
-//! Released items that the broker itself no longer uses. `kafka/` and `line/` are declared in `protocol`, whose private items they use.
+//! Released items that the broker itself no longer uses. `kafka/` and `line/` are declared in `protocol`, and `broker.rs` in `broker`, whose private items they use.
 
 #![forbid(unsafe_code)]
 

@@ -22,6 +22,7 @@ impl<F: Fs> Caller<'_, F> {
         let (isolation, now) = (self.isolation(), self.now());
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .resolve_isolated(isolation, target, spec, now)?)
     }
 
@@ -34,6 +35,7 @@ impl<F: Fs> Caller<'_, F> {
         let reader = self.reader();
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .browse_as(reader, target, stretch, is_wanted)?)
     }
 
@@ -46,6 +48,7 @@ impl<F: Fs> Caller<'_, F> {
         let connection = self.connection();
         Ok(self
             .authorize(Read, Topic(topic))?
+            .store
             .await_records(connection, topic, partitions, until)?)
     }
 
@@ -57,6 +60,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<IndexRows, RequestError> {
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .index_rows(target, segment, max)?)
     }
 
@@ -68,6 +72,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Vec<IndexRow>, RequestError> {
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .index_probes(target, segment, offset)?)
     }
 
@@ -79,6 +84,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<(u64, u64)>, RequestError> {
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .time_row(target, segment, timestamp)?)
     }
 
@@ -89,6 +95,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<SegmentOverview>, RequestError> {
         Ok(self
             .authorize(Describe, Topic(target.topic))?
+            .store
             .segment_after(target, base)?)
     }
 
@@ -98,6 +105,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<RetentionOutlook>, RequestError> {
         Ok(self
             .authorize(Describe, Topic(target.topic))?
+            .store
             .retention_outlook(target)?)
     }
 
@@ -106,8 +114,12 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
     ) -> Result<PartitionOverview, RequestError> {
         let broker = self.view(Describe, Topic(target.topic))?;
-        let mut overview = broker.partition_overview(target)?;
-        if let Some(found) = broker.partitions.get(broker.find_partition(target)?.0) {
+        let mut overview = broker.store.partition_overview(target)?;
+        if let Some(found) = broker
+            .store
+            .partitions
+            .get(broker.store.find_partition(target)?.0)
+        {
             overview.info.latest = found.log.read_end(self.isolation());
         }
         Ok(overview)
@@ -116,6 +128,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn timestamp_at(&mut self, target: Target<'_>, offset: i64) -> Option<i64> {
         self.authorize(Describe, Topic(target.topic))
             .ok()?
+            .store
             .timestamp_at(target, offset)
     }
 }

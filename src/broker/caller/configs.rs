@@ -11,8 +11,11 @@ use super::Caller;
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn topic_settings(&self, topic: &[u8]) -> Result<Vec<Setting>, RequestError> {
         let broker = self.view(DescribeConfigs, Topic(topic))?;
-        let (_, topic) = broker.find_topic(topic)?;
-        Ok(broker.defaults_by_source.describe_topic(&topic.overrides))
+        let (_, topic) = broker.store.find_topic(topic)?;
+        Ok(broker
+            .store
+            .defaults_by_source
+            .describe_topic(&topic.overrides))
     }
 
     /// The settings that a topic gets if it is created with `configs`.
@@ -23,12 +26,13 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Vec<Setting>, RequestError> {
         let broker = self.view(DescribeConfigs, Topic(topic))?;
         let own = Overrides::of_topic(configs.iter().map(|(name, value)| (&**name, &**value)))?;
-        Ok(broker.defaults_by_source.describe_topic(&own))
+        Ok(broker.store.defaults_by_source.describe_topic(&own))
     }
 
     pub(crate) fn broker_settings(&self) -> Result<Vec<Setting>, RequestError> {
         Ok(self
             .view(DescribeConfigs, Cluster)?
+            .store
             .defaults_by_source
             .describe_broker())
     }
@@ -42,11 +46,12 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         let defaults = self
             .view(AlterConfigs, Cluster)?
+            .store
             .altered_defaults(level, changes)?;
         if !validate_only {
             let broker = self.authorize_change(AlterConfigs, Cluster)?;
-            broker.look_at_owner(now)?;
-            broker.set_defaults(defaults, now)?;
+            broker.store.look_at_owner(now)?;
+            broker.store.set_defaults(defaults, now)?;
         }
         Ok(())
     }

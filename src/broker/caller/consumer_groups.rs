@@ -29,9 +29,9 @@ impl<F: Fs> Caller<'_, F> {
         if broker
             .groups
             .heartbeat
-            .may_match_regex(&request, &broker.topics, now.mono)
+            .may_match_regex(&request, &broker.store.topics, now.mono)
         {
-            let names = broker.topics.iter().map(|topic| &topic.name);
+            let names = broker.store.topics.iter().map(|topic| &topic.name);
             hidden.extend(
                 names
                     .filter(|name| !self.sees(Topic(name.as_bytes())))
@@ -40,6 +40,7 @@ impl<F: Fs> Caller<'_, F> {
         }
         let reply = self
             .authorize(Read, group)?
+            .coordinator()
             .consumer_heartbeat(request, &hidden, now);
         reply.map_err(|(fault, message)| RequestError::new(Code::Heartbeat(fault), message))
     }
@@ -51,7 +52,7 @@ impl<F: Fs> Caller<'_, F> {
         kind: GroupKind,
     ) -> Result<GroupDetails<'_>, RequestError> {
         let broker = self.view(Describe, Group(group.as_bytes()))?;
-        let summary = broker.group_summary(group.as_bytes());
+        let summary = broker.groups.group_summary(group.as_bytes());
         if summary.kind != kind {
             let message = format!(
                 "there is no group {} of type {}",
@@ -67,7 +68,7 @@ impl<F: Fs> Caller<'_, F> {
         // The group itself notices a deleted topic only at the next heartbeat.
         for member in &mut details.members {
             for partitions in [&mut member.assignment, &mut member.target] {
-                partitions.retain(|&(id, _)| broker.topics.find_uuid(id).is_some());
+                partitions.retain(|&(id, _)| broker.store.topics.find_uuid(id).is_some());
             }
         }
         if !details
@@ -97,7 +98,7 @@ impl<F: Fs> Caller<'_, F> {
         epoch: i32,
     ) -> Result<(), RequestError> {
         let broker = self.view(Describe, Group(group.as_bytes()))?;
-        broker.check_commits()?;
+        broker.store.check_commits()?;
         let membership = Membership {
             group,
             member: member.unwrap_or_default(),
@@ -116,7 +117,7 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn group_settings(&self, group: &str) -> Result<Vec<Setting>, RequestError> {
         let broker = self.view(DescribeConfigs, Group(group.as_bytes()))?;
-        broker.check_commits()?;
+        broker.store.check_commits()?;
         check_name(group.as_bytes())?;
         Ok(broker.groups.configs.settings(group))
     }
@@ -160,6 +161,7 @@ impl<F: Fs> Caller<'_, F> {
         });
         Ok(self
             .authorize_change(AlterConfigs, Group(group.as_bytes()))?
+            .coordinator()
             .alter_group_configs(group, changes, user, validate_only, now)?)
     }
 }

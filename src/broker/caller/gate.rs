@@ -102,7 +102,7 @@ impl<'a, F: Fs> Caller<'a, F> {
     }
 
     pub(crate) fn verdict(&self, run: &Run) -> &Verdict {
-        self.broker.verdict(run)
+        self.broker.store.verdict(run)
     }
 
     /// Whether the flush stored all changes of a transactional id. The markers of its decision may still follow.
@@ -116,7 +116,7 @@ impl<'a, F: Fs> Caller<'a, F> {
     }
 
     pub(crate) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
-        self.broker.commit_error(ticket)
+        self.broker.store.commit_error(ticket)
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -196,6 +196,7 @@ impl<'a, F: Fs> Caller<'a, F> {
         let now = self.now;
         let broker = self.authorize(operation, resource)?;
         broker
+            .store
             .check_owner(now)
             .inspect_err(|_| broker.add_errors(1))?;
         Ok(broker)

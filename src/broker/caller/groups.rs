@@ -10,6 +10,7 @@ use crate::api::{
 };
 use crate::auth::Operation::{Delete, Describe, Read};
 use crate::auth::Resource::{Group, Topic};
+use crate::broker::coordinator::Coordinator;
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Broker, Ticket, TopicLags};
 use crate::fs::Fs;
@@ -18,12 +19,12 @@ use super::Caller;
 
 impl<F: Fs> Caller<'_, F> {
     /// Authorizes a request of a group member. While the stored groups are unreadable, members must retry and keep their ids.
-    fn coordinator(&mut self, group: &str) -> Result<&mut Broker<F>, RequestError> {
+    fn coordinator(&mut self, group: &str) -> Result<Coordinator<'_, F>, RequestError> {
         let broker = self.authorize(Read, Group(group.as_bytes()))?;
-        broker.check_commits().map_err(|error| {
+        broker.store.check_commits().map_err(|error| {
             RequestError::new(Code::Heartbeat(HeartbeatFault::Unavailable), error.message)
         })?;
-        Ok(broker)
+        Ok(broker.coordinator())
     }
 
     pub(crate) fn join_group(
@@ -61,6 +62,7 @@ impl<F: Fs> Caller<'_, F> {
         let connection = self.connection();
         if answer.is_none() {
             self.own_state()
+                .store
                 .waiters
                 .park(connection, Wait::Member(None), None);
         }
@@ -70,7 +72,7 @@ impl<F: Fs> Caller<'_, F> {
     /// The answer to the connection's join or sync, once there is one.
     pub(crate) fn poll_member(&mut self) -> Option<MemberAnswer> {
         let connection = self.connection();
-        let waiters = &mut self.own_state().waiters;
+        let waiters = &mut self.own_state().store.waiters;
         let Wait::Member(answer) = &mut waiters.get_mut(connection)?.wait else {
             return None;
         };
@@ -93,9 +95,11 @@ impl<F: Fs> Caller<'_, F> {
         partitions: impl Iterator<Item = (&'p str, u32)>,
     ) -> Result<(), RequestError> {
         let now = self.now();
-        let broker = self.coordinator(membership.group)?;
-        match broker.check_commit(membership, now) {
-            Err(GroupFault::IllegalGeneration) if broker.has_held_all(membership, partitions) => {
+        let mut coordinator = self.coordinator(membership.group)?;
+        match coordinator.check_commit(membership, now) {
+            Err(GroupFault::IllegalGeneration)
+                if coordinator.has_held_all(membership, partitions) =>
+            {
                 Ok(())
             }
             result => Ok(result?),
@@ -130,7 +134,7 @@ impl<F: Fs> Caller<'_, F> {
     /// The topics whose offsets must not be deleted, because members subscribe to them.
     pub(crate) fn subscribed_topics(&self, group: &str) -> Result<BTreeSet<String>, RequestError> {
         let broker = self.view(Delete, Group(group.as_bytes()))?;
-        let topics = match broker.group_view(group.as_bytes()) {
+        let topics = match broker.groups.group_view(group.as_bytes()) {
             Some(_) if broker.groups.as_share(group.as_bytes()).is_some() => {
                 return Err(GroupFault::UnknownGroup.into());
             }
@@ -150,6 +154,7 @@ impl<F: Fs> Caller<'_, F> {
         self.check(Read, Group(group.as_bytes()))?;
         Ok(self
             .authorize_change(Read, Topic(target.topic))?
+            .coordinator()
             .commit_offset(group, target, committed, now)?)
     }
 
@@ -162,6 +167,7 @@ impl<F: Fs> Caller<'_, F> {
         self.check(Describe, Group(group.as_bytes()))?;
         Ok(self
             .view(Describe, Topic(topic.as_bytes()))?
+            .groups
             .committed_offset(group, topic, partition))
     }
 
@@ -173,13 +179,14 @@ impl<F: Fs> Caller<'_, F> {
         self.check(Delete, Group(group.as_bytes()))?;
         Ok(self
             .authorize_change(Read, Topic(target.topic))?
+            .coordinator()
             .queue_offset_deletion(group.as_bytes(), target)?)
     }
 
     /// Makes the deletions of groups and offsets durable that this request was allowed to make.
     pub(crate) fn sync_deletions(&mut self) -> Result<(), RequestError> {
         let now = self.now();
-        Ok(self.own_state().sync_deletions(now)?)
+        Ok(self.own_state().coordinator().sync_deletions(now)?)
     }
 
     pub(crate) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
@@ -189,9 +196,9 @@ impl<F: Fs> Caller<'_, F> {
     /// Deletes a group without members; [`Self::sync_deletions`] must follow.
     pub(crate) fn delete_group(&mut self, group: &str) -> Result<(), RequestError> {
         let broker = self.authorize_change(Delete, Group(group.as_bytes()))?;
-        broker.check_commits()?;
+        broker.store.check_commits()?;
         broker.check_group(group)?;
-        broker.queue_group_deletion(group.as_bytes());
+        broker.coordinator().queue_group_deletion(group.as_bytes());
         Ok(())
     }
 
@@ -201,7 +208,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> BTreeMap<String, BTreeMap<u32, CommittedOffset>> {
         let broker = self.view(Describe, Group(group.as_bytes()));
         let mut topics = broker
-            .map(|broker| broker.committed_offsets(group))
+            .map(|broker| broker.groups.committed_offsets(group))
             .unwrap_or_default();
         topics.retain(|topic, _| self.sees(Topic(topic.as_bytes())));
         topics
@@ -209,11 +216,11 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Includes hidden groups.
     pub(crate) fn group_count(&self) -> usize {
-        self.general().group_count()
+        self.general().groups.group_count()
     }
 
     pub(crate) fn group_summary(&self, group: &[u8]) -> Result<GroupSummary<'_>, RequestError> {
-        Ok(self.view_listed(group)?.group_summary(group))
+        Ok(self.view_listed(group)?.groups.group_summary(group))
     }
 
     /// The lag of a group over all partitions of a topic; 0 if either is hidden.
@@ -226,7 +233,7 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
         self.visible(
-            |broker| broker.group_ids(name.unwrap_or_default()),
+            |broker| broker.groups.group_ids(name.unwrap_or_default()),
             |group| Group(group),
         )
         .find(|&group| Some(group) != name)
@@ -311,7 +318,7 @@ impl<F: Fs> Caller<'_, F> {
         &'s self,
         group: &'s [u8],
     ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
-        self.visible(|broker| broker.group_ids(group), |id| Group(id))
-            .map(|id| (id, self.general().group_summary(id)))
+        self.visible(|broker| broker.groups.group_ids(group), |id| Group(id))
+            .map(|id| (id, self.general().groups.group_summary(id)))
     }
 }

@@ -89,7 +89,7 @@ impl<F: Fs> Caller<'_, F> {
         );
         self.log_refusal(|| {
             let broker = self.general();
-            let exists = broker.partition_count(resource.name()).is_some();
+            let exists = broker.store.partition_count(resource.name()).is_some();
             let advice = broker
                 .security
                 .policy
@@ -123,7 +123,12 @@ impl<F: Fs> Caller<'_, F> {
         if self.identity().is_control
             && secrets_equal(
                 password,
-                self.general().data_dir.owner_mark().trim_end().as_bytes(),
+                self.general()
+                    .store
+                    .data_dir
+                    .owner_mark()
+                    .trim_end()
+                    .as_bytes(),
             )
         {
             return Poll::Ready(Ok(Principal::Owner));
@@ -250,11 +255,15 @@ impl<F: Fs> Caller<'_, F> {
     /// Has a waiting fetch answered in this turn, which checks its permissions again.
     pub(crate) fn expire_wait(&mut self) {
         let (connection, now) = (self.connection(), self.now().mono);
-        self.own_state().waiters.set_deadline(connection, Some(now));
+        self.own_state()
+            .store
+            .waiters
+            .set_deadline(connection, Some(now));
     }
 
     pub(crate) fn is_mechanism_enabled(&self, name: &str) -> bool {
         self.general()
+            .store
             .in_force(None)
             .contains("sasl.enabled.mechanisms", name)
     }
@@ -263,6 +272,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn session_lifetime(&self) -> Duration {
         Duration::from_millis(
             self.general()
+                .store
                 .in_force(None)
                 .number("connections.max.reauth.ms")
                 .unsigned_abs(),

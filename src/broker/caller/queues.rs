@@ -26,9 +26,9 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Vec<Setting>, RequestError> {
         let (name, group) = (queue.as_bytes(), Group(queue.as_bytes()));
         let broker = self.view(Describe, group)?;
-        broker.check_commits()?;
+        broker.store.check_commits()?;
         check_name(name)?;
-        let summary = broker.group_summary(name);
+        let summary = broker.groups.group_summary(name);
         if summary.kind != GroupKind::Share && summary.state != GroupState::Dead {
             let message = format!(
                 "{} is a consumer group, not a queue; use another name",
@@ -58,7 +58,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Releases the records of `on_close=release` without waiting for the peer to close its side.
     pub(crate) fn release_on_close(&mut self) {
         let connection = self.connection();
-        self.own_state().disconnect_worker(connection);
+        self.own_state().coordinator().disconnect_worker(connection);
     }
 
     /// The partitions of a queue in order, starting at a topic and number.

@@ -23,7 +23,7 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         match self.authorize_append(target.topic) {
             Ok(broker) => {
-                let (run, error) = broker.append_many(target, first, more, now);
+                let (run, error) = broker.coordinator().append_many(target, first, more, now);
                 (run, error.map(Into::into))
             }
             Err(error) => (None, Some(error)),
@@ -39,16 +39,17 @@ impl<F: Fs> Caller<'_, F> {
         in_transaction: bool,
     ) -> bool {
         let now = self.now();
-        self.general().needs_long_creation(target.topic)
+        self.general().store.needs_long_creation(target.topic)
             && [Write, Create]
                 .into_iter()
                 .all(|operation| self.may(operation, Topic(target.topic)))
             && (!in_transaction || self.own_transaction().is_ok())
             && self.authorize_append(target.topic).is_ok_and(|broker| {
                 broker
+                    .store
                     .check_appends(now)
-                    .and_then(|()| broker.check_automatic_creation(target, payload, now))
-                    .and_then(|()| broker.create_aside(target.topic, &[], now))
+                    .and_then(|()| broker.store.check_automatic_creation(target, payload, now))
+                    .and_then(|()| broker.coordinator().create_aside(target.topic, &[], now))
                     .is_ok()
             })
     }
@@ -60,7 +61,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<&mut Broker<F>, RequestError> {
         if !self.may(Create, Topic(topic)) {
             let broker = self.authorize(Write, Topic(topic))?;
-            if broker.partition_count(topic).is_none() && broker.creates_topics() {
+            if broker.store.partition_count(topic).is_none() && broker.store.creates_topics() {
                 self.authorize(Create, Topic(topic))?;
             }
         }
@@ -79,12 +80,17 @@ impl<F: Fs> Caller<'_, F> {
             self.authorize(Write, TransactionalId(id.as_bytes()))?;
         }
         let broker = self.authorize_change(Write, Topic(target.topic))?;
-        let appended = broker.produce(target, batch, knows_zstd, transaction, now);
-        broker.counted(appended)
+        let appended = broker
+            .coordinator()
+            .produce(target, batch, knows_zstd, transaction, now);
+        broker.store.counted(appended)
     }
 
     pub(crate) fn new_producer_id(&self) -> Result<i64, RequestError> {
-        Ok(self.view(IdempotentWrite, Cluster)?.new_producer_id()?)
+        Ok(self
+            .view(IdempotentWrite, Cluster)?
+            .store
+            .new_producer_id()?)
     }
 
     pub(crate) fn largest_timestamp(
@@ -93,16 +99,17 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<i64>, RequestError> {
         Ok(self
             .authorize(Describe, Topic(target.topic))?
+            .store
             .largest_timestamp(target)?)
     }
 
     pub(crate) fn leader_epoch(&self) -> i32 {
-        self.general().leader_epoch()
+        self.general().store.leader_epoch()
     }
 
     pub(crate) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, RequestError> {
         let broker = self.view(Describe, Topic(target.topic))?;
-        Ok(broker.epoch_at(target, offset)?)
+        Ok(broker.store.epoch_at(target, offset)?)
     }
 
     pub(crate) fn end_of_epoch(
@@ -111,7 +118,7 @@ impl<F: Fs> Caller<'_, F> {
         epoch: i32,
     ) -> Result<Option<(i32, i64)>, RequestError> {
         let broker = self.authorize(Describe, Topic(target.topic))?;
-        Ok(broker.end_of_epoch(target, epoch)?)
+        Ok(broker.store.end_of_epoch(target, epoch)?)
     }
 
     /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.
@@ -137,16 +144,22 @@ impl<F: Fs> Caller<'_, F> {
             }
         }
         let (reader, now) = (self.reader_as(client_id), self.now());
-        self.own_state().start_fetch(reader, changes, options, now)
+        self.own_state()
+            .store
+            .start_fetch(reader, changes, options, now)
     }
 
     /// Switches between requests: sets whether a batch of the current one exceeded the decompression limit, and returns the previous value.
     pub(crate) fn replace_over_limit(&mut self, is_over_limit: bool) -> bool {
-        self.general().context.replace_over_limit(is_over_limit)
+        self.general()
+            .store
+            .context
+            .replace_over_limit(is_over_limit)
     }
 
     pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {
         self.general()
+            .store
             .waiters
             .fetches
             .has_room(self.connection(), partitions)
@@ -154,11 +167,11 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn close_fetch_session(&mut self) {
         let connection = self.connection();
-        self.own_state().waiters.fetches.close(connection);
+        self.own_state().store.waiters.fetches.close(connection);
     }
 
     pub(crate) fn poll_fetch(&mut self, client_id: &str) -> Option<SlotResults> {
         let (reader, now) = (self.reader_as(client_id), self.now());
-        self.own_state().poll_fetch(reader, now)
+        self.own_state().store.poll_fetch(reader, now)
     }
 }

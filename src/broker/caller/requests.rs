@@ -93,7 +93,10 @@ impl<F: Fs> Caller<'_, F> {
         };
         let now = self.now();
         !self.sees(Topic(target.topic))
-            || self.own_state().preload_segments(target, time, budget, now)
+            || self
+                .own_state()
+                .store
+                .preload_segments(target, time, budget, now)
     }
 
     /// Executes a request whose response is immediate.
@@ -117,13 +120,14 @@ impl<F: Fs> Caller<'_, F> {
     /// See [`Broker::tail_position`].
     pub(crate) fn tail_position(&mut self) -> Option<(PartitionKey, u32, i64)> {
         let reader = self.reader();
-        self.own_state().next_of_tail(reader)
+        self.own_state().store.next_of_tail(reader)
     }
 
     /// See [`Broker::skip_tail`].
     pub(crate) fn skip_tail(&mut self, partition: u32, next_offset: i64, payload_bytes: u64) {
         let connection = self.connection();
         self.own_state()
+            .store
             .skip_tail(connection, partition, next_offset, payload_bytes);
     }
 
@@ -135,7 +139,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Parks the connection, to be resumed as soon as a turn has work budget left. [`Self::stop`] ends the wait.
     pub(crate) fn wake_self(&mut self) {
         let connection = self.connection();
-        let waiters = &mut self.own_state().waiters;
+        let waiters = &mut self.own_state().store.waiters;
         waiters.park(connection, Wait::News(Vec::new()), None);
         waiters.wake_one(connection);
     }
@@ -144,7 +148,7 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn stop(&mut self) {
         let (connection, mono) = (self.connection(), self.now().mono);
         self.own_state().stop(connection);
-        self.own_state().classic.forget(connection, mono);
+        self.own_state().groups.classic.forget(connection, mono);
     }
 
     fn authorize_request(&mut self, request: &Request<'_>) -> Result<&mut Broker<F>, RequestError> {

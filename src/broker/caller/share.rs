@@ -40,7 +40,7 @@ impl<F: Fs> Caller<'_, F> {
         topic: &str,
     ) -> Result<(), RequestError> {
         let broker = self.view(Write, Topic(topic.as_bytes()))?;
-        if broker.partition_count(topic.as_bytes()).is_none() {
+        if broker.store.partition_count(topic.as_bytes()).is_none() {
             self.check(Create, Topic(topic.as_bytes()))?;
         }
         broker.groups.shares.topics(group).try_for_each(|source| {
@@ -54,8 +54,8 @@ impl<F: Fs> Caller<'_, F> {
         let (reader, now, peer) = (self.reader(), self.now(), self.identity().peer().to_owned());
         let broker = self.authorize_worker(take.queue, take.topic)?;
         broker.introduce(reader.connection, &peer);
-        let jobs = broker.take_jobs(reader, take, now);
-        Ok(broker.counted(jobs)?)
+        let jobs = broker.coordinator().take_jobs(reader, take, now);
+        Ok(broker.store.counted(jobs)?)
     }
 
     pub(crate) fn poll_take(&mut self) -> Result<Option<Jobs>, RequestError> {
@@ -66,8 +66,8 @@ impl<F: Fs> Caller<'_, F> {
         let jobs = self
             .authorize_worker(&take.group, take.topic.as_bytes())
             .and_then(|broker| {
-                let jobs = broker.try_take(reader, &take, None, now);
-                Ok(broker.counted(jobs)?)
+                let jobs = broker.coordinator().try_take(reader, &take, None, now);
+                Ok(broker.store.counted(jobs)?)
             });
         jobs.inspect_err(|_| self.stop())
     }
@@ -94,7 +94,7 @@ impl<F: Fs> Caller<'_, F> {
         self.check_admitted()?;
         let found = receipts
             .iter()
-            .filter_map(|&receipt| self.general().find_receipt(receipt).ok());
+            .filter_map(|&receipt| self.general().groups.find_receipt(receipt).ok());
         let queues: BTreeSet<_> = found
             .map(|(_, partition)| (Rc::clone(&partition.group), Rc::clone(&partition.topic)))
             .collect();
@@ -111,8 +111,10 @@ impl<F: Fs> Caller<'_, F> {
             self.authorize_change(Read, Topic(topic.as_bytes()))?;
         }
         let (mono, broker) = (self.now().mono, self.own_state());
-        let ticket = broker.acknowledge_receipts(receipts, ack, mono);
-        broker.counted(ticket)
+        let ticket = broker
+            .coordinator()
+            .acknowledge_receipts(receipts, ack, mono);
+        broker.store.counted(ticket)
     }
 
     /// `None` if the group or topic is hidden, or the group is no share group that has started in the partition.
@@ -176,12 +178,13 @@ impl<F: Fs> Caller<'_, F> {
             self.authorize(Read, Topic(topic.as_bytes()))?;
         }
         self.authorize_change(Read, Group(key.group.as_bytes()))?
+            .coordinator()
             .acknowledge_ranges(key, partition, acks, mono)
     }
 
     /// Why the last flush could not store the acknowledgements.
     pub(crate) fn share_flush_error(&self) -> Option<RequestError> {
-        self.general().state_error().cloned().map(Into::into)
+        self.general().store.state_error().cloned().map(Into::into)
     }
 
     /// `None` if the connection waits; it calls this again when it is woken, or [`Self::stop`] after an error.
@@ -207,6 +210,7 @@ impl<F: Fs> Caller<'_, F> {
             })
             .collect();
         self.authorize(Read, group)?
+            .coordinator()
             .share_fetch(reader, key, fetch, &refused, now)
     }
 
@@ -218,16 +222,19 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Results, RequestError> {
         let (now, resource) = (self.now(), Group(group.as_bytes()));
         self.authorize_change(Read, resource)?
+            .coordinator()
             .check_share_idle(group)?;
         let mut starts = BTreeMap::new();
         let check = |&(target, offset): &(Target<'_>, i64)| {
             starts.extend([self
                 .authorize(Read, Topic(target.topic))?
+                .coordinator()
                 .check_share_start(group, target, offset)?]);
             Ok(())
         };
         let results = offsets.iter().map(check).collect();
         self.authorize_change(Read, resource)?
+            .coordinator()
             .set_share_starts(group, &starts, now)?;
         Ok(results)
     }
@@ -239,8 +246,10 @@ impl<F: Fs> Caller<'_, F> {
         topics: &[&str],
     ) -> Result<Results, RequestError> {
         let (now, resource) = (self.now(), Group(group.as_bytes()));
+        self.authorize(Delete, resource)?
+            .coordinator()
+            .check_share_idle(group)?;
         let broker = self.view(Delete, resource)?;
-        broker.check_share_idle(group)?;
         if broker.groups.as_share(group.as_bytes()).is_none() {
             let message = format!("there is no share group {}", quoted(group.as_bytes()));
             return Err(RequestError::new(
@@ -262,6 +271,7 @@ impl<F: Fs> Caller<'_, F> {
         });
         let results = results.collect();
         self.authorize_change(Delete, resource)?
+            .coordinator()
             .delete_share_topics(group, &allowed, now)?;
         Ok(results)
     }

@@ -8,7 +8,8 @@ use crate::api::{
 use crate::auth::HIDDEN_TOPIC;
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use crate::auth::Resource::{Cluster, Topic};
-use crate::broker::{Broker, Settings};
+use crate::broker::Settings;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
 
@@ -16,7 +17,7 @@ use super::Caller;
 
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn cluster_id(&self) -> String {
-        self.general().cluster_id()
+        self.general().store.cluster_id()
     }
 
     pub(crate) fn settings(&self) -> &Settings {
@@ -32,50 +33,51 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn creates_topics(&self) -> bool {
-        self.general().creates_topics()
+        self.general().store.creates_topics()
     }
 
     pub(crate) fn partitions_of_new_topic(&self) -> u32 {
-        self.general().partitions_of_new_topic()
+        self.general().store.partitions_of_new_topic()
     }
 
     pub(crate) fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
-        self.general().configs()
+        self.general().store.configs()
     }
 
     /// Total and free bytes of the data directory's file system.
     pub(crate) fn disk_bytes(&self) -> [Option<u64>; 2] {
-        let Broker { fs, data_dir, .. } = self.general();
+        let Store { fs, data_dir, .. } = &self.general().store;
         [fs.total_bytes(data_dir.root()), data_dir.free_bytes().ok()]
     }
 
     pub(crate) fn check_appends(&mut self) -> Result<(), ApiError> {
         let now = self.now();
-        self.own_state().check_appends(now)
+        self.own_state().store.check_appends(now)
     }
 
     pub(crate) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
-        self.if_visible(Topic(topic))?.topic_uuid(topic)
+        self.if_visible(Topic(topic))?.store.topic_uuid(topic)
     }
 
     pub(crate) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
-        self.if_visible(Topic(topic))?.partition_count(topic)
+        self.if_visible(Topic(topic))?.store.partition_count(topic)
     }
 
     /// Whether the topic exists, but could not be opened.
     pub(crate) fn is_offline(&self, topic: &[u8]) -> bool {
         self.if_visible(Topic(topic))
-            .is_some_and(|broker| broker.check_served(topic).is_err())
+            .is_some_and(|broker| broker.store.check_served(topic).is_err())
     }
 
     pub(crate) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
         self.if_visible(Topic(topic))
-            .map_or_else(Vec::new, |broker| broker.offline_partitions(topic))
+            .map_or_else(Vec::new, |broker| broker.store.offline_partitions(topic))
     }
 
     pub(crate) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
         Ok(self
             .view(Delete, Topic(target.topic))?
+            .store
             .deletes_old(target)?)
     }
 
@@ -93,6 +95,7 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         Ok(self
             .authorize_change(Delete, Topic(target.topic))?
+            .store
             .sync_before_trim(target, offset, now)?)
     }
 
@@ -101,7 +104,7 @@ impl<F: Fs> Caller<'_, F> {
         let allowed =
             trims.filter(|(target, _)| self.authorize_change(Delete, Topic(target.topic)).is_ok());
         let allowed: Vec<_> = allowed.collect();
-        self.general().checkpoint_trims(&allowed);
+        self.general().store.checkpoint_trims(&allowed);
     }
 
     pub(crate) fn check_create(
@@ -112,12 +115,14 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<(), RequestError> {
         Ok(self
             .view(Create, Topic(topic))?
+            .store
             .check_create(topic, partitions, configs)?)
     }
 
     pub(crate) fn check_partitions(&self, topic: &[u8], count: u32) -> Result<(), RequestError> {
         Ok(self
             .view(Alter, Topic(topic))?
+            .store
             .check_partitions(topic, count)?)
     }
 
@@ -128,6 +133,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<(), RequestError> {
         Ok(self
             .view(AlterConfigs, Topic(topic))?
+            .store
             .check_alter(topic, configs)?)
     }
 
@@ -139,17 +145,18 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         Ok(self
             .authorize_change(Create, Topic(topic))?
+            .coordinator()
             .create_aside(topic, configs, now)?)
     }
 
     pub(crate) fn is_being_made(&self, topic: &[u8]) -> bool {
         self.if_visible(Topic(topic))
-            .is_some_and(|broker| broker.is_being_made(topic))
+            .is_some_and(|broker| broker.store.is_being_made(topic))
     }
 
     /// As [`Self::partition_count`], with the reason why there is none.
     pub(crate) fn find_partition_count(&self, topic: &[u8]) -> Result<u32, RequestError> {
-        let (_, topic) = self.view(Describe, Topic(topic))?.find_topic(topic)?;
+        let (_, topic) = self.view(Describe, Topic(topic))?.store.find_topic(topic)?;
         Ok(topic.partition_count())
     }
 
@@ -157,6 +164,7 @@ impl<F: Fs> Caller<'_, F> {
         self.visible(
             |broker| {
                 broker
+                    .store
                     .topics
                     .from(first.as_bytes())
                     .map(|topic| &*topic.name)
@@ -166,20 +174,23 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
-        self.visible(Broker::topic_sizes, |(name, _)| Topic(name.as_bytes()))
+        self.visible(
+            |broker| broker.store.topic_sizes(),
+            |(name, _)| Topic(name.as_bytes()),
+        )
     }
 
     /// As [`Self::topic_name`], but `delete` on the cluster reveals every name, as in Kafka.
     pub(crate) fn topic_name_for_deletion(&self, uuid: TopicUuid) -> Option<&str> {
         if self.may(Delete, Cluster) {
-            return Some(&self.general().topics.find_uuid(uuid)?.name);
+            return Some(&self.general().store.topics.find_uuid(uuid)?.name);
         }
         self.topic_name(uuid)
     }
 
     /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it.
     pub(crate) fn topic_name(&self, uuid: TopicUuid) -> Option<&str> {
-        let name = &*self.general().topics.find_uuid(uuid)?.name;
+        let name = &*self.general().store.topics.find_uuid(uuid)?.name;
         Some(if self.sees(Topic(name.as_bytes())) {
             name
         } else {
@@ -192,7 +203,7 @@ impl<F: Fs> Caller<'_, F> {
             |broker| {
                 let mut after = name.map(<[u8]>::to_vec);
                 from_fn(move || {
-                    let topic = broker.topic_after(after.as_deref())?;
+                    let topic = broker.store.topic_after(after.as_deref())?;
                     after = Some(topic.info.name.clone().into_bytes());
                     Some(topic)
                 })
@@ -208,7 +219,7 @@ impl<F: Fs> Caller<'_, F> {
         partition: u32,
     ) -> impl Iterator<Item = (&'s str, PartitionFigures)> {
         self.visible(
-            move |broker| broker.partitions_from(topic, partition),
+            move |broker| broker.store.partitions_from(topic, partition),
             |(name, _)| Topic(name.as_bytes()),
         )
     }

@@ -19,7 +19,7 @@ use crate::record::{PlainRecord, ProducerEpoch, TxnOutcome};
 impl<F: Fs> Caller<'_, F> {
     fn authorize_txn(&mut self, id: &str) -> Result<&mut Broker<F>, RequestError> {
         let broker = self.authorize_change(Write, TransactionalId(id.as_bytes()))?;
-        broker.check_state_logs()?;
+        broker.store.check_state_logs()?;
         Ok(broker)
     }
 
@@ -31,6 +31,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<ProducerEpoch, RequestError> {
         let now = self.now();
         self.authorize_txn(id)?
+            .coordinator()
             .init_transactional(id, timeout_ms, own, now)
     }
 
@@ -43,6 +44,7 @@ impl<F: Fs> Caller<'_, F> {
         self.check(Write, TransactionalId(id.as_bytes()))?;
         let (key, _) = self
             .view(Write, Topic(target.topic))?
+            .store
             .find_partition(target)?;
         check_own_name(target.topic)?;
         Ok(key)
@@ -57,7 +59,9 @@ impl<F: Fs> Caller<'_, F> {
         let key = self.check_txn_partition(sender.id, target)?;
         let broker = self.authorize_txn(sender.id)?;
         broker.transactions.check_producer(sender)?;
-        broker.add_to_transaction(sender.id, key, now)?;
+        broker
+            .coordinator()
+            .add_to_transaction(sender.id, key, now)?;
         broker.transactions.note_connection(sender.id, connection);
         Ok(())
     }
@@ -86,6 +90,7 @@ impl<F: Fs> Caller<'_, F> {
         let (group, now) = (membership.group.as_bytes(), self.now());
         self.authorize_txn(sender.id)?;
         self.authorize(Read, Group(group))?
+            .coordinator()
             .check_txn_group(sender, group, now)?;
         if membership.generation < 0 && membership.member.is_empty() {
             return Ok(());
@@ -104,8 +109,13 @@ impl<F: Fs> Caller<'_, F> {
         let now = self.now();
         self.check(Read, Group(group.as_bytes()))?;
         self.check(Read, Topic(target.topic))?;
-        self.authorize_txn(id)?
-            .stage_offset(id, group.as_bytes(), target, offset, now)
+        self.authorize_txn(id)?.coordinator().stage_offset(
+            id,
+            group.as_bytes(),
+            target,
+            offset,
+            now,
+        )
     }
 
     pub(crate) fn end_txn(
@@ -133,7 +143,9 @@ impl<F: Fs> Caller<'_, F> {
             Some(id) => self.authorize_txn(id)?,
             None => self.own_state(),
         };
-        broker.begin_transaction(connection, id, timeout_ms, now)
+        broker
+            .coordinator()
+            .begin_transaction(connection, id, timeout_ms, now)
     }
 
     pub(crate) fn append_in_transaction<'p>(
@@ -144,8 +156,10 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Run, RequestError> {
         let (connection, now) = (self.connection(), self.now());
         let broker = self.authorize_append(target.topic)?;
-        let appended = broker.append_in_transaction(connection, target, first, more, now);
-        broker.counted(appended)
+        let appended = broker
+            .coordinator()
+            .append_in_transaction(connection, target, first, more, now);
+        broker.store.counted(appended)
     }
 
     pub(crate) fn commit_in_transaction(
@@ -158,6 +172,7 @@ impl<F: Fs> Caller<'_, F> {
         let group = &group_name(group)?;
         self.authorize(Read, Group(group))?;
         self.authorize_change(Read, Topic(target.topic))?
+            .coordinator()
             .commit_in_transaction(connection, group, target, offset, now)
     }
 
@@ -200,7 +215,9 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), RequestError> {
         let now = self.now();
-        self.authorize_txn(id)?.abort_transaction(id, now);
+        self.authorize_txn(id)?
+            .coordinator()
+            .abort_transaction(id, now);
         Ok(())
     }
 
@@ -253,6 +270,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Vec<ProducerDescription>, RequestError> {
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .describe_producers(target)?)
     }
 
@@ -264,6 +282,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<(Option<&'static str>, i64), RequestError> {
         Ok(self
             .authorize(Read, Topic(target.topic))?
+            .store
             .ask_log(target, |log| log.record_state(offset))?)
     }
 }

@@ -7,21 +7,22 @@ use std::rc::Rc;
 use crate::api::{
     ConnectionId, GroupFault, GroupKind, Join, JoinRefusal, Joined, MemberAnswer, Membership, Now,
 };
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::fs::Fs;
 
-impl<F: Fs> Broker<F> {
-    /// A client joins a group. `None`: the answer comes with [`Broker::take_member_answers`].
-    pub fn join_group(
+impl<F: Fs> Coordinator<'_, F> {
+    /// A client joins a group. `None`: the answer comes with `Broker::take_member_answers`.
+    pub(in crate::broker) fn join_group(
         &mut self,
         connection: ConnectionId,
         join: &Join<'_>,
         now: Now,
     ) -> Option<Result<Joined, JoinRefusal>> {
-        self.last_heard = now.mono;
+        self.store.last_heard = now.mono;
         self.note_member(join.group, now);
         if self
+            .groups
             .check_kind(join.group.as_bytes(), GroupKind::Classic)
             .is_err()
         {
@@ -30,15 +31,15 @@ impl<F: Fs> Broker<F> {
                 member: join.member.into(),
             }));
         }
-        let result = self.classic.join(connection, join, now.mono);
-        if self.classic.has_members(join.group) {
-            self.drop_empty_metadata(join.group.as_bytes());
+        let result = self.groups.classic.join(connection, join, now.mono);
+        if self.groups.classic.has_members(join.group) {
+            self.groups.drop_empty_metadata(join.group.as_bytes());
         }
         result
     }
 
-    /// A member asks for its share; the leader says what everybody gets. `None` as for [`Broker::join_group`].
-    pub fn sync_group(
+    /// A member asks for its share; the leader says what everybody gets. `None` as for `Broker::join_group`.
+    pub(in crate::broker) fn sync_group(
         &mut self,
         connection: ConnectionId,
         membership: &Membership<'_>,
@@ -46,27 +47,32 @@ impl<F: Fs> Broker<F> {
         assignments: &[(&str, &[u8])],
         now: Now,
     ) -> Option<Result<Rc<[u8]>, GroupFault>> {
-        self.last_heard = now.mono;
-        self.classic
+        self.store.last_heard = now.mono;
+        self.groups
+            .classic
             .sync(connection, membership, said, assignments, now.mono)
     }
 
     /// Answers to joins and syncs that are known now.
-    pub fn take_member_answers(&mut self) -> Vec<(ConnectionId, MemberAnswer)> {
-        self.classic.take_answers()
+    pub(in crate::broker) fn take_member_answers(&mut self) -> Vec<(ConnectionId, MemberAnswer)> {
+        self.groups.classic.take_answers()
     }
 
     /// A member is alive.
     ///
     /// # Errors
     /// `Rebalancing` where it is to join again; else it is no member, or not of this generation.
-    pub fn heartbeat(&mut self, membership: &Membership<'_>, now: Now) -> Result<(), GroupFault> {
+    pub(in crate::broker) fn heartbeat(
+        &mut self,
+        membership: &Membership<'_>,
+        now: Now,
+    ) -> Result<(), GroupFault> {
         self.note_member(membership.group, now);
-        self.classic.heartbeat(membership, now.mono)
+        self.groups.classic.heartbeat(membership, now.mono)
     }
 
     /// Members leave, each named by its id, by its instance, or by both.
-    pub fn leave_group(
+    pub(in crate::broker) fn leave_group(
         &mut self,
         group: &str,
         members: &[(&str, Option<&str>)],
@@ -79,7 +85,7 @@ impl<F: Fs> Broker<F> {
                 .map(|&member| self.groups.heartbeat.remove_member(group, member, now.mono))
                 .collect();
         }
-        self.classic.leave(group, members, now.mono)
+        self.groups.classic.leave(group, members, now.mono)
     }
 
     /// A group's committed offsets are kept for `offsets.retention.minutes` from here on.
@@ -92,7 +98,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// Why not.
-    pub fn check_commit(
+    pub(in crate::broker) fn check_commit(
         &mut self,
         membership: &Membership<'_>,
         now: Now,
@@ -100,7 +106,7 @@ impl<F: Fs> Broker<F> {
         if self.groups.as_share(membership.group.as_bytes()).is_some() {
             return Err(GroupFault::UnknownGroup);
         }
-        if self.live_kind(membership.group.as_bytes()) == Some(GroupKind::Line) {
+        if self.groups.live_kind(membership.group.as_bytes()) == Some(GroupKind::Line) {
             return Err(GroupFault::UnknownMember);
         }
         // Earlier releases stored longer names, which stay usable.
@@ -110,6 +116,6 @@ impl<F: Fs> Broker<F> {
             return Err(GroupFault::InvalidGroup);
         }
         let checked = self.groups.heartbeat.check_epoch(membership);
-        checked.unwrap_or_else(|| self.classic.check_commit(membership, now.mono))
+        checked.unwrap_or_else(|| self.groups.classic.check_commit(membership, now.mono))
     }
 }

@@ -1,7 +1,7 @@
 //! Deletes groups and offsets on request. The tombstones are synced before memory changes, so a failure to store them leaves the group in place.
 
 use crate::api::{ApiError, Now, Target};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::offset_record;
 use crate::broker::groups::deletions::Deletions;
@@ -9,11 +9,11 @@ use crate::broker::groups::{heartbeat, metadata};
 use crate::fs::Fs;
 use crate::work;
 
-impl<F: Fs> Broker<F> {
-    /// Selects a group without members for [`Broker::sync_deletions`].
+impl<F: Fs> Coordinator<'_, F> {
+    /// Selects a group without members for [`Coordinator::sync_deletions`].
     pub(in crate::broker) fn queue_group_deletion(&mut self, group: &[u8]) {
         if let Ok(id) = std::str::from_utf8(group) {
-            self.classic.drop_pending(id);
+            self.groups.classic.drop_pending(id);
             let shares = &self.groups.shares;
             for topic in shares.topics(id) {
                 work::charge(shares.in_topic(id, topic).len() * work::CALL);
@@ -27,13 +27,13 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// Selects one offset for [`Broker::sync_deletions`].
+    /// Selects one offset for [`Coordinator::sync_deletions`].
     pub(in crate::broker) fn queue_offset_deletion(
         &mut self,
         group: &[u8],
         target: Target<'_>,
     ) -> Result<(), ApiError> {
-        let (_, partition) = self.find_partition(target)?;
+        let (_, partition) = self.store.find_partition(target)?;
         let topic = String::from_utf8_lossy(target.topic);
         self.groups.deletions.add_offset(group, &topic, partition);
         Ok(())
@@ -50,7 +50,7 @@ impl<F: Fs> Broker<F> {
         }
         for group in &deletions.groups {
             self.groups.forget(group);
-            self.drop_empty_metadata(group);
+            self.groups.drop_empty_metadata(group);
         }
         self.store_changed_transactions(now)
     }
@@ -81,7 +81,7 @@ impl<F: Fs> Broker<F> {
             for key in self.groups.shares.record_keys(id, None) {
                 self.append_tombstone(&key, now)?;
             }
-            if self.classic.view(id).is_some() && !self.classic.has_members(id) {
+            if self.groups.classic.view(id).is_some() && !self.groups.classic.has_members(id) {
                 self.append_tombstone(&metadata::key(&[classic::GROUP_TAG, id]), now)?;
             }
             if self.groups.heartbeat.contains(id) && !self.groups.heartbeat.has_members(id) {

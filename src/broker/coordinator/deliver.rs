@@ -3,15 +3,16 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{ConnectionId, CrcMode, Now, StartAt, TailEvent};
+use crate::broker::coordinator::Coordinator;
 use crate::broker::read::reader::Reader;
 use crate::broker::read::requests::ReadError;
 use crate::fs::Fs;
 use crate::record::Records;
 use crate::storage::Error;
 
+use crate::broker::Resumed;
 use crate::broker::groups::{Leave, Member, Next};
 use crate::broker::read::tail_requests::TAIL_BYTES;
-use crate::broker::{Broker, Resumed};
 
 /// The result of a look at one partition of a consumer.
 #[derive(Debug)]
@@ -21,10 +22,10 @@ enum Step {
     Wait,
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// The next event of a CONSUME.
     pub(in crate::broker) fn resume_consumer(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
-        if let Some(numbers) = self.groups.tell(reader.connection, self.turn) {
+        if let Some(numbers) = self.groups.tell(reader.connection, self.store.turn) {
             return Resumed::Event(TailEvent::Assigned(numbers));
         }
         let mut from = None;
@@ -39,7 +40,7 @@ impl<F: Fs> Broker<F> {
                 Ok(Step::LookOn) => {}
                 Ok(Step::Wait) => break,
                 Err(failure) if failure.is_transient => {
-                    self.waiters.retry(reader.connection, now.mono);
+                    self.store.waiters.retry(reader.connection, now.mono);
                     break;
                 }
                 // First it is given what there is of its other partitions: the next CONSUME would come to this one again before them.
@@ -53,7 +54,7 @@ impl<F: Fs> Broker<F> {
         let member = self.groups.member_mut(reader.connection);
         if let Some(error) = member.and_then(Member::take_failure) {
             self.leave(reader.connection, Leave::Stopped);
-            return self.end_tail(reader.connection, error);
+            return self.store.end_tail(reader.connection, error);
         }
         Resumed::Waiting
     }
@@ -61,22 +62,23 @@ impl<F: Fs> Broker<F> {
     /// The partition whose records a consumer gets next.
     fn next_of(&self, reader: Reader<'_>, from: Option<usize>) -> Option<Next> {
         self.groups
-            .next(reader.connection, self.turn, from, |held| {
+            .next(reader.connection, self.store.turn, from, |held| {
                 let log = self
+                    .store
                     .partitions
                     .get(held.key)
                     .map(|partition| &partition.log);
                 let end = log.map_or(i64::MIN, |log| log.read_end(reader.isolation));
                 !held.is_failed
                     && held.position.is_none_or(|position| position < end)
-                    && !self.is_offline(held.key)
+                    && !self.store.is_offline(held.key)
             })
     }
 
     /// Finds where a consumer begins in a partition that is new to it.
     fn begin(&mut self, reader: Reader<'_>, next: Next) -> Result<Step, ReadError> {
         let isolation = reader.isolation;
-        let log = &self.written(next.key)?.log;
+        let log = &self.store.written(next.key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.read_end(isolation));
         let end = log.written_offset();
         let Some(member) = self.groups.member(reader.connection) else {
@@ -116,7 +118,7 @@ impl<F: Fs> Broker<F> {
 
     /// Commits a skip to the end of the log. No ACK will, so the lag would stay and a loss would be reported to every later consumer.
     fn commit_gap(&mut self, connection: ConnectionId, next: Next, position: i64) {
-        if self.progress_in(next.key, Some(position)).lag() == 0
+        if self.store.progress_in(next.key, Some(position)).lag() == 0
             && let Some(member) = self.groups.member_mut(connection)
             && member.acknowledge_gap(next.place)
         {
@@ -127,7 +129,7 @@ impl<F: Fs> Broker<F> {
     }
 
     fn reset(&self, next: Next, from: i64, to: i64) -> TailEvent {
-        let (topic, partition) = self.place(next.key);
+        let (topic, partition) = self.store.place(next.key);
         log::warn!(
             "a consumer of topic={topic} partition={partition} continues at {to}, offset {from} was deleted"
         );
@@ -154,28 +156,31 @@ impl<F: Fs> Broker<F> {
             let told = member.tell_full();
             return Ok(told.map_or(Step::Wait, |count| Step::Give(TailEvent::Inflight(count))));
         }
-        if !self.has_memory_to_read(reader, next.key, offset, room) {
+        if !self
+            .store
+            .has_memory_to_read(reader, next.key, offset, room)
+        {
             return Ok(Step::Wait);
         }
         let mut records = Records::new();
         let isolation = reader.isolation;
         let limits = (room, reader.within_quota(TAIL_BYTES));
-        let log = &mut self.written(next.key)?.log;
+        let log = &mut self.store.written(next.key)?.log;
         let read = log.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records);
         let (position, event) = match read {
             Ok(outcome) if records.is_empty() => (outcome.next_offset, None),
             Ok(outcome) => {
-                self.count_records(next.key, &records);
+                self.store.count_records(next.key, &records);
                 if let Some(member) = self.groups.member_mut(reader.connection) {
                     member.sent(next.place, &records, outcome.next_offset, now.mono);
                     let deadline = member.deadline();
-                    self.waiters.set_deadline(reader.connection, deadline);
+                    self.store.waiters.set_deadline(reader.connection, deadline);
                 }
                 let partition = next.number;
                 return Ok(Step::Give(TailEvent::Records { partition, records }));
             }
             Err(Error::Corrupt(damage)) if damage.next > offset => {
-                self.stats.corrupt_records += 1;
+                self.store.stats.corrupt_records += 1;
                 let event = TailEvent::Corrupt {
                     partition: next.number,
                     offset,
@@ -186,7 +191,7 @@ impl<F: Fs> Broker<F> {
             Err(Error::OutOfRange { earliest, .. }) if earliest > offset => {
                 (earliest, Some(self.reset(next, offset, earliest)))
             }
-            Err(error) => return Err(self.read_error(next.key, &error)),
+            Err(error) => return Err(self.store.read_error(next.key, &error)),
         };
         if let Some(member) = self.groups.member_mut(reader.connection) {
             member.skip(next.place, position);
@@ -196,7 +201,9 @@ impl<F: Fs> Broker<F> {
         }
         Ok(match event {
             Some(event) => Step::Give(event),
-            None if position > offset && !self.continue_skipping(reader, next.key, position) => {
+            None if position > offset
+                && !self.store.continue_skipping(reader, next.key, position) =>
+            {
                 Step::LookOn
             }
             None => Step::Wait,

@@ -1,20 +1,23 @@
 //! When groups and their offsets expire.
 
 use crate::api::{GroupKind, GroupState, Now, quoted};
-use crate::broker::Broker;
 use crate::broker::configs::Config;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::EMPTY_GROUP_RETENTION;
 use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
 
-impl<F: Fs> Broker<F> {
+/// The most timeouts of members that one call handles.
+const EXPIRIES_MAX: usize = 64;
+
+impl<F: Fs> Coordinator<'_, F> {
     /// Deletes the groups and offsets that nobody uses any more.
     pub(in crate::broker) fn expire_groups(&mut self, now: Now) {
         let retention_ms = self.note_members(now);
         for group in self.transactions.staged_groups() {
             self.groups.committed.note_use(group, now.wall_ms);
         }
-        let context = std::rc::Rc::clone(&self.context);
+        let context = std::rc::Rc::clone(&self.store.context);
         let age_ms = |time| context.age_ms(time, now.wall_ms, retention_ms);
         for name in self.groups.expire(retention_ms, now.mono, age_ms) {
             log::info!(
@@ -22,17 +25,21 @@ impl<F: Fs> Broker<F> {
                 quoted(&name),
                 retention_ms / 60_000
             );
-            self.drop_empty_metadata(&name);
+            self.groups.drop_empty_metadata(&name);
         }
-        let ids: Vec<Box<[u8]>> = self.kafka_group_ids().map(Into::into).collect();
+        let ids: Vec<Box<[u8]>> = self.groups.kafka_group_ids().map(Into::into).collect();
         for group in &ids {
-            match self.group_view(group).and_then(|view| view.empty_since()) {
+            match self
+                .groups
+                .group_view(group)
+                .and_then(|view| view.empty_since())
+            {
                 None => self.expire_unsubscribed(group, |time| age_ms(time) >= retention_ms),
                 Some(since)
                     if since + EMPTY_GROUP_RETENTION <= now.mono
                         && self.groups.is_unknown(group) =>
                 {
-                    self.drop_empty_metadata(group);
+                    self.groups.drop_empty_metadata(group);
                 }
                 Some(_) => {}
             }
@@ -43,6 +50,7 @@ impl<F: Fs> Broker<F> {
     fn expire_unsubscribed(&mut self, group: &[u8], is_old: impl Fn(i64) -> bool) {
         let mut old = self.groups.committed.older(group, is_old);
         let stable = self
+            .groups
             .group_view(group)
             .filter(|view| !old.is_empty() && view.summary().state == GroupState::Stable);
         let Some(subscribed) = stable.and_then(|view| view.subscribed()) else {
@@ -75,10 +83,13 @@ impl<F: Fs> Broker<F> {
     /// Has the next flush write which groups have members, or had some lately, so that `offsets.retention.minutes` counts from then after a start, too. Returns that
     /// time in milliseconds; what a start knows is late by a hundredth of it at most.
     pub(in crate::broker) fn note_members(&mut self, now: Now) -> i64 {
-        let minutes = self.in_force(None).value(Config::OffsetsRetentionMinutes);
+        let minutes = self
+            .store
+            .in_force(None)
+            .value(Config::OffsetsRetentionMinutes);
         let retention_ms = minutes.saturating_mul(60_000);
         self.groups.set_time(now.wall_ms);
-        for group in self.groups.note_members(retention_ms / 100, &self.classic) {
+        for group in self.groups.note_members(retention_ms / 100) {
             self.recommit(&group);
         }
         retention_ms
@@ -87,6 +98,7 @@ impl<F: Fs> Broker<F> {
     /// Stores one of a group's offsets again, with the current time. That must not renew an offset that `expire_unsubscribed` would delete.
     fn recommit(&mut self, group: &[u8]) {
         let subscribed = self
+            .groups
             .group_view(group)
             .filter(|view| view.empty_since().is_none() && view.summary().kind != GroupKind::Line)
             .and_then(|view| view.subscribed());
@@ -105,6 +117,25 @@ impl<F: Fs> Broker<F> {
                 },
                 commit,
             ));
+        }
+    }
+
+    /// Goes on without members of Kafka's groups that were not heard of.
+    pub(in crate::broker) fn expire_members(&mut self, Now { mono, wall_ms }: Now) {
+        for _ in 0..EXPIRIES_MAX {
+            // The retention of a group's offsets counts from the timeout of its last member.
+            for group in [
+                self.groups.classic.due_group(mono),
+                self.groups.heartbeat.due_group(mono),
+            ]
+            .into_iter()
+            .flatten()
+            {
+                self.groups.committed.note_use(group.as_bytes(), wall_ms);
+            }
+            if !self.groups.classic.expire(mono) && !self.groups.heartbeat.expire(mono) {
+                break;
+            }
         }
     }
 }

@@ -3,12 +3,12 @@
 use super::offsets_topic::OFFSETS;
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ApiError, Now, quoted};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::{check_name, configs, metadata};
 use crate::clock::Clock;
 use crate::fs::Fs;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Before the flush: appends the membership changes that are not stored yet.
     pub(in crate::broker) fn write_metadata(&mut self, clock: &dyn Clock) {
         self.collect_metadata();
@@ -18,7 +18,7 @@ impl<F: Fs> Broker<F> {
     }
 
     pub(super) fn collect_metadata(&mut self) {
-        self.groups.backlog.add(&mut self.classic.changes);
+        self.groups.backlog.add(&mut self.groups.classic.changes);
         self.groups.backlog.add(self.groups.heartbeat.changes());
     }
 
@@ -26,7 +26,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn append_metadata(&mut self, now: Now) -> Result<i64, ApiError> {
         let backlog = std::mem::take(&mut self.groups.backlog);
         let end = backlog.records().try_fold(0, |_, (key, value)| {
-            self.append_state(OFFSETS, key, value, now)
+            self.store.append_state(OFFSETS, key, value, now)
         });
         self.groups.backlog = backlog;
         end
@@ -34,7 +34,7 @@ impl<F: Fs> Broker<F> {
 
     /// After a flush or sync: the appended changes are stored, unless a state log has failed.
     pub(in crate::broker) fn confirm_metadata(&mut self) {
-        if self.state_error().is_none() || self.groups.backlog.is_too_large() {
+        if self.store.state_error().is_none() || self.groups.backlog.is_too_large() {
             self.groups.backlog.clear();
         }
     }
@@ -49,7 +49,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), ApiError> {
         check_name(group.as_bytes())?;
-        self.check_commits()?;
+        self.store.check_commits()?;
         let mut overrides = self.groups.configs.altered(group, changes)?;
         if changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC) {
             overrides.remove(configs::DEAD_LETTER_SETTER);
@@ -63,8 +63,10 @@ impl<F: Fs> Broker<F> {
         }
         let json = serde_json::json!(overrides).to_string();
         let value = (!overrides.is_empty()).then_some(json.as_bytes());
-        let end = self.append_state(OFFSETS, &metadata::key(&[configs::TAG, group]), value, now)?;
-        self.sync_state(OFFSETS, end, now)?;
+        let end =
+            self.store
+                .append_state(OFFSETS, &metadata::key(&[configs::TAG, group]), value, now)?;
+        self.store.sync_state(OFFSETS, end, now)?;
         log::info!("group={} has configs={json}", quoted(group.as_bytes()));
         self.groups.configs.set(group, overrides);
         self.groups.shares.wake_group(group);

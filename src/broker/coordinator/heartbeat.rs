@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use crate::api::{
     GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult, Membership, Now,
 };
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::heartbeat::{Catalog, validate};
 use crate::fs::Fs;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// `ConsumerGroupHeartbeat` or `ShareGroupHeartbeat`. No regex matches a `hidden` topic.
     pub(in crate::broker) fn consumer_heartbeat(
         &mut self,
@@ -18,28 +18,30 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> HeartbeatResult<HeartbeatReply> {
         validate(&request)?;
-        self.check_commits()
+        self.store
+            .check_commits()
             .map_err(|error| (HeartbeatFault::Unavailable, error.message))?;
         let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
-        self.check_kind(
-            group,
-            if request.is_share {
-                GroupKind::Share
-            } else {
-                GroupKind::Consumer
-            },
-        )
-        .map_err(|message| (HeartbeatFault::OtherKind, message))?;
+        self.groups
+            .check_kind(
+                group,
+                if request.is_share {
+                    GroupKind::Share
+                } else {
+                    GroupKind::Consumer
+                },
+            )
+            .map_err(|message| (HeartbeatFault::OtherKind, message))?;
         let new_id = request
             .member
             .is_empty()
-            .then(|| self.classic.new_id(request.client));
+            .then(|| self.groups.classic.new_id(request.client));
         let request = Heartbeat {
             member: new_id.as_deref().unwrap_or(request.member),
             ..request
         };
         let catalog = Catalog {
-            topics: &self.topics,
+            topics: &self.store.topics,
             hidden,
         };
         let groups = &mut self.groups;
@@ -48,7 +50,7 @@ impl<F: Fs> Broker<F> {
             .heartbeat(&request, &catalog, &groups.configs, now.mono)?;
         groups.committed.note_use(group, now.wall_ms);
         if is_join {
-            self.drop_empty_metadata(group);
+            self.groups.drop_empty_metadata(group);
             if request.is_share {
                 self.cancel_share_fetch(request.group, request.member);
             }
@@ -66,7 +68,7 @@ impl<F: Fs> Broker<F> {
         groups.contains(membership.group)
             && partitions.all(|(topic, number)| {
                 // A deleted topic gets its own error.
-                let topic = self.find_topic(topic.as_bytes()).ok();
+                let topic = self.store.find_topic(topic.as_bytes()).ok();
                 topic.is_none_or(|(_, topic)| groups.has_held(membership, (topic.uuid, number)))
             })
     }

@@ -2,20 +2,19 @@
 
 use std::time::Duration;
 
-use crate::api::{GroupKind, GroupState, quoted};
-use crate::broker::Broker;
+use crate::api::{ApiError, GroupKind, GroupState, GroupSummary, quoted};
 use crate::broker::groups::view::GroupView;
-use crate::fs::Fs;
+use crate::broker::groups::{Groups, check_name};
 
-impl<F: Fs> Broker<F> {
+impl Groups {
     /// The kind of a group's members; `None` if it has none.
     pub(in crate::broker) fn live_kind(&self, group: &[u8]) -> Option<GroupKind> {
-        if self.groups.has_consumers(group) {
+        if self.has_consumers(group) {
             return Some(GroupKind::Line);
         }
         let id = std::str::from_utf8(group).ok()?;
-        if self.groups.heartbeat.has_members(id) {
-            return self.groups.heartbeat.kind(id);
+        if self.heartbeat.has_members(id) {
+            return self.heartbeat.kind(id);
         }
         self.classic.has_members(id).then_some(GroupKind::Classic)
     }
@@ -31,21 +30,17 @@ impl<F: Fs> Broker<F> {
         &'a self,
         group: &[u8],
     ) -> Option<Box<dyn GroupView<'a> + 'a>> {
-        self.groups
-            .share_view(group)
-            .or_else(|| self.groups.view(group))
+        self.share_view(group)
+            .or_else(|| self.view(group))
             .or_else(|| {
                 let id = std::str::from_utf8(group).ok()?;
-                self.groups
-                    .heartbeat
-                    .view(id)
-                    .or_else(|| self.classic.view(id))
+                self.heartbeat.view(id).or_else(|| self.classic.view(id))
             })
     }
 
     /// Refuses a new member while the group has members of another kind. Most clients hide the reason, so it is logged too.
     pub(super) fn check_kind(&self, group: &[u8], joining: GroupKind) -> Result<(), String> {
-        let is_share = self.groups.as_share(group).is_some();
+        let is_share = self.as_share(group).is_some();
         let name = || quoted(group);
         let busy = |members: &str| {
             format!(
@@ -82,7 +77,7 @@ impl<F: Fs> Broker<F> {
     pub(super) fn drop_empty_metadata(&mut self, group: &[u8]) {
         if let Ok(id) = std::str::from_utf8(group) {
             self.classic.delete_empty(id);
-            self.groups.heartbeat.delete_empty(id);
+            self.heartbeat.delete_empty(id);
         }
     }
 
@@ -90,23 +85,17 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn group_ids<'a>(
         &'a self,
         first: &[u8],
-    ) -> impl Iterator<Item = &'a [u8]> + use<'a, F> {
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
         // Kafka's ids are text, so their search starts at the part of `first` that is.
         let text = first.utf8_chunks().next().map_or("", |chunk| chunk.valid());
-        let kafka = union(
-            self.classic.ids_from(text),
-            self.groups.heartbeat.ids_from(text),
-        );
-        let mut kafka = union(kafka, self.groups.shares.ids_from(text))
+        let kafka = union(self.classic.ids_from(text), self.heartbeat.ids_from(text));
+        let mut kafka = union(kafka, self.shares.ids_from(text))
             .map(str::as_bytes)
             .peekable();
         while kafka.next_if(|&id| id < first).is_some() {}
         union(
             kafka,
-            union(
-                self.groups.consumed_from(first),
-                self.groups.committed.groups_from(first),
-            ),
+            union(self.consumed_from(first), self.committed.groups_from(first)),
         )
     }
 
@@ -114,21 +103,20 @@ impl<F: Fs> Broker<F> {
     pub(super) fn kafka_group_ids(&self) -> impl Iterator<Item = &[u8]> {
         self.classic
             .ids_from("")
-            .chain(self.groups.heartbeat.ids_from(""))
+            .chain(self.heartbeat.ids_from(""))
             .map(str::as_bytes)
     }
 
     pub(in crate::broker) fn group_count(&self) -> usize {
         let queues = self
-            .groups
             .shares
             .ids_from("")
-            .filter(|id| self.groups.heartbeat.kind(id).is_none());
-        self.groups.len()
+            .filter(|id| self.heartbeat.kind(id).is_none());
+        self.len()
             + self
                 .kafka_group_ids()
                 .chain(queues.map(str::as_bytes))
-                .filter(|id| self.groups.is_unknown(id))
+                .filter(|id| self.is_unknown(id))
                 .count()
     }
 
@@ -138,11 +126,39 @@ impl<F: Fs> Broker<F> {
         [
             is_urgent.then_some(Duration::ZERO),
             self.classic.next_deadline(),
-            self.groups.heartbeat.next_deadline(),
+            self.heartbeat.next_deadline(),
         ]
         .into_iter()
         .flatten()
         .min()
+    }
+
+    /// A group of any kind; its state is `Dead` if it does not exist.
+    pub(in crate::broker) fn group_summary(&self, group: &[u8]) -> GroupSummary<'_> {
+        if let Some(view) = self.group_view(group) {
+            return view.summary();
+        }
+        let state = if self.is_unknown(group) {
+            GroupState::Dead
+        } else {
+            GroupState::Empty
+        };
+        GroupSummary {
+            kind: GroupKind::Simple,
+            state,
+            protocol_type: "",
+            assignor: "",
+            members: 0,
+        }
+    }
+
+    /// Any existing group can be named, also one with the empty id that Kafka allows for commits.
+    pub(super) fn check_group_name(&self, group: &[u8]) -> Result<(), ApiError> {
+        if self.is_unknown(group) {
+            check_name(group)
+        } else {
+            Ok(())
+        }
     }
 }
 

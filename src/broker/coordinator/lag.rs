@@ -5,10 +5,12 @@
 
 use std::collections::HashMap;
 
+use crate::api::share::ShareProgress;
 use crate::api::{ApiError, CommitFigures, GroupProgress, PartitionKey, Target};
 use crate::broker::Broker;
 use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
+use crate::record::Isolation;
 use crate::work;
 
 /// For topics, by their first partition: the lag of a group without offsets. Valid only until the broker next changes.
@@ -59,7 +61,7 @@ impl<F: Fs> Broker<F> {
             topic: topic.as_bytes(),
             partition: Some(number),
         };
-        let (key, partition) = self.find_partition(target)?;
+        let (key, partition) = self.store.find_partition(target)?;
         let place = Place {
             group,
             topic,
@@ -68,22 +70,10 @@ impl<F: Fs> Broker<F> {
         Ok(self.progress_at(key, place))
     }
 
-    pub(super) fn progress_in(&self, key: PartitionKey, committed: Option<i64>) -> GroupProgress {
-        let log = self.partitions.get(key).map(|partition| &partition.log);
-        let (earliest, latest) = log.map_or((0, 0), |log| {
-            (log.log_start_offset(), log.last_stable_offset())
-        });
-        GroupProgress {
-            committed,
-            next: committed.unwrap_or(earliest).max(earliest),
-            latest,
-        }
-    }
-
     /// For a share group, the committed offset is its start offset, and `next` is as far from the end as it has unfinished records.
     pub(super) fn progress_at(&self, key: PartitionKey, place: Place<'_>) -> GroupProgress {
         let committed = self.groups.committed.get(place).map(|commit| commit.offset);
-        let mut progress = self.progress_in(key, committed);
+        let mut progress = self.store.progress_in(key, committed);
         if let Some(share) = self.share_progress(place.group, place.topic, place.partition) {
             progress.committed = Some(share.start);
             progress.next = progress.latest.saturating_sub_unsigned(share.lag());
@@ -91,20 +81,12 @@ impl<F: Fs> Broker<F> {
         progress
     }
 
-    /// A topic's partitions; none if it does not exist.
-    pub(super) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
-        let topic = self
-            .topics
-            .find(topic.as_bytes())
-            .and_then(|id| self.topics.get(id));
-        topic.map_or(&[], |topic| &topic.partitions)
-    }
-
     fn lag_of(&self, place: Place<'_>, committed: i64) -> u64 {
         let key = self
+            .store
             .partition_keys(place.topic)
             .get(place.partition as usize);
-        key.map_or(0, |&key| self.progress_in(key, Some(committed)).lag())
+        key.map_or(0, |&key| self.store.progress_in(key, Some(committed)).lag())
     }
 
     /// The sum of [`Self::lags_in`]. After the first group of a topic, it visits only the partitions with offsets.
@@ -120,10 +102,10 @@ impl<F: Fs> Broker<F> {
                 .map(|partition| partition.lag)
                 .sum();
         }
-        let keys = self.partition_keys(topic);
+        let keys = self.store.partition_keys(topic);
         let lag = |key: &PartitionKey, committed| {
             work::charge(work::ITEM);
-            self.progress_in(*key, committed).lag()
+            self.store.progress_in(*key, committed).lag()
         };
         let total = *lags
             .0
@@ -150,7 +132,7 @@ impl<F: Fs> Broker<F> {
         topic: &'a str,
         first: u32,
     ) -> impl Iterator<Item = CommitFigures<'a>> {
-        let keys = self.partition_keys(topic).iter().skip(first as usize);
+        let keys = self.store.partition_keys(topic).iter().skip(first as usize);
         keys.zip(first..).map(move |(&key, partition)| {
             work::charge(2 * work::ITEM);
             let progress = self.progress_at(
@@ -177,7 +159,7 @@ impl<F: Fs> Broker<F> {
         from: (&'a [u8], &'a str),
         partition: u32,
     ) -> impl Iterator<Item = CommitFigures<'a>> {
-        self.group_ids(from.0).flat_map(move |group| {
+        self.groups.group_ids(from.0).flat_map(move |group| {
             let topics = self
                 .topics_of_group(group)
                 .filter(move |&topic| (group, topic) >= from);
@@ -194,16 +176,51 @@ impl<F: Fs> Broker<F> {
     /// How many groups there are, and how many lags. Beyond `groups_max` groups, the latter is a lower bound.
     pub(in crate::broker) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
         let topics = self
+            .groups
             .group_ids(b"")
             .take(groups_max)
             .flat_map(|group| self.topics_of_group(group));
-        let lags: usize = topics.map(|topic| self.partition_keys(topic).len()).sum();
-        (self.group_count(), lags.max(self.groups.committed.count()))
+        let lags: usize = topics
+            .map(|topic| self.store.partition_keys(topic).len())
+            .sum();
+        (
+            self.groups.group_count(),
+            lags.max(self.groups.committed.count()),
+        )
     }
 
     /// The groups from that name on, each with the number of its members.
     pub fn members_from<'a>(&'a self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], usize)> {
-        self.group_ids(group)
-            .map(|group| (group, self.group_summary(group).members))
+        self.groups
+            .group_ids(group)
+            .map(|group| (group, self.groups.group_summary(group).members))
+    }
+
+    /// `None` unless it is a share group that has started in the partition.
+    pub(in crate::broker) fn share_progress(
+        &self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+    ) -> Option<ShareProgress> {
+        let group = std::str::from_utf8(group).ok()?;
+        let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
+        let log = &self.store.partitions.get(id.key)?.log;
+        // The lag ends where the group's workers stop reading.
+        let default =
+            if self.groups.shares.is_taken(group) && !self.groups.heartbeat.has_members(group) {
+                Isolation::Committed
+            } else {
+                Isolation::Uncommitted
+            };
+        let isolation = self
+            .groups
+            .configs
+            .share(group)
+            .isolation
+            .unwrap_or(default);
+        self.groups
+            .shares
+            .progress(id, log.log_start_offset()..log.read_end(isolation))
     }
 }

@@ -1,7 +1,8 @@
-//! The requests of consumer groups, and the topic that keeps their committed offsets.
+//! The coordinator of groups and transactions: it connects their state (`groups/`, `transactions/`) to the logs and waiters of the store.
 
 #![forbid(unsafe_code)]
 
+mod appends;
 mod classic;
 mod deletion;
 mod deliver;
@@ -16,6 +17,38 @@ mod overview;
 mod replay;
 pub(super) mod requests;
 mod share;
-pub(super) mod state_log;
 pub(super) mod suspension;
+mod topics;
 mod transactions;
+
+use super::Broker;
+use super::groups::Groups;
+use super::store::Store;
+use super::transactions::Transactions;
+use crate::auth::Policy;
+use crate::fs::Fs;
+use suspension::Suspension;
+
+/// The parts of the broker that a change of a group or a transaction needs. Both share one type, because they fail and reload together.
+#[derive(Debug)]
+pub(super) struct Coordinator<'a, F: Fs> {
+    store: &'a mut Store<F>,
+    groups: &'a mut Groups,
+    transactions: &'a mut Transactions,
+    suspension: &'a mut Suspension,
+    /// Dead letters are copied with the permissions of a user.
+    policy: &'a Policy,
+}
+
+impl<F: Fs> Broker<F> {
+    #[inline]
+    pub(super) fn coordinator(&mut self) -> Coordinator<'_, F> {
+        Coordinator {
+            store: &mut self.store,
+            groups: &mut self.groups,
+            transactions: &mut self.transactions,
+            suspension: &mut self.suspension,
+            policy: &self.security.policy,
+        }
+    }
+}

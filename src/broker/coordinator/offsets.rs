@@ -5,29 +5,29 @@
 use std::collections::BTreeMap;
 
 use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, Target};
-use crate::broker::groups::Ticket;
+use crate::broker::coordinator::Coordinator;
+use crate::broker::errors;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
-use crate::broker::{Broker, errors};
+use crate::broker::groups::{Groups, Ticket};
 use crate::fs::Fs;
-use crate::storage::data_dir::random_id;
 
 /// What a group has committed, by topic and partition.
 type CommittedOffsets = BTreeMap<String, BTreeMap<u32, CommittedOffset>>;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Commits an offset as the client says it, even one that the log does not reach: the client decides what that means. The flush decides
-    /// whether it is kept ([`Broker::commit_error`]).
+    /// whether it is kept (`Broker::commit_error`).
     ///
     /// # Errors
     /// No such partition, or too many offsets.
-    pub fn commit_offset(
+    pub(in crate::broker) fn commit_offset(
         &mut self,
         group: &str,
         target: Target<'_>,
         committed: &CommittedOffset,
         now: Now,
     ) -> Result<Ticket, ApiError> {
-        let (_, partition) = self.find_partition(target)?;
+        let (_, partition) = self.store.find_partition(target)?;
         self.groups.set_time(now.wall_ms);
         let commit = as_commit(committed);
         let place = Place {
@@ -45,52 +45,29 @@ impl<F: Fs> Broker<F> {
         place: Place<'_>,
         commit: Commit,
     ) -> Result<(), ApiError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         self.groups.committed.commit(place, commit)?;
-        self.groups.overrule(place, self.turn);
+        self.groups.overrule(place, self.store.turn);
         self.transactions.note_plain_commit(place);
         Ok(())
     }
 
-    /// What a group has committed of a partition.
-    #[must_use]
-    pub fn committed_offset(
-        &self,
-        group: &str,
-        topic: &str,
-        partition: u32,
-    ) -> Option<CommittedOffset> {
-        let commit = self.groups.committed.get(Place {
-            group: group.as_bytes(),
-            topic,
-            partition,
-        })?;
-        Some(as_committed(commit))
-    }
-
-    /// Everything that a group has committed.
-    #[must_use]
-    pub fn committed_offsets(&self, group: &str) -> CommittedOffsets {
-        let mut topics = CommittedOffsets::new();
-        for (topic, partition, commit) in self.groups.committed.of_group(group.as_bytes()) {
-            let of_topic = topics.entry(topic.to_owned()).or_default();
-            of_topic.insert(partition, as_committed(commit));
-        }
-        topics
-    }
-
-    /// Forgets what a group has committed of a partition, on the disk with [`Broker::write_forgotten`].
+    /// Forgets what a group has committed of a partition, on the disk with `Broker::write_forgotten`.
     ///
     /// # Errors
     /// No such partition.
-    pub fn delete_offset(&mut self, group: &str, target: Target<'_>) -> Result<(), ApiError> {
-        let (_, partition) = self.find_partition(target)?;
+    pub(in crate::broker) fn delete_offset(
+        &mut self,
+        group: &str,
+        target: Target<'_>,
+    ) -> Result<(), ApiError> {
+        let (_, partition) = self.store.find_partition(target)?;
         let place = Place {
             group: group.as_bytes(),
             topic: name_of(target)?,
             partition,
         };
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         self.groups.committed.forget(place);
         self.transactions.drop_offsets(|staged| staged == place);
         Ok(())
@@ -100,27 +77,40 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// That cannot be written.
-    pub fn delete_group(&mut self, group: &[u8], now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn delete_group(
+        &mut self,
+        group: &[u8],
+        now: Now,
+    ) -> Result<(), ApiError> {
         self.queue_group_deletion(group);
         self.sync_deletions(now)
     }
+}
 
-    /// An id for a producer that was never given before: 63 random bits.
-    ///
-    /// # Errors
-    /// The system has no random numbers.
-    pub fn new_producer_id(&self) -> Result<i64, ApiError> {
-        random_id().map_err(|error| errors::of_system(&error))
+impl Groups {
+    /// What a group has committed of a partition.
+    pub(in crate::broker) fn committed_offset(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: u32,
+    ) -> Option<CommittedOffset> {
+        let commit = self.committed.get(Place {
+            group: group.as_bytes(),
+            topic,
+            partition,
+        })?;
+        Some(as_committed(commit))
     }
 
-    /// The largest timestamp of a partition's records; `None` where there are none.
-    ///
-    /// # Errors
-    /// No such partition, or its files cannot be read.
-    pub fn largest_timestamp(&mut self, target: Target<'_>) -> Result<Option<i64>, ApiError> {
-        let (key, _) = self.find_partition(target)?;
-        let largest = self.written(key)?.log.largest_of_all();
-        largest.map_err(|error| self.explain_error(key, &error))
+    /// Everything that a group has committed.
+    pub(in crate::broker) fn committed_offsets(&self, group: &str) -> CommittedOffsets {
+        let mut topics = CommittedOffsets::new();
+        for (topic, partition, commit) in self.committed.of_group(group.as_bytes()) {
+            let of_topic = topics.entry(topic.to_owned()).or_default();
+            of_topic.insert(partition, as_committed(commit));
+        }
+        topics
     }
 }
 

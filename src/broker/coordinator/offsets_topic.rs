@@ -2,11 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-use super::state_log::StateLog;
 use crate::api::{ApiError, Now};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
+use crate::broker::groups::Ticket;
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{self, Place, TOPIC};
+use crate::broker::store::Store;
+use crate::broker::write::state_log::StateLog;
 use crate::clock::Clock;
 use crate::fs::Fs;
 
@@ -19,7 +21,7 @@ pub(in crate::broker) const OFFSETS: StateLog = StateLog {
     unused_key: b"=config ",
 };
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Before the flush: appends up to `most_forgotten` tombstones, and the commits of this turn, which it returns.
     pub(in crate::broker) fn write_commits(
         &mut self,
@@ -42,7 +44,10 @@ impl<F: Fs> Broker<F> {
             pending.commit.is_ahead = end.is_some_and(|end| pending.commit.offset > end);
             if let Some(key) = pending.place().map(offset_record::key) {
                 let value = offset_record::value(&pending.commit);
-                drop(self.append_state(OFFSETS, &key, Some(value.as_bytes()), now));
+                drop(
+                    self.store
+                        .append_state(OFFSETS, &key, Some(value.as_bytes()), now),
+                );
             }
         }
         commits
@@ -50,45 +55,27 @@ impl<F: Fs> Broker<F> {
 
     fn log_end_of(&self, place: Place<'_>) -> Option<i64> {
         let key = self
+            .store
             .partition_keys(place.topic)
             .get(place.partition as usize)?;
-        Some(self.partitions.get(*key)?.log.log_end_offset())
+        Some(self.store.partitions.get(*key)?.log.log_end_offset())
     }
 
     pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Result<(), ApiError> {
-        let end = self.append_state(OFFSETS, key, None, now)?;
+        let end = self.store.append_state(OFFSETS, key, None, now)?;
         self.groups.committed.forgotten.note_end(end);
         Ok(())
-    }
-
-    /// Has what was committed of a topic that had this name forgotten on the disk before there is another: a start after a kill would
-    /// take it for the new one's.
-    ///
-    /// # Errors
-    /// Why that cannot be written; the name is not free then.
-    pub(in crate::broker) fn forget_durably(
-        &mut self,
-        topic: &str,
-        now: Now,
-    ) -> Result<(), ApiError> {
-        if crate::broker::is_internal(topic) {
-            return Ok(());
-        }
-        let stored = self.store_changed_transactions(now);
-        stored.and_then(|()| self.write_forgotten(topic, now)).map_err(|mut error| {
-            error.message = format!(
-                "{topic} cannot be created while the offsets of a deleted topic with that name may be stored: {}",
-                error.message
-            );
-            error
-        })
     }
 
     /// Writes and syncs what is to be forgotten of a topic.
     ///
     /// # Errors
     /// A state log has failed.
-    pub fn write_forgotten(&mut self, topic: &str, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn write_forgotten(
+        &mut self,
+        topic: &str,
+        now: Now,
+    ) -> Result<(), ApiError> {
         let forgotten = self.groups.committed.forgotten.take_topic(topic);
         self.sync_tombstones(&forgotten, now)
     }
@@ -98,24 +85,32 @@ impl<F: Fs> Broker<F> {
         for key in keys {
             self.append_tombstone(key, now)?;
         }
-        self.sync_state(OFFSETS, self.groups.committed.forgotten.end(), now)
+        self.store
+            .sync_state(OFFSETS, self.groups.committed.forgotten.end(), now)
     }
 
     /// After the flush: puts the commits in force, unless a state log has failed.
     pub(in crate::broker) fn decide_commits(&mut self, commits: Vec<Pending>) {
-        let is_stored = self.state_error().is_none();
+        let is_stored = self.store.state_error().is_none();
         for pending in commits {
             if let Some(owner) = self.groups.decide(&pending, is_stored) {
                 self.renew_deadline(owner);
             }
         }
     }
+}
 
+impl<F: Fs> Store<F> {
     /// Whether the committed offsets are known. A group that is taken for a new one misses records, or gets them again.
     ///
     /// # Errors
     /// `STORAGE`: the start could not read them.
-    pub fn check_commits(&self) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_commits(&self) -> Result<(), ApiError> {
         self.check_state(OFFSETS)
+    }
+
+    /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and `Broker::end_turn`.
+    pub(in crate::broker) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
+        self.state_error().filter(|_| ticket.awaits_flush)
     }
 }

@@ -3,37 +3,19 @@
 use std::rc::Rc;
 
 use crate::api::{
-    ApiError, GroupDescription, GroupFault, GroupInfo, GroupKind, GroupMember, GroupOverview,
-    GroupState, GroupSummary,
+    ApiError, CommittedInfo, ErrorCode, GroupDescription, GroupFault, GroupInfo, GroupKind,
+    GroupMember, GroupOverview, GroupState, Response, Target, quoted,
 };
 use crate::broker::Broker;
+use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
 
 impl<F: Fs> Broker<F> {
-    /// A group of any kind; its state is `Dead` if it does not exist.
-    pub(in crate::broker) fn group_summary(&self, group: &[u8]) -> GroupSummary<'_> {
-        if let Some(view) = self.group_view(group) {
-            return view.summary();
-        }
-        let state = if self.groups.is_unknown(group) {
-            GroupState::Dead
-        } else {
-            GroupState::Empty
-        };
-        GroupSummary {
-            kind: GroupKind::Simple,
-            state,
-            protocol_type: "",
-            assignor: "",
-            members: 0,
-        }
-    }
-
     /// A group, whether it has members of either kind, offsets alone, or nothing.
     #[must_use]
     pub fn describe_group(&self, group: &str) -> GroupDescription {
-        self.classic.describe(group).unwrap_or_else(|| {
-            let summary = self.group_summary(group.as_bytes());
+        self.groups.classic.describe(group).unwrap_or_else(|| {
+            let summary = self.groups.group_summary(group.as_bytes());
             GroupDescription {
                 state: summary.state,
                 kind: summary.protocol_type.into(),
@@ -47,17 +29,17 @@ impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn all_groups(&self) -> Vec<GroupInfo> {
         let info = |group: &[u8]| GroupInfo {
             group: group.into(),
-            members: self.group_summary(group).members as u64,
+            members: self.groups.group_summary(group).members as u64,
             topics: self.topics_of_group(group).count() as u64,
         };
-        self.group_ids(b"").map(info).collect()
+        self.groups.group_ids(b"").map(info).collect()
     }
 
     /// Every group whose name is text: name, kind, state.
     #[must_use]
     pub fn list_groups(&self) -> Vec<(String, String, GroupState)> {
-        let listed = self.group_ids(b"").filter_map(|group| {
-            let summary = self.group_summary(group);
+        let listed = self.groups.group_ids(b"").filter_map(|group| {
+            let summary = self.groups.group_summary(group);
             Some((
                 std::str::from_utf8(group).ok()?.to_owned(),
                 summary.protocol_type.to_owned(),
@@ -72,7 +54,7 @@ impl<F: Fs> Broker<F> {
     /// # Errors
     /// Why not.
     pub fn check_group(&self, group: &str) -> Result<(), GroupFault> {
-        match self.group_summary(group.as_bytes()).state {
+        match self.groups.group_summary(group.as_bytes()).state {
             GroupState::Dead => Err(GroupFault::UnknownGroup),
             GroupState::Empty => Ok(()),
             GroupState::Joining | GroupState::Assigning | GroupState::Stable => {
@@ -84,7 +66,8 @@ impl<F: Fs> Broker<F> {
     /// The first group whose name comes after that one, or the first of all: a long list is made with it in pieces.
     #[must_use]
     pub fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
-        self.group_ids(name.unwrap_or_default())
+        self.groups
+            .group_ids(name.unwrap_or_default())
             .find(|&group| Some(group) != name)
             .map(Rc::from)
     }
@@ -95,6 +78,7 @@ impl<F: Fs> Broker<F> {
         self.groups.committed.has_topic(group, topic)
             || self.groups.find(group, topic).is_some()
             || self
+                .groups
                 .group_view(group)
                 .is_some_and(|view| view.topics().contains(&topic))
     }
@@ -103,10 +87,11 @@ impl<F: Fs> Broker<F> {
     pub fn topics_of_group(&self, group: &[u8]) -> impl Iterator<Item = &str> {
         let mut topics = self.groups.topics_of(group);
         let assigned = self
+            .groups
             .group_view(group)
             .into_iter()
             .flat_map(|view| view.topics());
-        topics.extend(assigned.filter(|topic| self.topics.find(topic.as_bytes()).is_some()));
+        topics.extend(assigned.filter(|topic| self.store.topics.find(topic.as_bytes()).is_some()));
         topics.into_iter()
     }
 
@@ -116,7 +101,7 @@ impl<F: Fs> Broker<F> {
     /// Nobody ever used it.
     pub fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, ApiError> {
         self.check_known(group)?;
-        let summary = self.group_summary(group);
+        let summary = self.groups.group_summary(group);
         let word = |word: &str| (summary.members > 0 && !word.is_empty()).then(|| word.into());
         Ok(GroupOverview {
             protocol: word(if summary.kind == GroupKind::Line {
@@ -134,8 +119,76 @@ impl<F: Fs> Broker<F> {
     /// The members of a group, each with its partitions.
     #[must_use]
     pub fn group_members(&self, group: &[u8]) -> Vec<GroupMember> {
-        self.group_view(group)
+        self.groups
+            .group_view(group)
             .map(|view| view.members())
             .unwrap_or_default()
+    }
+
+    /// Refuses the name of a group that nobody ever used.
+    pub(in crate::broker) fn check_known(&self, group: &[u8]) -> Result<(), ApiError> {
+        self.groups.check_group_name(group)?;
+        self.store.check_commits()?;
+        if !self.groups.is_unknown(group) || self.groups.group_view(group).is_some() {
+            return Ok(());
+        }
+        Err(ApiError::new(
+            ErrorCode::UnknownGroup,
+            format!(
+                "there is no group {}; CONSUME or COMMIT creates it, GROUPS lists all groups",
+                quoted(group)
+            ),
+        ))
+    }
+
+    /// COMMITTED.
+    pub(in crate::broker) fn committed(
+        &self,
+        group: &[u8],
+        target: Target<'_>,
+    ) -> Result<Response, ApiError> {
+        self.check_known(group)?;
+        let (_, topic) = self.store.find_topic(target.topic)?;
+        let view = self.groups.group_view(group);
+        let rows = self
+            .store
+            .find_partitions(target)?
+            .into_iter()
+            .filter_map(|key| {
+                let partition = self.store.partitions.get(key)?.number;
+                let progress = self.progress_at(
+                    key,
+                    Place {
+                        group,
+                        topic: &topic.name,
+                        partition,
+                    },
+                );
+                let owner = view
+                    .as_ref()
+                    .and_then(|view| view.owner((&topic.name, topic.uuid), partition));
+                Some(CommittedInfo {
+                    partition,
+                    committed: progress.committed,
+                    latest: progress.latest,
+                    lag: progress.lag(),
+                    owner: owner.map(Into::into),
+                })
+            });
+        Ok(Response::Committed(rows.collect()))
+    }
+
+    /// Whether a transaction may still change a group's offset.
+    pub(in crate::broker) fn is_offset_staged(
+        &self,
+        group: &[u8],
+        topic: &str,
+        partition: u32,
+    ) -> bool {
+        self.transactions.is_staged(Place {
+            group,
+            topic,
+            partition,
+        })
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::offsets_topic::OFFSETS;
 use crate::api::Now;
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Committed;
 use crate::broker::groups::committed::offset_record::{self, Place};
@@ -64,10 +64,10 @@ impl StoredOffsets {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     pub(super) fn replay_groups(&mut self) -> Result<(StoredOffsets, StoredMembers), Error> {
         let (mut offsets, mut members) = (StoredOffsets::default(), StoredMembers::default());
-        self.replay_state(OFFSETS, |_, stored| {
+        self.store.replay_state(OFFSETS, |_, stored| {
             let Some(key) = stored.record.key.and_then(Key::parse) else {
                 return offsets.apply_commit(stored);
             };
@@ -98,7 +98,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) {
         self.groups.committed = stored.committed;
-        let end = self.state_end_offset(OFFSETS);
+        let end = self.store.state_end_offset(OFFSETS);
         self.groups.committed.forgotten.note_end(end);
         self.groups.configs.replace_all(stored.configs);
         self.restore_shares(stored.shares);
@@ -106,7 +106,11 @@ impl<F: Fs> Broker<F> {
             self.restore_members(members, now);
         }
         self.groups.set_time(now.wall_ms);
-        let (topics, partitions, unserved) = (&self.topics, &self.partitions, &self.unserved);
+        let (topics, partitions, unserved) = (
+            &self.store.topics,
+            &self.store.partitions,
+            &self.store.unserved,
+        );
         self.groups.committed.compare(|topic, number| {
             if unserved.contains_key(topic) {
                 // Nobody knows where it ends.
@@ -125,13 +129,16 @@ impl<F: Fs> Broker<F> {
     }
 
     fn restore_members(&mut self, members: StoredMembers, now: Now) {
-        self.classic.restore(members.classic, now.mono);
         let groups = &mut self.groups;
-        groups
-            .heartbeat
-            .restore(members.consumer, &self.topics, &groups.configs, now.mono);
+        groups.classic.restore(members.classic, now.mono);
+        groups.heartbeat.restore(
+            members.consumer,
+            &self.store.topics,
+            &groups.configs,
+            now.mono,
+        );
         // A crash while a group changed its kind can leave records of both.
-        let both = self
+        let both = groups
             .classic
             .ids_from("")
             .filter(|id| groups.heartbeat.contains(id));
@@ -141,7 +148,7 @@ impl<F: Fs> Broker<F> {
                 "the broker stopped while the group changed its protocol",
                 now,
             );
-            self.drop_empty_metadata(id.as_bytes());
+            self.groups.drop_empty_metadata(id.as_bytes());
         }
     }
 
@@ -155,14 +162,15 @@ impl<F: Fs> Broker<F> {
         let mut records = self.groups.committed.pending_records();
         records.extend(self.groups.shares.pending_records());
         let end = records.iter().try_fold(0, |_, (key, value)| {
-            self.append_state(OFFSETS, key, Some(value.as_bytes()), now)
+            self.store
+                .append_state(OFFSETS, key, Some(value.as_bytes()), now)
         });
-        let stored = end.and_then(|end| self.sync_state(OFFSETS, end, now));
-        self.durability.has_unstored_rewinds = !records.is_empty() && stored.is_err();
+        let stored = end.and_then(|end| self.store.sync_state(OFFSETS, end, now));
+        self.store.durability.has_unstored_rewinds = !records.is_empty() && stored.is_err();
     }
 
     fn evict(&mut self, group: &str, reason: &str, now: Now) {
-        self.classic.evict(group, reason, now.mono);
+        self.groups.classic.evict(group, reason, now.mono);
         self.groups.heartbeat.evict(group, reason, now.mono);
     }
 }

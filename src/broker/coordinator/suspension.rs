@@ -7,9 +7,10 @@
 use std::time::Duration;
 
 use super::offsets_topic::OFFSETS;
-use super::state_log::StateLog;
 use super::transactions::STATE;
 use crate::api::{ApiError, ErrorCode, Now};
+use crate::broker::coordinator::Coordinator;
+use crate::broker::write::state_log::StateLog;
 use crate::broker::{Broker, errors};
 use crate::clock::Clock;
 use crate::fs::Fs;
@@ -34,27 +35,46 @@ impl<F: Fs> Broker<F> {
     /// Startup. Whatever is readable is served, even if the coordinators begin suspended.
     pub(in crate::broker) fn load_coordinators(&mut self, is_clean: bool, clock: &dyn Clock) {
         let now = clock.now();
-        self.transactions.max_timeout_ms = self.in_force(None).number("transaction.max.timeout.ms");
-        self.transactions.expiration_ms =
-            self.in_force(None).number("transactional.id.expiration.ms");
-        let (groups, transactions) = (self.replay_groups(), self.replay_transactions());
-        let transactions = self.if_readable(STATE, transactions);
-        match self.if_readable(OFFSETS, groups) {
+        let delay_ms = self
+            .store
+            .in_force(None)
+            .number("group.initial.rebalance.delay.ms");
+        self.groups.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
+        let settings = self.store.in_force(None).describe_all();
+        self.groups.configs.set_defaults(settings);
+        self.transactions.max_timeout_ms = self
+            .store
+            .in_force(None)
+            .number("transaction.max.timeout.ms");
+        self.transactions.expiration_ms = self
+            .store
+            .in_force(None)
+            .number("transactional.id.expiration.ms");
+        let (groups, transactions) = (
+            self.coordinator().replay_groups(),
+            self.coordinator().replay_transactions(),
+        );
+        let transactions = self.coordinator().if_readable(STATE, transactions);
+        match self.coordinator().if_readable(OFFSETS, groups) {
             Some((offsets, members)) => {
-                self.restore_offsets(offsets, Some(members), now);
-                if self.state_partition(OFFSETS).is_some() {
+                self.coordinator()
+                    .restore_offsets(offsets, Some(members), now);
+                if self.store.state_partition(OFFSETS).is_some() {
                     let commits = self.groups.committed.count();
-                    log::info!("opened groups={} commits={commits}", self.group_count());
+                    log::info!(
+                        "opened groups={} commits={commits}",
+                        self.groups.group_count()
+                    );
                 }
             }
             None => {
-                self.durability.has_unstored_rewinds =
-                    !is_clean && self.settings.fsync != FsyncPolicy::Always;
+                self.store.durability.has_unstored_rewinds =
+                    !is_clean && self.store.settings.fsync != FsyncPolicy::Always;
             }
         }
         // Without the states, any open transaction may have been committed.
         if let Some(states) = transactions {
-            self.restore_transactions(states, now);
+            self.coordinator().restore_transactions(states, now);
         }
         if self
             .transactions
@@ -64,18 +84,34 @@ impl<F: Fs> Broker<F> {
             self.flush(clock);
         }
         self.transactions.marker_work = Some(crate::work::PHASE);
-        self.suspend_coordinators(clock);
+        self.coordinator().suspend_coordinators(clock);
     }
 
+    /// The next timer of offsets, queues and transactions. During a suspension there is only the attempt to resume.
+    pub(in crate::broker) fn state_deadline(&self) -> Option<Duration> {
+        if self.store.state_error().is_some() {
+            return Some(self.suspension.resume_at.unwrap_or_default());
+        }
+        let timers = [
+            self.transactions.next_deadline(),
+            self.groups.shares.next_deadline(),
+            self.groups.expiry_due(),
+        ];
+        timers.into_iter().flatten().min()
+    }
+}
+
+impl<F: Fs> Coordinator<'_, F> {
     /// Takes a log offline that startup could not replay.
     fn if_readable<T>(&mut self, log: StateLog, replayed: Result<T, Error>) -> Option<T> {
         if let Err(error) = &replayed {
             log::error!("{} could not be read: {error}", log.contents);
-            self.unserved
+            self.store
+                .unserved
                 .insert(log.topic.to_owned(), error.to_string());
         }
-        if let Err(error) = self.check_state(log) {
-            self.durability.fail_state(log.topic, error);
+        if let Err(error) = self.store.check_state(log) {
+            self.store.durability.fail_state(log.topic, error);
             return None;
         }
         replayed.ok()
@@ -83,7 +119,7 @@ impl<F: Fs> Broker<F> {
 
     /// The end of a flush: begins a suspension if a state log has failed.
     pub(in crate::broker) fn suspend_coordinators(&mut self, clock: &dyn Clock) {
-        let Some(failure) = &self.durability.state_failure else {
+        let Some(failure) = &self.store.durability.state_failure else {
             return;
         };
         if self.suspension.resume_at.is_some() {
@@ -97,26 +133,13 @@ impl<F: Fs> Broker<F> {
         let now = clock.now();
         self.transactions.suspend(&failure.topic, now);
         for key in self.groups.shares.partition_keys() {
-            self.waiters.wake_all_queued(key);
+            self.store.waiters.wake_all_queued(key);
         }
         self.schedule_resumption(now.mono);
     }
 
     fn schedule_resumption(&mut self, mono: Duration) {
         self.suspension.resume_at = Some(self.suspension.pause_end.max(mono + RETRY_INTERVAL));
-    }
-
-    /// The next timer of offsets, queues and transactions. During a suspension there is only the attempt to resume.
-    pub(in crate::broker) fn state_deadline(&self) -> Option<Duration> {
-        if self.state_error().is_some() {
-            return Some(self.suspension.resume_at.unwrap_or_default());
-        }
-        let timers = [
-            self.transactions.next_deadline(),
-            self.groups.shares.next_deadline(),
-            self.groups.expiry_due(&self.classic),
-        ];
-        timers.into_iter().flatten().min()
     }
 
     /// The beginning of a flush. No response waits for a change then, because all were refused since the previous flush.
@@ -135,7 +158,7 @@ impl<F: Fs> Broker<F> {
             let ended = clock.now().mono;
             self.suspension.pause_end = ended + ended.saturating_sub(started) * RELOAD_PAUSE_FACTOR;
         }
-        if self.state_error().is_some() {
+        if self.store.state_error().is_some() {
             self.schedule_resumption(clock.now().mono);
         } else {
             self.suspension.resume_at = None;
@@ -145,45 +168,43 @@ impl<F: Fs> Broker<F> {
 
     /// Clears the failure if both logs can be written and synced. What a reload then reads is durable.
     fn probe_state_logs(&mut self, now: Now) -> Result<(), ApiError> {
-        self.check_owner(now)?;
+        self.store.check_owner(now)?;
         let is_full = self
+            .store
             .state_error()
             .is_some_and(|error| error.code == ErrorCode::DiskFull);
         // An open transaction holds back retention, which would make room.
         if is_full
             && self.transactions.has_ending(now.mono)
-            && let Err(error) = self.context.checkpoints.remove_spare()
+            && let Err(error) = self.store.context.checkpoints.remove_spare()
         {
             log::debug!("{error}");
         }
         // Reopening such a log drops its unsynced markers, and nothing would write them again.
         if self
+            .store
             .partitions
             .iter()
             .any(|found| found.log.is_full() && found.log.has_unsynced_transaction())
         {
-            return self.check_state_logs();
+            return self.store.check_state_logs();
         }
         let failed = self
+            .store
             .durability
             .state_failure
             .take()
             .map(|failure| failure.topic);
         for log in [OFFSETS, STATE] {
-            self.check_state(log)
-                .map_err(|error| self.durability.fail_state(log.topic, error))?;
-            if self.state_partition(log).is_some() || failed.as_deref() == Some(log.topic) {
-                let end = self.append_state(log, log.unused_key, None, now)?;
-                self.sync_state(log, end, now)?;
+            self.store
+                .check_state(log)
+                .map_err(|error| self.store.durability.fail_state(log.topic, error))?;
+            if self.store.state_partition(log).is_some() || failed.as_deref() == Some(log.topic) {
+                let end = self.store.append_state(log, log.unused_key, None, now)?;
+                self.store.sync_state(log, end, now)?;
             }
         }
         Ok(())
-    }
-
-    /// Lets the simulation know when locks may have ended.
-    #[cfg(test)]
-    pub(crate) fn is_suspended(&self) -> bool {
-        self.state_error().is_some()
     }
 
     /// Replaces the state in memory, unless a log cannot be read.
@@ -194,11 +215,13 @@ impl<F: Fs> Broker<F> {
                 self.restore_transactions(states, now);
             }
             (Err(error), _) => drop(
-                self.durability
+                self.store
+                    .durability
                     .fail_state(OFFSETS.topic, errors::of_system(&error)),
             ),
             (_, Err(error)) => drop(
-                self.durability
+                self.store
+                    .durability
                     .fail_state(STATE.topic, errors::of_system(&error)),
             ),
         }

@@ -4,28 +4,23 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::classic::Classic;
 use super::configs::GroupConfigs;
 use super::{EXPIRY_INTERVAL, Groups, Subscription, SubscriptionId};
 use crate::api::share::REPLAY_GROUP_SUFFIX;
 
 impl Groups {
     /// When [`Groups::expire`] wants to be called.
-    pub(in crate::broker) fn expiry_due(&self, classic: &Classic) -> Option<Duration> {
-        let mut kafka_groups = classic.ids_from("").chain(self.heartbeat.ids_from(""));
+    pub(in crate::broker) fn expiry_due(&self) -> Option<Duration> {
+        let mut kafka_groups = self.classic.ids_from("").chain(self.heartbeat.ids_from(""));
         (!self.is_empty() || kafka_groups.next().is_some()).then_some(self.next_expiry)
     }
 
     /// Takes note of when each group with committed offsets had members last ([`Committed::note_members`]).
-    pub(in crate::broker) fn note_members(
-        &mut self,
-        slack_ms: i64,
-        classic: &Classic,
-    ) -> Vec<Rc<[u8]>> {
+    pub(in crate::broker) fn note_members(&mut self, slack_ms: i64) -> Vec<Rc<[u8]>> {
         let (by_name, subscriptions, wall_ms) = (&self.by_name, &self.subscriptions, self.wall_ms);
         let has_others = |name: &[u8]| {
             std::str::from_utf8(name)
-                .is_ok_and(|id| classic.has_members(id) || self.heartbeat.has_members(id))
+                .is_ok_and(|id| self.classic.has_members(id) || self.heartbeat.has_members(id))
         };
         self.committed.note_members(slack_ms, |name| {
             let group = by_name.get(name);

@@ -158,6 +158,8 @@ pub(super) struct Groups {
     names: HashMap<ConnectionId, Box<str>>,
     /// The committed offsets of all groups, with members or without.
     pub(super) committed: Committed,
+    /// Kafka groups whose members assign the partitions.
+    pub(super) classic: classic::Classic,
     /// Kafka groups whose partitions the broker assigns.
     pub(super) heartbeat: heartbeat::HeartbeatGroups,
     pub(super) shares: share::Shares,
@@ -174,7 +176,7 @@ pub(super) struct Groups {
 }
 
 impl Groups {
-    pub(super) fn new(started: Duration) -> Self {
+    pub(super) fn new(started: Duration, classic: classic::Classic) -> Self {
         Self {
             by_name: BTreeMap::new(),
             subscriptions: Slab::new(),
@@ -185,6 +187,7 @@ impl Groups {
             underway: BTreeMap::new(),
             names: HashMap::new(),
             committed: Committed::default(),
+            classic,
             heartbeat: heartbeat::HeartbeatGroups::default(),
             shares: share::Shares::default(),
             configs: configs::GroupConfigs::default(),

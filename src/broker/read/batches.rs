@@ -7,8 +7,8 @@ use std::rc::Rc;
 use crate::api::{
     ApiError, ConnectionId, FetchPart, FetchSize, FetchedPart, Now, PartitionKey, Piece, Target,
 };
-use crate::broker::Broker;
 use crate::broker::registry::TopicId;
+use crate::broker::store::Store;
 use crate::format::batch::HEAD_BYTES;
 use crate::fs::Fs;
 use crate::record::Isolation;
@@ -54,10 +54,10 @@ pub(in crate::broker) struct Room {
 /// The topic that was looked up last: requests list their partitions topic by topic.
 type LastTopic = Option<(Rc<str>, TopicId)>;
 
-impl<F: Fs> Broker<F> {
-    /// Reads batches of many partitions. `None`: there is not enough yet, and [`Broker::resume_fetch`] gives the answer once the connection is
-    /// named by [`Broker::next_ready`].
-    pub fn fetch_batches(
+impl<F: Fs> Store<F> {
+    /// Reads batches of many partitions. `None`: there is not enough yet, and `Broker::resume_fetch` gives the answer once the connection is
+    /// named by `Broker::next_ready`.
+    pub(in crate::broker) fn fetch_batches(
         &mut self,
         connection: ConnectionId,
         parts: Vec<FetchPart>,
@@ -77,7 +77,11 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The answer to the request that a connection has parked; `None` where it waits on.
-    pub fn resume_fetch(&mut self, connection: ConnectionId, now: Now) -> Option<Fetched> {
+    pub(in crate::broker) fn resume_fetch(
+        &mut self,
+        connection: ConnectionId,
+        now: Now,
+    ) -> Option<Fetched> {
         self.poll_fetch(Reader::new(connection), now)
             .map(without_slots)
     }

@@ -11,8 +11,9 @@ use crate::api::{
     PartitionKey, PartitionOverview, RecordState, RetentionOutlook, SegmentOverview, Stretch,
     Target,
 };
+use crate::broker::errors;
 use crate::broker::read::reader::Reader;
-use crate::broker::{Broker, errors};
+use crate::broker::store::Store;
 use crate::format::headers;
 use crate::fs::Fs;
 use crate::record::{Isolation, Record, Records, StoredRecord};
@@ -29,12 +30,12 @@ pub fn contents<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r [u8]> {
         .flatten()
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// The offset that a reader means: one from the earliest to the latest.
     ///
     /// # Errors
     /// No such partition, or `OFFSET_OUT_OF_RANGE`.
-    pub fn resolve(
+    pub(in crate::broker) fn resolve(
         &mut self,
         target: Target<'_>,
         spec: OffsetSpec,
@@ -60,7 +61,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition, an offset behind its end, or a failure of the disk.
-    pub fn browse(
+    pub(in crate::broker) fn browse(
         &mut self,
         target: Target<'_>,
         stretch: Stretch,
@@ -116,11 +117,11 @@ impl<F: Fs> Broker<F> {
         Ok(browsed)
     }
 
-    /// Lets a connection wait until one of these partitions has more, or its time is over: then [`Broker::next_ready`] names it, and it looks again.
+    /// Lets a connection wait until one of these partitions has more, or its time is over: then `Broker::next_ready` names it, and it looks again.
     ///
     /// # Errors
     /// No such partition.
-    pub fn await_records(
+    pub(in crate::broker) fn await_records(
         &mut self,
         connection: ConnectionId,
         topic: &[u8],
@@ -142,7 +143,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition or segment, or a failure of the disk.
-    pub fn index_rows(
+    pub(in crate::broker) fn index_rows(
         &mut self,
         target: Target<'_>,
         segment: i64,
@@ -159,7 +160,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition, or a failure of the disk.
-    pub fn index_probes(
+    pub(in crate::broker) fn index_probes(
         &mut self,
         target: Target<'_>,
         segment: i64,
@@ -172,7 +173,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition, or a failure of the disk.
-    pub fn time_row(
+    pub(in crate::broker) fn time_row(
         &mut self,
         target: Target<'_>,
         segment: i64,
@@ -185,7 +186,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition, or a failure of the disk.
-    pub fn segment_after(
+    pub(in crate::broker) fn segment_after(
         &mut self,
         target: Target<'_>,
         base: Option<i64>,
@@ -204,7 +205,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition, or a failure of the disk.
-    pub fn retention_outlook(
+    pub(in crate::broker) fn retention_outlook(
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<RetentionOutlook>, ApiError> {
@@ -215,7 +216,10 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition.
-    pub fn partition_overview(&self, target: Target<'_>) -> Result<PartitionOverview, ApiError> {
+    pub(in crate::broker) fn partition_overview(
+        &self,
+        target: Target<'_>,
+    ) -> Result<PartitionOverview, ApiError> {
         let (key, _) = self.find_partition(target)?;
         let found = self.partitions.get(key);
         let partition = found.ok_or_else(errors::topic_is_gone)?;
@@ -228,7 +232,11 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The timestamp of the first record from an offset on; `None` where there is none that can be read.
-    pub fn timestamp_at(&mut self, target: Target<'_>, offset: i64) -> Option<i64> {
+    pub(in crate::broker) fn timestamp_at(
+        &mut self,
+        target: Target<'_>,
+        offset: i64,
+    ) -> Option<i64> {
         let found = self.ask_log(target, |log| log.explain(offset)).ok()?;
         (found.state != RecordState::Damaged).then_some(found.timestamp)
     }

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use super::waiters::Parked;
 use crate::api::{ConnectionId, CrcMode, PartitionKey};
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
@@ -84,7 +84,7 @@ impl Reader<'_> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Whether a read of decoded records may run now. A read is delayed rather than shortened, so its result does not depend on the load.
     pub(in crate::broker) fn has_memory_to_read(
         &mut self,

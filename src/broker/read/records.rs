@@ -6,7 +6,7 @@ use super::requests::ReadError;
 use super::tail::Position;
 use super::waiters::Parked;
 use crate::api::{CrcMode, Response};
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::Records;
 use crate::storage::ReadLimits;
@@ -18,7 +18,7 @@ impl Parked {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// The next records of a READ; `None` while it waits for records, for memory or for another long read.
     pub(super) fn try_read(
         &mut self,

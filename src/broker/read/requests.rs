@@ -5,9 +5,10 @@
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, ConnectionId, CrcMode, ErrorCode, Now, OffsetSpec, PartitionKey, Portion, Response,
-    TailEvent, Target, TimeSpec,
+    ApiError, CrcMode, ErrorCode, Now, OffsetSpec, PartitionKey, Portion, Response, TailEvent,
+    Target, TimeSpec,
 };
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::{Error, Fetched, ReadLimits};
@@ -17,7 +18,7 @@ use super::reader::Reader;
 use super::tail::Position;
 use super::waiters::{Parked, Wait};
 use crate::broker::partition::Partition;
-use crate::broker::{Broker, Outcome, Resumed, errors};
+use crate::broker::{Outcome, Resumed, errors};
 
 /// How long a request waits for a file descriptor, or for the rebuild of a transaction index, before it is refused.
 const RETRY_WAIT: Duration = Duration::from_secs(10);
@@ -41,7 +42,7 @@ impl From<ApiError> for ReadError {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// The partition, with its write buffer written out, because lookups read the files.
     pub(in crate::broker) fn written(
         &mut self,
@@ -300,14 +301,7 @@ impl<F: Fs> Broker<F> {
     /// SYNC, once its round is over.
     fn try_sync(&self, round: u64) -> Result<Option<Response>, ApiError> {
         if self.durability.rounds.is_over(round) {
-            // Any user may sync, and the cause may name any topic.
-            match self.sync_result() {
-                Err(error) if self.is_protected() => Err(ApiError::new(
-                    error.code,
-                    "not all partitions could be made durable; see `mini-broker status` and the broker's log",
-                )),
-                result => result.map(|()| Some(Response::Done)),
-            }
+            self.sync_result().map(|()| Some(Response::Done))
         } else {
             Ok(None)
         }
@@ -322,35 +316,7 @@ impl<F: Fs> Broker<F> {
         checked.map_err(|error| self.explain_error(key, &error))
     }
 
-    /// Goes on with the parked request or tail of a connection.
-    pub fn resume(&mut self, connection: ConnectionId, now: Now) -> Resumed {
-        self.resume_reader(Reader::new(connection), now)
-    }
-
-    pub(in crate::broker) fn resume_reader(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
-        let Some(waiter) = self.waiters.get_mut(reader.connection) else {
-            return Resumed::Waiting;
-        };
-        let is_over = waiter.deadline.is_some_and(|deadline| deadline <= now.mono);
-        match (&waiter.wait, waiter.ended.take()) {
-            // `resume_fetch` answers the one, and the other looks by itself.
-            (Wait::Batches | Wait::News(_) | Wait::Member(_) | Wait::Queued { .. }, _) => {
-                Resumed::Waiting
-            }
-            (Wait::Tail(_) | Wait::Consume(_), Some(error)) => {
-                self.end_tail(reader.connection, error)
-            }
-            (Wait::Tail(_), None) => self.resume_tail(reader, now),
-            (Wait::Consume(_), None) => self.resume_consumer(reader, now),
-            (Wait::Parked(_), Some(error)) => {
-                self.waiters.remove(reader.connection);
-                Resumed::Reply(self.refusal(error))
-            }
-            (&Wait::Parked(parked), None) => self.resume_parked(reader, parked, (is_over, now)),
-        }
-    }
-
-    fn resume_parked(
+    pub(in crate::broker) fn resume_parked(
         &mut self,
         reader: Reader<'_>,
         mut parked: Parked,

@@ -5,6 +5,7 @@
 use crate::api::{
     ApiError, ConnectionId, CrcMode, Now, OffsetSpec, PartitionKey, Response, TailEvent, TailFrom,
 };
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::Records;
 use crate::storage::Error;
@@ -13,12 +14,12 @@ use crate::work::{self, Budget};
 use super::reader::Reader;
 use super::tail::{Lookups, Position, Tail};
 use super::waiters::{Wait, Waiter};
-use crate::broker::{Broker, Outcome, Resumed};
+use crate::broker::{Outcome, Resumed};
 
 /// Payload bytes of one tail event. A peer's backlog can exceed its limit by so many.
 pub(in crate::broker) const TAIL_BYTES: u64 = 64 * 1024;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// TAIL.
     pub(in crate::broker) fn tail(
         &mut self,
@@ -86,8 +87,10 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The partition, its number and the offset that a tail reads next. Tails at the same place share their encoded records.
-    #[must_use]
-    pub fn tail_position(&mut self, connection: ConnectionId) -> Option<(PartitionKey, u32, i64)> {
+    pub(in crate::broker) fn tail_position(
+        &mut self,
+        connection: ConnectionId,
+    ) -> Option<(PartitionKey, u32, i64)> {
         self.next_of_tail(Reader::new(connection))
     }
 
@@ -113,7 +116,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Moves a tail past records that were encoded for another. `payload_bytes` is their payload, for STATS; 0 for damage.
-    pub fn skip_tail(
+    pub(in crate::broker) fn skip_tail(
         &mut self,
         connection: ConnectionId,
         partition: u32,
@@ -170,7 +173,7 @@ impl<F: Fs> Broker<F> {
         Ok(())
     }
 
-    pub(super) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+    pub(in crate::broker) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
         if let Err(error) = self.look_up_starts(reader) {
             return self.end_tail(reader.connection, error);
         }

@@ -100,8 +100,8 @@ impl<F: Fs> Broker<F> {
 
     /// Stores a policy, then puts it in force.
     pub(super) fn set_policy(&mut self, mut policy: Policy, now: Now) -> Result<(), RequestError> {
-        self.look_at_owner(now)?;
-        store::save(&mut policy, &self.data_dir)?;
+        self.store.look_at_owner(now)?;
+        store::save(&mut policy, &self.store.data_dir)?;
         self.security.passwords.prune(&policy);
         if policy.quotas() != self.security.policy.quotas() {
             for connection in self.security.meters.cancel_turns() {
@@ -122,7 +122,7 @@ impl<F: Fs> Broker<F> {
     pub(crate) fn next_unpaused(&mut self, now: Now) -> Option<ConnectionId> {
         let security = &mut self.security;
         security.logins.tick(now.mono);
-        while let Some(attempt) = security.passwords.poll(&self.fs, now.mono) {
+        while let Some(attempt) = security.passwords.poll(&self.store.fs, now.mono) {
             if attempt.credentials.is_empty() {
                 security.fail_login(attempt.connection, attempt.started, now.mono);
             } else if let Some(login) = security.logins.pending.get_mut(&attempt.connection) {

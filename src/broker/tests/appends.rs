@@ -381,7 +381,7 @@ fn append_costs() {
                 if through_broker {
                     std::hint::black_box(broker.append(target, &payload, now).unwrap());
                 } else {
-                    let partition = broker.partitions.get_mut(first.key).unwrap();
+                    let partition = broker.store.partitions.get_mut(first.key).unwrap();
                     std::hint::black_box(partition.log.append(&record, 1).unwrap());
                 }
             }
@@ -395,7 +395,7 @@ fn append_costs() {
             took / f64::from(TURNS * TURN_RECORDS)
         );
         broker.handle(ALICE, &Request::Delete(b"orders"), now);
-        while broker.removals.files.next_deadline().is_some() {
+        while broker.store.removals.files.next_deadline().is_some() {
             broker.tick(&clock);
         }
     }
@@ -416,7 +416,7 @@ fn converted_batches_keep_each_log_append_time() {
         made_bytes: 1000,
         has_to: true,
     };
-    let log = &mut rig.broker.partitions.iter_mut().next().unwrap().log;
+    let log = &mut rig.broker.store.partitions.iter_mut().next().unwrap().log;
     let pieces = log.read_batches(0, limits).unwrap().pieces;
     let [crate::api::Piece::Bytes(bytes)] = pieces.as_slice() else {
         panic!("converted batches are in memory");

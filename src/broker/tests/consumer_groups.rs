@@ -40,9 +40,11 @@ fn membership(member: &str, generation: i32) -> Membership<'_> {
 }
 
 fn send(rig: &mut Rig, request: Heartbeat<'_>) -> Reply {
-    let reply =
-        rig.broker
-            .consumer_heartbeat(request, &BTreeSet::from(["t-secret".into()]), rig.now());
+    let reply = rig.broker.coordinator().consumer_heartbeat(
+        request,
+        &BTreeSet::from(["t-secret".into()]),
+        rig.clock.now(),
+    );
     rig.turn();
     let reply = reply.map_err(|(fault, _)| fault)?;
     Ok((
@@ -54,7 +56,7 @@ fn send(rig: &mut Rig, request: Heartbeat<'_>) -> Reply {
 }
 
 fn owning(rig: &mut Rig, member: &str, epoch: i32, numbers: &[u32]) -> Reply {
-    let id = rig.broker.find_topic(b"t").unwrap().1.uuid;
+    let id = rig.broker.store.find_topic(b"t").unwrap().1.uuid;
     let owned = Some(numbers.iter().map(|&number| (id, number)).collect());
     send(
         rig,
@@ -103,11 +105,14 @@ fn a_partition_moves_only_after_its_revocation_is_confirmed() {
     let rig = &mut revoking();
     assert_eq!(owning(rig, "a", 2, &[0, 1]), Ok((2, None)));
     assert_eq!(send(rig, plain("b", 3)), Ok((3, None)));
-    assert_eq!(rig.broker.group_summary(b"g").state_name(), "reconciling");
+    assert_eq!(
+        rig.broker.groups.group_summary(b"g").state_name(),
+        "reconciling"
+    );
     assert_eq!(owning(rig, "a", 2, &[0]), Ok((3, None)));
     assert_eq!(send(rig, plain("b", 3)), Ok((3, Some(vec![1]))));
     let rig = &mut rig.crashed();
-    assert_eq!(rig.broker.group_summary(b"g").state_name(), "stable");
+    assert_eq!(rig.broker.groups.group_summary(b"g").state_name(), "stable");
     assert_eq!(send(rig, plain("b", 3)), Ok((3, Some(vec![1]))));
 }
 
@@ -151,6 +156,7 @@ fn a_topic_that_is_only_being_revoked_is_not_subscribed() {
     send(rig, first("a")).unwrap();
     let subscribed = |rig: &Rig| {
         rig.broker
+            .groups
             .group_view(b"g")?
             .subscribed()
             .map(|all| all.len())
@@ -185,9 +191,11 @@ fn the_brokers_heartbeat_interval_is_the_default_of_its_groups() {
     ] {
         let configs = &mut rig.broker.groups.configs;
         configs.set("g", configs.altered("g", own.as_slice()).unwrap());
-        let reply = rig
-            .broker
-            .consumer_heartbeat(first("a"), &BTreeSet::new(), rig.now());
+        let reply = rig.broker.coordinator().consumer_heartbeat(
+            first("a"),
+            &BTreeSet::new(),
+            rig.clock.now(),
+        );
         assert_eq!(reply.unwrap().interval, Duration::from_millis(millis));
     }
 }
@@ -211,6 +219,7 @@ fn an_old_epoch_counts_only_for_partitions_held_since_then() {
     ] {
         let held = rig
             .broker
+            .coordinator()
             .has_held_all(&membership(member, epoch), [("t", partition)].into_iter());
         assert_eq!(held, is_valid, "{member} {epoch} {partition}");
     }
@@ -280,7 +289,8 @@ fn group_configs_are_checked_and_durable_under_any_fsync() {
     let mut rig = Rig::new(FsyncPolicy::Never);
     let mut alter = |name, value| {
         rig.broker
-            .alter_group_configs("g", &[(name, value)], None, false, rig.now())
+            .coordinator()
+            .alter_group_configs("g", &[(name, value)], None, false, rig.clock.now())
             .is_ok()
     };
     assert!(alter(SESSION, "2000"));
@@ -305,7 +315,7 @@ fn only_an_empty_group_changes_its_kind_and_it_keeps_the_last_one() {
     ));
     send(rig, plain("a", -1)).unwrap();
     assert_eq!(
-        rig.crashed().broker.group_summary(b"g").kind,
+        rig.crashed().broker.groups.group_summary(b"g").kind,
         GroupKind::Consumer
     );
     rig.broker.join_group(ALICE, &join("g"), rig.now());
@@ -313,7 +323,7 @@ fn only_an_empty_group_changes_its_kind_and_it_keeps_the_last_one() {
     assert_eq!(send(rig, first("a")), Err(HeartbeatFault::OtherKind));
     wait(rig, 10);
     let rig = &mut rig.crashed();
-    let group = rig.broker.group_summary(b"g");
+    let group = rig.broker.groups.group_summary(b"g");
     assert_eq!(
         (group.kind, group.state, group.protocol_type),
         (GroupKind::Classic, GroupState::Empty, "consumer")
@@ -326,7 +336,7 @@ fn only_an_empty_group_changes_its_kind_and_it_keeps_the_last_one() {
     );
     wait(rig, 10);
     wait(rig, 600);
-    assert_eq!(rig.crashed().broker.group_count(), 0);
+    assert_eq!(rig.crashed().broker.groups.group_count(), 0);
 }
 
 #[test]
@@ -335,9 +345,9 @@ fn a_member_joins_on_a_full_disk_and_is_stored_later() {
     commit(rig, "g", "t/0", 0);
     rig.fail_at(0, FaultKind::NoSpace);
     assert_eq!(send(rig, first("a")), Ok((2, Some(vec![0, 1]))));
-    assert_eq!(rig.crashed().broker.group_summary(b"g").members, 0);
+    assert_eq!(rig.crashed().broker.groups.group_summary(b"g").members, 0);
     wait(rig, 2);
-    assert_eq!(rig.crashed().broker.group_summary(b"g").members, 1);
+    assert_eq!(rig.crashed().broker.groups.group_summary(b"g").members, 1);
 }
 
 #[test]
@@ -349,6 +359,7 @@ fn a_restart_moves_an_offset_back_only_if_its_log_lost_records() {
     commit(rig, "g", "t/0", 1);
     commit(rig, "g", "t/1", 100);
     rig.broker
+        .store
         .sync_state(coordinator::offsets_topic::OFFSETS, i64::MAX, rig.now())
         .unwrap();
     let rig = &mut rig.crashed();
@@ -397,10 +408,18 @@ fn an_offset_that_a_transaction_has_staged_does_not_expire() {
     for has_member in [false, true] {
         let rig = &mut with_expiring_offsets(&["old", "t"]);
         rig.broker
-            .begin_transaction(ALICE, None, Some(600_000), rig.now())
+            .coordinator()
+            .begin_transaction(ALICE, None, Some(600_000), rig.clock.now())
             .unwrap();
         rig.broker
-            .commit_in_transaction(ALICE, b"g", target_of("old"), OffsetSpec::Latest, rig.now())
+            .coordinator()
+            .commit_in_transaction(
+                ALICE,
+                b"g",
+                target_of("old"),
+                OffsetSpec::Latest,
+                rig.clock.now(),
+            )
             .unwrap();
         rig.turn();
         for _ in 0..8 {
@@ -492,13 +511,16 @@ fn many_groups_are_deleted_durably_with_one_sync() {
         commit(rig, group, "t/0", 0);
     }
     wait(rig, 45);
-    let before = rig.broker.stats.fsyncs;
+    let before = rig.broker.store.stats.fsyncs;
     for group in [b"a", b"b", b"c"] {
-        rig.broker.queue_group_deletion(group);
+        rig.broker.coordinator().queue_group_deletion(group);
     }
-    rig.broker.sync_deletions(rig.now()).unwrap();
-    assert_eq!(rig.broker.stats.fsyncs, before + 1);
-    assert_eq!(rig.crashed().broker.group_count(), 0);
+    rig.broker
+        .coordinator()
+        .sync_deletions(rig.clock.now())
+        .unwrap();
+    assert_eq!(rig.broker.store.stats.fsyncs, before + 1);
+    assert_eq!(rig.crashed().broker.groups.group_count(), 0);
 }
 
 #[test]

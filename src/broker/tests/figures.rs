@@ -6,7 +6,12 @@ use crate::api::{Asked, FetchPart, FetchSize, Traffic};
 impl Rig {
     /// What went through each partition of a broker with one topic.
     fn traffic(&self) -> Vec<Traffic> {
-        self.broker.partitions.iter().map(|p| p.traffic).collect()
+        self.broker
+            .store
+            .partitions
+            .iter()
+            .map(|p| p.traffic)
+            .collect()
     }
 
     fn records_out(&self) -> Vec<u64> {

@@ -65,9 +65,9 @@ fn forecast_all(rig: &Rig, topics: usize) -> Vec<Vec<String>> {
     let deleted = |base: i64| format!("{base:020}.log.deleted");
     for n in 0..topics {
         let name = format!("t{n}");
-        let id = rig.broker.topics.find(name.as_bytes()).unwrap();
-        let key = rig.broker.topics.get(id).unwrap().partitions[0];
-        let config = *rig.broker.partitions.get(key).unwrap().log.config();
+        let id = rig.broker.store.topics.find(name.as_bytes()).unwrap();
+        let key = rig.broker.store.topics.get(id).unwrap().partitions[0];
+        let config = *rig.broker.store.partitions.get(key).unwrap().log.config();
         let dir = Path::new("/data").join(format!("{name}-0"));
         let now_ms = rig.now().wall_ms;
         let forecast =

@@ -261,6 +261,7 @@ fn group_metadata_is_stored_in_order_whichever_operation_fails() {
         let mut rig = Rig::new(FsyncPolicy::Always);
         for name in ["first", "second"] {
             rig.broker
+                .groups
                 .classic
                 .changes
                 .0

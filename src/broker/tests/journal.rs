@@ -6,7 +6,7 @@ const INTERVAL: Duration = Duration::from_secs(10);
 
 fn rig_with_journal(configs: &[(&str, &str)]) -> Rig {
     let mut rig = Rig::new(FsyncPolicy::Always);
-    rig.broker.use_small_journal(8192);
+    rig.broker.store.use_small_journal(8192);
     rig.create("a", 3, configs);
     rig.put_keyed("start", "k", Some("v"));
     rig.later(INTERVAL);
@@ -188,9 +188,10 @@ fn crashed_with_damage(rig: &Rig, position: u64, bytes: &[u8]) -> Rig {
 fn damaged_partitions(rig: &Rig) -> Vec<String> {
     let damaged = rig
         .broker
+        .store
         .partitions
         .keys_of(|found| found.log.is_damaged());
-    let places = damaged.into_iter().map(|key| rig.broker.place(key));
+    let places = damaged.into_iter().map(|key| rig.broker.store.place(key));
     places
         .map(|(topic, number)| format!("{topic}/{number}"))
         .collect()
@@ -237,7 +238,7 @@ fn damage_before_a_later_commit_is_reported_for_partitions_without_a_later_entry
 fn an_impossible_recovery_point_does_not_prevent_the_replay() {
     let mut rig = rig_with_journal(&[]);
     put_all(&mut rig, "x");
-    let checkpoints = &rig.broker.context.checkpoints;
+    let checkpoints = &rig.broker.store.context.checkpoints;
     checkpoints.set_recovery_point("a", 0, 1 << 40);
     checkpoints.write_recovery_point().unwrap();
     assert_eq!(rig.crashed().values("a/0"), ["x"]);
@@ -327,10 +328,17 @@ fn a_torn_first_commit_over_an_earlier_pass_is_not_damage() {
 fn a_failed_background_sync_counts_even_if_another_sync_has_overtaken_it() {
     let mut rig = rig_with_journal(&[]);
     rig.put("a/0", "journaled");
-    let (key, _) = rig.broker.find_partition(target_of("a/0")).unwrap();
-    let (_, target) = rig.broker.partitions.get(key).unwrap().log.sync_target();
+    let (key, _) = rig.broker.store.find_partition(target_of("a/0")).unwrap();
+    let (_, target) = rig
+        .broker
+        .store
+        .partitions
+        .get(key)
+        .unwrap()
+        .log
+        .sync_target();
     rig.put("a/0", &"x".repeat(50_000));
-    let log = &mut rig.broker.partitions.get_mut(key).unwrap().log;
+    let log = &mut rig.broker.store.partitions.get_mut(key).unwrap().log;
     assert_eq!(log.recovery_point(), 2);
     let failure = Err(std::io::ErrorKind::StorageFull.into());
     assert!(log.finish_background_sync(target, failure).is_err());

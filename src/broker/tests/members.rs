@@ -68,9 +68,9 @@ fn a_client_that_only_has_an_id_does_not_keep_a_deleted_group() {
     let (now, mut request) = (rig.now(), join("mail"));
     request.asks_for_id = true;
     rig.broker.join_group(ALICE, &request, now);
-    assert_eq!(rig.broker.group_count(), 1);
+    assert_eq!(rig.broker.groups.group_count(), 1);
     rig.broker.delete_group(b"mail", now).unwrap();
-    assert_eq!(rig.broker.group_count(), 0);
+    assert_eq!(rig.broker.groups.group_count(), 0);
 }
 
 #[test]

@@ -202,7 +202,7 @@ impl Rig {
                 if matches!(request, Request::Create { .. } | Request::Partitions(..)) =>
             {
                 let now = self.now();
-                self.broker.complete_makings(now);
+                self.broker.store.complete_makings(now);
                 match self.resume(ALICE) {
                     Resumed::Reply(response) => response,
                     other => panic!("{request:?} is not answered: {other:?}"),
@@ -307,7 +307,7 @@ impl Rig {
 
     /// When the broker wants a tick, the next retention pass left aside.
     fn deadline(&self) -> Option<Duration> {
-        let pass = self.broker.retention.next_deadline();
+        let pass = self.broker.store.retention.next_deadline();
         self.broker.next_deadline().filter(|&due| due != pass)
     }
 

@@ -227,7 +227,7 @@ fn a_wrong_append_time_does_not_expire_a_producer_that_has_no_snapshot() {
 fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() {
     let mut rig = rig();
     rig.create("leaky", 2, &[("record.version", "3")]);
-    rig.broker.context.producers_max.set(50);
+    rig.broker.store.context.producers_max.set(50);
     let send = |rig: &mut Rig, target: &'static str, producer| {
         let now = rig.now();
         let sent =
@@ -237,6 +237,7 @@ fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() 
         rig.broker.tick(&rig.clock);
         let kept: usize = rig
             .broker
+            .store
             .partitions
             .iter()
             .map(|partition| partition.log.producer_count())
@@ -253,7 +254,7 @@ fn above_the_overall_limit_the_fullest_partitions_lose_their_oldest_producers() 
     assert_eq!(send(&mut rig, "leaky/0", 99), 198);
     assert_eq!(send(&mut rig, "leaky/0", 0), 200);
     assert_eq!(
-        rig.crashed().broker.context.producers.get(),
+        rig.crashed().broker.store.context.producers.get(),
         201,
         "recovered producers count"
     );
@@ -295,12 +296,12 @@ fn recovery_loads_twice_the_limit_of_producers_and_the_newest_of_every_partition
             .unwrap();
         rig.turn();
     }
-    rig.broker.context.producers.set(0);
-    rig.broker.context.producers_max.set(90);
+    rig.broker.store.context.producers.set(0);
+    rig.broker.store.context.producers_max.set(90);
     let now = rig.now();
     let kept = targets.map(|target| {
-        let (key, _) = rig.broker.find_partition(target).unwrap();
-        let log = &mut rig.broker.partitions.get_mut(key).unwrap().log;
+        let (key, _) = rig.broker.store.find_partition(target).unwrap();
+        let log = &mut rig.broker.store.partitions.get_mut(key).unwrap().log;
         log.reopen(now.wall_ms).unwrap();
         assert!(
             log.active_producers()

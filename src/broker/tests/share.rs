@@ -102,7 +102,7 @@ impl Rig {
     }
 
     fn first_partition(&self) -> ([u8; 16], u32) {
-        (self.broker.find_topic(b"t").unwrap().1.uuid, 0)
+        (self.broker.store.find_topic(b"t").unwrap().1.uuid, 0)
     }
 
     fn open_share_session(&mut self) {
@@ -356,10 +356,13 @@ fn deleted_records_topics_and_groups_leave_no_state() {
     assert_eq!(rig.stat("queue_lost_total"), 3);
     for request in [Request::Forget(b"q"), Request::Delete(b"t")] {
         rig.jobs(1);
-        assert_eq!(rig.broker.group_summary(b"q").kind, GroupKind::Share);
+        assert_eq!(rig.broker.groups.group_summary(b"q").kind, GroupKind::Share);
         assert!(matches!(rig.reply(&request), Response::Done));
         assert_eq!(
-            (rig.broker.group_count(), rig.crashed().broker.group_count()),
+            (
+                rig.broker.groups.group_count(),
+                rig.crashed().broker.groups.group_count()
+            ),
             (0, 0)
         );
     }

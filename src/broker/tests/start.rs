@@ -319,7 +319,7 @@ fn a_topic_whose_file_is_missing_is_offline_and_keeps_its_offsets() {
         for _ in 0..2 {
             rig = rig.killed();
             rig.settle();
-            assert_eq!(rig.broker.group_count(), 1);
+            assert_eq!(rig.broker.groups.group_count(), 1);
             assert_eq!(rig.stat("offline_topics"), 1);
         }
     }

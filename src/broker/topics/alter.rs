@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, Response, Target, counted};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3, TopicFile};
 use crate::storage::{Error, Log, StartFrom};
@@ -13,9 +14,9 @@ use crate::broker::partition::{Before, Partition};
 use crate::broker::read::tail::Position;
 use crate::broker::registry::{FlushRule, TopicId, check_own_name};
 use crate::broker::upkeep::retention::Rules;
-use crate::broker::{Broker, Outcome, errors};
+use crate::broker::{Outcome, errors};
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// ALTER: checked, on the disk, then in force.
     pub(in crate::broker) fn alter_topic(
         &mut self,
@@ -230,15 +231,16 @@ impl<F: Fs> Broker<F> {
                 .extend(positions.iter().map(|position| position.key));
             if let Some(known) = known {
                 self.waiters.add_partitions(known, &positions);
+                self.waiters.wake_all_queued(known);
             }
         }
         let Some(topic) = self.topics.get(id) else {
             return;
         };
         let (name, count) = (topic.name.to_string(), topic.partition_count());
-        self.rebalance_topic(&name);
-        self.groups.committed.begin_partitions(&name, from..count);
+        self.topics.raise_version();
         log::info!("topic={name} has partitions={count}, before {from}");
+        self.grown.push((name, from..count));
     }
 
     /// A change failed, so the topic stays as it was, and its file must not come up otherwise at the next start.

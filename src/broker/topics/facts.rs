@@ -4,46 +4,47 @@
 
 use std::collections::HashMap;
 
-use crate::api::{ApiError, ConfigSource, ErrorCode, PartitionFigures, PartitionKey, Target};
+use crate::api::{
+    ApiError, ConfigSource, ErrorCode, GroupProgress, PartitionFigures, PartitionKey,
+    ProducerDescription, Target,
+};
 use crate::broker::configs::Overrides;
-use crate::broker::{Broker, errors};
+use crate::broker::errors;
+use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::data_dir::TopicUuid;
+use crate::storage::data_dir::{TopicUuid, random_id};
 
 use super::check_own_name;
 use super::lifecycle::Growth;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// The id of the data directory, made once and kept in broker.properties.
-    #[must_use]
-    pub fn cluster_id(&self) -> String {
+    pub(in crate::broker) fn cluster_id(&self) -> String {
         let identity = self.data_dir.identity();
         identity.map_or_else(String::new, |identity| identity.cluster_id.clone())
     }
 
     /// What tells a topic from an earlier one of its name.
-    #[must_use]
-    pub fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
+    pub(in crate::broker) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
         let id = self.topics.find(topic)?;
         Some(self.topics.get(id)?.uuid)
     }
 
     /// Every topic by what tells it from others.
-    #[must_use]
-    pub fn topics_by_uuid(&self) -> HashMap<TopicUuid, &str> {
+    pub(in crate::broker) fn topics_by_uuid(&self) -> HashMap<TopicUuid, &str> {
         let topics = self.topics.iter();
         topics.map(|topic| (topic.uuid, &*topic.name)).collect()
     }
 
     /// Every topic with the number of its partitions.
-    pub fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
+    pub(in crate::broker) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
         self.topics
             .iter()
             .map(|topic| (&*topic.name, topic.partition_count()))
     }
 
     /// The partitions from that one on, in the order of topics and numbers, each with the name of its topic.
-    pub fn partitions_from<'a>(
+    pub(in crate::broker) fn partitions_from<'a>(
         &'a self,
         topic: &'a str,
         partition: u32,
@@ -64,8 +65,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// How many partitions a topic has; `None` where there is no such topic.
-    #[must_use]
-    pub fn partition_count(&self, topic: &[u8]) -> Option<u32> {
+    pub(in crate::broker) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
         let id = self.topics.find(topic)?;
         Some(self.topics.get(id)?.partition_count())
     }
@@ -102,27 +102,24 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// No such partition.
-    pub fn deletes_old(&self, target: Target<'_>) -> Result<bool, ApiError> {
+    pub(in crate::broker) fn deletes_old(&self, target: Target<'_>) -> Result<bool, ApiError> {
         let (key, _) = self.find_partition(target)?;
         let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
         Ok(partition.log.config().cleanup.deletes())
     }
 
     /// Whether a write to a topic that is missing creates it.
-    #[must_use]
-    pub fn creates_topics(&self) -> bool {
+    pub(in crate::broker) fn creates_topics(&self) -> bool {
         self.in_force(None).creates_topics()
     }
 
     /// How many partitions a topic gets where nothing is said.
-    #[must_use]
-    pub fn partitions_of_new_topic(&self) -> u32 {
+    pub(in crate::broker) fn partitions_of_new_topic(&self) -> u32 {
         self.in_force(None).partitions()
     }
 
     /// What is in force where a topic sets nothing, and the broker's own configs: name, value, where it comes from.
-    #[must_use]
-    pub fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
+    pub(in crate::broker) fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
         self.in_force(None).describe_all()
     }
 
@@ -130,7 +127,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// Why not.
-    pub fn check_create(
+    pub(in crate::broker) fn check_create(
         &self,
         name: &[u8],
         partitions: Option<u32>,
@@ -151,7 +148,11 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// Why not.
-    pub fn check_partitions(&self, name: &[u8], count: u32) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_partitions(
+        &self,
+        name: &[u8],
+        count: u32,
+    ) -> Result<(), ApiError> {
         let name = check_own_name(name)?;
         let (_, topic) = self.find_topic(name.as_bytes())?;
         let growth = Growth::PartitionsFrom(topic.partition_count());
@@ -162,10 +163,91 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// Why not.
-    pub fn check_alter(&self, name: &[u8], configs: &[(&str, &str)]) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_alter(
+        &self,
+        name: &[u8],
+        configs: &[(&str, &str)],
+    ) -> Result<(), ApiError> {
         check_own_name(name)?;
         let (_, topic) = self.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
         self.check_overrides(&topic.overrides, &overrides)
+    }
+
+    /// A topic's partitions; none if it does not exist.
+    pub(in crate::broker) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
+        let topic = self
+            .topics
+            .find(topic.as_bytes())
+            .and_then(|id| self.topics.get(id));
+        topic.map_or(&[], |topic| &topic.partitions)
+    }
+
+    pub(in crate::broker) fn progress_in(
+        &self,
+        key: PartitionKey,
+        committed: Option<i64>,
+    ) -> GroupProgress {
+        let log = self.partitions.get(key).map(|partition| &partition.log);
+        let (earliest, latest) = log.map_or((0, 0), |log| {
+            (log.log_start_offset(), log.last_stable_offset())
+        });
+        GroupProgress {
+            committed,
+            next: committed.unwrap_or(earliest).max(earliest),
+            latest,
+        }
+    }
+
+    pub(in crate::broker) fn topic_name(&self, name: &[u8]) -> Result<String, ApiError> {
+        Ok(self.find_topic(name)?.1.name.to_string())
+    }
+
+    /// An id for a producer that was never given before: 63 random bits.
+    ///
+    /// # Errors
+    /// The system has no random numbers.
+    pub(in crate::broker) fn new_producer_id(&self) -> Result<i64, ApiError> {
+        random_id().map_err(|error| errors::of_system(&error))
+    }
+
+    /// The largest timestamp of a partition's records; `None` where there are none.
+    ///
+    /// # Errors
+    /// No such partition, or its files cannot be read.
+    pub(in crate::broker) fn largest_timestamp(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Option<i64>, ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        let largest = self.written(key)?.log.largest_of_all();
+        largest.map_err(|error| self.explain_error(key, &error))
+    }
+
+    /// The producers that a partition knows, and those with an open transaction in it.
+    pub(in crate::broker) fn describe_producers(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Vec<ProducerDescription>, ApiError> {
+        let (key, _) = self.find_partition(target)?;
+        let log = &self.written(key)?.log;
+        let open = log.open_transactions().map(|open| (open.producer, -1, -1));
+        let all =
+            log.active_producers()
+                .chain(open)
+                .map(
+                    |(producer, last_sequence, last_timestamp)| ProducerDescription {
+                        producer,
+                        last_sequence,
+                        last_timestamp,
+                        first_open_offset: log
+                            .open_transaction(producer.id)
+                            .map(|open| open.first_offset),
+                    },
+                );
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|described| described.producer.id);
+        all.dedup_by_key(|described| described.producer.id);
+        Ok(all)
     }
 }

@@ -9,9 +9,8 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{
-    ApiError, ConnectionId, ErrorCode, Now, PartitionKey, Payload, Response, Verdict, counted,
-};
+use crate::api::{ApiError, ConnectionId, ErrorCode, Now, PartitionKey, Payload, Verdict, counted};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::Record;
 use crate::storage::data_dir::{
@@ -22,9 +21,9 @@ use crate::storage::{Error, Log, LogConfig, StartFrom};
 use super::making::Making;
 use crate::broker::configs::Overrides;
 use crate::broker::partitioner::partition_of_all;
-use crate::broker::registry::{TopicId, check_own_name, is_internal};
+use crate::broker::registry::{TopicId, is_internal};
 use crate::broker::upkeep::deletions::Removal;
-use crate::broker::{Broker, Outcome, errors};
+use crate::broker::{Outcome, errors};
 
 /// Files of a deleted topic that one slice removes at most.
 pub(in crate::broker) const DELETE_STEPS: usize = 32;
@@ -41,61 +40,35 @@ pub(in crate::broker) enum Growth {
     PartitionsFrom(u32),
 }
 
-impl<F: Fs> Broker<F> {
-    /// As CREATE with the default number of partitions, and nobody waits for it: [`Broker::is_being_made`] tells whether it takes longer.
-    ///
-    /// # Errors
-    /// There will be no topic.
-    pub fn create_aside(
-        &mut self,
-        name: &[u8],
-        configs: &[(&str, &str)],
-        now: Now,
-    ) -> Result<(), ApiError> {
-        self.create_topic(None, name, None, configs, now).map(drop)
-    }
-
-    /// CREATE.
-    pub(in crate::broker) fn create_topic(
+impl<F: Fs> Store<F> {
+    /// As [`Self::create`], in slices.
+    pub(in crate::broker) fn create_slowly(
         &mut self,
         connection: Option<ConnectionId>,
-        name: &[u8],
-        partitions: Option<u32>,
-        configs: &[(&str, &str)],
-        now: Now,
+        name: &str,
+        partitions: u32,
+        overrides: Overrides,
     ) -> Result<Outcome, ApiError> {
-        self.complete_making(name, now);
-        self.check_create(name, partitions, configs)?;
-        let name = check_own_name(name)?;
-        let overrides = Overrides::of_topic(configs.iter().copied())?;
-        let partitions = partitions.unwrap_or_else(|| self.in_force(None).partitions());
-        if self.fits_turn(partitions) {
-            self.create(name, partitions, overrides, now)?;
-            return Ok(Outcome::Reply(Response::Done));
-        }
-        let file = self.begin_create(name, partitions, &overrides, now)?;
+        let file = new_topic_file(name, partitions, &overrides)?;
         let begun = self.data_dir.begin_topic(&file);
         let is_new = begun.map_err(|error| self.refuse_creation(name, error))?;
         Ok(self.make_slowly(connection, file, overrides, None, is_new))
     }
 
     /// Sees that a topic can be made, and that nothing of an earlier one is left.
-    fn begin_create(
+    pub(in crate::broker) fn prepare_creation(
         &mut self,
         name: &str,
         partitions: u32,
         overrides: &Overrides,
         now: Now,
-    ) -> Result<TopicFile, ApiError> {
+    ) -> Result<(), ApiError> {
         self.look_at_owner(now)?;
         self.check_served(name.as_bytes())?;
         self.check_limits(name, partitions, Growth::Topic)?;
         self.allow_settings(overrides)?;
         self.free_name(name)
-            .map_err(|error| errors::of_system(&error))?;
-        self.forget_durably(name, now)?;
-        let uuid = new_topic_id().map_err(|error| errors::of_system(&error))?;
-        Ok(topic_file((name, uuid), partitions, overrides))
+            .map_err(|error| errors::of_system(&error))
     }
 
     fn refuse_creation(&mut self, name: &str, error: CreateError) -> ApiError {
@@ -115,6 +88,7 @@ impl<F: Fs> Broker<F> {
         }
     }
 
+    /// Creates a topic after [`Self::prepare_creation`].
     pub(in crate::broker) fn create(
         &mut self,
         name: &str,
@@ -122,7 +96,7 @@ impl<F: Fs> Broker<F> {
         overrides: Overrides,
         now: Now,
     ) -> Result<TopicId, ApiError> {
-        let file = self.begin_create(name, partitions, &overrides, now)?;
+        let file = new_topic_file(name, partitions, &overrides)?;
         let created = self.data_dir.create_topic(&file);
         created.map_err(|error| self.refuse_creation(name, error))?;
         let opened = self.open_topic(&file, overrides, StartFrom { is_clean: true }, now);
@@ -276,42 +250,38 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// DELETE. From the moment that the deletion is marked on the disk the topic is gone, whatever fails later.
-    pub(in crate::broker) fn delete_topic(
+    /// The first half of a deletion. If it fails, the topic stays.
+    pub(in crate::broker) fn mark_deleted(
         &mut self,
-        name: &[u8],
-        now: Now,
-    ) -> Result<(), ApiError> {
-        check_own_name(name)?;
-        self.complete_making(name, now);
-        let (id, topic) = self.find_topic(name)?;
+        name: &str,
+    ) -> Result<(TopicId, Deletion), ApiError> {
+        let (id, topic) = self.find_topic(name.as_bytes())?;
         let file = topic_file(
             (&topic.name, topic.uuid),
             topic.partition_count(),
             &topic.overrides,
         );
-        let name = file.name.clone();
         self.abort_cleaning(id, Duration::ZERO);
         self.settle_logs(id);
-        let deletion = match self.data_dir.mark_deleted(&name) {
-            Ok(deletion) => deletion,
-            Err(error) => {
-                self.take_back_deletion(id, &file);
-                return Err(errors::of_system(&error));
-            }
-        };
+        let deletion = self.data_dir.mark_deleted(name).map_err(|error| {
+            self.take_back_deletion(id, &file);
+            errors::of_system(&error)
+        })?;
+        Ok((id, deletion))
+    }
+
+    /// The second half: ends the topic's readers, and begins to remove its files.
+    pub(in crate::broker) fn remove_topic(&mut self, id: TopicId, deletion: Deletion) {
+        let name = deletion.topic().to_owned();
+        let topic = self.topics.remove(id);
+        let keys = topic.map(|topic| topic.partitions).unwrap_or_default();
         let mut lent = Vec::new();
-        for number in 0..file.partitions {
+        for (number, _) in (0..).zip(&keys) {
             let directory = self.data_dir.partition_dir(&name, number);
             lent.extend(self.removals.files.forget(&directory));
         }
         self.last = None;
-        self.end_consumers(&name);
-        let keys = self
-            .topics
-            .remove(id)
-            .map(|topic| topic.partitions)
-            .unwrap_or_default();
+
         let mut logs: Vec<_> = keys
             .into_iter()
             .filter_map(|key| self.drop_partition(key, &name))
@@ -325,7 +295,6 @@ impl<F: Fs> Broker<F> {
         });
         self.delete_slice();
         log::info!("deleted topic={name}");
-        Ok(())
     }
 
     /// Waits for work beside the loop that makes files in the topic's directories. Where it failed, the deletion removes what there is all the same.
@@ -473,6 +442,15 @@ impl<F: Fs> Broker<F> {
         }
         Ok(())
     }
+}
+
+fn new_topic_file(
+    name: &str,
+    partitions: u32,
+    overrides: &Overrides,
+) -> Result<TopicFile, ApiError> {
+    let uuid = new_topic_id().map_err(|error| errors::of_system(&error))?;
+    Ok(topic_file((name, uuid), partitions, overrides))
 }
 
 pub(in crate::broker) fn topic_file(

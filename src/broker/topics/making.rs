@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{ApiError, ConnectionId, Now};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::{TopicFile, derived_id};
 use crate::storage::{Error, Log, StartFrom};
@@ -14,7 +15,7 @@ use crate::broker::partition::Partition;
 use crate::broker::partitioner::Sticky;
 use crate::broker::read::waiters::{Parked, Wait};
 use crate::broker::registry::{FlushRule, Topic, TopicId};
-use crate::broker::{Broker, Outcome, errors};
+use crate::broker::{Outcome, errors};
 
 /// Partitions that requests create in one turn without waiting.
 const TURN_PARTITIONS: u32 = 16;
@@ -59,7 +60,7 @@ impl<F: Fs> Making<F> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Whether so many partitions may be made at once in this turn; they are counted then.
     pub(in crate::broker) fn fits_turn(&mut self, partitions: u32) -> bool {
         let sum = self.made_in_turn.saturating_add(partitions);
@@ -123,15 +124,14 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Whether the topic is new, and not all of its partitions are made.
-    #[must_use]
-    pub fn is_being_made(&self, topic: &[u8]) -> bool {
+    pub(in crate::broker) fn is_being_made(&self, topic: &[u8]) -> bool {
         let mut makings = self.making.iter();
         makings.any(|making| making.before.is_none() && making.file.name.as_bytes() == topic)
     }
 
-    /// Whether background work is creating or removing files or offsets of the topic.
+    /// Whether background work is creating or removing files of the topic.
     #[inline]
-    pub(in crate::broker) fn is_topic_busy(&self, topic: &[u8]) -> bool {
+    pub(in crate::broker) fn has_file_work(&self, topic: &[u8]) -> bool {
         let created = self.making.iter().map(|making| making.file.name.as_str());
         let deleted = self
             .removals
@@ -139,9 +139,7 @@ impl<F: Fs> Broker<F> {
             .iter()
             .filter(|_| self.removals.is_due())
             .map(|removal| removal.deletion.topic());
-        (created.chain(deleted).any(|name| name.as_bytes() == topic)
-            || self.groups.committed.forgotten.is_deleting(topic))
-            && !self.ownership.is_refused()
+        created.chain(deleted).any(|name| name.as_bytes() == topic)
     }
 
     /// Makes all that is to be made.

@@ -11,53 +11,21 @@ use crate::api::{
     ApiError, ConfigSource, ErrorCode, Now, PartitionHealth, Payload, Response, Target, TopicInfo,
     TopicSummary, Traffic, counted,
 };
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::FORMAT_3;
 
 use super::configs::Overrides;
+use super::errors;
 use super::partition::Partition;
-use super::registry::{Topic, TopicId, check_own_name};
+use super::registry::{Topic, check_own_name};
 use super::write::append::ensure_spare;
-use super::{Broker, errors};
 use making::Making;
 
 /// The lists of throttled replicas of all topics together, in bytes. Those of a reassignment of 20,000 partitions take about 2 MiB.
 pub(super) const TEXT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-impl<F: Fs> Broker<F> {
-    /// The topic of an append that is not the one of the append before: made where it is missing, and then remembered.
-    #[cold]
-    pub(super) fn find_or_create(
-        &mut self,
-        target: Target<'_>,
-        payload: &Payload<'_>,
-        now: Now,
-    ) -> Result<TopicId, ApiError> {
-        let name = check_own_name(target.topic)?;
-        self.complete_making(target.topic, now);
-        let id = match self.topics.find(target.topic) {
-            Some(id) => id,
-            None if self.in_force(None).creates_topics() => {
-                self.check_automatic_creation(target, payload, now)?;
-                let partitions = self.in_force(None).partitions();
-                let id = self.create(name, partitions, Overrides::default(), now)?;
-                // A topic that took the last room is none that a refused record leaves behind.
-                ensure_spare(&self.data_dir).inspect_err(|_| {
-                    let deleted = self.delete_topic(target.topic, now);
-                    if let Err(error) = deleted {
-                        log::warn!(
-                            "topic={name} was created for a record that was refused: {error}"
-                        );
-                    }
-                })?;
-                id
-            }
-            None => return self.find_topic(target.topic).map(|(id, _)| id),
-        };
-        self.topics.set_last(id);
-        Ok(id)
-    }
-
+impl<F: Fs> Store<F> {
     /// A refused append must create no topic.
     pub(super) fn check_automatic_creation(
         &mut self,
@@ -142,8 +110,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The first topic whose name comes after that one, or the first of all: a long list is made with it in pieces.
-    #[must_use]
-    pub fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
+    pub(super) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
         let topic = self.topics.after(name)?;
         let in_force = self.in_force(Some(&topic.overrides));
         let mut traffic = Traffic::default();

@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::io;
 use std::time::Duration;
 
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::{JOURNAL, TOPICS, partition_dir_name};
 
@@ -42,7 +42,7 @@ impl Backup {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Starts or ends the pause for a backup.
     pub(super) fn backup_slice(&mut self, now: Duration) {
         if now < self.backup.next_check {

@@ -9,13 +9,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::api::{Now, PartitionKey};
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::Error;
 use crate::storage::cleanup::compaction::{CleanProgress, Cleaning, Replaced};
 
 use super::{BUSY_TIME, DISK_POLL};
-use crate::broker::Broker;
 use crate::broker::configs::{Config, InForce};
 use crate::broker::partition::Before;
 use crate::broker::registry::TopicId;
@@ -114,7 +114,7 @@ impl<F: Fs> Cleaner<F> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// One slice of compaction.
     pub(in crate::broker) fn cleaning_slice(&mut self, clock: &dyn Clock) {
         let started = clock.now();

@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode};
@@ -24,7 +25,6 @@ use crate::storage::Log;
 use crate::storage::data_dir::{BIG_BYTES, Deletion, shortened};
 
 use super::{BUSY_TIME, DISK_POLL};
-use crate::broker::Broker;
 
 /// Bytes that one slice frees: a millisecond of a processor that clients may want, more where the file system must wait for pages that are being
 /// written.
@@ -338,7 +338,7 @@ impl<F: Fs> Deletions<F> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// A slice of the removal of big files, if one is due, and a rest behind it while clients are there.
     pub(in crate::broker) fn deletion_slice(&mut self, clock: &dyn Clock) {
         let started = clock.now().mono;

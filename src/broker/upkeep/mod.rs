@@ -10,12 +10,12 @@ pub(super) mod retention;
 
 use std::time::Duration;
 
-use crate::api::{Now, PartitionKey};
+use crate::api::PartitionKey;
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::Error;
 
-use super::Broker;
 use super::partition::Before;
 
 /// Partitions that one tick syncs at most, while each takes no time; [`TICK_TIME`] bounds slow ones.
@@ -37,15 +37,9 @@ const DISK_POLL: Duration = Duration::from_millis(1);
 /// like any other, and clients with it.
 const BUSY_TIME: Duration = Duration::from_millis(20);
 
-impl<F: Fs> Broker<F> {
-    /// One bounded slice of background work: syncs that are due, checkpoints, sealed segments to sync, files to shorten and unlink.
-    pub fn tick(&mut self, clock: &dyn Clock) {
-        self.context.note_time(clock.now());
-        let started = clock.now().mono;
-        if self.check_owner(clock.now()).is_err() {
-            // Whoever has the directory now sees to it.
-            return;
-        }
+impl<F: Fs> Store<F> {
+    /// The syncs that the fsync policy or `flush.ms` scheduled.
+    pub(super) fn sync_due(&mut self, started: Duration, clock: &dyn Clock) {
         for _ in 0..TICK_SYNCS {
             let now = clock.now().mono;
             match self.durability.due.first() {
@@ -56,14 +50,10 @@ impl<F: Fs> Broker<F> {
                 Some(_) | None => break,
             }
         }
-        if self.state_error().is_none()
-            && self
-                .groups
-                .expiry_due(&self.classic)
-                .is_some_and(|due| due <= started)
-        {
-            self.expire_groups(clock.now());
-        }
+    }
+
+    /// One slice of each other kind of background work.
+    pub(super) fn upkeep(&mut self, started: Duration, clock: &dyn Clock) {
         if self
             .durability
             .checkpoint_due
@@ -95,32 +85,8 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// Goes on without members of Kafka's groups that were not heard of.
-    pub(super) fn expire_members(&mut self, Now { mono, wall_ms }: Now) {
-        for _ in 0..TICK_SYNCS {
-            // The retention of a group's offsets counts from the timeout of its last member.
-            for group in [
-                self.classic.due_group(mono),
-                self.groups.heartbeat.due_group(mono),
-            ]
-            .into_iter()
-            .flatten()
-            {
-                self.groups.committed.note_use(group.as_bytes(), wall_ms);
-            }
-            if !self.classic.expire(mono) && !self.groups.heartbeat.expire(mono) {
-                break;
-            }
-        }
-    }
-
     /// What the loop must know after work on a log that was no append: it may have rolled, synced, published, or failed.
-    pub(in crate::broker) fn note_work(
-        &mut self,
-        key: PartitionKey,
-        before: Before,
-        mono: Duration,
-    ) {
+    pub(super) fn note_work(&mut self, key: PartitionKey, before: Before, mono: Duration) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
@@ -142,7 +108,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The partition's durable end moved: a checkpoint is due.
-    pub(in crate::broker) fn note_moved(&mut self, key: PartitionKey, mono: Duration) {
+    pub(super) fn note_moved(&mut self, key: PartitionKey, mono: Duration) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
@@ -155,8 +121,8 @@ impl<F: Fs> Broker<F> {
             .get_or_insert(mono.saturating_add(CHECKPOINT_INTERVAL));
     }
 
-    /// Puts a partition in line for [`Broker::tick`] whose log has rolled and left the sync for later.
-    pub(in crate::broker) fn schedule_background(&mut self, key: PartitionKey, mono: Duration) {
+    /// Puts a partition in line for `Broker::tick` whose log has rolled and left the sync for later.
+    pub(super) fn schedule_background(&mut self, key: PartitionKey, mono: Duration) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
@@ -192,7 +158,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Replaces recovery-point. Where that fails the old one stays, whose lower values are still true, and the next second tries again.
-    pub(in crate::broker) fn checkpoint(&mut self, mono: Duration) {
+    pub(super) fn checkpoint(&mut self, mono: Duration) {
         for key in std::mem::take(&mut self.durability.moved) {
             let Some(partition) = self.partitions.get_mut(key) else {
                 continue;

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use crate::api::PartitionKey;
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::work::{self, Budget};
 
@@ -29,7 +29,7 @@ impl SnapshotQueue {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Queues the partitions with the most to replay, until the others are within the limit.
     pub(in crate::broker) fn plan_snapshots(&mut self) {
         let keys = self

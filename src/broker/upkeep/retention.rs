@@ -11,13 +11,13 @@ use std::collections::{BinaryHeap, HashSet, VecDeque};
 use std::time::Duration;
 
 use crate::api::{Now, PartitionKey};
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::cleanup::retention::Retirement;
 use crate::storage::{Error, Log};
 
 use super::DISK_POLL;
-use crate::broker::Broker;
 use crate::broker::configs::{Config, InForce};
 use crate::broker::partition::Before;
 use crate::broker::registry::is_internal;
@@ -110,7 +110,7 @@ impl Retention {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// One slice of retention; returns whether there was something to do.
     pub(in crate::broker) fn retention_slice(&mut self, clock: &dyn Clock) -> bool {
         let started = clock.now();

@@ -1,11 +1,11 @@
 //! `message.timestamp.before.max.ms`: refuses records whose timestamps are too old.
 
 use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Payload};
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::NO_TIMESTAMP;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Checks a payload against the limit of a partition's topic.
     #[inline]
     pub(in crate::broker) fn check_age(

@@ -2,7 +2,8 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, Batch, Now, PartitionKey, Payload, Run, Target};
+use crate::api::{ApiError, Batch, Now, PartitionKey, Payload, Run};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{PlainRecord, Record};
 use crate::storage::Error;
@@ -10,47 +11,9 @@ use crate::storage::data_dir::DataDir;
 
 use super::route::Route;
 use crate::broker::partition::{Failure, Partition};
-use crate::broker::{Broker, errors, is_internal};
+use crate::broker::{errors, is_internal};
 
-impl<F: Fs> Broker<F> {
-    /// As [`Broker::append_many`] of one payload.
-    ///
-    /// # Errors
-    /// Refused, nothing stored.
-    pub fn append(
-        &mut self,
-        target: Target<'_>,
-        payload: &Payload<'_>,
-        now: Now,
-    ) -> Result<Run, ApiError> {
-        let (run, error) = self.append_many(target, payload, std::iter::empty(), now);
-        run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
-    }
-
-    /// Appends a payload and, one after the other, more records to the same target; the fate of the run is known after
-    /// [`Broker::flush`]. Returns the run of what was appended, and why the one behind it was refused: of that nothing is stored, and no more
-    /// is taken from the iterator. Only the first payload is appended if it is
-    /// a batch, or if the request names no partition.
-    #[inline]
-    pub fn append_many<'p>(
-        &mut self,
-        target: Target<'_>,
-        first: &Payload<'p>,
-        more: impl Iterator<Item = PlainRecord<'p>>,
-        now: Now,
-    ) -> (Option<Run>, Option<ApiError>) {
-        let prepared = self.prepare_append(now, |broker| {
-            let route = broker.route(target, first, now)?;
-            broker.check_age(route.key, first, now).map(|()| route)
-        });
-        let (run, error) = match prepared {
-            Ok(route) => self.append_run(route, first, more, now),
-            Err(error) => (None, Some(error)),
-        };
-        self.stats.errors += u64::from(error.is_some());
-        (run, error)
-    }
-
+impl<F: Fs> Store<F> {
     /// Appends to the partition of an internal topic. `--min-free-bytes` and the spare file do not apply: consumers must be able to
     /// finish their work, and transactions to end, so that retention can make room.
     pub(in crate::broker) fn append_internal(
@@ -69,25 +32,22 @@ impl<F: Fs> Broker<F> {
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
 
-    /// The first step of every append. Checks that the directory is ours, writable and has room; only then runs `resolve`, which finds the
-    /// partition and may create or alter its topic; then adds the partition to this turn's flush.
-    ///
-    /// # Errors
-    /// The broker or the partition accepts no appends, or `resolve` failed.
+    /// The first step of every append, before its topic may be created or altered: checks that the directory is ours, writable and has room.
     #[inline]
-    pub(in crate::broker) fn prepare_append(
-        &mut self,
-        now: Now,
-        resolve: impl FnOnce(&mut Self) -> Result<Route, ApiError>,
-    ) -> Result<Route, ApiError> {
+    pub(in crate::broker) fn begin_append(&mut self, now: Now) -> Result<(), ApiError> {
         if !self.durability.has_checked_appends || self.ownership.is_refused() {
             self.last_heard = now.mono;
             self.context.note_time(now);
             self.check_appends(now)?;
         }
-        let route = resolve(self)?;
+        Ok(())
+    }
+
+    /// The last step before an append is stored. Later appends of the turn skip the checks of [`Self::begin_append`].
+    #[inline]
+    pub(in crate::broker) fn add_append(&mut self, key: PartitionKey) -> Result<(), ApiError> {
         self.durability.has_checked_appends = true;
-        self.add_to_flush(route.key).map(|_| route)
+        self.add_to_flush(key).map(drop)
     }
 
     /// Adds a partition to this turn's flush; fails if one of its writes has failed in this turn.
@@ -112,7 +72,7 @@ impl<F: Fs> Broker<F> {
 
     /// Appends to a partition that is ready for it.
     #[inline]
-    fn append_run<'p>(
+    pub(in crate::broker) fn append_run<'p>(
         &mut self,
         route: Route,
         first: &Payload<'p>,
@@ -251,7 +211,7 @@ impl<F: Fs> Broker<F> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Every failed write or sync of a partition passes here, so none in a state log goes unnoticed.
     pub(super) fn note_failure(&mut self, key: PartitionKey, error: &ApiError) {
         let topic = self
@@ -277,7 +237,7 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// Why no append is taken.
-    pub fn check_appends(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_appends(&mut self, now: Now) -> Result<(), ApiError> {
         self.check_owner(now)?;
         if self.durability.has_unstored_rewinds {
             self.check_state_logs()?;

@@ -6,28 +6,27 @@ use crate::api::{
     ApiError, AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, Run,
     Target, counted, quoted,
 };
-use crate::broker::{Broker, errors, is_internal};
+use crate::broker::store::Store;
+use crate::broker::{errors, is_internal};
 use crate::format::batch::{BatchHead, BatchRecords, Refusal, admit, admit_with};
 use crate::format::{Layout, Reason};
 use crate::fs::Fs;
 use crate::record::Record;
 use crate::storage::{Error, LogConfig, TimestampType};
 
-use super::route::Route;
+pub(in crate::broker) const RECORD_VERSION: &str = "record.version";
 
-pub(super) const RECORD_VERSION: &str = "record.version";
-
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Bytes to which the batches of the last request were unpacked. Those of the next begin anew.
-    pub fn take_unpacked_bytes(&mut self) -> usize {
+    pub(in crate::broker) fn take_unpacked_bytes(&mut self) -> usize {
         self.context.end_request()
     }
 
-    /// Appends one batch as its producer encoded it; the fate of the run is known after [`Broker::flush`].
+    /// Appends one batch as its producer encoded it; the fate of the run is known after `Broker::flush`.
     ///
     /// # Errors
     /// Refused, nothing stored.
-    pub fn append_encoded(
+    pub(in crate::broker) fn append_encoded(
         &mut self,
         target: Target<'_>,
         batch: &[u8],
@@ -42,7 +41,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Finds the partition of a batch, and checks the batch's header.
-    pub(super) fn admit_encoded(
+    pub(in crate::broker) fn admit_encoded(
         &self,
         target: Target<'_>,
         batch: &[u8],
@@ -58,7 +57,7 @@ impl<F: Fs> Broker<F> {
         Ok(((key, number), head))
     }
 
-    pub(super) fn append_admitted(
+    pub(in crate::broker) fn append_admitted(
         &mut self,
         target: Target<'_>,
         (key, number): (PartitionKey, u32),
@@ -98,15 +97,14 @@ impl<F: Fs> Broker<F> {
                 ..error.into()
             })?;
         let must_upgrade = self.must_upgrade(target, key, batch, now)?;
-        self.prepare_append(now, |broker| {
-            let (id, topic) = broker.find_topic(target.topic)?;
-            if must_upgrade {
-                broker.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)?;
-            } else if topic.is_doubtful {
-                broker.restore_topic(id)?;
-            }
-            Ok(Route::fixed(key, number))
-        })?;
+        self.begin_append(now)?;
+        let (id, topic) = self.find_topic(target.topic)?;
+        if must_upgrade {
+            self.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)?;
+        } else if topic.is_doubtful {
+            self.restore_topic(id)?;
+        }
+        self.add_append(key)?;
         let Some(partition) = self.partitions.get_mut(key) else {
             return Err(errors::topic_is_gone().into());
         };
@@ -146,7 +144,7 @@ impl<F: Fs> Broker<F> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Whether the topic must change to `record.version=3` to store a batch. One whose own config names another version refuses it.
     fn must_upgrade(
         &mut self,
@@ -184,7 +182,7 @@ impl<F: Fs> Broker<F> {
 }
 
 /// Batches of the line protocol. A line changes no layout: where the topic stores no batches, it gets the records one by one.
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Appends a batch that is said to have so many records to a partition that is ready for it, all of them or none. Returns its first offset.
     pub(super) fn append_announced(
         &mut self,
@@ -250,7 +248,7 @@ impl<F: Fs> Broker<F> {
 }
 
 /// The head of a sound batch that has as many records as its line says, and that a topic of that layout can store.
-pub(super) fn announced(
+pub(in crate::broker) fn announced(
     topic: &str,
     layout: Layout,
     count: u32,

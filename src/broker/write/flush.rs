@@ -5,31 +5,18 @@
 use std::time::Duration;
 
 use crate::api::{ApiError, PartitionKey, Run, Verdict};
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::data_dir::TOPICS;
 use crate::storage::{Error, FsyncPolicy};
 
+use crate::broker::errors;
 use crate::broker::partition::Failure;
-use crate::broker::{Broker, errors};
 
-/// Deletions of committed offsets that one flush writes at most, so that the turn stays short.
-const FORGOTTEN_PER_FLUSH: usize = 1000;
-
-impl<F: Fs> Broker<F> {
-    /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
-    /// turn, appends or not.
-    pub fn flush(&mut self, clock: &dyn Clock) {
-        self.flush_with(FORGOTTEN_PER_FLUSH, clock);
-    }
-
-    /// [`Broker::flush`] that writes so many forgotten commits.
-    pub(in crate::broker) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
-        self.resume_coordinators(clock);
-        let has_shares = self.write_shares(clock);
-        self.write_metadata(clock);
-        let transactions = self.write_transactions(clock);
-        let commits = self.write_commits(most_forgotten, clock);
+impl<F: Fs> Store<F> {
+    /// Writes every partition that was appended to, syncs as the policy says, and publishes.
+    pub(in crate::broker) fn flush_logs(&mut self, clock: &dyn Clock) {
         if !self.durability.dirty.is_empty() {
             let mut dirty = std::mem::take(&mut self.durability.dirty);
             for &key in dirty.iter().filter(|&&key| self.waiters.has_readers(key)) {
@@ -46,16 +33,6 @@ impl<F: Fs> Broker<F> {
             self.durability.dirty = dirty;
         }
         self.durability.has_checked_appends = false;
-        self.confirm_metadata();
-        self.decide_commits(commits);
-        self.settle_transactions(transactions, clock);
-        if has_shares {
-            self.decide_shares(clock);
-        }
-        if self.durability.rounds.is_wanted() {
-            self.sync_slice(clock);
-        }
-        self.suspend_coordinators(clock);
     }
 
     /// Under `always`, starts the writeback of all these partitions, so that their syncs overlap. A `syncfs` would also wait for other programs' files.
@@ -274,19 +251,17 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// What the flush decided for the run; asked between the flush and [`Broker::end_turn`].
-    #[must_use]
-    pub fn verdict(&self, run: &Run) -> &Verdict {
+    /// What the flush decided for the run; asked between the flush and `Broker::end_turn`.
+    pub(in crate::broker) fn verdict(&self, run: &Run) -> &Verdict {
         self.partitions.verdict(run.key)
     }
 
-    /// Forgets the verdicts of this turn.
-    pub fn end_turn(&mut self) {
-        self.turn += 1;
-        self.made_in_turn = 0;
-        self.partitions.end_turn();
-        for connection in self.groups.take_opening() {
-            self.waiters.wake_one(connection);
-        }
+    /// Whether the partition must be synced before its appends are acknowledged: otherwise a power cut could tear a transaction that commits later.
+    pub(in crate::broker) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
+        self.settings.fsync != FsyncPolicy::Never
+            && self
+                .partitions
+                .get(key)
+                .is_some_and(|found| found.log.has_unsynced_transaction())
     }
 }

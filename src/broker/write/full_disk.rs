@@ -5,14 +5,14 @@
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, Now, PartitionKey};
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::Error;
 
 /// Interval between tries.
 const RETRY: Duration = Duration::from_secs(1);
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Has the next tick after a pause try whether there is room.
     pub(super) fn schedule_reopening(&mut self, key: PartitionKey) {
         let due = self.last_heard.saturating_add(RETRY);

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::api::PartitionKey;
-use crate::broker::Broker;
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::task::Task;
 use crate::fs::{File, Fs, OpenMode};
@@ -75,7 +75,7 @@ impl<F: Fs> Journaling<F> {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Makes the journal small, and creates it at the first flush.
     #[cfg(test)]
     pub(crate) fn use_small_journal(&mut self, file_bytes: usize) {

@@ -4,7 +4,7 @@
 
 mod age;
 pub(super) mod append;
-mod batches;
+pub(super) mod batches;
 pub(super) mod durability;
 mod flush;
 mod full_disk;
@@ -12,5 +12,5 @@ pub(super) mod journal;
 pub(super) mod ownership;
 pub(super) mod route;
 pub(super) mod space;
+pub(super) mod state_log;
 pub(super) mod sync_rounds;
-mod transactional;

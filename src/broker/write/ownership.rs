@@ -6,9 +6,8 @@
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, Now};
+use crate::broker::store::Store;
 use crate::fs::Fs;
-
-use crate::broker::Broker;
 
 /// Interval between looks at the directory, while there is something to do.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -34,7 +33,7 @@ impl Ownership {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Whether the data directory is still this broker's, as far as a look of the last second tells, and can be written to.
     ///
     /// # Errors

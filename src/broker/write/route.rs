@@ -2,13 +2,14 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, Now, PartitionKey, Payload, Target};
+use crate::api::{ApiError, PartitionKey, Payload, Target};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::murmur2;
 
+use crate::broker::errors;
 use crate::broker::partitioner::partition_of_all;
 use crate::broker::registry::TopicId;
-use crate::broker::{Broker, errors};
 
 /// Where the append before went: a producer mostly stays with one target, which then costs a comparison of the name.
 #[derive(Debug, Default)]
@@ -40,34 +41,21 @@ impl Route {
     }
 }
 
-impl<F: Fs> Broker<F> {
-    /// The partition that an append goes to.
+impl<F: Fs> Store<F> {
+    /// The route of the previous append, if that had the same target.
     #[inline]
-    pub(in crate::broker) fn route(
-        &mut self,
-        target: Target<'_>,
-        payload: &Payload<'_>,
-        now: Now,
-    ) -> Result<Route, ApiError> {
-        match &self.last {
-            Some(last) if last.partition == target.partition && last.topic == target.topic => {
-                Ok(last.route)
-            }
-            Some(_) | None => self.find_route(target, payload, now),
-        }
+    pub(in crate::broker) fn last_route(&self, target: Target<'_>) -> Option<Route> {
+        let last = self.last.as_ref()?;
+        (last.partition == target.partition && last.topic == target.topic).then_some(last.route)
     }
 
     #[inline(never)]
-    fn find_route(
+    pub(in crate::broker) fn find_route(
         &mut self,
+        id: TopicId,
         target: Target<'_>,
         payload: &Payload<'_>,
-        now: Now,
     ) -> Result<Route, ApiError> {
-        let id = match self.topics.last_named(target.topic) {
-            Some(id) => id,
-            None => self.find_or_create(target, payload, now)?,
-        };
         if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
             self.restore_topic(id)?;
         }

@@ -7,9 +7,8 @@
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, Now};
+use crate::broker::store::Store;
 use crate::fs::Fs;
-
-use crate::broker::Broker;
 
 /// How long an answer is used.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
@@ -57,7 +56,7 @@ impl Space {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Whether there is room for appends.
     ///
     /// # Errors

@@ -9,10 +9,10 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, PartitionKey};
+use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 
-use crate::broker::Broker;
 use crate::broker::read::waiters::{Parked, Wait};
 
 /// Partitions that one flush syncs for a round at most.
@@ -50,7 +50,7 @@ impl SyncRounds {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// SYNC: the connection waits for the round that begins with the next flush, or for the one behind that which is under way.
     pub(in crate::broker) fn park_sync(&mut self, connection: ConnectionId) {
         let rounds = &mut self.durability.rounds;

@@ -6,19 +6,21 @@ use std::time::Duration;
 
 use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
 use crate::api::{Code, CommitAnswer, ErrorCode, RequestError, ShareFault};
+use crate::broker::coordinator::Coordinator;
+use crate::broker::groups::Groups;
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::spans::Place;
 
-use crate::broker::{Broker, Ticket};
+use crate::broker::Ticket;
 use crate::fs::Fs;
 
-impl<F: Fs> Broker<F> {
+impl Groups {
     pub(in crate::broker) fn find_receipt(
         &self,
         receipt: Receipt,
     ) -> Result<(Place, &SharePartition), RequestError> {
-        let shares = &self.groups.shares;
+        let shares = &self.shares;
         let found = shares
             .spans
             .find(receipt)
@@ -28,7 +30,9 @@ impl<F: Fs> Broker<F> {
             RequestError::new(Code::Share(ShareFault::NotAcquired), message)
         })
     }
+}
 
+impl<F: Fs> Coordinator<'_, F> {
     /// Acknowledges all receipts or none.
     pub(in crate::broker) fn acknowledge_receipts(
         &mut self,
@@ -36,10 +40,10 @@ impl<F: Fs> Broker<F> {
         ack: Ack<'_>,
         mono: Duration,
     ) -> Result<Ticket, RequestError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         let mut jobs = BTreeMap::new();
         for &receipt in receipts {
-            let (place, partition) = self.find_receipt(receipt)?;
+            let (place, partition) = self.groups.find_receipt(receipt)?;
             let config = self.groups.configs.share(&partition.group);
             check_allowed(ack, &config)?;
             jobs.insert(place, config);
@@ -63,7 +67,7 @@ impl<F: Fs> Broker<F> {
         acks: &[(Range<i64>, Ack<'_>)],
         mono: Duration,
     ) -> Result<(), RequestError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         let id = self.find_shared(&key.group, partition)?;
         let (config, shares) = (
             self.groups.configs.share(&key.group),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::spans::{Holder, ShareId};
 use crate::broker::read::reader::Reader;
@@ -19,7 +19,7 @@ pub(super) trait Response<F: Fs> {
     /// which is the first wanted one if nothing fits.
     fn add(
         &mut self,
-        broker: &mut Broker<F>,
+        coordinator: &mut Coordinator<'_, F>,
         id: ShareId,
         wanted: &Wanted,
         delivery: u16,
@@ -38,7 +38,7 @@ pub(super) struct Acquisition<'a> {
     pub(super) deadline: Duration,
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Fills the response from partitions of one group, and returns their errors. `None` if the connection waits.
     pub(super) fn acquire(
         &mut self,
@@ -47,7 +47,7 @@ impl<F: Fs> Broker<F> {
         response: &mut impl Response<F>,
         mono: Duration,
     ) -> Option<Vec<(ShareId, ApiError)>> {
-        self.last_heard = mono;
+        self.store.last_heard = mono;
         work::charge(ids.len() * 4 * work::ITEM);
         let mut ready = ids.to_vec();
         ready.retain(|&id| self.may_deliver(id, &request.config, request.isolation));
@@ -81,17 +81,17 @@ impl<F: Fs> Broker<F> {
             return Some(errors);
         }
         let group = ids.first().map_or(0, |id| id.group);
-        if !self.waiters.enqueue(
+        if !self.store.waiters.enqueue(
             request.reader.connection,
             group,
             ids.iter().map(|id| id.key).collect(),
             request.deadline,
         ) {
             // Too many partitions are followed, so this connection polls.
-            self.waiters.retry(request.reader.connection, mono);
+            self.store.waiters.retry(request.reader.connection, mono);
         }
         if budget.is_spent() {
-            self.waiters.wake_one(request.reader.connection);
+            self.store.waiters.wake_one(request.reader.connection);
         } else {
             self.wake_successors(request.reader.connection);
         }
@@ -99,7 +99,7 @@ impl<F: Fs> Broker<F> {
     }
 
     fn may_deliver(&self, id: ShareId, config: &ShareConfig, isolation: Isolation) -> bool {
-        self.partitions.get(id.key).is_some_and(|partition| {
+        self.store.partitions.get(id.key).is_some_and(|partition| {
             let log = &partition.log;
             log.is_offline()
                 || self
@@ -118,7 +118,7 @@ impl<F: Fs> Broker<F> {
         left: &mut u64,
         budget: Budget,
     ) -> Result<(), ApiError> {
-        let log = &self.written(id.key)?.log;
+        let log = &self.store.written(id.key)?.log;
         let (log_start, end) = (log.log_start_offset(), log.read_end(request.isolation));
         while *left > 0
             && !budget.is_spent()
@@ -147,10 +147,10 @@ impl<F: Fs> Broker<F> {
                 Ok(_) if candidate.is_suspect => *left = 0,
                 Ok((records, _)) => *left = left.saturating_sub(records),
                 Err(Error::Corrupt(damage)) if damage.next > start => {
-                    self.stats.corrupt_records += 1;
+                    self.store.stats.corrupt_records += 1;
                     self.skip_lost(id, start..damage.next.min(end), "corrupt");
                 }
-                Err(error) => return Err(self.explain_error(id.key, &error)),
+                Err(error) => return Err(self.store.explain_error(id.key, &error)),
             }
         }
         Ok(())
@@ -162,7 +162,11 @@ impl<F: Fs> Broker<F> {
             group,
             ticket,
             keys,
-        }) = self.waiters.get(connection).map(|waiter| &waiter.wait)
+        }) = self
+            .store
+            .waiters
+            .get(connection)
+            .map(|waiter| &waiter.wait)
         else {
             return;
         };
@@ -182,14 +186,14 @@ impl<F: Fs> Broker<F> {
                 })
             });
         for id in ids.collect::<Vec<_>>() {
-            self.waiters.wake_queued(id.key, id.group, ticket + 1);
+            self.store.waiters.wake_queued(id.key, id.group, ticket + 1);
         }
     }
 
     /// Ends any wait of the connection, and passes its turn on if it waited in a share group.
     pub(in crate::broker) fn end_share_wait(&mut self, connection: ConnectionId) {
         self.wake_successors(connection);
-        self.waiters.remove(connection);
+        self.store.waiters.remove(connection);
         self.groups.shares.end_take(connection);
     }
 

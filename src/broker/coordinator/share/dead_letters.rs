@@ -6,10 +6,11 @@ use crate::api::share::{DEAD_LETTER_HEADER_PREFIX, DEAD_LETTER_TOPIC, unpack_fai
 use crate::api::{ApiError, ErrorCode, Now, Payload, Run, Target, quoted};
 use crate::auth::Named;
 use crate::auth::Operation::{Create, Read, Write};
+use crate::broker::coordinator::Coordinator;
+use crate::broker::errors;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::cache::Kind;
 use crate::broker::groups::share::spans::{ShareId, Span};
-use crate::broker::{Broker, errors};
 use crate::format::{self, Layout};
 use crate::fs::Fs;
 use crate::record::{Isolation, StoredRecord};
@@ -26,7 +27,7 @@ const READ_BYTES: u64 = 1024 * 1024;
 /// A record's partition and offset, and its copy.
 type Copies = Vec<(ShareId, i64, Run)>;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Checks the topic for a group's dead letters, and creates it if necessary.
     pub(in crate::broker) fn prepare_dead_letters(
         &mut self,
@@ -45,19 +46,20 @@ impl<F: Fs> Broker<F> {
             return invalid("names a topic that the group reads; choose another");
         }
         let first = self
+            .store
             .partition_keys(topic)
             .first()
-            .and_then(|&key| self.partitions.get(key));
+            .and_then(|&key| self.store.partitions.get(key));
         match first.map(|partition| partition.log.config()) {
             Some(config) if config.cleanup.compacts() || config.record_version == Layout::V1 => {
                 invalid(
                     "names a topic that cannot keep every dead letter; set its cleanup.policy=delete and record.version=3",
                 )
             }
-            None if !self.creates_topics() => {
+            None if !self.store.creates_topics() => {
                 invalid("names no topic, and auto.create.topics.enable is false; create it first")
             }
-            None if !validate_only && !self.is_being_made(topic.as_bytes()) => {
+            None if !validate_only && !self.store.is_being_made(topic.as_bytes()) => {
                 self.create_aside(topic.as_bytes(), &TOPIC_CONFIGS, now)
             }
             _ => Ok(()),
@@ -93,9 +95,12 @@ impl<F: Fs> Broker<F> {
             }
         }
         for (id, offset, run) in copies {
-            let synced = self.sync_partition(run.key, run.first_offset + 1, now);
+            let synced = self
+                .store
+                .sync_partition(run.key, run.first_offset + 1, now);
             // A failed write may have dropped the copy before the sync.
             if self
+                .store
                 .partitions
                 .get(run.key)
                 .is_some_and(|partition| partition.log.durable_offset() > run.first_offset)
@@ -110,7 +115,7 @@ impl<F: Fs> Broker<F> {
 
     /// Copies are made on behalf of the user who chose the topic, and stop when that user loses a permission.
     fn check_setter(&self, source: &SharePartition, topic: &str) -> Result<(), ApiError> {
-        let is_missing = self.partition_count(topic.as_bytes()).is_none();
+        let is_missing = self.store.partition_count(topic.as_bytes()).is_none();
         let lacking = [(Read, &*source.topic), (Write, topic)]
             .into_iter()
             .chain(is_missing.then_some((Create, topic)))
@@ -138,14 +143,14 @@ impl<F: Fs> Broker<F> {
         let topic = topic.ok_or_else(errors::topic_is_gone)?.to_owned();
         self.check_setter(source, &topic)?;
         self.prepare_dead_letters(&source.group, &topic, false, now)?;
-        let partitions = self.find_topic(topic.as_bytes())?.1.partition_count();
+        let partitions = self.store.find_topic(topic.as_bytes())?.1.partition_count();
         let target = Target {
             topic: topic.as_bytes(),
             partition: source.number.checked_rem(partitions),
         };
         let Range { mut start, end } = span.offsets;
         while start < end {
-            self.written(id.key)?;
+            self.store.written(id.key)?;
             let limits = (end.abs_diff(start), READ_BYTES);
             let read = self.decode_shared(
                 (id, Kind::Failed),
@@ -162,7 +167,7 @@ impl<F: Fs> Broker<F> {
                 Err(Error::Corrupt(damage)) if damage.next > start => {
                     (damage.next.min(end), "corrupt")
                 }
-                Err(error) => return Err(self.explain_error(id.key, error)),
+                Err(error) => return Err(self.store.explain_error(id.key, error)),
             };
             let records = read
                 .iter()
@@ -202,9 +207,10 @@ impl<F: Fs> Broker<F> {
         payload: &Payload<'_>,
         now: Now,
     ) -> Result<Run, ApiError> {
-        let (key, _) = self.find_partition(target)?;
+        let (key, _) = self.store.find_partition(target)?;
         let replace_limit = |broker: &mut Self, bytes| {
             broker
+                .store
                 .partitions
                 .get_mut(key)
                 .map_or(0, |partition| partition.log.replace_message_limit(bytes))
@@ -217,6 +223,7 @@ impl<F: Fs> Broker<F> {
 
     fn warn_uncopied(&mut self, id: ShareId, offsets: &Range<i64>, error: &ApiError, now: Now) {
         if let Some((partition, source)) = self
+            .store
             .partitions
             .get_mut(id.key)
             .zip(self.groups.shares.get(id))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{AcquiredBatches, PartitionId, SessionKey, ShareFetch, ShareFetched};
 use crate::api::{ApiError, ErrorCode, Now, Piece, RequestError};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::spans::{Lock, ShareId};
 use crate::broker::read::batches::Room;
@@ -25,7 +25,7 @@ struct FetchResponse<'a> {
     lock: Lock,
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Acquires records of a session's partitions, except in the `refused` topics. `None` if the connection waits, and then calls this again.
     pub(in crate::broker) fn share_fetch(
         &mut self,
@@ -36,6 +36,7 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<Option<ShareFetched>, RequestError> {
         if let Some(error) = self
+            .store
             .waiters
             .get(reader.connection)
             .and_then(|waiter| waiter.ended.clone())
@@ -76,7 +77,10 @@ impl<F: Fs> Broker<F> {
         let mut response = FetchResponse {
             reader,
             partitions: BTreeMap::new(),
-            room: self.response_room(reader, fetch.max_bytes.min(self.settings.max_fetch_bytes)),
+            room: self.store.response_room(
+                reader,
+                fetch.max_bytes.min(self.store.settings.max_fetch_bytes),
+            ),
             lock: Lock {
                 holder,
                 receipt: None,
@@ -127,11 +131,12 @@ impl<F: Fs> Broker<F> {
         };
         if let Ok(session) = self.groups.shares.sessions.get(&key)
             && self
+                .store
                 .waiters
                 .get(session.connection)
                 .is_some_and(|waiter| matches!(waiter.wait, Wait::Queued { .. }))
         {
-            self.waiters.end_one(
+            self.store.waiters.end_one(
                 session.connection,
                 ApiError::new(ErrorCode::NotAssigned, "the member rejoined"),
             );
@@ -146,8 +151,9 @@ impl<F: Fs> Broker<F> {
         from: (OffsetReset, Isolation),
         now: Now,
     ) -> Result<(), ApiError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         match self
+            .store
             .topics
             .find_uuid(topic_id)
             .map(|topic| topic.name.clone())
@@ -163,7 +169,7 @@ impl<F: Fs> Broker<F> {
 impl<F: Fs> Response<F> for FetchResponse<'_> {
     fn add(
         &mut self,
-        broker: &mut Broker<F>,
+        coordinator: &mut Coordinator<'_, F>,
         id: ShareId,
         wanted: &Wanted,
         count: u16,
@@ -173,7 +179,8 @@ impl<F: Fs> Response<F> for FetchResponse<'_> {
         if let Some(&(_, batches_end)) = self.partitions.get(&id).filter(|(_, end)| start < *end) {
             // The response has this batch already.
             selection.add(start..batches_end, wanted);
-        } else if let Some((partition, limits)) = broker
+        } else if let Some((partition, limits)) = coordinator
+            .store
             .partitions
             .get_mut(id.key)
             .zip(self.room.limits(u64::MAX))
@@ -194,11 +201,13 @@ impl<F: Fs> Response<F> for FetchResponse<'_> {
             *batches_end = end;
         }
         self.room.add(&mut batches);
-        broker.count_out(id.key, selection.records, batches.bytes());
+        coordinator
+            .store
+            .count_out(id.key, selection.records, batches.bytes());
         acquired.pieces.extend(batches.pieces);
-        broker.groups.shares.advance(id, start..selection.next);
+        coordinator.groups.shares.advance(id, start..selection.next);
         for offsets in selection.offsets {
-            broker
+            coordinator
                 .groups
                 .shares
                 .lock(id, offsets.clone(), count, self.lock);

@@ -3,22 +3,23 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::api::share::{DEAD_LETTER_TOPIC, PartitionId, ShareProgress};
+use crate::api::share::{DEAD_LETTER_TOPIC, PartitionId};
 use crate::api::{
     ApiError, Code, ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError,
     ShareFault, Target, TimeSpec, counted, quoted,
 };
 use crate::auth::{Operation, Principal, Resource};
+use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
+use crate::broker::errors;
 use crate::broker::groups::check_name;
 use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::spans::ShareId;
-use crate::broker::{Broker, errors};
 use crate::fs::Fs;
 use crate::record::Isolation;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Gives the group a start offset in each partition of a topic that has none. A partition that is added later starts at its first record.
     pub(super) fn start_sharing(
         &mut self,
@@ -27,7 +28,7 @@ impl<F: Fs> Broker<F> {
         (from, isolation): (OffsetReset, Isolation),
         now: Now,
     ) -> Result<(), ApiError> {
-        let keys = &self.find_topic(topic.as_bytes())?.1.partitions;
+        let keys = &self.store.find_topic(topic.as_bytes())?.1.partitions;
         let known = self.groups.shares.in_topic(group, topic);
         if known.len() == keys.len() {
             return Ok(());
@@ -47,13 +48,14 @@ impl<F: Fs> Broker<F> {
         let mut starts: BTreeMap<_, _> = missing.map(|(_, &key)| (key, 0)).collect();
         for (&key, start) in &mut starts {
             *start = match self
+                .store
                 .partitions
                 .get(key)
                 .map(|partition| &partition.log)
                 .filter(|log| log.is_offline())
             {
                 Some(log) => spec.lower_bound(log.log_start_offset(), log.read_end(isolation)),
-                None => self.offset_of(key, spec, isolation, now)?,
+                None => self.store.offset_of(key, spec, isolation, now)?,
             };
         }
         self.set_share_starts(group, &starts, now)
@@ -62,8 +64,9 @@ impl<F: Fs> Broker<F> {
     /// Whether the name is that of a share group, or free for one.
     fn check_share_group(&self, group: &str) -> Result<(), RequestError> {
         check_name(group.as_bytes())?;
-        self.check_commits()?;
-        self.check_kind(group.as_bytes(), GroupKind::Share)
+        self.store.check_commits()?;
+        self.groups
+            .check_kind(group.as_bytes(), GroupKind::Share)
             .map_err(|message| RequestError::new(ErrorCode::UnknownGroup, message))
     }
 
@@ -96,7 +99,7 @@ impl<F: Fs> Broker<F> {
         operation: Operation,
         topic: &str,
     ) -> bool {
-        let policy = &self.security.policy;
+        let policy = self.policy;
         let setter = self
             .groups
             .configs
@@ -116,7 +119,7 @@ impl<F: Fs> Broker<F> {
     /// Whether the offsets of a share group may be changed from outside.
     pub(in crate::broker) fn check_share_idle(&self, group: &str) -> Result<(), RequestError> {
         self.check_share_group(group)?;
-        match self.group_summary(group.as_bytes()).members {
+        match self.groups.group_summary(group.as_bytes()).members {
             0 => Ok(()),
             members => Err(RequestError::new(
                 Code::Group(GroupFault::NotEmpty),
@@ -136,9 +139,9 @@ impl<F: Fs> Broker<F> {
         target: Target<'_>,
         offset: i64,
     ) -> Result<(PartitionKey, i64), ApiError> {
-        let (key, _) = self.find_partition(target)?;
-        self.check_shareable(group, self.place(key).0)?;
-        let log = &self.written(key)?.log;
+        let (key, _) = self.store.find_partition(target)?;
+        self.check_shareable(group, self.store.place(key).0)?;
+        let log = &self.store.written(key)?.log;
         Ok((
             key,
             offset.min(log.high_watermark()).max(log.log_start_offset()),
@@ -178,9 +181,11 @@ impl<F: Fs> Broker<F> {
         let mut end = 0;
         for (_, partition) in &new {
             let (key, value) = (partition.record_key(0), partition.record_value([]));
-            end = self.append_state(OFFSETS, &key, Some(value.as_bytes()), now)?;
+            end = self
+                .store
+                .append_state(OFFSETS, &key, Some(value.as_bytes()), now)?;
         }
-        self.sync_state(OFFSETS, end, now)?;
+        self.store.sync_state(OFFSETS, end, now)?;
         for (key, partition) in new {
             self.groups.shares.set(key, partition);
         }
@@ -193,8 +198,8 @@ impl<F: Fs> Broker<F> {
         key: PartitionKey,
         next: i64,
     ) -> Option<SharePartition> {
-        let partition = self.partitions.get(key)?;
-        let topic = self.topics.get(partition.topic)?;
+        let partition = self.store.partitions.get(key)?;
+        let topic = self.store.topics.get(partition.topic)?;
         Some(SharePartition {
             group: Rc::clone(group),
             topic: (*topic.name).into(),
@@ -246,7 +251,12 @@ impl<F: Fs> Broker<F> {
                 "no topic has this id",
             )
         };
-        let topic = &self.topics.find_uuid(topic_id).ok_or_else(unknown)?.name;
+        let topic = &self
+            .store
+            .topics
+            .find_uuid(topic_id)
+            .ok_or_else(unknown)?
+            .name;
         let id = self.groups.shares.in_topic(group, topic).get(&number);
         id.copied().ok_or_else(|| {
             RequestError::new(
@@ -254,34 +264,6 @@ impl<F: Fs> Broker<F> {
                 "the group does not read this partition",
             )
         })
-    }
-
-    /// `None` unless it is a share group that has started in the partition.
-    pub(in crate::broker) fn share_progress(
-        &self,
-        group: &[u8],
-        topic: &str,
-        partition: u32,
-    ) -> Option<ShareProgress> {
-        let group = std::str::from_utf8(group).ok()?;
-        let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
-        let log = &self.partitions.get(id.key)?.log;
-        // The lag ends where the group's workers stop reading.
-        let default =
-            if self.groups.shares.is_taken(group) && !self.groups.heartbeat.has_members(group) {
-                Isolation::Committed
-            } else {
-                Isolation::Uncommitted
-            };
-        let isolation = self
-            .groups
-            .configs
-            .share(group)
-            .isolation
-            .unwrap_or(default);
-        self.groups
-            .shares
-            .progress(id, log.log_start_offset()..log.read_end(isolation))
     }
 }
 

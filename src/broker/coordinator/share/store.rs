@@ -3,21 +3,21 @@
 use std::rc::Rc;
 
 use crate::api::{Target, quoted};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::groups::share::snapshot::{Replayed, record_key};
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::work::{self, Budget};
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Before the flush: stores dead letters, then appends the changes. Returns whether [`Self::decide_shares`] must follow.
     pub(in crate::broker) fn write_shares(&mut self, clock: &dyn Clock) -> bool {
         let due = self
             .groups
             .shares
             .next_deadline()
-            .filter(|_| self.state_error().is_none());
+            .filter(|_| self.store.state_error().is_none());
         if due.is_none_or(|due| due > clock.now().mono) {
             return false;
         }
@@ -26,7 +26,10 @@ impl<F: Fs> Broker<F> {
         let budget = Budget::new(work::PHASE / 4);
         for id in self.groups.shares.take_dirty() {
             if let Some((key, value)) = self.groups.shares.next_record(id, budget) {
-                drop(self.append_state(OFFSETS, &key, Some(value.as_bytes()), now));
+                drop(
+                    self.store
+                        .append_state(OFFSETS, &key, Some(value.as_bytes()), now),
+                );
             }
         }
         true
@@ -34,11 +37,11 @@ impl<F: Fs> Broker<F> {
 
     /// After the flush: ends locks and delays, and wakes workers.
     pub(in crate::broker) fn decide_shares(&mut self, clock: &dyn Clock) {
-        if self.state_error().is_none() {
+        if self.store.state_error().is_none() {
             let shares = &mut self.groups.shares;
             shares.run_timers(&self.groups.configs, clock.now().mono);
             for id in std::mem::take(&mut shares.woken) {
-                self.waiters.wake_queued(id.key, id.group, 0);
+                self.store.waiters.wake_queued(id.key, id.group, 0);
             }
         }
     }
@@ -54,17 +57,21 @@ impl<F: Fs> Broker<F> {
                 topic: topic.as_bytes(),
                 partition: number.parse().ok(),
             };
-            if self.unserved.contains_key(topic) {
+            if self.store.unserved.contains_key(topic) {
                 self.groups.shares.add_unloaded(group, keys);
-            } else if self.topics.find(target.topic).is_none() {
+            } else if self.store.topics.find(target.topic).is_none() {
                 for key in keys {
                     self.groups
                         .committed
                         .forgotten
                         .insert(&topic.into(), key.into());
                 }
-            } else if let Ok((key, _)) = self.find_partition(target)
-                && let Some(log) = self.partitions.get(key).map(|partition| &partition.log)
+            } else if let Ok((key, _)) = self.store.find_partition(target)
+                && let Some(log) = self
+                    .store
+                    .partitions
+                    .get(key)
+                    .map(|partition| &partition.log)
                 && let Some(mut partition) = self.share_partition(group, key, 0)
                 && let Some(next) = stored.next_in(partition.topic_id)
             {

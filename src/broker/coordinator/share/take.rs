@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{Delivery, Jobs, Take};
 use crate::api::{ApiError, CrcMode, Now, StartAt};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::PendingTake;
 use crate::broker::groups::share::cache::{Decoded, Kind};
@@ -30,7 +30,7 @@ struct TakeResponse<'a> {
     mono: Duration,
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// `None` if the connection waits for [`Self::try_take`].
     pub(in crate::broker) fn take_jobs(
         &mut self,
@@ -38,10 +38,10 @@ impl<F: Fs> Broker<F> {
         take: &Take<'_>,
         now: Now,
     ) -> Result<Option<Jobs>, ApiError> {
-        self.check_any_online(take.topic)?;
+        self.store.check_any_online(take.topic)?;
         let pending = Rc::new(PendingTake {
             group: take.queue.into(),
-            topic: self.find_topic(take.topic)?.1.name.clone(),
+            topic: self.store.find_topic(take.topic)?.1.name.clone(),
             max: take.max,
             lock: take.lock,
             release_on_close: take.release_on_close,
@@ -61,7 +61,7 @@ impl<F: Fs> Broker<F> {
         from: Option<OffsetReset>,
         now: Now,
     ) -> Result<Option<Jobs>, ApiError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         let config = self.groups.configs.share(&take.group);
         let isolation = config.isolation.unwrap_or(Isolation::Committed);
         let from = from
@@ -77,7 +77,7 @@ impl<F: Fs> Broker<F> {
             // A response above the quota would pause the connection, and with it the acknowledgements, until the locks expire.
             bytes_left: reader
                 .within_quota(RESPONSE_BYTES_MAX)
-                .min(self.settings.max_fetch_bytes)
+                .min(self.store.settings.max_fetch_bytes)
                 .min(reader.room().unwrap_or(u64::MAX)),
             lock: Lock {
                 holder: take
@@ -103,7 +103,7 @@ impl<F: Fs> Broker<F> {
             .in_topic(&take.group, &take.topic)
             .values()
             .copied()
-            .filter(|id| !self.is_offline(id.key))
+            .filter(|id| !self.store.is_offline(id.key))
             .collect();
         let Some(mut errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
             self.groups.shares.park_take(reader.connection, take);
@@ -114,6 +114,7 @@ impl<F: Fs> Broker<F> {
             _ => Ok(Some(response.jobs)),
         }
     }
+
     /// Records from `start` on, from the cache if possible. The limits in records and bytes apply if it has no room to read ahead.
     pub(super) fn decode_shared(
         &mut self,
@@ -135,7 +136,7 @@ impl<F: Fs> Broker<F> {
             isolation,
             records: Records::new(),
         };
-        if let Some(partition) = self.partitions.get_mut(id.key) {
+        if let Some(partition) = self.store.partitions.get_mut(id.key) {
             let read = partition.log.read_isolated(
                 isolation,
                 start,
@@ -152,7 +153,7 @@ impl<F: Fs> Broker<F> {
 impl<F: Fs> Response<F> for TakeResponse<'_> {
     fn add(
         &mut self,
-        broker: &mut Broker<F>,
+        coordinator: &mut Coordinator<'_, F>,
         id: ShareId,
         wanted: &Wanted,
         count: u16,
@@ -162,7 +163,7 @@ impl<F: Fs> Response<F> for TakeResponse<'_> {
             return Ok((0, start));
         }
         let entry = (id, if count == 1 { Kind::New } else { Kind::Retried });
-        let decoded = broker.decode_shared(
+        let decoded = coordinator.decode_shared(
             entry,
             (start, wanted.isolation),
             (wanted.enough, self.bytes_left),
@@ -188,10 +189,13 @@ impl<F: Fs> Response<F> for TakeResponse<'_> {
             }
             self.bytes_left = self.bytes_left.saturating_sub(JOB_BYTES + bytes);
             self.jobs.records.push(&stored);
-            broker.count_out(id.key, 1, bytes);
+            coordinator.store.count_out(id.key, 1, bytes);
             offsets.push(stored.offset);
         }
-        let (partition, shares) = (broker.place(id.key).1, &mut broker.groups.shares);
+        let (partition, shares) = (
+            coordinator.store.place(id.key).1,
+            &mut coordinator.groups.shares,
+        );
         shares.advance(id, start..next);
         for &offset in &offsets {
             let receipt = shares.new_receipt();

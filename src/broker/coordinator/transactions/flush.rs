@@ -13,10 +13,11 @@ use std::rc::Rc;
 use super::STATE;
 use crate::api::word::escape;
 use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Target, quoted};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
-use crate::broker::coordinator::state_log::StateLog;
+use crate::broker::store::Store;
 use crate::broker::transactions::{Decision, MarkerPass};
+use crate::broker::write::state_log::StateLog;
 use crate::clock::{Clock, ManualClock};
 use crate::fs::Fs;
 use crate::record::{ProducerEpoch, TxnOutcome};
@@ -41,19 +42,19 @@ impl Settling {
     }
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Steps 1 and 2, and the appends of step 3.
     pub(in crate::broker) fn write_transactions(&mut self, clock: &dyn Clock) -> Vec<Settling> {
         let due = self
             .transactions
             .next_deadline()
-            .filter(|_| self.state_error().is_none());
+            .filter(|_| self.store.state_error().is_none());
         if due.is_none_or(|due| due > clock.now().mono) {
             return Vec::new();
         }
         let now = clock.now();
-        if let Err(error) = self.check_owner(now) {
-            self.durability.fail_state(STATE.topic, error);
+        if let Err(error) = self.store.check_owner(now) {
+            self.store.durability.fail_state(STATE.topic, error);
             return Vec::new();
         }
         self.transactions.expire(now);
@@ -94,7 +95,7 @@ impl<F: Fs> Broker<F> {
         &mut self,
         now: Now,
     ) -> Result<(), ApiError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         let changed = self
             .transactions
             .unsettled
@@ -121,24 +122,25 @@ impl<F: Fs> Broker<F> {
         let last_error = unsettled.and_then(|unsettled| unsettled.error.as_ref());
         // An open transaction holds back retention, which would make room.
         if last_error.is_some_and(|error| error.code == ErrorCode::DiskFull)
-            && let Err(error) = self.context.checkpoints.remove_spare()
+            && let Err(error) = self.store.context.checkpoints.remove_spare()
         {
             log::debug!("{error}");
         }
         settling.keys = self.txn_partitions(&settling.id);
         let mut dirty = settling.keys.clone();
         dirty.retain(|&key| {
-            self.partitions
+            self.store
+                .partitions
                 .get(key)
                 .is_some_and(|found| found.is_dirty && found.log.is_dirty())
         });
         if dirty.len() > 1 {
-            self.journal_appends(&dirty, clock);
-            self.prepare_syncs(&dirty);
+            self.store.journal_appends(&dirty, clock);
+            self.store.prepare_syncs(&dirty);
         }
         for &key in &settling.keys {
-            if self.written(key).is_ok() && self.has_unsynced_transaction(key) {
-                self.sync(key, clock);
+            if self.store.written(key).is_ok() && self.store.has_unsynced_transaction(key) {
+                self.store.sync(key, clock);
             }
         }
     }
@@ -151,18 +153,19 @@ impl<F: Fs> Broker<F> {
             .into_iter()
             .flat_map(|txn| &txn.partitions);
         let keys = partitions.filter_map(|(topic, number)| {
-            self.find_partition(Target {
-                topic: topic.as_bytes(),
-                partition: Some(*number),
-            })
-            .ok()
+            self.store
+                .find_partition(Target {
+                    topic: topic.as_bytes(),
+                    partition: Some(*number),
+                })
+                .ok()
         });
         keys.map(|(key, _)| key).collect()
     }
 
     /// Steps 2 and 4.
     fn store_records(&mut self, all: &[Settling], now: Now) -> Result<(), ApiError> {
-        self.check_state_logs()?;
+        self.store.check_state_logs()?;
         let records = all
             .iter()
             .filter_map(|Settling { id, .. }| Some((id, self.transactions.take_record(id)?)));
@@ -172,12 +175,14 @@ impl<F: Fs> Broker<F> {
         }
         // Before the records, whose sync they share: an id may be in use again.
         for id in std::mem::take(&mut self.transactions.tombstones) {
-            if self.state_partition(STATE).is_some() {
-                self.append_state(STATE, &escape(id.as_bytes()), None, now)?;
+            if self.store.state_partition(STATE).is_some() {
+                self.store
+                    .append_state(STATE, &escape(id.as_bytes()), None, now)?;
             }
         }
         for (id, value) in &records {
-            self.append_state(STATE, &escape(id.as_bytes()), Some(value), now)?;
+            self.store
+                .append_state(STATE, &escape(id.as_bytes()), Some(value), now)?;
         }
         if records.is_empty() {
             return Ok(());
@@ -187,13 +192,14 @@ impl<F: Fs> Broker<F> {
 
     /// Writes a state log now, and syncs it unless the policy is `never`.
     fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), ApiError> {
-        if let Some(key) = self.state_partition(log) {
-            self.written(key)?;
+        if let Some(key) = self.store.state_partition(log) {
+            self.store.written(key)?;
         }
-        if self.settings.fsync == FsyncPolicy::Never {
-            return self.check_state_logs();
+        if self.store.settings.fsync == FsyncPolicy::Never {
+            return self.store.check_state_logs();
         }
-        self.sync_state(log, self.state_end_offset(log), now)
+        self.store
+            .sync_state(log, self.store.state_end_offset(log), now)
     }
 
     /// Old and new decisions have a budget each, so that a large transaction neither starves nor delays the small ones.
@@ -208,8 +214,8 @@ impl<F: Fs> Broker<F> {
         });
         let mut passes: Vec<_> = passes.collect();
         passes.sort_by_key(|(pass, ..)| (pass.first_turn, pass.partitions.len()));
-        let new =
-            passes.split_off(passes.partition_point(|(pass, ..)| pass.first_turn < self.turn));
+        let new = passes
+            .split_off(passes.partition_point(|(pass, ..)| pass.first_turn < self.store.turn));
         for passes in [passes, new] {
             let budget = Budget::new(self.transactions.marker_work.unwrap_or(usize::MAX));
             for (pass, decision, keys) in passes {
@@ -217,7 +223,7 @@ impl<F: Fs> Broker<F> {
                     && let Some(key) = pass.partitions.next()
                 {
                     keys.push(key);
-                    if self.lacks_marker(key, decision)
+                    if self.store.lacks_marker(key, decision)
                         && let Err(error) = self.append_marker(key, decision, now)
                     {
                         pass.error.get_or_insert(error);
@@ -227,15 +233,10 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    #[cfg(test)]
-    pub(crate) fn set_marker_work(&mut self, units: usize) {
-        self.transactions.marker_work = Some(units);
-    }
-
     /// Begins step 3. The offsets come first, so nobody who sees the output can find its input unconsumed.
     fn apply_decision(&mut self, settling: &mut Settling, decision: Decision) {
         settling.pass = Some(MarkerPass {
-            first_turn: self.turn,
+            first_turn: self.store.turn,
             partitions: std::mem::take(&mut settling.keys).into_iter(),
             error: None,
         });
@@ -248,19 +249,11 @@ impl<F: Fs> Broker<F> {
                     self.groups
                         .committed
                         .commit_checked(place, staged.commit.clone());
-                    self.groups.overrule(place, self.turn);
+                    self.groups.overrule(place, self.store.turn);
                     self.groups.contest(place);
                 }
                 true
             });
-    }
-
-    /// Nothing is known about an offline partition, so it may lack one.
-    pub(super) fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
-        self.partitions.get(key).is_some_and(|found| {
-            let open = found.log.open_transaction(decision.producer.id);
-            found.log.is_offline() || open.is_some_and(|open| open.producer == decision.producer)
-        })
     }
 
     fn append_marker(
@@ -274,11 +267,15 @@ impl<F: Fs> Broker<F> {
             ..decision.producer
         };
         // For the write, which the markers of a partition share.
-        let is_shared = self.partitions.get(key).is_some_and(|found| found.is_dirty);
+        let is_shared = self
+            .store
+            .partitions
+            .get(key)
+            .is_some_and(|found| found.is_dirty);
         work::charge(if is_shared { work::CALL } else { work::FILE });
-        let log = &mut self.add_to_flush(key)?.log;
+        let log = &mut self.store.add_to_flush(key)?.log;
         let appended = log.append_marker(producer, decision.outcome, now.wall_ms);
-        appended.map_err(|error| self.refuse_append(key, &error))
+        appended.map_err(|error| self.store.refuse_append(key, &error))
     }
 
     /// After the ordinary flush: checks step 3, takes step 4, and settles the ids that had no failure.
@@ -334,7 +331,7 @@ impl<F: Fs> Broker<F> {
             .get(id)
             .filter(|txn| txn.decision.is_some());
         let mut partitions = decided.into_iter().flat_map(|txn| &txn.partitions);
-        partitions.try_for_each(|(topic, _)| self.check_served(topic.as_bytes()))
+        partitions.try_for_each(|(topic, _)| self.store.check_served(topic.as_bytes()))
     }
 
     /// Fails unless the markers of this flush are stored.
@@ -342,15 +339,13 @@ impl<F: Fs> Broker<F> {
         let Some(decision) = settling.decision else {
             return Ok(());
         };
-        let Some(&key) = settling
-            .keys
-            .iter()
-            .find(|&&key| self.lacks_marker(key, decision) || self.has_unsynced_transaction(key))
-        else {
+        let Some(&key) = settling.keys.iter().find(|&&key| {
+            self.store.lacks_marker(key, decision) || self.store.has_unsynced_transaction(key)
+        }) else {
             return Ok(());
         };
-        let (topic, number) = self.place(key);
-        let cause = self.partitions.verdict(key).error.as_ref();
+        let (topic, number) = self.store.place(key);
+        let cause = self.store.partitions.verdict(key).error.as_ref();
         let code = cause.map_or(ErrorCode::Storage, |error| error.code);
         Err(ApiError::new(
             code,
@@ -369,5 +364,15 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.store_records(all, now)
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Nothing is known about an offline partition, so it may lack one.
+    pub(super) fn lacks_marker(&self, key: PartitionKey, decision: Decision) -> bool {
+        self.partitions.get(key).is_some_and(|found| {
+            let open = found.log.open_transaction(decision.producer.id);
+            found.log.is_offline() || open.is_some_and(|open| open.producer == decision.producer)
+        })
     }
 }

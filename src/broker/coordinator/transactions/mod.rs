@@ -4,7 +4,7 @@ mod flush;
 mod recovery;
 mod requests;
 
-use super::state_log::StateLog;
+use crate::broker::write::state_log::StateLog;
 
 /// The state of each transactional id, keyed by the escaped id.
 pub(super) const STATE: StateLog = StateLog {

@@ -8,7 +8,8 @@ use std::rc::Rc;
 use super::STATE;
 use crate::api::word::unescape;
 use crate::api::{Now, PartitionKey, Target};
-use crate::broker::Broker;
+use crate::broker::coordinator::Coordinator;
+use crate::broker::store::Store;
 
 use crate::broker::transactions::{Transaction, generated_id};
 use crate::fs::Fs;
@@ -21,12 +22,13 @@ type Owners = HashMap<i64, Rc<str>>;
 /// The last state of each id, with the time of its record.
 type StoredStates = BTreeMap<Rc<str>, (Transaction, i64)>;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Replaces all transactions. The committed offsets are restored already.
     pub(in crate::broker) fn restore_transactions(&mut self, states: StoredStates, now: Now) {
         let old = self.transactions.unload();
         let mut owners = Owners::new();
         let open = self
+            .store
             .partitions
             .iter()
             .flat_map(|found| found.log.open_transactions());
@@ -52,12 +54,13 @@ impl<F: Fs> Broker<F> {
             }
         }
         self.transactions.drop_offsets(|place| {
-            self.topics.find(place.topic.as_bytes()).is_none()
-                && !self.unserved.contains_key(place.topic)
+            self.store.topics.find(place.topic.as_bytes()).is_none()
+                && !self.store.unserved.contains_key(place.topic)
         });
         self.raise_epochs(&owners, now);
-        for key in self.partitions.keys() {
+        for key in self.store.partitions.keys() {
             let open = self
+                .store
                 .partitions
                 .get(key)
                 .into_iter()
@@ -68,38 +71,15 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// Drops the finished parts of a decided transaction. The record of an idle id still lists them, and they count against no limit.
-    fn drop_finished(&self, txn: &mut Transaction) {
-        let Some(decision) = txn.decision else { return };
-        txn.groups.clear();
-        if decision.outcome == TxnOutcome::Abort {
-            txn.offsets.clear();
-        }
-        let is_unfinished = |(topic, number): &(Rc<str>, u32)| {
-            let target = Target {
-                topic: topic.as_bytes(),
-                partition: Some(*number),
-            };
-            self.check_served(target.topic).is_err()
-                || self.find_partition(target).is_ok_and(|(key, _)| {
-                    self.lacks_marker(key, decision) || self.has_unsynced_transaction(key)
-                })
-        };
-        txn.partitions = std::mem::take(&mut txn.partitions)
-            .into_iter()
-            .filter(is_unfinished)
-            .collect();
-    }
-
     pub(in crate::broker) fn replay_transactions(&mut self) -> Result<StoredStates, Error> {
         let mut states = BTreeMap::new();
-        self.replay_state(STATE, |broker, stored| {
+        self.store.replay_state(STATE, |store, stored| {
             let key = stored.record.key.and_then(unescape);
             let id = key.as_deref().and_then(|key| std::str::from_utf8(key).ok());
             match (id, stored.record.value.map(Transaction::decode)) {
                 (Some(id), None) => drop(states.remove(id)),
                 (Some(id), Some(Some(mut txn))) => {
-                    broker.drop_finished(&mut txn);
+                    store.drop_finished(&mut txn);
                     drop(states.insert(Rc::from(id), (txn, stored.record.timestamp)));
                 }
                 _ => log::warn!(
@@ -114,7 +94,7 @@ impl<F: Fs> Broker<F> {
 
     /// After a power cut under `--fsync never`, a log may know a later epoch than the state does, and would refuse the id's next producers.
     fn raise_epochs(&mut self, owners: &Owners, now: Now) {
-        let logs = self.partitions.iter().map(|found| &found.log);
+        let logs = self.store.partitions.iter().map(|found| &found.log);
         for (seen, ..) in logs.flat_map(crate::storage::Log::active_producers) {
             let Some(id) = owners.get(&seen.id) else {
                 continue;
@@ -132,7 +112,7 @@ impl<F: Fs> Broker<F> {
 
     /// Makes sure that some id will end a transaction that is open in a partition.
     fn adopt(&mut self, key: PartitionKey, producer: ProducerEpoch, owners: &Owners, now: Now) {
-        let (topic, number) = self.place(key);
+        let (topic, number) = self.store.place(key);
         let partition = (Rc::from(topic), number);
         let owner = owners.get(&producer.id).filter(|id| {
             self.transactions
@@ -160,5 +140,30 @@ impl<F: Fs> Broker<F> {
             }
             txn.partitions.insert(partition);
         });
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Drops the finished parts of a decided transaction. The record of an idle id still lists them, and they count against no limit.
+    fn drop_finished(&self, txn: &mut Transaction) {
+        let Some(decision) = txn.decision else { return };
+        txn.groups.clear();
+        if decision.outcome == TxnOutcome::Abort {
+            txn.offsets.clear();
+        }
+        let is_unfinished = |(topic, number): &(Rc<str>, u32)| {
+            let target = Target {
+                topic: topic.as_bytes(),
+                partition: Some(*number),
+            };
+            self.check_served(target.topic).is_err()
+                || self.find_partition(target).is_ok_and(|(key, _)| {
+                    self.lacks_marker(key, decision) || self.has_unsynced_transaction(key)
+                })
+        };
+        txn.partitions = std::mem::take(&mut txn.partitions)
+            .into_iter()
+            .filter(is_unfinished)
+            .collect();
     }
 }

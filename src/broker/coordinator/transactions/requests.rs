@@ -2,13 +2,14 @@
 
 use crate::api::{
     ApiError, Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey,
-    ProducerDescription, RequestError, Target, TxnError, TxnProducer,
+    RequestError, Target, TxnError, TxnProducer,
 };
+use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets::as_commit;
 
+use crate::broker::errors;
 use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::transactions::{Transaction, generated_id};
-use crate::broker::{Broker, errors};
 use crate::fs::Fs;
 use crate::record::{Isolation, ProducerEpoch};
 use crate::storage::data_dir::FORMAT_3;
@@ -16,12 +17,13 @@ use crate::storage::data_dir::FORMAT_3;
 /// The timeout of `TXN BEGIN`, unless `transaction.max.timeout.ms` is lower.
 const DEFAULT_TIMEOUT_MS: i64 = 60_000;
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Coordinator<'_, F> {
     /// Older releases would show aborted records.
     fn allow_transactions(&mut self, now: Now) -> Result<(), ApiError> {
-        self.check_owner(now)?;
-        self.check_state_logs()?;
+        self.store.check_owner(now)?;
+        self.store.check_state_logs()?;
         let raised = self
+            .store
             .context
             .checkpoints
             .raise_format(FORMAT_3, "transactions");
@@ -30,7 +32,7 @@ impl<F: Fs> Broker<F> {
 
     fn unused_producer(&self) -> Result<ProducerEpoch, ApiError> {
         Ok(ProducerEpoch {
-            id: self.new_producer_id()?,
+            id: self.store.new_producer_id()?,
             epoch: 0,
         })
     }
@@ -96,12 +98,13 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         let log = &self
+            .store
             .partitions
             .get(key)
             .ok_or_else(errors::topic_is_gone)?
             .log;
-        let (topic, number) = self.place(key);
-        if log.is_offline() || log.has_failed() && self.has_unsynced_transaction(key) {
+        let (topic, number) = self.store.place(key);
+        if log.is_offline() || log.has_failed() && self.store.has_unsynced_transaction(key) {
             return Err(errors::of_partition(&log.refusal(), topic, number).into());
         }
         let partition = (topic.into(), number);
@@ -143,7 +146,7 @@ impl<F: Fs> Broker<F> {
                 message,
             ));
         }
-        let (_, partition) = self.find_partition(target)?;
+        let (_, partition) = self.store.find_partition(target)?;
         let topic = &String::from_utf8_lossy(target.topic);
         let place = Place {
             group,
@@ -153,20 +156,6 @@ impl<F: Fs> Broker<F> {
         let commit = as_commit(offset);
         self.groups.committed.check(place, &commit)?;
         self.transactions.stage(id, place, commit, now)
-    }
-
-    /// Whether a transaction may still change a group's offset.
-    pub(in crate::broker) fn is_offset_staged(
-        &self,
-        group: &[u8],
-        topic: &str,
-        partition: u32,
-    ) -> bool {
-        self.transactions.is_staged(Place {
-            group,
-            topic,
-            partition,
-        })
     }
 
     /// `COMMIT` inside the transaction of a connection.
@@ -179,42 +168,17 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         let (id, _) = self.transactions.of_connection(connection)?;
-        self.check_group_name(group)?;
-        let (key, _) = self.find_partition(target)?;
-        let offset = self.offset_of(key, offset, Isolation::Committed, now)?;
-        self.check_range(key, offset)?;
+        self.groups.check_group_name(group)?;
+        let (key, _) = self.store.find_partition(target)?;
+        let offset = self
+            .store
+            .offset_of(key, offset, Isolation::Committed, now)?;
+        self.store.check_range(key, offset)?;
         let offset = CommittedOffset {
             offset,
             epoch: -1,
             metadata: "".into(),
         };
         self.stage_offset(&id, group, target, &offset, now)
-    }
-
-    /// The producers that a partition knows, and those with an open transaction in it.
-    pub(in crate::broker) fn describe_producers(
-        &mut self,
-        target: Target<'_>,
-    ) -> Result<Vec<ProducerDescription>, ApiError> {
-        let (key, _) = self.find_partition(target)?;
-        let log = &self.written(key)?.log;
-        let open = log.open_transactions().map(|open| (open.producer, -1, -1));
-        let all =
-            log.active_producers()
-                .chain(open)
-                .map(
-                    |(producer, last_sequence, last_timestamp)| ProducerDescription {
-                        producer,
-                        last_sequence,
-                        last_timestamp,
-                        first_open_offset: log
-                            .open_transaction(producer.id)
-                            .map(|open| open.first_offset),
-                    },
-                );
-        let mut all: Vec<_> = all.collect();
-        all.sort_by_key(|described| described.producer.id);
-        all.dedup_by_key(|described| described.producer.id);
-        Ok(all)
     }
 }

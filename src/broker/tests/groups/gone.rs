@@ -95,8 +95,10 @@ fn a_deletion_that_cannot_be_written_changes_nothing_and_can_be_repeated() {
             if is_group {
                 return rig.broker.delete_group(b"g", now);
             }
-            rig.broker.queue_offset_deletion(b"g", target_of("t"))?;
-            rig.broker.sync_deletions(now)
+            rig.broker
+                .coordinator()
+                .queue_offset_deletion(b"g", target_of("t"))?;
+            rig.broker.coordinator().sync_deletions(now)
         };
         let mut rig = rig_with(FsyncPolicy::Always, 3);
         commit_at(&mut rig, "g", 2);
@@ -107,7 +109,7 @@ fn a_deletion_that_cannot_be_written_changes_nothing_and_can_be_repeated() {
         assert_eq!(committed(&mut rig), Some(2));
         assert_eq!(committed(&mut rig.killed()), Some(2));
         assert_eq!(delete(&mut rig), Ok(()));
-        assert_eq!(rig.broker.group_count(), 0);
-        assert_eq!(rig.crashed().broker.group_count(), 0);
+        assert_eq!(rig.broker.groups.group_count(), 0);
+        assert_eq!(rig.crashed().broker.groups.group_count(), 0);
     }
 }

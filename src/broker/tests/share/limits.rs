@@ -17,9 +17,10 @@ fn with_scattered_accepts(count: u32) -> (Rig, Vec<Receipt>) {
 fn state_log(rig: &mut Rig) -> &mut crate::storage::Log<TestFs> {
     let (key, _) = rig
         .broker
+        .store
         .find_partition(target_of("__consumer_offsets/0"))
         .unwrap();
-    &mut rig.broker.partitions.get_mut(key).unwrap().log
+    &mut rig.broker.store.partitions.get_mut(key).unwrap().log
 }
 
 #[test]
@@ -46,10 +47,12 @@ fn scattered_acknowledgements_write_linear_bytes_and_survive_a_crash() {
 fn deleting_a_groups_topic_deletes_the_deltas_of_earlier_runs() {
     let mut rig = with_scattered_accepts(20).0.restarted();
     rig.broker
-        .commit_share("q", target_of("t/0"), 0, rig.now())
+        .coordinator()
+        .commit_share("q", target_of("t/0"), 0, rig.clock.now())
         .unwrap();
     rig.broker
-        .delete_share_topics("q", &["t"], rig.now())
+        .coordinator()
+        .delete_share_topics("q", &["t"], rig.clock.now())
         .unwrap();
     rig.turn();
     let mut records = crate::record::Records::new();

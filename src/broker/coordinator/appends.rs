@@ -1,25 +1,76 @@
-//! Appends that the transaction coordinator must agree to.
+//! Appends that need the coordinator: those that may create their topic, and those of transactions.
 
-use super::batches::{RECORD_VERSION, announced};
 use crate::api::{
     ApiError, AppendedBatch, Code, ConnectionId, Now, PartitionKey, Payload, RequestError, Run,
     Target, TxnError, TxnProducer,
 };
-use crate::broker::{Broker, errors};
+use crate::broker::coordinator::Coordinator;
+use crate::broker::errors;
+use crate::broker::write::batches::{RECORD_VERSION, announced};
+use crate::broker::write::route::Route;
 use crate::format::Layout;
 use crate::format::batch::{BatchHead, set_transactional};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, Record};
-use crate::storage::FsyncPolicy;
 
-impl<F: Fs> Broker<F> {
-    /// Whether the partition must be synced before its appends are acknowledged: otherwise a power cut could tear a transaction that commits later.
-    pub(in crate::broker) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
-        self.settings.fsync != FsyncPolicy::Never
-            && self
-                .partitions
-                .get(key)
-                .is_some_and(|found| found.log.has_unsynced_transaction())
+impl<F: Fs> Coordinator<'_, F> {
+    /// As `Broker::append_many` of one payload.
+    ///
+    /// # Errors
+    /// Refused, nothing stored.
+    pub(in crate::broker) fn append(
+        &mut self,
+        target: Target<'_>,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<Run, ApiError> {
+        let (run, error) = self.append_many(target, payload, std::iter::empty(), now);
+        run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
+    }
+
+    /// Appends a payload and, one after the other, more records to the same target; the fate of the run is known after
+    /// `Broker::flush`. Returns the run of what was appended, and why the one behind it was refused: of that nothing is stored, and no more
+    /// is taken from the iterator. Only the first payload is appended if it is
+    /// a batch, or if the request names no partition.
+    #[inline]
+    pub(in crate::broker) fn append_many<'p>(
+        &mut self,
+        target: Target<'_>,
+        first: &Payload<'p>,
+        more: impl Iterator<Item = PlainRecord<'p>>,
+        now: Now,
+    ) -> (Option<Run>, Option<ApiError>) {
+        let route = self.route(target, first, now);
+        let prepared = route.and_then(|route| self.store.add_append(route.key).map(|()| route));
+        let (run, error) = match prepared {
+            Ok(route) => self.store.append_run(route, first, more, now),
+            Err(error) => (None, Some(error)),
+        };
+        self.store.stats.errors += u64::from(error.is_some());
+        (run, error)
+    }
+
+    /// Checks an append and finds its partition, which may create the topic. `Store::add_append` must follow.
+    #[inline]
+    fn route(
+        &mut self,
+        target: Target<'_>,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<Route, ApiError> {
+        self.store.begin_append(now)?;
+        let route = if let Some(route) = self.store.last_route(target) {
+            route
+        } else {
+            let id = match self.store.topics.last_named(target.topic) {
+                Some(id) => id,
+                None => self.find_or_create(target, payload, now)?,
+            };
+            self.store.find_route(id, target, payload)?
+        };
+        self.store
+            .check_age(route.key, payload, now)
+            .map(|()| route)
     }
 
     /// Appends a batch of a Produce request. `transaction` is its transactional id, and whether it uses protocol 2.
@@ -32,7 +83,8 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<AppendedBatch, RequestError> {
         let ((key, number), head) =
-            self.admit_encoded(target, batch, knows_zstd, transaction.is_some())?;
+            self.store
+                .admit_encoded(target, batch, knows_zstd, transaction.is_some())?;
         let producer = head.producer();
         if let Some((id, is_v2)) = transaction.filter(|_| head.attributes.is_transactional()) {
             let joined = self.join_transaction(
@@ -53,6 +105,7 @@ impl<F: Fs> Broker<F> {
             }
             joined?;
         } else if self
+            .store
             .partitions
             .get(key)
             .is_some_and(|found| found.log.open_transaction(producer.id).is_some())
@@ -60,12 +113,14 @@ impl<F: Fs> Broker<F> {
             return Err(TxnError::InvalidState
                 .with("the batch is not transactional, but its producer has an open transaction"));
         }
-        Ok(self.append_admitted(target, (key, number), batch, &head, now)?)
+        Ok(self
+            .store
+            .append_admitted(target, (key, number), batch, &head, now)?)
     }
 
     /// No later batch of the producer may overtake this one.
     fn expect_batch(&mut self, key: PartitionKey, head: &BatchHead, now: Now) {
-        if let Some(partition) = self.partitions.get_mut(key) {
+        if let Some(partition) = self.store.partitions.get_mut(key) {
             partition.log.await_batch(head, now.wall_ms);
         }
     }
@@ -78,11 +133,12 @@ impl<F: Fs> Broker<F> {
         head: &BatchHead,
         now: Now,
     ) -> Result<(), RequestError> {
-        self.check_state_logs()
+        self.store
+            .check_state_logs()
             .map_err(|error| TxnError::Unavailable.with(error.message))?;
         let txn = self.transactions.check_producer(sender)?;
         let has_stale_decision = txn.has_stale_decision;
-        let (topic, number) = self.place(key);
+        let (topic, number) = self.store.place(key);
         let partition = (topic.into(), number);
         if !txn.partitions.contains(&partition) {
             if !sender.is_v2 {
@@ -93,6 +149,7 @@ impl<F: Fs> Broker<F> {
             self.add_to_transaction(sender.id, key, now)?;
         }
         let open = self
+            .store
             .partitions
             .get(key)
             .and_then(|found| found.log.open_transaction(head.producer_id))
@@ -115,7 +172,7 @@ impl<F: Fs> Broker<F> {
         Ok(())
     }
 
-    /// As [`Broker::append_many`], in the transaction of a text connection. An error stands for every record that was taken from `more`, too, and
+    /// As `Broker::append_many`, in the transaction of a text connection. An error stands for every record that was taken from `more`, too, and
     /// the transaction must be aborted after it.
     pub(in crate::broker) fn append_in_transaction<'p>(
         &mut self,
@@ -126,16 +183,12 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<Run, RequestError> {
         let (id, producer) = self.transactions.of_connection(connection)?;
-        let route = self.prepare_append(now, |broker| {
-            let route = broker.route(target, first, now)?;
-            broker.check_age(route.key, first, now)?;
-            broker
-                .require_batches(target, route.key, now)
-                .map(|()| route)
-        })?;
+        let route = self.route(target, first, now)?;
+        self.require_batches(target, route.key, now)?;
+        self.store.add_append(route.key)?;
         let topic = String::from_utf8_lossy(target.topic);
         self.add_to_transaction(&id, route.key, now)?;
-        let partition = self.add_to_flush(route.key)?;
+        let partition = self.store.add_to_flush(route.key)?;
         let (first_offset, now_ms) = (partition.log.log_end_offset(), now.wall_ms);
         let appended = match *first {
             Payload::Record {
@@ -180,7 +233,7 @@ impl<F: Fs> Broker<F> {
         };
         let end = partition.log.log_end_offset();
         partition.turn_end = partition.turn_end.max(end);
-        appended.map_err(|error| self.refuse_append(route.key, &error))?;
+        appended.map_err(|error| self.store.refuse_append(route.key, &error))?;
         Ok(Run {
             key: route.key,
             partition: route.number,
@@ -197,12 +250,16 @@ impl<F: Fs> Broker<F> {
         key: PartitionKey,
         now: Now,
     ) -> Result<(), ApiError> {
-        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let partition = self
+            .store
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?;
         let layout = partition.log.config().record_version;
         if layout == Layout::V3 {
             return Ok(());
         }
-        let (_, topic) = self.find_topic(target.topic)?;
+        let (_, topic) = self.store.find_topic(target.topic)?;
         if topic
             .overrides
             .iter()
@@ -210,7 +267,8 @@ impl<F: Fs> Broker<F> {
         {
             return Err(errors::holds_no(&topic.name, layout, "transactions"));
         }
-        self.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)
+        self.store
+            .alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)
             .map(drop)
     }
 }

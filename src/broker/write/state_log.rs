@@ -1,12 +1,13 @@
 //! Durable coordinator state: text records in a compacted internal topic, where the last value of a key counts.
 //!
-//! A coordinator appends with [`Broker::append_state`] before the flush of a turn. Its records are stored unless [`Broker::state_error`]
+//! A coordinator appends with [`Store::append_state`] before the flush of a turn. Its records are stored unless [`Store::state_error`]
 //! reports a failure after the flush. It never undoes or retries a change: `suspension` is the only way out of a failure.
 
 use crate::api::{ApiError, Now, PartitionKey, Payload};
 use crate::broker::configs::Overrides;
+use crate::broker::errors;
 use crate::broker::partition::Before;
-use crate::broker::{Broker, errors};
+use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{Records, StoredRecord};
 use crate::storage::Error;
@@ -26,7 +27,7 @@ pub(in crate::broker) struct StateLog {
     pub(in crate::broker) unused_key: &'static [u8],
 }
 
-impl<F: Fs> Broker<F> {
+impl<F: Fs> Store<F> {
     /// Puts a record into the log's write buffer, and returns the offset after it. A value of `None` is a tombstone.
     pub(in crate::broker) fn append_state(
         &mut self,
@@ -55,6 +56,7 @@ impl<F: Fs> Broker<F> {
     ) -> Result<PartitionKey, ApiError> {
         if self.state_partition(log).is_none() {
             let configs = Overrides::of_topic(log.configs.iter().copied())?;
+            self.prepare_creation(log.topic, 1, &configs, now)?;
             self.create(log.topic, 1, configs, now)?;
         }
         self.state_partition(log).ok_or_else(errors::topic_is_gone)
@@ -74,7 +76,7 @@ impl<F: Fs> Broker<F> {
     }
 
     /// The same for any partition.
-    pub(super) fn sync_partition(
+    pub(in crate::broker) fn sync_partition(
         &mut self,
         key: PartitionKey,
         end_offset: i64,

@@ -1,0 +1,163 @@
+//! Changes of topics that concern groups and transactions, which know a topic by its name.
+
+use crate::api::{ApiError, ConnectionId, Now, Payload, Response, Target};
+use crate::broker::configs::Overrides;
+use crate::broker::coordinator::Coordinator;
+use crate::broker::registry::{TopicId, check_own_name};
+use crate::broker::write::append::ensure_spare;
+use crate::broker::{Outcome, errors};
+use crate::fs::Fs;
+
+impl<F: Fs> Coordinator<'_, F> {
+    /// As CREATE with the default number of partitions, and nobody waits for it: `Broker::is_being_made` tells whether it takes longer.
+    ///
+    /// # Errors
+    /// There will be no topic.
+    pub(in crate::broker) fn create_aside(
+        &mut self,
+        name: &[u8],
+        configs: &[(&str, &str)],
+        now: Now,
+    ) -> Result<(), ApiError> {
+        self.create_topic(None, name, None, configs, now).map(drop)
+    }
+
+    /// CREATE.
+    pub(in crate::broker) fn create_topic(
+        &mut self,
+        connection: Option<ConnectionId>,
+        name: &[u8],
+        partitions: Option<u32>,
+        configs: &[(&str, &str)],
+        now: Now,
+    ) -> Result<Outcome, ApiError> {
+        self.store.complete_making(name, now);
+        self.store.check_create(name, partitions, configs)?;
+        let name = check_own_name(name)?;
+        let overrides = Overrides::of_topic(configs.iter().copied())?;
+        let partitions = partitions.unwrap_or_else(|| self.store.in_force(None).partitions());
+        let fits_turn = self.store.fits_turn(partitions);
+        self.store
+            .prepare_creation(name, partitions, &overrides, now)?;
+        self.forget_durably(name, now)?;
+        if fits_turn {
+            self.store.create(name, partitions, overrides, now)?;
+            return Ok(Outcome::Reply(Response::Done));
+        }
+        self.store
+            .create_slowly(connection, name, partitions, overrides)
+    }
+
+    /// The topic of an append that is not the one of the append before: made where it is missing, and then remembered.
+    #[cold]
+    pub(super) fn find_or_create(
+        &mut self,
+        target: Target<'_>,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<TopicId, ApiError> {
+        let name = check_own_name(target.topic)?;
+        self.store.complete_making(target.topic, now);
+        let id = match self.store.topics.find(target.topic) {
+            Some(id) => id,
+            None if self.store.in_force(None).creates_topics() => {
+                self.store.check_automatic_creation(target, payload, now)?;
+                let partitions = self.store.in_force(None).partitions();
+                let overrides = Overrides::default();
+                self.store
+                    .prepare_creation(name, partitions, &overrides, now)?;
+                self.forget_durably(name, now)?;
+                let id = self.store.create(name, partitions, overrides, now)?;
+                // A topic that took the last room is none that a refused record leaves behind.
+                ensure_spare(&self.store.data_dir).inspect_err(|_| {
+                    let deleted = self.delete_topic(target.topic, now);
+                    if let Err(error) = deleted {
+                        log::warn!(
+                            "topic={name} was created for a record that was refused: {error}"
+                        );
+                    }
+                })?;
+                id
+            }
+            None => return self.store.find_topic(target.topic).map(|(id, _)| id),
+        };
+        self.store.topics.set_last(id);
+        Ok(id)
+    }
+
+    /// Has what was committed of a topic that had this name forgotten on the disk before there is another: a start after a kill would
+    /// take it for the new one's.
+    ///
+    /// # Errors
+    /// Why that cannot be written; the name is not free then.
+    fn forget_durably(&mut self, topic: &str, now: Now) -> Result<(), ApiError> {
+        if crate::broker::is_internal(topic) {
+            return Ok(());
+        }
+        let stored = self.store_changed_transactions(now);
+        stored.and_then(|()| self.write_forgotten(topic, now)).map_err(|mut error| {
+            error.message = format!(
+                "{topic} cannot be created while the offsets of a deleted topic with that name may be stored: {}",
+                error.message
+            );
+            error
+        })
+    }
+
+    /// DELETE. From the moment that the deletion is marked on the disk the topic is gone, whatever fails later.
+    pub(in crate::broker) fn delete_topic(
+        &mut self,
+        name: &[u8],
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let own_name = check_own_name(name)?;
+        self.store.complete_making(name, now);
+        self.rebalance_grown();
+        let (id, deletion) = self.store.mark_deleted(own_name)?;
+        self.end_consumers(own_name);
+        self.store.remove_topic(id, deletion);
+        Ok(())
+    }
+
+    /// Assigns the partitions of a topic that has more of them now.
+    fn rebalance_topic(&mut self, topic: &str) {
+        for subscription in self.groups.of_topic(topic) {
+            let Some(group) = self
+                .groups
+                .get(subscription)
+                .map(|found| found.group.clone())
+            else {
+                continue;
+            };
+            let partitions = self.store.partition_keys(topic).len();
+            if let Err(error) = self.groups.make_room(&group, topic, partitions) {
+                for connection in self.groups.drop_subscription(subscription) {
+                    self.store.waiters.end_one(connection, error.clone());
+                }
+            }
+            self.rebalance(subscription, "the topic has new partitions");
+        }
+    }
+
+    /// Ends the consumers of a deleted topic, and forgets its committed offsets.
+    fn end_consumers(&mut self, topic: &str) {
+        for subscription in self.groups.of_topic(topic) {
+            for connection in self.groups.drop_subscription(subscription) {
+                self.store
+                    .waiters
+                    .end_one(connection, errors::topic_deleted(topic));
+            }
+        }
+        self.groups.committed.forget_topic(topic);
+        self.end_sharing(topic);
+        self.transactions.drop_offsets(|place| place.topic == topic);
+    }
+
+    /// Rebalances the consumers of topics that got more partitions. Groups with offsets there start at the first record of each new one.
+    pub(in crate::broker) fn rebalance_grown(&mut self) {
+        for (topic, numbers) in std::mem::take(&mut self.store.grown) {
+            self.rebalance_topic(&topic);
+            self.groups.committed.begin_partitions(&topic, numbers);
+        }
+    }
+}

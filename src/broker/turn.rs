@@ -1,0 +1,243 @@
+//! What the event loop calls in each turn, and the order in which the store and the coordinator do their parts of it.
+
+use std::time::Duration;
+
+use crate::api::{AckMode, ConnectionId, Now, Response};
+use crate::broker::groups::ConsumeId;
+use crate::broker::read::reader::Reader;
+use crate::broker::read::waiters::{Parked, Wait};
+use crate::broker::{Broker, Resumed};
+use crate::clock::Clock;
+use crate::fs::Fs;
+
+/// Deletions of committed offsets that one flush writes at most, so that the turn stays short.
+const FORGOTTEN_PER_FLUSH: usize = 1000;
+
+impl<F: Fs> Broker<F> {
+    /// The durability point: writes every partition that was appended to, syncs as the policy says, publishes. To be called in every
+    /// turn, appends or not.
+    pub fn flush(&mut self, clock: &dyn Clock) {
+        self.flush_with(FORGOTTEN_PER_FLUSH, clock);
+    }
+
+    /// [`Broker::flush`] that writes so many forgotten commits.
+    pub(super) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
+        self.coordinator().rebalance_grown();
+        self.coordinator().resume_coordinators(clock);
+        let has_shares = self.coordinator().write_shares(clock);
+        self.coordinator().write_metadata(clock);
+        let transactions = self.coordinator().write_transactions(clock);
+        let commits = self.coordinator().write_commits(most_forgotten, clock);
+        self.store.flush_logs(clock);
+        self.coordinator().confirm_metadata();
+        self.coordinator().decide_commits(commits);
+        self.coordinator().settle_transactions(transactions, clock);
+        if has_shares {
+            self.coordinator().decide_shares(clock);
+        }
+        if self.store.durability.rounds.is_wanted() {
+            self.store.sync_slice(clock);
+        }
+        self.coordinator().suspend_coordinators(clock);
+    }
+
+    /// Forgets the verdicts of this turn.
+    pub fn end_turn(&mut self) {
+        self.store.turn += 1;
+        self.store.made_in_turn = 0;
+        self.store.partitions.end_turn();
+        for connection in self.groups.take_opening() {
+            self.store.waiters.wake_one(connection);
+        }
+    }
+
+    /// A connection whose parked request or tail can go on: records came, its time is over, its topic was deleted. A connection is named once
+    /// for each such change, in slices: the caller goes on with the next turn where a budget ends.
+    pub fn next_ready(&mut self, now: Now) -> Option<ConnectionId> {
+        // What came since the turn began is not read yet, and may be a heartbeat.
+        self.coordinator().expire_members(now);
+        let connection = self.store.waiters.next_ready(now.mono)?;
+        if self.groups.has_members() {
+            self.coordinator().check_ack_wait(connection, now);
+        }
+        Some(connection)
+    }
+
+    /// Passes the answers to joins and syncs to the sessions that wait for them.
+    pub(crate) fn wake_members(&mut self) {
+        for (connection, answer) in self.coordinator().take_member_answers() {
+            self.store.waiters.answer_member(connection, answer);
+        }
+    }
+
+    /// Goes on with the parked request or tail of a connection.
+    pub fn resume(&mut self, connection: ConnectionId, now: Now) -> Resumed {
+        self.resume_reader(Reader::new(connection), now)
+    }
+
+    pub(super) fn resume_reader(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+        let Some(waiter) = self.store.waiters.get_mut(reader.connection) else {
+            return Resumed::Waiting;
+        };
+        let is_over = waiter.deadline.is_some_and(|deadline| deadline <= now.mono);
+        match (&waiter.wait, waiter.ended.take()) {
+            // `resume_fetch` answers the one, and the other looks by itself.
+            (Wait::Batches | Wait::News(_) | Wait::Member(_) | Wait::Queued { .. }, _) => {
+                Resumed::Waiting
+            }
+            (Wait::Tail(_) | Wait::Consume(_), Some(error)) => {
+                self.store.end_tail(reader.connection, error)
+            }
+            (Wait::Tail(_), None) => self.store.resume_tail(reader, now),
+            (Wait::Consume(_), None) => self.coordinator().resume_consumer(reader, now),
+            (Wait::Parked(_), Some(error)) => {
+                self.store.waiters.remove(reader.connection);
+                Resumed::Reply(self.store.refusal(error))
+            }
+            (&Wait::Parked(parked), None) => {
+                let mut resumed = self.store.resume_parked(reader, parked, (is_over, now));
+                // Any user may sync, and the cause may name any topic.
+                if let (Parked::Sync { .. }, Resumed::Reply(Response::Error(error))) =
+                    (parked, &mut resumed)
+                    && self.is_protected()
+                {
+                    error.message = "not all partitions could be made durable; see `mini-broker status` and the broker's log".into();
+                }
+                resumed
+            }
+        }
+    }
+
+    /// One bounded slice of background work: syncs that are due, checkpoints, sealed segments to sync, files to shorten and unlink.
+    pub fn tick(&mut self, clock: &dyn Clock) {
+        self.store.context.note_time(clock.now());
+        let started = clock.now().mono;
+        if self.store.check_owner(clock.now()).is_err() {
+            // Whoever has the directory now sees to it.
+            return;
+        }
+        self.store.sync_due(started, clock);
+        if self.store.state_error().is_none()
+            && self.groups.expiry_due().is_some_and(|due| due <= started)
+        {
+            self.coordinator().expire_groups(clock.now());
+        }
+        self.store.upkeep(started, clock);
+        self.coordinator().rebalance_grown();
+    }
+
+    /// When [`Broker::flush`], [`Broker::next_ready`] or [`Broker::tick`] wants to be called at the latest, by the monotonic clock: zero for
+    /// at once, `None` for no hurry.
+    #[must_use]
+    pub fn next_deadline(&self) -> Option<Duration> {
+        let store = &self.store;
+        if store.ownership.is_refused() {
+            let is_urgent = self.groups.is_urgent() || self.groups.classic.has_answers();
+            let times = [
+                store.waiters.next_deadline(),
+                self.groups.membership_deadline(),
+            ];
+            let urgent = is_urgent.then_some(Duration::ZERO);
+            return times.into_iter().flatten().chain(urgent).min();
+        }
+        let is_urgent = self.groups.is_urgent()
+            || !store.making.is_empty()
+            || self.groups.classic.has_answers();
+        let paused = store.backup.paused_until();
+        [
+            is_urgent.then_some(Duration::ZERO),
+            store.durability.next_deadline(),
+            store.has_too_many_producers().then_some(Duration::ZERO),
+            store
+                .context
+                .has_damaged_txn_index
+                .get()
+                .then_some(Duration::ZERO),
+            store.snapshots.next_deadline(),
+            store.removals.next_deadline(),
+            store.waiters.next_deadline(),
+            paused.or(Some(store.retention.next_deadline())),
+            paused.or(store.cleaner.next_deadline()),
+            self.state_deadline(),
+            self.groups.membership_deadline(),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
+    }
+
+    /// The peer's machine has taken the records of such a CONSUME below `next_offset`, which commits them.
+    pub fn taken(
+        &mut self,
+        connection: ConnectionId,
+        consume: ConsumeId,
+        partition: u32,
+        next_offset: i64,
+        now: Now,
+    ) {
+        let whose = (connection, consume);
+        if self
+            .groups
+            .taken(whose, partition, next_offset, self.store.turn)
+            || self.commits_taken(connection) != Some(consume)
+        {
+            return;
+        }
+        let offset = next_offset.saturating_sub(1);
+        if let Err(error) = self
+            .coordinator()
+            .acknowledge(connection, partition, offset, now)
+        {
+            log::debug!(
+                "connection={} delivered records were not committed: {error}",
+                connection.0
+            );
+        }
+    }
+
+    /// The CONSUME of a connection whose records [`Broker::taken`] commits, without an ACK.
+    #[must_use]
+    pub fn commits_taken(&self, connection: ConnectionId) -> Option<ConsumeId> {
+        let member = self.groups.member(connection)?;
+        (member.ack == AckMode::Auto).then_some(member.id)
+    }
+
+    /// The peer takes nothing for long: the partitions that it lost are delivered from the first record on that its machine has not taken.
+    pub fn give_up(&mut self, connection: ConnectionId) {
+        self.groups.give_up(connection, self.store.turn);
+    }
+
+    /// Whether a consumer is to be told of its partitions or its end. That does not wait for room in its backlog, because other members wait for
+    /// it.
+    #[must_use]
+    pub fn has_notice(&self, connection: ConnectionId) -> bool {
+        let waiter = self.store.waiters.get(connection);
+        let ends = waiter.is_some_and(|waiter| {
+            matches!(waiter.wait, Wait::Consume(_)) && waiter.ended.is_some()
+        });
+        ends || self.groups.is_untold(connection)
+    }
+
+    /// Whether background work is creating or removing files or offsets of the topic.
+    #[inline]
+    pub(super) fn is_topic_busy(&self, topic: &[u8]) -> bool {
+        (self.store.has_file_work(topic) || self.groups.committed.forgotten.is_deleting(topic))
+            && !self.store.ownership.is_refused()
+    }
+
+    /// Lets the simulation know when locks may have ended.
+    #[cfg(test)]
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.store.state_error().is_some()
+    }
+
+    #[cfg(test)]
+    pub(crate) fn use_small_journal(&mut self, bytes: usize) {
+        self.store.use_small_journal(bytes);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn set_marker_work(&mut self, units: usize) {
+        self.transactions.marker_work = Some(units);
+    }
+}
