@@ -2,8 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use super::disk::Burst;
+use super::machine::Machine;
 use super::world::{Crash, Sim};
 use crate::dump::directory::{self, Finding, What};
+use crate::fs::fault::FaultKind;
 use crate::fs::mem::MemFs;
 use crate::fs::{File, Fs, OpenMode, read_file};
 
@@ -96,21 +99,41 @@ fn sync_segments(files: &MemFs) {
     }
 }
 
-/// Fails if `mini-broker verify` would find fault with a segment or an index. Only the faults of this module affect the other files.
-pub(super) fn verify_segments(sim: &Sim) {
-    let files = sim.disk.borrow().files.kill();
-    let mut check = |finding: &Finding| {
-        assert!(matches!(finding.what, What::File(_)), "{finding:?}");
+/// What `mini-broker verify` finds in segments and indexes. Only the faults of this module affect the other files.
+fn findings(sim: &Sim) -> Vec<Finding> {
+    let (files, mut findings) = (sim.disk.borrow().files.kill(), Vec::new());
+    let mut note = |finding: &Finding| {
+        findings.push(finding.clone());
         Ok(())
     };
-    directory::check(
-        &files,
-        Path::new("/data"),
-        &|_| Vec::new(),
-        &|| {},
-        &mut check,
-    )
-    .unwrap();
+    let root = Path::new("/data");
+    directory::check(&files, root, &|_| Vec::new(), &|| {}, &mut note).unwrap();
+    findings.retain(|finding| !matches!(finding.what, What::File(_)));
+    findings
+}
+
+pub(super) fn verify_segments(sim: &Sim) {
+    let findings = findings(sim);
+    assert!(findings.is_empty(), "{findings:?}");
+}
+
+/// Reads each segment that has a wrong index. A disk that refuses to write or remove an index leaves it so, and startup opens no synced
+/// segment. The broker must notice and rebuild it at the first use.
+pub(super) async fn use_unwritten_indexes(sim: Sim) {
+    for finding in findings(&sim) {
+        if let (What::Row(_), Some(topic), Some(partition)) =
+            (finding.what, finding.topic, finding.partition)
+        {
+            let base: i64 = finding.file[..20].parse().unwrap();
+            let read = format!("READ {topic}/{partition} {base} max=1");
+            let client = &mut sim.connect("index check").await;
+            if let Err(error) = client.listing(&read).await {
+                assert!(error.has_code("OFFSET_OUT_OF_RANGE"), "{error:?}");
+                let read = format!("READ {topic}/{partition} earliest max=1");
+                client.listing(&read).await.unwrap();
+            }
+        }
+    }
 }
 
 pub(super) fn overwrite(files: &MemFs, path: &Path, content: impl AsRef<[u8]>) {
@@ -245,4 +268,61 @@ fn topic_id(files: &MemFs, topic_file: &Path) -> Option<String> {
     let text = String::from_utf8_lossy(&content(files, topic_file)).into_owned();
     let id = text.lines().find(|line| line.starts_with("# id="));
     id.map(str::to_owned)
+}
+
+/// Runs a script on a topic with three records and an index entry for each. The script schedules a burst, at each file operation in turn.
+fn with_failing_index(kind: FaultKind, script: impl AsyncFn(&Sim, Burst) + Copy + 'static) {
+    for skip in 0..60 {
+        let sim = Sim::new(0);
+        sim.spawn("script", async move |sim| {
+            let client = &mut sim.connect("script").await;
+            client.must("CREATE a index.interval.bytes=1").await;
+            for _ in 0..3 {
+                client.must("PUT a value").await;
+            }
+            let burst = Burst {
+                kind,
+                includes_reads: false,
+                skip,
+                failures: 1,
+            };
+            script(&sim, burst).await;
+        });
+        let mut machine = Machine::new(&sim);
+        machine.run_clients();
+        machine.finish();
+    }
+}
+
+#[test]
+fn no_index_gets_a_gap_when_startup_cannot_rebuild_it() {
+    with_failing_index(FaultKind::NoSpace, async |sim, burst| {
+        sim.crash(Crash::Kill);
+        let files = sim.disk.borrow().files.clone();
+        overwrite(
+            &files,
+            &segments(&files, "a")[0].with_extension("index"),
+            "",
+        );
+        sim.disk.borrow_mut().bursts.push_back(burst);
+        drop(sim.connect("script").await.command("PUT a value").await);
+    });
+}
+
+#[test]
+fn an_index_that_can_be_neither_synced_nor_removed_is_rebuilt_at_its_first_use() {
+    with_failing_index(FaultKind::Io, async |sim, burst| {
+        let client = &mut sim.connect("script").await;
+        client.must("ALTER a record.version=3").await;
+        let burst = Burst {
+            failures: 4,
+            ..burst
+        };
+        sim.disk.borrow_mut().bursts.push_back(burst);
+        for _ in 0..2 {
+            drop(client.command("PUT a value").await);
+            sim.sleep(2000).await;
+        }
+        sim.crash(Crash::PowerCut(0));
+    });
 }

@@ -48,6 +48,8 @@ pub(super) struct Disk {
     /// A file that the broker misses until the faults end.
     pub(super) hidden_file: Option<HiddenFile>,
     pub(super) has_failed: bool,
+    /// [`Self::has_failed`] was true for an earlier process.
+    pub(super) had_failed: bool,
     /// A power cut or failed sync has happened since the last start without a fault.
     pub(super) may_have_holes: bool,
     pub(super) losses: Vec<Loss>,

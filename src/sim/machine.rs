@@ -101,7 +101,8 @@ impl Machine {
         sim.up.set(true);
         let files = sim.disk.borrow().files.clone();
         let misses_file = sim.disk.borrow().hidden_file.is_some();
-        sim.disk.borrow_mut().has_failed = misses_file;
+        let had_failed = std::mem::replace(&mut sim.disk.borrow_mut().has_failed, misses_file);
+        sim.disk.borrow_mut().had_failed |= had_failed;
         let journal = sim.settings.borrow().data_dir.join("journal.0");
         sim.sometimes(
             "start with a journal",
@@ -242,6 +243,9 @@ impl Machine {
         self.step();
         sim.ending.set(true);
         self.run_clients();
+        if sim.disk.borrow().had_failed {
+            sim.finally("index check", super::damage::use_unwritten_indexes);
+        }
         for check in sim.final_checks.take() {
             self.tasks.push(check);
             self.run_clients();
