@@ -18,6 +18,8 @@ mod members;
 pub(crate) mod messages;
 #[cfg(feature = "broker")]
 pub(crate) mod share;
+#[cfg(feature = "broker")]
+mod small_list;
 mod text;
 mod transactions;
 pub(crate) mod units;
@@ -56,6 +58,8 @@ pub use members::{
     CommittedOffset, DescribedMember, GroupDescription, GroupFault, GroupState, Join, JoinRefusal,
     Joined, JoinedMember, MemberAnswer, Membership,
 };
+#[cfg(feature = "broker")]
+pub(crate) use small_list::SmallList;
 pub use text::{QUOTED_BYTES_MAX, counted, escape, quoted};
 pub(crate) use transactions::{
     ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,

@@ -55,6 +55,7 @@ use read::reader::Reader;
 use store::Store;
 
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
+pub(crate) use coordinator::appends::ProduceOptions;
 pub use groups::{ConsumeId, Ticket};
 pub(crate) use read::batch_fetch::FetchOptions;
 pub(crate) use read::batches::{PartitionData, SlotResults};

@@ -122,7 +122,7 @@ impl Cluster {
                 .map(|(topic, topic_id, partitions)| FetchTopic {
                     topic,
                     topic_id,
-                    partitions,
+                    partitions: partitions.into(),
                 })
                 .collect();
             self.node(node)?.send(&FetchRequest {
@@ -193,7 +193,7 @@ impl Cluster {
                     .map(|(name, topic_id, partition_data)| ProduceTopic {
                         name,
                         topic_id,
-                        partition_data,
+                        partition_data: partition_data.into(),
                     })
                     .collect();
                 self.node(node)?.send(&ProduceRequest {

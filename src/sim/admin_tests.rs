@@ -133,7 +133,8 @@ fn an_id_reaches_its_topic_and_not_a_later_one_with_the_same_name() {
         let partition_data = vec![produce_fetch::ProducePartition {
             index: 0,
             records: Some(&bytes),
-        }];
+        }]
+        .into();
         let produce = produce_fetch::ProduceRequest {
             acks: 1,
             transactional_id: Some(""),
@@ -141,7 +142,8 @@ fn an_id_reaches_its_topic_and_not_a_later_one_with_the_same_name() {
                 name: "",
                 topic_id,
                 partition_data,
-            }],
+            }]
+            .into(),
             timeout_ms: 0,
         };
         let metadata = topics::MetadataRequest {
@@ -152,7 +154,7 @@ fn an_id_reaches_its_topic_and_not_a_later_one_with_the_same_name() {
             ..Default::default()
         };
         for expected in [ErrorCode::NONE, ErrorCode::UNKNOWN_TOPIC_ID] {
-            let topic = client.call(13, &produce).await.unwrap().responses.remove(0);
+            let topic = client.call(13, &produce).await.unwrap().responses[0].clone();
             assert_eq!(
                 (topic.topic_id, topic.partition_responses[0].error_code),
                 (topic_id, expected)

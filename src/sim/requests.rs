@@ -44,9 +44,11 @@ impl Connection {
                 partition_data: vec![ProducePartition {
                     index: partition,
                     records: Some(batch),
-                }],
+                }]
+                .into(),
                 ..Default::default()
-            }],
+            }]
+            .into(),
             ..Default::default()
         };
         self.send_request(self.sim.random(7..12), &request);
@@ -77,9 +79,11 @@ impl Connection {
                     fetch_offset: offset,
                     partition_max_bytes: self.sim.pick(&[1, 700, 1 << 20, 1 << 20]),
                     ..Default::default()
-                }],
+                }]
+                .into(),
                 ..Default::default()
-            }],
+            }]
+            .into(),
             ..Default::default()
         };
         let response = self.call(self.sim.random(10..13), &request).await?;

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use crate::api::Now;
-use crate::format::batch::{self, BatchHead, BatchRecords, Summary, UNPACKED_BYTES_MAX, Unpacked};
-use crate::format::compression::Codec;
+use crate::format::batch::{self, BatchRecords, Summary, UNPACKED_BYTES_MAX, Unpacked};
 use crate::format::{DecodeError, Reason};
 use crate::fs::Fs;
 
@@ -20,9 +19,6 @@ use super::segment::records::UNPACKED_KEPT_MAX;
 use super::segment::sealed::Handles;
 use super::tail_cache::TailCache;
 use super::{Error, FsyncPolicy};
-
-/// A batch that decompresses to more is the last compressed one of its request. Producers retry the others.
-const LAST_BATCH_BYTES: usize = 64 << 20;
 
 /// Empty write buffers that are kept for later appends, at the most.
 const SPARE_BUFFERS_MAX: usize = 8;
@@ -59,10 +55,8 @@ pub struct LogContext<F: Fs> {
     buffers: RefCell<Vec<Vec<u8>>>,
     /// Records of a batch that is appended, unpacked.
     unpacked: RefCell<Vec<u8>>,
-    /// Bytes decompressed for the current request, those of refused batches included.
+    /// Only for the released [`Self::end_request`]: the broker limits decompression by its work budgets.
     decompressed_bytes: Cell<usize>,
-    /// Whether a batch of the current request exceeded the decompression limit.
-    pub(super) is_over_limit: Cell<bool>,
     /// The batch that was read last, of the log with that id.
     read_batch: RefCell<Unpacked>,
     read_from: Cell<u64>,
@@ -95,7 +89,6 @@ impl<F: Fs> LogContext<F> {
             buffers: RefCell::default(),
             unpacked: RefCell::default(),
             decompressed_bytes: Cell::new(0),
-            is_over_limit: Cell::new(false),
             read_batch: RefCell::default(),
             read_from: Cell::new(u64::MAX),
             next_log_id: Cell::new(0),
@@ -206,21 +199,15 @@ impl<F: Fs> LogContext<F> {
         &self.read_batch
     }
 
-    /// Bytes to which the batches of this request were unpacked: a few that came may be many. The next request begins.
+    /// The bytes that appends have decompressed since the last call, those of refused batches included.
     pub fn end_request(&self) -> usize {
-        self.is_over_limit.set(false);
         self.decompressed_bytes.take()
-    }
-
-    /// Saves or restores the state of a request that takes several turns.
-    pub(crate) fn replace_over_limit(&self, is_over_limit: bool) -> bool {
-        self.is_over_limit.replace(is_over_limit)
     }
 
     /// Shows the records of a batch that is to be appended, which take at most `bytes_max` when they are unpacked.
     ///
     /// # Errors
-    /// `Unreadable`; `Busy` for a compressed batch after one of the same request that exceeded the limit.
+    /// `Unreadable`.
     pub fn look_into<T>(
         &self,
         batch: &[u8],
@@ -228,51 +215,29 @@ impl<F: Fs> LogContext<F> {
         look: impl FnOnce(BatchRecords<'_>) -> T,
     ) -> Result<T, Error> {
         let bytes_max = bytes_max.min(UNPACKED_BYTES_MAX);
-        self.decode(batch, |scratch, _| {
-            batch::records(batch, scratch, bytes_max).map(look)
-        })
+        self.decode(|scratch, _| batch::records(batch, scratch, bytes_max).map(look))
     }
 
     /// Checks every record of a batch that is to be appended.
     ///
     /// # Errors
     /// As [`Self::look_into`].
-    pub(super) fn validate(&self, batch: &[u8]) -> Result<Summary, Error> {
-        self.decode(batch, |scratch, discarded| {
-            let result = batch::validate(batch, scratch, UNPACKED_BYTES_MAX, discarded);
-            if scratch.len() + *discarded > LAST_BATCH_BYTES {
-                self.is_over_limit.set(true);
-            }
-            result
+    pub(crate) fn validate(&self, batch: &[u8]) -> Result<Summary, Error> {
+        self.decode(|scratch, discarded| {
+            batch::validate(batch, scratch, UNPACKED_BYTES_MAX, discarded)
         })
-    }
-
-    /// The smallest timestamp in a valid batch. Does not change the error with which an append refuses an invalid one.
-    pub(crate) fn min_timestamp(&self, batch: &[u8]) -> Option<i64> {
-        let was_over_limit = self.is_over_limit.get();
-        let summary = self.validate(batch);
-        self.is_over_limit.set(was_over_limit);
-        summary.ok()?.min_timestamp
     }
 
     /// Runs `decode` with the shared buffer, and accounts for what it decompressed: what is in the buffer, and what it counted as discarded.
     fn decode<T>(
         &self,
-        batch: &[u8],
         decode: impl FnOnce(&mut Vec<u8>, &mut usize) -> Result<T, DecodeError>,
     ) -> Result<T, Error> {
-        let is_compressed = |head: BatchHead| head.attributes.codec() != Ok(Codec::None);
-        if self.is_over_limit.get() && BatchHead::parse(batch).is_ok_and(is_compressed) {
-            return Err(Error::Busy);
-        }
         let mut unpacked = self.unpacked.borrow_mut();
         let mut discarded = 0;
         let seen = decode(&mut unpacked, &mut discarded);
         let work = match &seen {
-            Err(DecodeError::Corrupt(Reason::TooLarge(limit))) => {
-                self.is_over_limit.set(true);
-                *limit
-            }
+            Err(DecodeError::Corrupt(Reason::TooLarge(limit))) => *limit,
             _ => unpacked.len() + discarded,
         };
         self.decompressed_bytes

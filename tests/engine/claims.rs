@@ -69,7 +69,7 @@ fn many_records_in_few_bytes_are_taken() {
 }
 
 #[test]
-fn only_a_very_large_batch_ends_decompression_for_its_request() {
+fn decompressed_bytes_are_counted_also_for_an_oversized_batch() {
     let mut world = start(LogConfig {
         cleanup: CleanupPolicy::Compact,
         max_message_bytes: 1 << 20,
@@ -93,11 +93,9 @@ fn only_a_very_large_batch_ends_decompression_for_its_request() {
         oversized,
         Err(Error::Unreadable(Reason::TooLarge(_)))
     ));
-    assert!(matches!(append(&valid), Err(Error::Busy)));
     append(&batch(10, Codec::None)).unwrap();
     assert_eq!(world.context.end_request() >> 20, 33 + 33 + 100);
     append(&batch(99 << 20, Codec::Zstd)).unwrap();
-    assert!(matches!(append(&valid), Err(Error::Busy)));
 }
 
 #[test]

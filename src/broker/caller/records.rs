@@ -5,7 +5,7 @@ use std::rc::Rc;
 use crate::api::{AppendedBatch, FetchPart, Payload, RequestError, Run, Target};
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
-use crate::broker::{Broker, FetchOptions, SlotResults};
+use crate::broker::{Broker, FetchOptions, ProduceOptions, SlotResults};
 use crate::fs::Fs;
 use crate::record::PlainRecord;
 
@@ -72,17 +72,14 @@ impl<F: Fs> Caller<'_, F> {
         &mut self,
         target: Target<'_>,
         batch: &[u8],
-        knows_zstd: bool,
-        transaction: Option<(&str, bool)>,
+        options: ProduceOptions<'_>,
     ) -> Result<AppendedBatch, RequestError> {
         let now = self.now();
-        if let Some((id, _)) = transaction {
+        if let Some((id, _)) = options.transaction {
             self.authorize(Write, TransactionalId(id.as_bytes()))?;
         }
         let broker = self.authorize_change(Write, Topic(target.topic))?;
-        let appended = broker
-            .coordinator()
-            .produce(target, batch, knows_zstd, transaction, now);
+        let appended = broker.coordinator().produce(target, batch, options, now);
         broker.store.counted(appended)
     }
 
@@ -147,14 +144,6 @@ impl<F: Fs> Caller<'_, F> {
         self.own_state()
             .store
             .start_fetch(reader, changes, options, now)
-    }
-
-    /// Switches between requests: sets whether a batch of the current one exceeded the decompression limit, and returns the previous value.
-    pub(crate) fn replace_over_limit(&mut self, is_over_limit: bool) -> bool {
-        self.general()
-            .store
-            .context
-            .replace_over_limit(is_over_limit)
     }
 
     pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {

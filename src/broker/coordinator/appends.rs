@@ -10,8 +10,20 @@ use crate::broker::write::batches::{RECORD_VERSION, announced};
 use crate::broker::write::route::Route;
 use crate::format::Layout;
 use crate::format::batch::{BatchHead, set_transactional};
+use crate::format::compression::Codec;
 use crate::fs::Fs;
 use crate::record::{PlainRecord, Record};
+use crate::storage::Error;
+
+/// What a Produce request allows for one of its batches.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ProduceOptions<'a> {
+    pub(crate) knows_zstd: bool,
+    /// If not, a compressed batch is refused, and its producer sends it again.
+    pub(crate) may_decompress: bool,
+    /// The transactional id, and whether the request uses protocol 2.
+    pub(crate) transaction: Option<(&'a str, bool)>,
+}
 
 impl<F: Fs> Coordinator<'_, F> {
     /// As `Broker::append_many` of one payload.
@@ -73,18 +85,18 @@ impl<F: Fs> Coordinator<'_, F> {
             .map(|()| route)
     }
 
-    /// Appends a batch of a Produce request. `transaction` is its transactional id, and whether it uses protocol 2.
+    /// Appends a batch of a Produce request.
     pub(in crate::broker) fn produce(
         &mut self,
         target: Target<'_>,
         batch: &[u8],
-        knows_zstd: bool,
-        transaction: Option<(&str, bool)>,
+        options: ProduceOptions<'_>,
         now: Now,
     ) -> Result<AppendedBatch, RequestError> {
+        let transaction = options.transaction;
         let ((key, number), head) =
             self.store
-                .admit_encoded(target, batch, knows_zstd, transaction.is_some())?;
+                .admit_encoded(target, batch, options.knows_zstd, transaction.is_some())?;
         let producer = head.producer();
         if let Some((id, is_v2)) = transaction.filter(|_| head.attributes.is_transactional()) {
             let joined = self.join_transaction(
@@ -112,6 +124,10 @@ impl<F: Fs> Coordinator<'_, F> {
         {
             return Err(TxnError::InvalidState
                 .with("the batch is not transactional, but its producer has an open transaction"));
+        }
+        if !options.may_decompress && head.attributes.codec() != Ok(Codec::None) {
+            self.expect_batch(key, &head, now);
+            return Err(self.store.refuse_batch(key, batch, &Error::Busy).into());
         }
         Ok(self
             .store

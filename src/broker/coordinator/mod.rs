@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-mod appends;
+pub(super) mod appends;
 mod classic;
 mod deletion;
 mod deliver;

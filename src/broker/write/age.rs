@@ -36,7 +36,11 @@ impl<F: Fs> Store<F> {
             Payload::Record { timestamp, .. } => timestamp.filter(|&time| time != NO_TIMESTAMP),
             Payload::Batch(_) => None,
             // The append refuses a batch that cannot be decoded.
-            Payload::Encoded { bytes, .. } => self.context.min_timestamp(bytes),
+            Payload::Encoded { bytes, .. } => self
+                .context
+                .validate(bytes)
+                .ok()
+                .and_then(|batch| batch.min_timestamp),
         };
         match oldest {
             Some(timestamp) if timestamp < earliest => Err(ApiError::new(

@@ -67,10 +67,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<AppendedBatch, BatchRefusal> {
         let stored = self.store_encoded(target, (key, number), batch, head, now);
         if let Err(refusal) = &stored
-            && matches!(
-                refusal.fault,
-                BatchFault::Other(_) | BatchFault::Busy | BatchFault::Layout
-            )
+            && matches!(refusal.fault, BatchFault::Other(_) | BatchFault::Layout)
             && let Some(partition) = self.partitions.get_mut(key)
         {
             partition.log.await_batch(head, now.wall_ms);
@@ -131,7 +128,12 @@ impl<F: Fs> Store<F> {
     }
 
     #[cold]
-    fn refuse_batch(&mut self, key: PartitionKey, batch: &[u8], error: &Error) -> BatchRefusal {
+    pub(in crate::broker) fn refuse_batch(
+        &mut self,
+        key: PartitionKey,
+        batch: &[u8],
+        error: &Error,
+    ) -> BatchRefusal {
         let mut refusal = BatchRefusal::from(self.refuse_append(key, error));
         refusal.fault = fault_of(error).unwrap_or(refusal.fault);
         if matches!(error, Error::NoKey) {
@@ -175,7 +177,7 @@ impl<F: Fs> Store<F> {
             record_version: Layout::V3,
             ..*partition.log.config()
         };
-        let checked = self.context.precheck_batch(&upgraded, batch, now.wall_ms);
+        let checked = self.context.check_batch(&upgraded, batch, now.wall_ms);
         checked.map_err(|error| self.refuse_batch(key, batch, &error))?;
         Ok(true)
     }
@@ -228,7 +230,10 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), ApiError> {
         announced(topic, config.record_version, count, batch)?;
         if config.record_version == Layout::V3 {
-            let checked = self.context.precheck_batch(config, batch, now.wall_ms);
+            let checked = self
+                .context
+                .check_batch(config, batch, now.wall_ms)
+                .map(drop);
             return checked.map_err(|error| errors::of_partition(&error, topic, 0));
         }
         let check = |record: Record<'_>| config.check_record(&record, now.wall_ms).map(drop);

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::{ErrorCode, Float, Records, Structure, Uuid};
-use crate::api::counted;
+use crate::api::{SmallList, counted};
 
 /// The longest string that Kafka accepts in any form.
 pub(super) const STRING_MAX: usize = i16::MAX as usize;
@@ -102,6 +102,7 @@ impl<'a> Reader<'a> {
         }
     }
 
+    #[inline]
     fn take(&mut self, length: usize) -> Result<&'a [u8], Fault> {
         let (taken, rest) = self.rest.split_at_checked(length).ok_or(Fault::Short {
             needed: length,
@@ -140,6 +141,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A length or count; `None` for null.
+    #[inline]
     fn length(&mut self, is_string: bool) -> Result<Option<usize>, Fault> {
         let length = if self.flexible {
             i64::from(self.varint()?) - 1
@@ -154,6 +156,26 @@ impl<'a> Reader<'a> {
                 .map(Some)
                 .map_err(|_| Fault::Length(length)),
         }
+    }
+
+    /// Reads the elements of an array, if their bytes and their memory are there.
+    fn elements<T: Decode<'a>>(&mut self, count: usize) -> Result<Vec<T>, Fault> {
+        // Each element has at least one byte.
+        if count > self.rest.len() {
+            return Err(Fault::Short {
+                needed: count,
+                left: self.rest.len(),
+            });
+        }
+        self.memory = count
+            .checked_mul(size_of::<T>())
+            .and_then(|needed| self.memory.checked_sub(needed))
+            .ok_or(Fault::Elements(count))?;
+        let mut elements = Vec::with_capacity(count);
+        for _ in 0..count {
+            elements.push(T::decode(self)?);
+        }
+        Ok(elements)
     }
 
     /// Reads the field with this name.
@@ -295,25 +317,18 @@ impl<'a> DecodeNullable<'a> for &'a [u8] {
 
 impl<'a, T: Decode<'a>> DecodeNullable<'a> for Vec<T> {
     fn decode_nullable(reader: &mut Reader<'a>) -> Result<Option<Self>, Fault> {
-        let Some(count) = reader.length(false)? else {
-            return Ok(None);
-        };
-        // Each element has at least one byte.
-        if count > reader.rest.len() {
-            return Err(Fault::Short {
-                needed: count,
-                left: reader.rest.len(),
-            });
+        let count = reader.length(false)?;
+        count.map(|count| reader.elements(count)).transpose()
+    }
+}
+
+impl<'a, T: Decode<'a>> Decode<'a> for SmallList<T> {
+    #[inline]
+    fn decode(reader: &mut Reader<'a>) -> Result<Self, Fault> {
+        match reader.length(false)?.ok_or(Fault::Null)? {
+            1 => T::decode(reader).map(Self::One),
+            count => reader.elements(count).map(Self::Heap),
         }
-        reader.memory = count
-            .checked_mul(size_of::<T>())
-            .and_then(|needed| reader.memory.checked_sub(needed))
-            .ok_or(Fault::Elements(count))?;
-        let mut elements = Self::with_capacity(count);
-        for _ in 0..count {
-            elements.push(T::decode(reader)?);
-        }
-        Ok(Some(elements))
     }
 }
 

@@ -137,6 +137,16 @@ impl<T: Sample> Sample for Vec<T> {
     }
 }
 
+impl<T: Sample> Sample for crate::api::SmallList<T> {
+    fn sample(samples: &mut Samples) -> Self {
+        Vec::sample(samples).into()
+    }
+
+    fn defaults(path: &str, found: &mut Vec<(String, String)>) {
+        T::defaults(path, found);
+    }
+}
+
 /// A frame of frames.txt, without its size.
 struct Vector {
     key: i16,

@@ -4,6 +4,7 @@
 
 use super::reader::STRING_MAX;
 use super::{ErrorCode, Float, Records, Structure, Uuid};
+use crate::api::SmallList;
 
 /// A response that is being written, and how.
 #[derive(Debug)]
@@ -223,6 +224,16 @@ impl<T: Encode> EncodeNullable for Vec<T> {
 impl<T: Encode> Encode for Vec<T> {
     fn encode(&self, writer: &mut Writer<'_>) {
         Self::encode_nullable(Some(self), writer);
+    }
+}
+
+impl<T: Encode> Encode for SmallList<T> {
+    #[inline]
+    fn encode(&self, writer: &mut Writer<'_>) {
+        writer.length(Some(self.len()), false);
+        for element in self {
+            element.encode(writer);
+        }
     }
 }
 

@@ -84,10 +84,7 @@ impl Protocol for Client {
     fn execute<F: Fs>(frame: Frame<'_>, context: &mut Context<'_, F>) -> Step<F> {
         let words = match frame {
             Frame::Request(request) => {
-                let mut names = Vec::new();
-                let mut request = request;
-                topic_ids::resolve(&mut request, &context.caller, &mut names);
-                return apis::execute(&request, context);
+                return topic_ids::with_names(request, context, apis::execute);
             }
             Frame::Sasl => return sasl::serve((), context),
             Frame::Refused(refusal) => {

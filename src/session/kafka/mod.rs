@@ -67,6 +67,9 @@ pub(crate) struct Shared {
     /// What the log has said once.
     named: HashSet<String>,
     last_fetch_session: i32,
+    topic_names: topic_ids::Names,
+    #[expect(clippy::vec_box, reason = "a pending request is a box")]
+    spare_produces: Vec<Box<produce::Producing>>,
     /// The largest request that fits the memory budget.
     pub(crate) frame_bytes_max: Option<usize>,
 }

@@ -2,15 +2,17 @@
 
 #![forbid(unsafe_code)]
 
+use std::ops::Range;
+
 use crate::api::{AppendedBatch, Code, ErrorCode as Word, RequestError, TxnError};
-use crate::broker::Caller;
+use crate::broker::{Caller, ProduceOptions};
 use crate::fs::Fs;
 use crate::session::request::{Event, Pending};
 
 use crate::protocol::wire::messages::produce_fetch::{
     ProducePartitionResult, ProduceRequest, ProduceResponse, ProduceTopicResult, RecordError,
 };
-use crate::protocol::wire::{self, Call, ErrorCode, Request, Uuid};
+use crate::protocol::wire::{self, ErrorCode, Request, Uuid};
 use crate::work::{self, Budget};
 
 use super::errors::{code_of, code_of_word, message_of};
@@ -22,22 +24,34 @@ const ZSTD_FROM: i16 = 7;
 /// From this version on a batch adds its partition to its transaction.
 const TRANSACTIONS_V2_FROM: i16 = 12;
 
+/// A batch that takes the work of decompressing 64 MiB is the last compressed one of its request. Producers retry the others.
+const LAST_BATCH_WORK: usize = 64 << 20;
+
+/// The memory of so many finished requests is kept for later ones, if each takes at most [`SPARE_BYTES_MAX`].
+const SPARES_MAX: usize = 256;
+const SPARE_BYTES_MAX: usize = 4096;
+
 /// A Produce whose answer waits for the flush.
-#[derive(Debug)]
-struct Producing {
+#[derive(Debug, Default)]
+pub(super) struct Producing {
     stage: Stage,
     /// Whether the client wants no answer.
     is_silent: bool,
     throttle_time_ms: i32,
-    transactional_id: Option<Box<str>>,
-    /// Whether a batch of an earlier turn exceeded the decompression limit.
-    is_over_limit: bool,
-    topics: Vec<(Box<str>, Uuid, Vec<Produced>)>,
+    /// Empty if it has none.
+    transactional_id: String,
+    /// Whether a batch took [`LAST_BATCH_WORK`].
+    has_huge_batch: bool,
+    names: String,
+    /// Each topic's id, and its ranges in `names` and `partitions`.
+    topics: Vec<(Uuid, Range<usize>, Range<usize>)>,
+    partitions: Vec<Produced>,
 }
 
 /// A Produce that exceeds the work budget alternates between the first two.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]
 enum Stage {
+    #[default]
     Appending,
     FlushingPart,
     FlushingLast,
@@ -56,17 +70,10 @@ pub(super) fn produce<F: Fs>(
     request: &ProduceRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let produce = Box::new(Producing {
-        stage: Stage::Appending,
-        is_silent: request.acks == 0,
-        throttle_time_ms: 0,
-        transactional_id: request
-            .transactional_id
-            .filter(|id| !id.is_empty())
-            .map(Into::into),
-        is_over_limit: false,
-        topics: Vec::with_capacity(request.topic_data.len()),
-    });
+    let spare = context.shared.kafka.spare_produces.pop();
+    let mut produce = spare.unwrap_or_default();
+    produce.is_silent = request.acks == 0;
+    produce.transactional_id.extend(request.transactional_id);
     produce.append(request, context)
 }
 
@@ -74,76 +81,30 @@ impl<F: Fs> Pending<F, Client> for Producing {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
         match self.stage {
             Stage::Appending => {
-                let mut names = Vec::new();
-                let Ok((_, mut request)) = wire::decode(context.frame()) else {
+                let Ok((_, request)) = wire::decode(context.frame()) else {
                     return Step::Close;
                 };
-                topic_ids::resolve(&mut request, &context.caller, &mut names);
-                match &request {
+                topic_ids::with_names(request, context, |request, context| match request {
                     Request::Produce(request) => self.append(request, context),
                     _ => Step::Close,
-                }
+                })
             }
             Stage::FlushingPart => {
                 self.keep_flush_results(&context.caller);
                 self.stage = Stage::Appending;
                 Step::Continue(self, Event::NextTurn)
             }
-            Stage::FlushingLast => self.respond(context),
+            Stage::FlushingLast => {
+                let step = self.respond(context);
+                self.recycle(context);
+                step
+            }
         }
     }
 
     fn keeps_input(&self) -> bool {
         self.stage != Stage::FlushingLast
     }
-}
-
-/// Appends the batches that have no result yet, until the budget is spent. Returns whether all have one.
-fn append_batches<F: Fs>(
-    topics: &mut Vec<(Box<str>, Uuid, Vec<Produced>)>,
-    call: Call,
-    request: &ProduceRequest<'_>,
-    caller: &mut Caller<'_, F>,
-    budget: Budget,
-) -> bool {
-    let refused = match request.acks {
-        -1..=1 => None,
-        _ => Some(ErrorCode::INVALID_REQUIRED_ACKS),
-    };
-    let id = request.transactional_id.filter(|id| !id.is_empty());
-    let transaction = id.map(|id| (id, call.version >= TRANSACTIONS_V2_FROM));
-    let knows_zstd = call.version >= ZSTD_FROM;
-    let mut unfinished = topics.pop().map(|(_, _, partitions)| partitions);
-    for topic in request.topic_data.iter().skip(topics.len()) {
-        let refused = topic_ids::check(topic.name, topic.topic_id)
-            .err()
-            .or(refused);
-        let mut partitions = unfinished.take().unwrap_or_default();
-        let rest = topic.partition_data.iter().skip(partitions.len());
-        let results = rest.take_while(|_| !budget.is_spent()).map(|partition| {
-            work::charge(work::CALL + partition.records.map_or(0, <[u8]>::len) / 2);
-            let result = if let Some(code) = refused {
-                Err((code, refusal(code)))
-            } else {
-                let batch = partition.records.unwrap_or_default();
-                let target = target(topic.name, partition.index);
-                let appended = caller.append_encoded(target, batch, knows_zstd, transaction);
-                appended.map_err(|refusal| (code_of_produce(&refusal, call.version), refusal))
-            };
-            Produced {
-                index: partition.index,
-                flushed: None,
-                result,
-            }
-        });
-        partitions.extend(results);
-        let is_complete = partitions.len() == topic.partition_data.len();
-        topics.push((topic.name.into(), topic.topic_id, partitions));
-        if !is_complete {
-            return false;
-        }
-    }
-    true
 }
 
 impl Producing {
@@ -153,20 +114,12 @@ impl Producing {
         request: &ProduceRequest<'_>,
         context: &mut Context<'_, F>,
     ) -> Step<F> {
-        let (caller, budget) = (&mut context.caller, context.work.renewed());
         self.stage = Stage::FlushingPart;
+        let id = &self.transactional_id;
         // Kafka answers CONCURRENT_TRANSACTIONS here.
-        if self
-            .transactional_id
-            .as_ref()
-            .is_some_and(|id| caller.is_txn_completing(id))
+        if !id.is_empty() && context.caller.is_txn_completing(id)
+            || !self.append_batches(request, context)
         {
-            return Step::Continue(self, Event::Flush);
-        }
-        caller.replace_over_limit(self.is_over_limit);
-        let is_complete = append_batches(&mut self.topics, context.call, request, caller, budget);
-        self.is_over_limit = caller.replace_over_limit(false);
-        if !is_complete {
             return Step::Continue(self, Event::Flush);
         }
         self.stage = Stage::FlushingLast;
@@ -174,13 +127,85 @@ impl Producing {
         Step::Continue(self, Event::SharedFlush)
     }
 
+    /// Appends the batches that have no result yet, until the budget is spent. Returns whether all have one.
+    fn append_batches<F: Fs>(
+        &mut self,
+        request: &ProduceRequest<'_>,
+        context: &mut Context<'_, F>,
+    ) -> bool {
+        let (version, budget) = (context.call.version, context.work.renewed());
+        let refused = match request.acks {
+            -1..=1 => None,
+            _ => Some(ErrorCode::INVALID_REQUIRED_ACKS),
+        };
+        let id = request.transactional_id.filter(|id| !id.is_empty());
+        let (mut name_start, mut first) = match self.topics.pop() {
+            Some((_, name, partitions)) => (name.start, partitions.start),
+            None => (0, 0),
+        };
+        self.names.truncate(name_start);
+        for topic in request.topic_data.iter().skip(self.topics.len()) {
+            let refused = topic_ids::check(topic.name, topic.topic_id)
+                .err()
+                .or(refused);
+            let rest = topic
+                .partition_data
+                .iter()
+                .skip(self.partitions.len() - first);
+            for partition in rest.take_while(|_| !budget.is_spent()) {
+                let batch = partition.records.unwrap_or_default();
+                work::charge(work::CALL + batch.len() / 2);
+                let huge = Budget::new(LAST_BATCH_WORK);
+                let options = ProduceOptions {
+                    knows_zstd: version >= ZSTD_FROM,
+                    may_decompress: !self.has_huge_batch,
+                    transaction: id.map(|id| (id, version >= TRANSACTIONS_V2_FROM)),
+                };
+                let result = match refused {
+                    Some(code) => Err((code, refusal(code))),
+                    None => context
+                        .caller
+                        .append_encoded(target(topic.name, partition.index), batch, options)
+                        .map_err(|refusal| (code_of_produce(&refusal, version), refusal)),
+                };
+                self.has_huge_batch |= huge.is_spent();
+                self.partitions.push(Produced {
+                    index: partition.index,
+                    flushed: None,
+                    result,
+                });
+            }
+            self.names.push_str(topic.name);
+            let (name_end, end) = (self.names.len(), self.partitions.len());
+            self.topics
+                .push((topic.topic_id, name_start..name_end, first..end));
+            if end - first < topic.partition_data.len() {
+                return false;
+            }
+            (name_start, first) = (name_end, end);
+        }
+        true
+    }
+
+    /// Leaves its memory to a later request.
+    fn recycle<F: Fs>(mut self: Box<Self>, context: &mut Context<'_, F>) {
+        let entries = self.topics.capacity() + self.partitions.capacity();
+        let text = self.names.capacity() + self.transactional_id.capacity();
+        let spares = &mut context.shared.kafka.spare_produces;
+        if spares.len() < SPARES_MAX && entries * size_of::<Produced>() + text <= SPARE_BYTES_MAX {
+            self.has_huge_batch = false;
+            self.transactional_id.clear();
+            self.topics.clear();
+            self.partitions.clear();
+            spares.push(self);
+        }
+    }
+
     /// Saves the results of this turn's flush, which the broker forgets at the end of the turn.
     fn keep_flush_results<F: Fs>(&mut self, caller: &Caller<'_, F>) {
-        let partitions = self
-            .topics
+        for partition in self
+            .partitions
             .iter_mut()
-            .flat_map(|(_, _, partitions)| partitions);
-        for partition in partitions
             .rev()
             .take_while(|partition| partition.flushed.is_none())
         {
@@ -193,18 +218,17 @@ impl Producing {
         let caller = &context.caller;
         let mut is_good = true;
         // A start must know every partition in which the transaction has acknowledged records.
-        let is_settled = self
-            .transactional_id
-            .as_ref()
-            .is_none_or(|id| caller.is_txn_settled(id));
-        let topics = self.topics.iter().map(|(name, topic_id, partitions)| {
+        let is_settled =
+            self.transactional_id.is_empty() || caller.is_txn_settled(&self.transactional_id);
+        let topics = self.topics.iter().map(|(topic_id, name, partitions)| {
+            let partitions = self.partitions.get(partitions.clone()).unwrap_or_default();
             let partitions = partitions.iter().map(|partition| {
                 let result = partition.decided(caller, is_settled);
                 is_good &= result.error_code == ErrorCode::NONE;
                 result
             });
             ProduceTopicResult {
-                name,
+                name: self.names.get(name.clone()).unwrap_or_default(),
                 topic_id: *topic_id,
                 partition_responses: partitions.collect(),
             }

@@ -1,36 +1,67 @@
 //! The newest versions of some requests identify topics by id. Their names are filled in before a handler sees the request.
 
-use crate::broker::Caller;
+use std::ops::Range;
+
 use crate::fs::Fs;
 use crate::protocol::wire::{ErrorCode, Request, Uuid};
+
+use super::{Context, Step};
 
 /// The id that stands for none.
 pub(super) const NO_ID: Uuid = [0; 16];
 
-/// Sets the name of each topic that the request identifies by id, and keeps the text in `names`. The name of an unknown id stays empty.
-pub(super) fn resolve<'a, F: Fs>(
-    request: &mut Request<'a>,
-    caller: &Caller<'_, F>,
-    names: &'a mut Vec<(Uuid, Box<str>)>,
-) {
-    let mut ids = Vec::new();
-    for_each_topic(request, |id, _| ids.extend((id != NO_ID).then_some(id)));
-    ids.sort_unstable();
-    ids.dedup();
-    names.extend(
-        ids.into_iter()
-            .filter_map(|id| Some((id, caller.topic_name(id)?.into()))),
-    );
-    let names = &*names;
-    for_each_topic(request, |id, name| {
-        let place = names.binary_search_by_key(&id, |(id, _)| *id).ok();
-        if let Some((_, found)) = place.and_then(|place| names.get(place)) {
-            *name = found;
-        }
-    });
+/// The memory of so many names is kept for the next request.
+const KEPT_NAMES_MAX: usize = 64;
+
+/// The names of one request's topic ids.
+#[derive(Debug, Default)]
+pub(super) struct Names {
+    places: Vec<(Uuid, Range<usize>)>,
+    text: String,
 }
 
-/// Refuses a topic whose id [`resolve`] did not find.
+/// Calls `handler` with the name of each topic that the request identifies by id. The name of an unknown id stays empty.
+#[inline]
+pub(super) fn with_names<F: Fs>(
+    mut request: Request<'_>,
+    context: &mut Context<'_, F>,
+    handler: impl FnOnce(&Request<'_>, &mut Context<'_, F>) -> Step<F>,
+) -> Step<F> {
+    let places = &mut context.shared.kafka.topic_names.places;
+    for_each_topic(&mut request, |id, _| {
+        places.extend((id != NO_ID).then_some((id, 0..0)));
+    });
+    if places.is_empty() {
+        return handler(&request, context);
+    }
+    let mut names = std::mem::take(&mut context.shared.kafka.topic_names);
+    names.places.sort_unstable_by_key(|(id, _)| *id);
+    names.places.dedup();
+    for (id, place) in &mut names.places {
+        let start = names.text.len();
+        names.text += context.caller.topic_name(*id).unwrap_or_default();
+        *place = start..names.text.len();
+    }
+    let step = {
+        let mut request = request;
+        for_each_topic(&mut request, |id, name| {
+            if let Ok(at) = names.places.binary_search_by_key(&id, |(id, _)| *id)
+                && let Some((_, place)) = names.places.get(at)
+            {
+                *name = names.text.get(place.clone()).unwrap_or_default();
+            }
+        });
+        handler(&request, context)
+    };
+    if names.places.capacity() <= KEPT_NAMES_MAX {
+        names.places.clear();
+        names.text.clear();
+        context.shared.kafka.topic_names = names;
+    }
+    step
+}
+
+/// Refuses a topic whose id [`with_names`] did not find.
 pub(super) fn check(name: &str, id: Uuid) -> Result<(), ErrorCode> {
     if name.is_empty() && id != NO_ID {
         return Err(ErrorCode::UNKNOWN_TOPIC_ID);
@@ -41,12 +72,12 @@ pub(super) fn check(name: &str, id: Uuid) -> Result<(), ErrorCode> {
 fn for_each_topic<'a>(request: &mut Request<'a>, mut visit: impl FnMut(Uuid, &mut &'a str)) {
     match request {
         Request::Produce(request) => {
-            for topic in &mut request.topic_data {
+            for topic in &mut *request.topic_data {
                 visit(topic.topic_id, &mut topic.name);
             }
         }
         Request::Fetch(request) => {
-            for topic in &mut request.topics {
+            for topic in &mut *request.topics {
                 visit(topic.topic_id, &mut topic.topic);
             }
             for topic in &mut request.forgotten_topics_data {

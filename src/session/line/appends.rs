@@ -54,9 +54,6 @@ pub(super) fn append<F: Fs>(
     } else {
         caller.append_many(target, first, more)
     };
-    if matches!(first, Payload::Encoded { .. }) {
-        caller.replace_over_limit(false);
-    }
     let step = await_flush(&client.unflushed);
     match (run, client.unflushed.last_mut()) {
         (Some(run), Some(Unflushed::Run(last))) if continues(last, &run) => last.count += run.count,

@@ -236,24 +236,11 @@ impl<F: Fs> Log<F> {
 }
 
 impl<F: Fs> LogContext<F> {
-    /// [`Self::check_batch`] ahead of an append, which checks the batch again and must not take it for the successor of a very large one.
-    pub(crate) fn precheck_batch(
-        &self,
-        config: &LogConfig,
-        batch: &[u8],
-        now_ms: i64,
-    ) -> Result<(), Error> {
-        let was_over_limit = self.is_over_limit.get();
-        self.check_batch(config, batch, now_ms)?;
-        self.is_over_limit.set(was_over_limit);
-        Ok(())
-    }
-
     /// Checks a batch and all its records against a topic's configs. Returns its largest create time, or `None` if the broker sets the timestamps.
     ///
     /// # Errors
     /// Why such a topic refuses the batch.
-    fn check_batch(
+    pub(crate) fn check_batch(
         &self,
         config: &LogConfig,
         batch: &[u8],

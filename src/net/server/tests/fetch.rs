@@ -25,7 +25,8 @@ fn request(session_epoch: i32, offsets: &[(i32, i64)]) -> FetchRequest<'static> 
             topic: "t",
             partitions: partitions.collect(),
             ..FetchTopic::default()
-        }],
+        }]
+        .into(),
         ..FetchRequest::default()
     }
 }

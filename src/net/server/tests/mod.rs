@@ -7,6 +7,7 @@
 )]
 
 mod admin;
+mod allocations;
 mod fetch;
 mod listings;
 mod logins;
@@ -24,10 +25,14 @@ use std::rc::Rc;
 use super::*;
 use crate::broker::Settings;
 use crate::clock::ManualClock;
+use crate::format::{batch::BatchBuilder, compression::Codec};
 use crate::fs::mem::MemFs;
 use crate::outbox::Sink;
 use crate::protocol::wire::Call;
 use crate::protocol::wire::client::{ApiRequest, encode_request, split_frame};
+use crate::protocol::wire::messages::produce_fetch::{
+    ProducePartition, ProduceRequest, ProduceTopic,
+};
 
 #[derive(Debug, Default)]
 struct Stream {
@@ -110,8 +115,8 @@ impl Clock for SharedClock {
     }
 }
 
-struct Rig {
-    server: Server<MemFs, Client>,
+struct Rig<F: Fs = MemFs> {
+    server: Server<F, Client>,
     clock: Rc<ManualClock>,
     /// The most memory in use at the end of a turn.
     peak: usize,
@@ -127,8 +132,10 @@ impl Rig {
     fn with(settings: Settings) -> Self {
         Self::on(MemFs::new(), settings)
     }
+}
 
-    fn on(files: MemFs, settings: Settings) -> Self {
+impl<F: Fs> Rig<F> {
+    fn on(files: F, settings: Settings) -> Self {
         let clock = Rc::new(ManualClock::new(Now::default()));
         let broker = Broker::open(files, settings, &*clock, || Ok(())).unwrap();
         let limits = Limits {
@@ -233,13 +240,8 @@ fn encoded(request: &impl ApiRequest, version: i16) -> Vec<u8> {
     bytes
 }
 
-/// A Produce with one record of that size for each of the first partitions of topic `t`.
-fn produce(partitions: i32, bytes: usize) -> Vec<u8> {
-    use crate::format::{batch::BatchBuilder, compression::Codec};
-    use crate::protocol::wire::messages::produce_fetch::{
-        ProducePartition, ProduceRequest, ProduceTopic,
-    };
-
+/// A batch of one record of that size.
+fn batch(bytes: usize, codec: Codec) -> Vec<u8> {
     let (value, mut batch) = (vec![b'x'; bytes], Vec::new());
     let mut builder = BatchBuilder::new(0, 0, &mut batch);
     let record = crate::record::Record {
@@ -249,10 +251,21 @@ fn produce(partitions: i32, bytes: usize) -> Vec<u8> {
         headers: &[],
     };
     assert!(builder.push(0, &record, &mut batch));
-    builder.finish(Codec::None, &mut Vec::new(), &mut batch);
-    let partitions = (0..partitions).map(|index| ProducePartition {
+    builder.finish(codec, &mut Vec::new(), &mut batch);
+    batch
+}
+
+/// A Produce with one record of that size for each of the first partitions of topic `t`.
+fn produce(partitions: i32, bytes: usize) -> Vec<u8> {
+    let batch = batch(bytes, Codec::None);
+    produce_batches((0..partitions).map(|_| &batch))
+}
+
+/// A Produce with a batch for each of the first partitions of topic `t`.
+fn produce_batches<'a>(batches: impl IntoIterator<Item = &'a Vec<u8>>) -> Vec<u8> {
+    let partitions = (0..).zip(batches).map(|(index, batch)| ProducePartition {
         index,
-        records: Some(&batch),
+        records: Some(batch),
     });
     let topic = ProduceTopic {
         name: "t",
@@ -262,7 +275,7 @@ fn produce(partitions: i32, bytes: usize) -> Vec<u8> {
     encoded(
         &ProduceRequest {
             acks: 1,
-            topic_data: vec![topic],
+            topic_data: vec![topic].into(),
             ..ProduceRequest::default()
         },
         7,

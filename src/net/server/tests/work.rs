@@ -68,6 +68,30 @@ fn a_long_produce_continues_in_later_turns_and_stores_each_batch_once() {
 }
 
 #[test]
+fn only_a_huge_batch_ends_decompression_and_only_for_its_request() {
+    let mut rig = Rig::new();
+    rig.lines("CREATE t partitions=5 record.version=3\n");
+    let [large, huge] = [33 << 20, 65 << 20].map(|bytes| batch(bytes, Codec::Zstd));
+    let (small, plain) = (batch(1000, Codec::Zstd), batch(10, Codec::None));
+    let mut codes = |request| {
+        let producer = rig.connect(request);
+        rig.settle();
+        let frame = producer.frame();
+        let response: ProduceResponse<'_> = decode_response(&frame, call(7)).unwrap();
+        let partitions = response.responses[0].partition_responses.iter();
+        partitions
+            .map(|result| result.error_code)
+            .collect::<Vec<_>>()
+    };
+    let (stored, retry) = (ErrorCode::NONE, ErrorCode::REQUEST_TIMED_OUT);
+    assert_eq!(
+        codes(produce_batches([&large, &large, &huge, &small, &plain])),
+        [stored, stored, stored, retry, stored]
+    );
+    assert_eq!(codes(produce_batches([&small])), [stored]);
+}
+
+#[test]
 fn deleting_many_topics_takes_many_turns_and_deletes_each_once() {
     let mut rig = Rig::new();
     rig.lines("CREATE a\nCREATE b\nCREATE c\n");

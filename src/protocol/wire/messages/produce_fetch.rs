@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use crate::api::SmallList;
 use crate::protocol::wire::{ErrorCode, Records, Uuid};
 
 messages! {
@@ -11,13 +12,13 @@ messages! {
         /// -1 for all replicas, 1 for the leader; 0 gets no response.
         acks: i16,
         timeout_ms: i32,
-        topic_data: Vec<ProduceTopic<'a>>,
+        topic_data: SmallList<ProduceTopic<'a>>,
     }
     /// A topic of a [`ProduceRequest`].
     ProduceTopic<'a> {
         name: &'a str [..=12],
         topic_id: Uuid [13..],
-        partition_data: Vec<ProducePartition<'a>>,
+        partition_data: SmallList<ProducePartition<'a>>,
     }
     /// A partition of a `ProduceRequest`.
     ProducePartition<'a> {
@@ -36,7 +37,7 @@ messages! {
         session_id: i32 [7..],
         /// -1 wants no session, 0 a new one.
         session_epoch: i32 [7..] = -1,
-        topics: Vec<FetchTopic<'a>>,
+        topics: SmallList<FetchTopic<'a>>,
         forgotten_topics_data: Vec<ForgottenTopic<'a>> [7..],
         rack_id: &'a str [11..],
     }
@@ -44,7 +45,7 @@ messages! {
     FetchTopic<'a> {
         topic: &'a str [..=12],
         topic_id: Uuid [13..],
-        partitions: Vec<FetchPartition>,
+        partitions: SmallList<FetchPartition>,
     }
     /// A partition of a `FetchRequest`.
     FetchPartition {
@@ -128,14 +129,14 @@ messages! {
 messages! {
     /// Answers a [`ProduceRequest`].
     ProduceResponse<'a> {
-        responses: Vec<ProduceTopicResult<'a>>,
+        responses: SmallList<ProduceTopicResult<'a>>,
         throttle_time_ms: i32,
     }
     /// A topic of a [`ProduceResponse`].
     ProduceTopicResult<'a> {
         name: &'a str [..=12],
         topic_id: Uuid [13..],
-        partition_responses: Vec<ProducePartitionResult<'a>>,
+        partition_responses: SmallList<ProducePartitionResult<'a>>,
     }
     /// A partition of a `ProduceResponse`.
     ProducePartitionResult<'a> {
@@ -159,13 +160,13 @@ messages! {
         throttle_time_ms: i32,
         error_code: ErrorCode [7..],
         session_id: i32 [7..],
-        responses: Vec<FetchTopicResult<'a>>,
+        responses: SmallList<FetchTopicResult<'a>>,
     }
     /// A topic of a [`FetchResponse`].
     FetchTopicResult<'a> {
         topic: &'a str [..=12],
         topic_id: Uuid [13..],
-        partitions: Vec<FetchPartitionResult<'a>>,
+        partitions: SmallList<FetchPartitionResult<'a>>,
     }
     /// A partition of a [`FetchResponse`].
     FetchPartitionResult<'a> {

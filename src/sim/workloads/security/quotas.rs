@@ -150,12 +150,14 @@ fn fetch_request(fetch_offset: i64, max_wait_ms: i32) -> FetchRequest<'static> {
         fetch_offset,
         partition_max_bytes: 1 << 20,
         ..FetchPartition::default()
-    }];
+    }]
+    .into();
     let topics = vec![FetchTopic {
         topic: "t",
         partitions,
         ..FetchTopic::default()
-    }];
+    }]
+    .into();
     FetchRequest {
         topics,
         max_wait_ms,

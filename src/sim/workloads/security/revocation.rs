@@ -75,8 +75,9 @@ fn a_waiting_kafka_fetch_is_refused_and_an_id_reveals_no_name() {
             let topics = vec![FetchTopic {
                 topic: "t",
                 topic_id,
-                partitions: vec![FetchPartition::default()],
-            }];
+                partitions: vec![FetchPartition::default()].into(),
+            }]
+            .into();
             ann.send_request(
                 version,
                 &FetchRequest {

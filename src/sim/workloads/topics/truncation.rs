@@ -152,9 +152,11 @@ impl Consumer {
                     fetch_offset: self.position,
                     partition_max_bytes: 1 << 20,
                     ..Default::default()
-                }],
+                }]
+                .into(),
                 ..Default::default()
-            }],
+            }]
+            .into(),
             ..Default::default()
         };
         let response = client.call(12, &request).await?;

@@ -114,14 +114,15 @@ impl Producer {
             partition_data: vec![ProducePartition {
                 index: to.1,
                 records: Some(&bytes),
-            }],
+            }]
+            .into(),
             ..Default::default()
         };
         let request = ProduceRequest {
             transactional_id: Some(self.id),
             acks: -1,
             timeout_ms: 30_000,
-            topic_data: vec![topic],
+            topic_data: vec![topic].into(),
         };
         let response = client.call(11 + i16::from(self.is_v2), &request).await?;
         let result = &response.responses[0].partition_responses[0];
@@ -210,14 +211,16 @@ async fn fetch(
         fetch_offset: from,
         partition_max_bytes: max_bytes,
         ..Default::default()
-    }];
+    }]
+    .into();
     let request = FetchRequest {
         isolation_level: 1,
         topics: vec![FetchTopic {
             topic,
             partitions,
             ..Default::default()
-        }],
+        }]
+        .into(),
         ..Default::default()
     };
     let response = client.call(12, &request).await?;
