@@ -86,6 +86,47 @@ fn the_first_user_protects_a_running_broker() {
 }
 
 #[test]
+fn listings_say_on_stderr_when_permissions_may_filter_them() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    let root = run(dir, "users add root --admin", 0);
+    let ann = run(dir, "users add ann --read mine", 0);
+    let server = Server::start(dir, &[]);
+    let mut client = log_in(&server, "root", root.lines().next().unwrap());
+    for line in ["PUT mine x", "PUT other x", "COMMIT ann mine 0"] {
+        assert!(client.ask(line).starts_with("OK"));
+    }
+    assert_eq!(client.ask("WHOAMI"), "OK root -");
+    assert_eq!(
+        log_in(&server, "ann", &ann).ask("WHOAMI"),
+        "OK ann topics,groups,transactions"
+    );
+    for (user, password) in [("root", &root), ("ann", &ann)] {
+        for line in [
+            "topics list",
+            "groups list",
+            "groups list --long --json",
+            "groups describe ann",
+        ] {
+            let output = Command::new(BINARY)
+                .args(line.split(' '))
+                .args(["--connect", &server.address.to_string()])
+                .env("MINI_BROKER_USER", user)
+                .env("MINI_BROKER_PASSWORD", password.lines().next().unwrap())
+                .output()
+                .unwrap();
+            let stderr = String::from_utf8(output.stderr).unwrap();
+            assert!(output.status.success(), "{line}: {stderr}");
+            assert_eq!(
+                stderr.contains("that this user may describe"),
+                user == "ann",
+                "{user} {line}: {stderr}"
+            );
+        }
+    }
+}
+
+#[test]
 fn users_and_acls_are_managed_while_the_broker_is_stopped() {
     let temp = tempfile::tempdir().unwrap();
     let dir = &temp.path().join("data");
