@@ -44,7 +44,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("dump", &["api", "auth", "format", "fs", "json", "record", "storage"]),
     ("compat", &["api", "broker", "format", "fs", "storage"]),
     ("config", &["api", "broker", "storage"]),
-    ("session", &["addr", "api", "auth", "broker", "clock", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
+    ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("mirror", &["addr", "auth", "client", "format", "protocol", "record"]),

@@ -17,6 +17,8 @@ mod listings;
 mod members;
 pub(crate) mod messages;
 #[cfg(feature = "broker")]
+pub(crate) mod replay;
+#[cfg(feature = "broker")]
 pub(crate) mod share;
 #[cfg(feature = "broker")]
 mod small_list;

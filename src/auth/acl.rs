@@ -95,6 +95,15 @@ impl Acl {
         !self.is_prefix && &*self.name == WILDCARD
     }
 
+    /// How listings name its way of matching.
+    pub(crate) fn pattern(&self) -> &'static str {
+        match self {
+            _ if self.is_prefix => "prefix",
+            _ if self.is_wildcard() => "any",
+            _ => "literal",
+        }
+    }
+
     fn applies(&self, operation: Operation, address: Option<IpAddr>) -> bool {
         let is_operation = self.operation == operation
             || self.operation == Operation::All

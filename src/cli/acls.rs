@@ -281,11 +281,10 @@ impl Rule {
 
 fn add_row(acl: &Acl, is_json: bool, rows: &mut Rows) {
     let principal = acl.principal();
-    let (pattern, suffix) = match acl {
-        _ if acl.is_prefix => ("prefix", "*"),
-        _ if acl.is_wildcard() => ("any", ""),
-        _ if acl.has_literal_star() && !is_json => ("literal", " (literal)"),
-        _ => ("literal", ""),
+    let suffix = match acl.pattern() {
+        "prefix" => "*",
+        "literal" if acl.has_literal_star() && !is_json => " (literal)",
+        _ => "",
     };
     let name = format!("{}{suffix}", acl.name);
     let mut cells = vec![
@@ -299,7 +298,7 @@ fn add_row(acl: &Acl, is_json: bool, rows: &mut Rows) {
         ("name", &name),
         ("host", &acl.host),
     ];
-    cells.extend(is_json.then_some(("pattern", pattern)));
+    cells.extend(is_json.then_some(("pattern", acl.pattern())));
     let cells: Vec<_> = cells
         .into_iter()
         .map(|(key, value)| (key, value.into()))

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-mod json;
 mod ledger;
 mod transaction;
 
@@ -17,6 +16,7 @@ use memchr::memmem;
 
 use crate::api::quoted;
 use crate::client::{Admin, Endpoint, Message, Producer, ProducerOptions};
+use crate::protocol::json_record::JsonRecord;
 use crate::protocol::line::offsets::other_unit;
 use crate::text::without_mark;
 
@@ -26,7 +26,6 @@ use super::online::{Connect, Progress};
 use super::spoken::TERMINAL_LINE_BYTES;
 use super::target::parse_target;
 use super::{Failure, signals, start_words};
-use json::JsonRecord;
 use ledger::{Ledger, Place};
 use transaction::Atomic;
 
@@ -279,7 +278,12 @@ impl<'t> Sink<'t> {
                 quoted(line)
             ))
         };
-        let record = JsonRecord::parse(line).map_err(words)?;
+        let record = JsonRecord::parse(line).map_err(|mut reason| {
+            if reason.starts_with("unknown field ") {
+                reason.push_str("; without --json, each line is one value");
+            }
+            words(reason)
+        })?;
         let mut message = self.common.clone();
         if let (None, Some(partition)) = (self.partition, record.partition) {
             message = message.partition(partition);

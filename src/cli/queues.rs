@@ -1,18 +1,14 @@
 //! `mini-broker queues`: returns dead letters to their topics.
-//!
-//! A replay reads the dead-letter topic as a consumer group. It commits that group's offset in the transaction that writes the records,
-//! so an interrupted or repeated replay returns each record once.
 
 #![forbid(unsafe_code)]
 
-use std::collections::{BTreeMap, HashSet};
-use std::hash::{BuildHasher, RandomState};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::api::share::{DEAD_LETTER_HEADER_PREFIX, DEAD_LETTER_TOPIC, REPLAY_GROUP_SUFFIX};
+use crate::api::replay::{DeadLetters, Letter, is_original_header};
+use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, OffsetSpec, counted, quoted};
 use crate::client::{
     Admin, Consumer, ConsumerOptions, Endpoint, Error, Fetched, Message, Producer, ProducerOptions,
@@ -66,7 +62,12 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut replay = Replay::new(connect.endpoint()?, queue, *dry_run)?;
     let result = replay.run();
     let mut rows = Rows::new(*json);
-    for ((topic, partition), count) in replay.counts.iter().filter(|(_, count)| **count > 0) {
+    for ((topic, partition), count) in replay
+        .letters
+        .counts
+        .iter()
+        .filter(|(_, count)| **count > 0)
+    {
         rows.row(&[
             ("topic", Cell::from(topic.as_str())),
             ("partition", Cell::from(*partition)),
@@ -75,7 +76,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     rows.print()?;
     result?;
-    if replay.counts.values().all(|count| *count == 0) {
+    if replay.letters.counts.values().all(|count| *count == 0) {
         say(&format!(
             "mini-broker: {} has no new dead letters of this queue",
             replay.dead_letters
@@ -90,25 +91,18 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-struct Replay<'a> {
+struct Replay {
     endpoint: Endpoint,
     admin: Admin,
     /// `None` in a dry run.
     producer: Option<Producer>,
-    queue: &'a str,
-    /// Also the transactional id, which fences a concurrent replay.
-    group: String,
     dead_letters: String,
-    /// The records returned to each partition that the queue reads. Headers that name another one are not trusted.
-    counts: BTreeMap<(String, u32), u64>,
-    /// The origin and a hash of the content of each returned record: a crash of the broker can repeat a dead letter.
-    seen: HashSet<(u32, i64, u64)>,
-    hasher: RandomState,
+    letters: DeadLetters,
     skipped: u64,
 }
 
-impl<'a> Replay<'a> {
-    fn new(endpoint: Endpoint, queue: &'a str, is_dry_run: bool) -> Result<Self, Failure> {
+impl Replay {
+    fn new(endpoint: Endpoint, queue: &str, is_dry_run: bool) -> Result<Self, Failure> {
         let mut admin = Admin::connect_to(endpoint.clone())?;
         let info = admin.queue(queue, "")?;
         let name = quoted(queue.as_bytes());
@@ -129,12 +123,8 @@ impl<'a> Replay<'a> {
             producer: (!is_dry_run).then(connect).transpose()?,
             endpoint,
             admin,
-            queue,
-            group: format!("{queue}{REPLAY_GROUP_SUFFIX}"),
             dead_letters,
-            counts: sources.map(|row| ((row.topic, row.partition), 0)).collect(),
-            seen: HashSet::new(),
-            hasher: RandomState::new(),
+            letters: DeadLetters::new(queue, sources.map(|row| (row.topic, row.partition))),
             skipped: 0,
         })
     }
@@ -148,7 +138,7 @@ impl<'a> Replay<'a> {
         let mut consumer = Consumer::connect_to(self.endpoint.clone(), ConsumerOptions::default())?;
         for ends in self.admin.offsets(&topic)? {
             let partition = ends.partition;
-            let mut committed = committed(&mut self.admin, &self.group, &topic, partition)?;
+            let mut committed = committed(&mut self.admin, &self.letters.group, &topic, partition)?;
             let mut position = committed.unwrap_or_default().max(ends.earliest);
             consumer.unassign()?;
             consumer.assign(&topic, &[partition], OffsetSpec::Offset(position))?;
@@ -190,35 +180,22 @@ impl<'a> Replay<'a> {
 
     /// The record with its original topic and partition, if it is a dead letter of this queue and not a repetition.
     fn letter<'r>(&mut self, record: Fetched<'r>) -> Option<Fetched<'r>> {
-        let header = |wanted: &str| {
-            let is_wanted = |name: &[u8]| {
-                name.strip_prefix(DEAD_LETTER_HEADER_PREFIX.as_bytes()) == Some(wanted.as_bytes())
-            };
-            let (_, value) = record.headers().find(|(name, _)| is_wanted(name))?;
-            str::from_utf8(value?).ok()
-        };
-        if header("group") != Some(self.queue) {
-            return None;
+        let headers: Vec<_> = record.headers().collect();
+        match self.letters.classify(&headers, record.key, record.value) {
+            Letter::New(topic, partition) => Some(Fetched {
+                topic,
+                partition,
+                ..record
+            }),
+            Letter::Other => None,
+            Letter::Untrusted => {
+                self.skip(&format!(
+                    "{}/{} offset {}: skipped, because its headers name no partition that the queue reads",
+                    record.topic, record.partition, record.offset
+                ));
+                None
+            }
         }
-        let origin = || {
-            let (topic, partition) = (header("topic")?, header("partition")?.parse().ok()?);
-            let is_read = self.counts.contains_key(&(topic.to_owned(), partition));
-            is_read.then_some((topic, partition, header("offset")?.parse().ok()?))
-        };
-        let Some((topic, partition, offset)) = origin() else {
-            self.skip(&format!(
-                "{}/{} offset {}: skipped, because its headers name no partition that the queue reads",
-                record.topic, record.partition, record.offset
-            ));
-            return None;
-        };
-        let content = self.hasher.hash_one((topic, record.key, record.value));
-        let is_new = self.seen.insert((partition, offset, content));
-        is_new.then_some(Fetched {
-            topic,
-            partition,
-            ..record
-        })
     }
 
     /// Writes the letters, and moves the group from `expected` to `next` in that partition of the dead-letter topic.
@@ -231,20 +208,25 @@ impl<'a> Replay<'a> {
     ) -> Result<(), Failure> {
         if let Some(producer) = &mut self.producer {
             let mut transaction =
-                producer.transaction_with(TransactionOptions::default().id(&self.group))?;
-            if committed(&mut self.admin, &self.group, &self.dead_letters, partition)? != expected {
+                producer.transaction_with(TransactionOptions::default().id(&self.letters.group))?;
+            if committed(
+                &mut self.admin,
+                &self.letters.group,
+                &self.dead_letters,
+                partition,
+            )? != expected
+            {
                 let message = "another replay of this queue is running";
                 return Err(Failure::Failed(message.to_owned()));
             }
             for letter in letters {
                 transaction.send(&message(letter))?;
             }
-            transaction.commit_offset(&self.group, &self.dead_letters, partition, next)?;
+            transaction.commit_offset(&self.letters.group, &self.dead_letters, partition, next)?;
             transaction.commit()?;
         }
         for letter in letters {
-            let origin = (letter.topic.to_owned(), letter.partition);
-            *self.counts.entry(origin).or_default() += 1;
+            self.letters.count(letter.topic, letter.partition);
         }
         Ok(())
     }
@@ -276,7 +258,7 @@ fn message<'r>(letter: &Fetched<'r>) -> Message<'r> {
     }
     letter
         .headers()
-        .filter(|(name, _)| !name.starts_with(DEAD_LETTER_HEADER_PREFIX.as_bytes()))
+        .filter(|(name, _)| is_original_header(name))
         .fold(message, |message, (name, value)| {
             message.header(&String::from_utf8_lossy(name), value)
         })

@@ -106,6 +106,10 @@ pub struct Args {
     #[arg(long)]
     public_metrics: bool,
 
+    /// Let the page and the HTTP API produce records and change topics, groups and transactions, with the user's permissions
+    #[arg(long)]
+    http_writes: bool,
+
     #[arg(long, value_name = "BYTES", help = MAX_BACKLOG_BYTES.help,
         default_value_t = MAX_BACKLOG_BYTES.default, value_parser = |text: &str| MAX_BACKLOG_BYTES.parse(text))]
     max_backlog_bytes: u64,
@@ -264,6 +268,7 @@ fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
         .advertise(advertised)
         .control_socket()
         .public_metrics(args.public_metrics)
+        .http_writes(args.http_writes)
         .max_memory_bytes(args.max_memory_bytes)
         .http(&HttpSettings {
             has_page: args.page,

@@ -416,6 +416,24 @@ pub fn headers(block: &[u8]) -> impl Iterator<Item = Header<'_>> {
     })
 }
 
+/// The block of the first 65,535 of these headers; empty without any.
+#[cfg(feature = "broker")]
+pub(crate) fn header_block<'a>(headers: impl Iterator<Item = Header<'a>>) -> Vec<u8> {
+    let (mut count, mut fields) = (0_u16, Vec::new());
+    for (name, value) in headers.take(u16::MAX.into()) {
+        count += 1;
+        for field in [Some(name), value] {
+            let len = field.and_then(|field| i32::try_from(field.len()).ok());
+            fields.extend(len.unwrap_or(-1).to_be_bytes());
+            fields.extend(field.unwrap_or_default());
+        }
+    }
+    if count == 0 {
+        return fields;
+    }
+    [&count.to_be_bytes(), fields.as_slice()].concat()
+}
+
 /// Whether the bytes are a header block: a count, then so many headers with UTF-8 names, and nothing behind.
 #[must_use]
 pub fn check_headers(block: &[u8]) -> bool {

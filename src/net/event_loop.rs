@@ -115,6 +115,12 @@ impl<F: Fs> EventLoop<F> {
         self
     }
 
+    /// Lets HTTP requests change things.
+    pub(crate) fn http_writes(mut self, has_writes: bool) -> Self {
+        self.server.shared.http.has_writes = has_writes;
+        self
+    }
+
     /// Sets what is served over HTTP. Without this, the page is.
     #[must_use]
     pub fn http(mut self, settings: &HttpSettings) -> Self {

@@ -130,6 +130,12 @@ impl<F: Fs, T: Transport> Table<F, T> {
         Some((slot, self.slots.get_mut(slot)?, &mut self.memory))
     }
 
+    /// The sessions of the connections that are served.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = &Session<F>> {
+        let served = self.slots.iter().filter(|(_, one)| one.is_counted);
+        served.map(|(_, connection)| &connection.session)
+    }
+
     /// Every slot that is taken.
     pub(super) fn slots(&self) -> Vec<usize> {
         self.slots.iter().map(|(slot, _)| slot).collect()

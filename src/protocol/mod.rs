@@ -18,6 +18,7 @@
 pub(crate) mod wire;
 
 pub mod http;
+pub(crate) mod json_record;
 #[deprecated(note = "frozen at the Kafka versions of release 0.2")]
 #[path = "../compat/kafka/mod.rs"]
 pub mod kafka;

@@ -30,7 +30,8 @@ impl<F: Fs> Session<F> {
                 .first_chunk()
                 .map(|size| size.len() + u32::from_be_bytes(*size) as usize),
             Speaks::Lines(requests) => requests.client.declared_bytes(),
-            Speaks::Http(_) | Speaks::Unknown(_) => None,
+            Speaks::Http(requests) => requests.client.declared_bytes(),
+            Speaks::Unknown(_) => None,
         }
     }
 

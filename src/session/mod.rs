@@ -5,6 +5,7 @@
 
 #![forbid(unsafe_code)]
 
+mod clients;
 mod driver;
 pub(crate) mod http;
 pub(crate) mod input;
@@ -46,6 +47,9 @@ pub(crate) struct Shared {
     pub(crate) kafka: kafka::Shared,
     pub(crate) http: http::Access,
     pub(crate) tail_lines: line::TailLines,
+    /// Whether a request waits for `clients`, the JSON of all connections.
+    wants_clients: bool,
+    clients: Option<Vec<u8>>,
 }
 
 impl Shared {
@@ -55,6 +59,8 @@ impl Shared {
             kafka: kafka::Shared::default(),
             http: http::Access::new(),
             tail_lines: line::TailLines::default(),
+            wants_clients: false,
+            clients: None,
         }
     }
 }

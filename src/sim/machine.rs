@@ -127,6 +127,7 @@ impl Machine {
                     broker.use_small_journal(bytes);
                 }
                 let mut server = Server::new(broker, Box::new(sim.clone()), limits);
+                server.shared.http.has_writes = true;
                 if let Some((memory, work)) = self.budgets {
                     server.set_budgets(memory, work);
                 }

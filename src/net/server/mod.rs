@@ -95,7 +95,7 @@ pub(crate) struct Server<F: Fs, T> {
     stopping: Option<(Duration, Duration)>,
     table: Table<F, T>,
     buffer: ReadBuffer,
-    pub(super) shared: Shared,
+    pub(crate) shared: Shared,
     tails: Tails,
     /// Those that wait for what they are owed to be read into memory.
     cold: Vec<ConnectionId>,
@@ -161,6 +161,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(crate) fn turn(&mut self, now: Now) {
         self.now = now;
         self.input();
+        self.shared
+            .list_clients(self.table.served(), self.table.sessions());
         self.flush();
         self.enforce_security();
         self.complete();

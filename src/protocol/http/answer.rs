@@ -33,6 +33,12 @@ impl Status {
     pub const NOT_FOUND: Self = Self(404, "Not Found");
     /// Something else than GET and HEAD.
     pub const METHOD_NOT_ALLOWED: Self = Self(405, "Method Not Allowed");
+    /// The resource's state forbids the change.
+    pub(crate) const CONFLICT: Self = Self(409, "Conflict");
+    /// Too long a body.
+    pub(crate) const CONTENT_TOO_LARGE: Self = Self(413, "Content Too Large");
+    /// A body of a type that another site's page could send.
+    pub(crate) const UNSUPPORTED_MEDIA_TYPE: Self = Self(415, "Unsupported Media Type");
     /// An Expect that is not known.
     pub const EXPECTATION_FAILED: Self = Self(417, "Expectation Failed");
     /// A Host that is not this broker's.
@@ -90,6 +96,7 @@ impl<'a> Head<'a> {
 
 /// Whoever shows an answer runs no script of it, sends nothing elsewhere, and lets no other site show it.
 const SAFE: &str = "X-Content-Type-Options: nosniff\r\n\
+     X-Frame-Options: DENY\r\n\
      Referrer-Policy: no-referrer\r\n\
      Cross-Origin-Resource-Policy: same-origin\r\n\
      Content-Security-Policy: default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; \

@@ -1,16 +1,18 @@
 //! HTTP: the requests of browsers, `curl` and monitors, and the heads of answers (RFC 9112). No path is known here.
 //!
-//! Only GET and HEAD are taken, and neither has a body: whatever else comes is refused, and the connection ends with that. So nothing that a web page
-//! sends is ever read as a request of another protocol.
+//! A connection ends with a request that is refused before its body is read. So nothing that a web page sends is ever read as a request
+//! of another protocol.
 #![forbid(unsafe_code)]
 
 mod answer;
+mod body;
 mod first_line;
 mod target;
 
 use std::fmt;
 
 pub use answer::{Call, Framing, Head, Status};
+pub(crate) use body::{BODY_BYTES_MAX, BodyLength, BodyReader};
 pub use first_line::{First, first_line};
 pub use target::{Query, Target};
 
@@ -29,6 +31,26 @@ pub struct Request<'a> {
     pub target: &'a str,
     /// Whom the client believes to ask; only HTTP/1.0 may leave it out.
     pub host: Option<&'a str>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Method {
+    /// Also HEAD.
+    Get,
+    Post,
+    Put,
+    Delete,
+    Other,
+}
+
+/// The head of a request of any method.
+#[derive(Debug)]
+pub(crate) struct RequestHead<'a> {
+    pub(crate) request: Request<'a>,
+    pub(crate) method: Method,
+    /// Its bytes in the input.
+    pub(crate) size: usize,
+    pub(crate) fields: Fields<'a>,
 }
 
 /// What stands at the front of the input.
@@ -67,36 +89,33 @@ impl fmt::Display for Refusal {
     }
 }
 
-/// Looks at the front of the input. `scanned` is how far the call before has looked for the end of the head: 0 for a new request.
+/// Looks for a GET or HEAD at the front of the input. `scanned` is how far the call before has looked for the end of the head: 0 for a new request.
 #[must_use]
 pub fn parse<'a>(input: &'a [u8], scanned: &mut usize) -> Parsed<'a> {
-    let Some(used) = head_end(input, *scanned) else {
-        *scanned = input.len();
-        return if input.len() >= HEAD_BYTES_MAX {
-            Parsed::Refused(too_long())
-        } else {
-            Parsed::Part
-        };
-    };
-    *scanned = 0;
-    if used > HEAD_BYTES_MAX {
-        return Parsed::Refused(too_long());
-    }
-    let head = input.get(..used).unwrap_or_default();
-    match request(head) {
-        Ok(request) => Parsed::Whole(request, used),
+    match parse_head(input, scanned) {
+        Ok(None) => Parsed::Part,
+        Ok(Some(head)) if head.method == Method::Get => Parsed::Whole(head.request, head.size),
+        Ok(Some(_)) => Parsed::Refused(Refusal::new(
+            Status::METHOD_NOT_ALLOWED,
+            "only GET and HEAD are served",
+        )),
         Err(refusal) => Parsed::Refused(refusal),
     }
 }
 
-/// The value of the Authorization field of a request that [`parse`] has accepted.
-pub(crate) fn authorization(head: &[u8]) -> Option<&[u8]> {
-    let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
-    httparse::Request::new(&mut fields).parse(head).ok()?;
-    fields
-        .iter()
-        .find(|field| field.name.eq_ignore_ascii_case("authorization"))
-        .map(|field| field.value)
+/// As [`parse`], for any method; `None` if the head is incomplete.
+pub(crate) fn parse_head<'a>(
+    input: &'a [u8],
+    scanned: &mut usize,
+) -> Result<Option<RequestHead<'a>>, Refusal> {
+    let end = head_end(input, *scanned);
+    *scanned = end.map_or(input.len(), |_| 0);
+    if end.unwrap_or(input.len() + 1) > HEAD_BYTES_MAX {
+        return Err(too_long());
+    }
+    end.and_then(|end| input.get(..end))
+        .map(request)
+        .transpose()
 }
 
 fn too_long() -> Refusal {
@@ -123,7 +142,7 @@ fn head_end(input: &[u8], scanned: usize) -> Option<usize> {
     })
 }
 
-fn request(head: &[u8]) -> Result<Request<'_>, Refusal> {
+fn request(head: &[u8]) -> Result<RequestHead<'_>, Refusal> {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
     let mut parsed = httparse::Request::new(&mut fields);
     match parsed.parse(head) {
@@ -139,28 +158,36 @@ fn request(head: &[u8]) -> Result<Request<'_>, Refusal> {
         }
         Err(error) => return Err(malformed(&error.to_string())),
     }
-    let is_head = match parsed.method {
-        Some("GET") => false,
-        Some("HEAD") => true,
-        _ => {
-            let words = "only GET and HEAD are served: the HTTP API is read-only";
-            return Err(Refusal::new(Status::METHOD_NOT_ALLOWED, words));
-        }
+    let method = match parsed.method {
+        Some("GET" | "HEAD") => Method::Get,
+        Some("POST") => Method::Post,
+        Some("PUT") => Method::Put,
+        Some("DELETE") => Method::Delete,
+        _ => Method::Other,
     };
     let is_old = parsed.version == Some(0);
-    let named = Fields::of(parsed.headers)?;
+    let fields = Fields::of(parsed.headers)?;
+    if method == Method::Get && fields.body() != BodyLength::Bytes(0) {
+        return Err(malformed("a GET must not have a body"));
+    }
     let (authority, target) = split_target(parsed.path.unwrap_or_default())?;
-    if named.host.is_none() && !is_old {
+    if fields.host.is_none() && !is_old {
         return Err(malformed("HTTP/1.1 requires a Host header"));
     }
-    Ok(Request {
+    let request = Request {
         call: Call {
-            is_head,
+            is_head: parsed.method == Some("HEAD"),
             is_old,
-            closes: is_old || named.closes,
+            closes: is_old || fields.closes,
         },
         target,
-        host: authority.or(named.host),
+        host: authority.or(fields.host),
+    };
+    Ok(RequestHead {
+        request,
+        method,
+        size: head.len(),
+        fields,
     })
 }
 
@@ -179,10 +206,18 @@ fn split_target(target: &str) -> Result<(Option<&str>, &str), Refusal> {
 }
 
 /// The fields that matter.
-#[derive(Default)]
-struct Fields<'a> {
+#[derive(Debug, Default)]
+pub(crate) struct Fields<'a> {
     host: Option<&'a str>,
     closes: bool,
+    body: Option<BodyLength>,
+    pub(crate) expects_continue: bool,
+    pub(crate) authorization: Option<&'a [u8]>,
+    /// `Content-Type` without its parameters.
+    pub(crate) media_type: Option<&'a [u8]>,
+    pub(crate) origin: Option<&'a [u8]>,
+    /// `Sec-Fetch-Site`, which a script cannot set.
+    pub(crate) site: Option<&'a [u8]>,
 }
 
 impl<'a> Fields<'a> {
@@ -201,14 +236,41 @@ impl<'a> Fields<'a> {
                 let mut options = value.split(|&byte| byte == b',');
                 named.closes |=
                     options.any(|option| option.trim_ascii().eq_ignore_ascii_case(b"close"));
-            } else if is("transfer-encoding") || is("content-length") && value != b"0" {
-                return Err(malformed("a GET must not have a body"));
-            } else if is("expect") && !value.eq_ignore_ascii_case(b"100-continue") {
-                let words = "the only supported expectation is 100-continue";
-                return Err(Refusal::new(Status::EXPECTATION_FAILED, words));
+            } else if is("transfer-encoding") || is("content-length") {
+                let length = if is("content-length") {
+                    let digits = str::from_utf8(value).ok();
+                    let digits = digits.filter(|_| value.iter().all(u8::is_ascii_digit));
+                    digits.and_then(|digits| digits.parse().map(BodyLength::Bytes).ok())
+                } else {
+                    (value.eq_ignore_ascii_case(b"chunked")).then_some(BodyLength::Chunked)
+                };
+                if length.is_none() || named.body.is_some_and(|known| Some(known) != length) {
+                    let why =
+                        "a body needs either one Content-Length or Transfer-Encoding: chunked";
+                    return Err(malformed(why));
+                }
+                named.body = length;
+            } else if is("expect") {
+                if !value.eq_ignore_ascii_case(b"100-continue") {
+                    let words = "the only supported expectation is 100-continue";
+                    return Err(Refusal::new(Status::EXPECTATION_FAILED, words));
+                }
+                named.expects_continue = true;
+            } else if is("authorization") {
+                named.authorization.get_or_insert(value);
+            } else if is("content-type") {
+                named.media_type = value.split(|&byte| byte == b';').next();
+            } else if is("origin") {
+                named.origin = Some(value);
+            } else if is("sec-fetch-site") {
+                named.site = Some(value);
             }
         }
         Ok(named)
+    }
+
+    pub(crate) fn body(&self) -> BodyLength {
+        self.body.unwrap_or(BodyLength::Bytes(0))
     }
 }
 

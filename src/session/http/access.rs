@@ -8,7 +8,7 @@
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 use crate::api::quoted;
-use crate::protocol::http::{Refusal, Status};
+use crate::protocol::http::{BodyLength, Refusal, RequestHead, Status};
 use crate::session::tls_info::TlsInfo;
 use crate::tls::covers;
 
@@ -35,6 +35,8 @@ impl Default for HttpSettings {
 pub(crate) struct Access {
     pub(super) has_page: bool,
     pub(crate) has_public_metrics: bool,
+    /// `--http-writes`.
+    pub(crate) has_writes: bool,
     names: Vec<String>,
 }
 
@@ -45,6 +47,7 @@ impl Access {
         let mut access = Self {
             has_page: true,
             has_public_metrics: false,
+            has_writes: false,
             names: Vec::new(),
         };
         access.add_names([name.trim()]);
@@ -88,6 +91,36 @@ impl Access {
     }
 }
 
+/// Refuses what another site's page could send to cause a change. A browser names that site as the `Origin`, and sends the media types below
+/// only after a preflight request, which gets no consent.
+pub(super) fn check_sender(head: &RequestHead<'_>) -> Result<(), Refusal> {
+    let fields = &head.fields;
+    if let Some(origin) = fields.origin {
+        let authority = (origin.strip_prefix(b"http://")).or(origin.strip_prefix(b"https://"));
+        let is_own = authority
+            .zip(head.request.host)
+            .is_some_and(|(authority, host)| authority.eq_ignore_ascii_case(host.as_bytes()));
+        // A proxy may have replaced the Host.
+        if !is_own && fields.site != Some(b"same-origin") {
+            let message = format!("pages of '{}' may not send this request", quoted(origin));
+            return Err(Refusal::new(Status::FORBIDDEN, message));
+        }
+    }
+    let kind = fields.media_type.unwrap_or_default();
+    let kind = kind.trim_ascii().to_ascii_lowercase();
+    if fields.body() == BodyLength::Bytes(0)
+        || matches!(&*kind, b"application/json" | b"application/octet-stream")
+        || kind.starts_with(b"application/vnd.schemaregistry") && kind.ends_with(b"+json")
+    {
+        return Ok(());
+    }
+    let message = format!(
+        "a body needs Content-Type: application/json, not '{}'",
+        quoted(&kind)
+    );
+    Err(Refusal::new(Status::UNSUPPORTED_MEDIA_TYPE, message))
+}
+
 /// A name without the dot that may end it.
 fn plain(name: &str) -> &str {
     name.strip_suffix('.').unwrap_or(name)
@@ -109,6 +142,7 @@ mod tests {
         let mut access = Access {
             has_page: true,
             has_public_metrics: false,
+            has_writes: false,
             names: Vec::new(),
         };
         access.add_names(["Broker.example.com.", "", "web1"]);

@@ -9,13 +9,14 @@ use crate::api::RequestError;
 use crate::auth::Principal;
 use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::protocol::http::{Request, Target, authorization};
+use crate::protocol::http::RequestHead;
 
 use super::access::Access;
 
-/// Sets the principal for one request, whose bytes are `head`. `Pending` asks for the same request again after a pause.
+/// Sets the principal for one request. `Pending` asks for the same request again after a pause.
 pub(super) fn authenticate<F: Fs>(
-    (request, head): (&mut Request<'_>, &[u8]),
+    head: &mut RequestHead<'_>,
+    path: &[&[u8]],
     access: &Access,
     caller: &mut Caller<'_, F>,
 ) -> Poll<Result<(), RequestError>> {
@@ -25,18 +26,18 @@ pub(super) fn authenticate<F: Fs>(
     if !caller.is_protected() && !lacks_tls {
         return Poll::Ready(Ok(()));
     }
-    match Target::parse(request.target).segments.as_slice() {
-        [path] if **path == *b"health" => return Poll::Ready(Ok(())),
+    match path {
+        [b"health"] => return Poll::Ready(Ok(())),
         _ if lacks_tls => return Poll::Ready(caller.check_tls()),
-        [path] if **path == *b"metrics" && access.has_public_metrics => {
+        [b"metrics"] if access.has_public_metrics => {
             caller.identity_mut().principal = Principal::Monitor;
             // On a kept connection, the time limit for a login could cut a later scrape short.
-            request.call.closes = true;
+            head.request.call.closes = true;
             return Poll::Ready(Ok(()));
         }
         _ => {}
     }
-    if let Some(field) = authorization(head) {
+    if let Some(field) = head.fields.authorization {
         let (user, password) = credentials(field).ok_or_else(|| {
             caller
                 .refuse_login("the Authorization field must be Basic, with user:password in base64")

@@ -11,7 +11,7 @@ use crate::protocol::http::{Refusal, Status};
 
 /// Why a path has no answer.
 #[derive(Debug)]
-pub(super) struct Fault {
+pub(in crate::session) struct Fault {
     pub(super) status: Status,
     pub(super) code: &'static str,
     pub(super) message: String,
@@ -33,14 +33,15 @@ impl Fault {
     }
 
     /// `{"error":{"code":…,"message":…}}`
-    pub(super) fn to_json(&self) -> Vec<u8> {
-        object(|answer| {
+    pub(super) fn to_body(&self) -> (&'static str, Vec<u8>) {
+        let body = object(|answer| {
             answer.value("error", |out| {
                 json::object(out, |error| {
                     error.text("code", self.code).text("message", &self.message);
                 });
             });
-        })
+        });
+        ("application/json", body)
     }
 }
 
@@ -71,6 +72,9 @@ impl From<Refusal> for Fault {
             code: match refusal.status {
                 Status::MISDIRECTED => "UNKNOWN_HOST",
                 Status::METHOD_NOT_ALLOWED => "METHOD_NOT_ALLOWED",
+                Status::FORBIDDEN => "FOREIGN_ORIGIN",
+                Status::CONTENT_TOO_LARGE => "TOO_LARGE",
+                Status::UNSUPPORTED_MEDIA_TYPE => "UNSUPPORTED_MEDIA_TYPE",
                 Status::UNAVAILABLE => "TOO_MANY_CONNECTIONS",
                 _ => "BAD_REQUEST",
             },
@@ -86,6 +90,7 @@ fn status_of(code: ErrorCode) -> Status {
         | ErrorCode::UnknownPartition
         | ErrorCode::UnknownGroup
         | ErrorCode::OffsetOutOfRange => Status::NOT_FOUND,
+        ErrorCode::TopicExists => Status::CONFLICT,
         ErrorCode::Corrupt | ErrorCode::Storage => Status::INTERNAL,
         ErrorCode::DiskFull | ErrorCode::ReadOnly | ErrorCode::TooManyConnections => {
             Status::UNAVAILABLE

@@ -1,7 +1,7 @@
 //! HTTP on the broker's port: the page, its API, and what monitors ask.
 //!
 //! The codec ([`crate::protocol::http`]) knows no paths, and the broker knows no JSON: here a path becomes a request to the broker, and the answer an
-//! object. A file for each subject; each function answers one path. Nothing is written here: only GET and HEAD come this far.
+//! object. A file for each subject; each function answers one path. Changes are in [`writes`].
 //!
 //! The loop is never held: a search covers a bounded stretch, a long list is made in [`pieces`], and a request that waits for records is one of the
 //! broker's readers that wait.
@@ -9,6 +9,7 @@
 #![forbid(unsafe_code)]
 
 mod access;
+mod admin;
 mod answer;
 mod basic;
 mod budget;
@@ -27,8 +28,10 @@ mod requests;
 mod topic;
 mod topics;
 mod transactions;
+mod writes;
 
 use std::net::SocketAddr;
+use std::ops::ControlFlow::{self, Break, Continue};
 use std::rc::Rc;
 
 use crate::api::{Now, Request as Ask, RequestError, Response};
@@ -37,7 +40,7 @@ use crate::broker::Caller;
 
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::http::{Call, Framing, Head, Query, Refusal, Request, Status, Target};
+use crate::protocol::http::{BodyReader, Call, Framing, Head, Method, Query, Refusal, Status};
 
 use super::request::{self, Event, Pending};
 use super::tls_info::TlsInfo;
@@ -55,6 +58,19 @@ use topic::TopicPage;
 type Context<'a, F> = request::Context<'a, F, Client>;
 type Step<F> = request::Step<F, Client>;
 
+/// The result of a request that takes several steps, or the event before its next one.
+type Progress<T> = Result<ControlFlow<T, Event>, Fault>;
+
+/// A whole request that has passed the checks of its head.
+#[derive(Debug, Clone, Copy)]
+struct Input<'a> {
+    method: Method,
+    /// The percent-decoded segments.
+    path: &'a [&'a [u8]],
+    query: Query<'a>,
+    body: &'a [u8],
+}
+
 /// An HTTP client's connection.
 #[derive(Debug)]
 pub(super) struct Client {
@@ -63,6 +79,12 @@ pub(super) struct Client {
     tls: Option<Rc<TlsInfo>>,
     /// How far was looked for the end of the head in front of the input.
     scanned: usize,
+    /// Of the request whose body is arriving.
+    body: Option<BodyReader>,
+    /// The media type and body of an error of the current request.
+    error_format: fn(&Fault) -> (&'static str, Vec<u8>),
+    /// Whether the request at the front of the input has started the creation of its topic.
+    creates_topic: bool,
 }
 
 impl<F: Fs> Context<'_, F> {
@@ -72,40 +94,58 @@ impl<F: Fs> Context<'_, F> {
     }
 
     fn respond(&mut self, answered: Answered) -> Step<F> {
-        let (call, now, out) = (self.call, self.now, &mut *self.out);
         match answered {
-            Ok(Answer::Json(body)) => write(call, JSON, &body, now, out),
-            Ok(Answer::Unavailable(body)) => {
-                let head = Head::new(Status::UNAVAILABLE, JSON);
-                write_whole(call, head, &body, now, out);
-            }
-            Ok(Answer::File(file)) => write(call, file.content_type, file.bytes, now, out),
+            Ok(Answer::Json(body)) => self.send(Status::OK, JSON, &body),
+            Ok(Answer::Unavailable(body)) => self.send(Status::UNAVAILABLE, JSON, &body),
+            Ok(Answer::File(file)) => self.send(Status::OK, file.content_type, file.bytes),
             Ok(Answer::Download(bytes, name)) => {
                 let head = Head {
                     file_name: Some(&name),
                     ..Head::new(Status::OK, "application/octet-stream")
                 };
-                write_whole(call, head, &bytes, now, out);
+                write_whole(self.call, head, &bytes, self.now, self.out);
+                self.done()
             }
-            Ok(Answer::Records(mut asked)) => {
-                return match asked.answer(self).transpose() {
-                    Some(body) => self.respond(body.map(Answer::Json)),
-                    None => match asked.wait(self) {
-                        Ok(()) => Step::Continue(asked, Event::Wakeup),
-                        Err(fault) => self.respond(Err(fault)),
-                    },
-                };
-            }
+            Ok(Answer::Records(mut asked)) => match asked.answer(self).transpose() {
+                Some(body) => self.respond(body.map(Answer::Json)),
+                None => match asked.wait(self) {
+                    Ok(()) => Step::Continue(asked, Event::Wakeup),
+                    Err(fault) => self.respond(Err(fault)),
+                },
+            },
             Ok(Answer::Pieces(pieces)) => {
                 let head = Head::new(Status::OK, pieces.content_type());
-                call.write_head(&head, now.wall_ms, out.tail_mut());
-                if !call.is_head {
-                    return Box::new(pieces).poll(self);
+                let out = self.out.tail_mut();
+                self.call.write_head(&head, self.now.wall_ms, out);
+                if self.call.is_head {
+                    return self.done();
                 }
+                Box::new(pieces).poll(self)
             }
-            Err(fault) => write_fault(call, &fault, now, out),
+            Err(fault) => {
+                let (content_type, body) = (self.client.error_format)(&fault);
+                self.send(fault.status, content_type, &body)
+            }
         }
+    }
+
+    fn send(&mut self, status: Status, content_type: &str, body: &[u8]) -> Step<F> {
+        let head = Head::new(status, content_type);
+        write_whole(self.call, head, body, self.now, self.out);
         self.done()
+    }
+
+    /// Calls `advance` now and after each event that it names, with a new work budget, until it returns the JSON of the response.
+    fn in_steps(
+        &mut self,
+        mut advance: impl FnMut(&mut Context<'_, F>) -> Progress<Vec<u8>> + 'static,
+    ) -> Step<F> {
+        self.work = self.work.renewed();
+        match advance(self) {
+            Ok(Continue(event)) => Step::after(event, |context| context.in_steps(advance)),
+            Ok(Break(body)) => self.send(Status::OK, JSON, &body),
+            Err(fault) => self.respond(Err(fault)),
+        }
     }
 
     fn done(&self) -> Step<F> {
@@ -159,6 +199,9 @@ impl Client {
             local,
             tls,
             scanned: 0,
+            body: None,
+            error_format: Fault::to_body,
+            creates_topic: false,
         }
     }
 
@@ -168,34 +211,31 @@ impl Client {
             is_head: request.trim_ascii_start().starts_with(b"HEAD "),
             ..Call::UNREADABLE
         };
-        write_fault(call, &refusal.into(), now, out);
+        let fault = Fault::from(refusal);
+        let (content_type, body) = fault.to_body();
+        write_whole(call, Head::new(fault.status, content_type), &body, now, out);
     }
 }
 
-fn serve<F: Fs>(
-    request: &Request<'_>,
-    login: Result<(), RequestError>,
-    context: &mut Context<'_, F>,
-) -> Step<F> {
-    let allowed = match (request.host, &context.client.local) {
-        // No browser gets to a Unix socket, and no web page leaves the host out.
-        (None, _) | (_, None) => Ok(()),
-        (Some(host), Some(_)) => context
-            .shared
-            .http
-            .check(host, context.client.tls.as_deref()),
+/// Starts the handler of a request.
+fn route<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> Step<F> {
+    let has_page = context.shared.http.has_page;
+    let answered = match input.path {
+        [b"api", path @ ..] if has_page && input.method != Method::Get => {
+            match writes::serve(path, input, context) {
+                Ok(step) => return step,
+                Err(fault) => Err(fault),
+            }
+        }
+        [b"api", b"clients"] if has_page => return admin::clients(context),
+        _ => answer(input, context),
     };
-    let answered = allowed
-        .map_err(Fault::from)
-        .and(login.map_err(Fault::from))
-        .and_then(|()| answer(&Target::parse(request.target), context));
     context.respond(answered)
 }
 
 /// The answer to a path.
-fn answer<F: Fs>(target: &Target<'_>, context: &mut Context<'_, F>) -> Answered {
-    let segments: Vec<&[u8]> = target.segments.iter().map(|segment| &**segment).collect();
-    let found = match segments.as_slice() {
+fn answer<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> Answered {
+    let found = match input.path {
         [b"health"] => return Ok(overview::health(context)),
         [b"metrics"] => {
             context
@@ -211,7 +251,7 @@ fn answer<F: Fs>(target: &Target<'_>, context: &mut Context<'_, F>) -> Answered 
         }
         [b""] => files::index(),
         [b"page", name] => files::find(name),
-        [b"api", path @ ..] => return api(path, target.query, context),
+        [b"api", path @ ..] => return api(path, input.query, context),
         _ => None,
     };
     found.map(Answer::File).ok_or_else(|| {
@@ -225,6 +265,10 @@ fn api<F: Fs>(path: &[&[u8]], query: Query<'_>, context: &mut Context<'_, F>) ->
     let pieces = match *path {
         [b"transactions"] => {
             return transactions::list(query, &context.caller).map(Answer::Json);
+        }
+        [b"security"] => return admin::security(&context.caller).map(Answer::Json),
+        [b"groups", queue, b"configs"] => {
+            return admin::queue_configs(queue, &mut context.caller).map(Answer::Json);
         }
         [b"broker"] => {
             let advertised = context.shared.kafka.address_for(
@@ -283,16 +327,6 @@ fn no_path() -> Fault {
     Fault::no_path(
         "the API has no such path; /api/broker, /api/topics and /api/groups are its entry points",
     )
-}
-
-/// Owes a good answer.
-fn write(call: Call, content_type: &str, body: &[u8], now: Now, out: &mut Outbox) {
-    write_whole(call, Head::new(Status::OK, content_type), body, now, out);
-}
-
-fn write_fault(call: Call, fault: &Fault, now: Now, out: &mut Outbox) {
-    let head = Head::new(fault.status, JSON);
-    write_whole(call, head, &fault.to_json(), now, out);
 }
 
 /// Owes an answer whose length is known.

@@ -51,7 +51,8 @@ pub(super) fn broker<F: Fs>(
             .number("now", now.wall_ms)
             .number("uptime_ms", uptime)
             .text("advertised", advertised)
-            .flag("filtered", caller.is_filtered());
+            .flag("filtered", caller.is_filtered())
+            .flag("writes", context.shared.http.has_writes);
         let Some(Response::Stats(stats)) = stats else {
             return;
         };

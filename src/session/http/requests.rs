@@ -2,26 +2,35 @@
 
 #![forbid(unsafe_code)]
 
+use std::borrow::Cow;
 use std::task::Poll;
 
 use crate::api::{self, Asked, OffsetSpec, RequestError};
 use crate::auth::quota::Direction;
 use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::protocol::http::{Call, Parsed, Refusal, Request, Target, parse};
+use crate::protocol::http::{
+    BODY_BYTES_MAX, BodyReader, Call, HEAD_BYTES_MAX, Method, Refusal, RequestHead, Target,
+    parse_head,
+};
 use crate::session::Shared;
 use crate::session::request::{Decoded, Event, Growth, Profile, Protocol};
 use crate::work::{self, Budget};
 
+use super::access::check_sender;
 use super::basic::authenticate;
-use super::{Client, Context, Step, parameters};
+use super::fault::Fault;
+use super::{Client, Context, Input, Step, parameters, writes};
 
 pub(in crate::session) enum Incoming<'a> {
-    /// With the result of its login.
-    Request(Request<'a>, Result<(), RequestError>),
+    /// With its body.
+    Request(Method, Target<'a>, Cow<'a, [u8]>),
     /// Its password is being verified.
     AwaitsLogin,
-    Refused(Refusal),
+    /// The client waits for `100 Continue` before it sends the body.
+    ExpectsContinue,
+    Refused(Fault),
+    Malformed(Refusal),
 }
 
 impl Protocol for Client {
@@ -31,6 +40,7 @@ impl Protocol for Client {
     /// A search may take as long as a turn should.
     const ONE_PER_TURN: bool = true;
 
+    /// A head is checked before its body is awaited, and again when that has arrived.
     fn decode<'a, F: Fs>(
         &mut self,
         input: &'a [u8],
@@ -38,45 +48,84 @@ impl Protocol for Client {
         shared: &Shared,
     ) -> Option<Decoded<'a, Self>> {
         work::charge(work::CALL);
-        let (mut call, mut profile) = (Self::NO_CALL, Profile::new(Asked::Http, Growth::Bounded));
-        let (request, size) = match parse(input, &mut self.scanned) {
-            Parsed::Part => return None,
-            Parsed::Refused(refusal) => (Incoming::Refused(refusal), input.len()),
-            Parsed::Whole(mut request, size) => {
-                match authenticate((&mut request, input), &shared.http, caller) {
-                    Poll::Pending => (Incoming::AwaitsLogin, size),
-                    Poll::Ready(login) => {
-                        call = request.call;
-                        if login.is_ok() && reads_records(&request) {
-                            profile = Profile::new(Asked::Http, Growth::Contents)
-                                .with_quota(Direction::Consume);
-                        }
-                        (Incoming::Request(request, login), size)
-                    }
-                }
-            }
-        };
-        Some(Decoded {
+        if let Some(mut body) = self.body.take()
+            && body.scan(input) == Ok(None)
+        {
+            self.body = Some(body);
+            return None;
+        }
+        let decoded = |request, size, call| Decoded {
             request,
             size,
             call,
-            profile,
-        })
+            profile: Profile::new(Asked::Http, Growth::Bounded),
+        };
+        let mut head = match parse_head(input, &mut self.scanned) {
+            Ok(head) => head?,
+            Err(refusal) => {
+                let malformed = Incoming::Malformed(refusal);
+                return Some(decoded(malformed, input.len(), Self::NO_CALL));
+            }
+        };
+        let target = Target::parse(head.request.target);
+        let path: Vec<&[u8]> = target.segments.iter().map(|segment| &**segment).collect();
+        self.error_format = Fault::to_body;
+        let Poll::Ready(login) = authenticate(&mut head, &path, &shared.http, caller) else {
+            return Some(decoded(Incoming::AwaitsLogin, head.size, Self::NO_CALL));
+        };
+        let (method, mut call) = (head.method, head.request.call);
+        let room = shared.kafka.frame_bytes_max.unwrap_or(usize::MAX);
+        let bytes_max = BODY_BYTES_MAX.min(room.saturating_sub(HEAD_BYTES_MAX));
+        let mut body = BodyReader::new(head.fields.body(), head.size, bytes_max);
+        let admitted = self.admit(&head, &path, login, shared);
+        match admitted.and_then(|()| Ok(body.scan(input)?)) {
+            Ok(Some(size)) => {
+                work::charge(size);
+                Some(Decoded {
+                    profile: profile(method, &path),
+                    request: Incoming::Request(method, target, body.content(input)),
+                    size,
+                    call,
+                })
+            }
+            Ok(None) => {
+                self.body = Some(body);
+                (head.fields.expects_continue && !call.is_old)
+                    .then(|| decoded(Incoming::ExpectsContinue, 0, call))
+            }
+            Err(fault) => {
+                call.closes |= method != Method::Get;
+                Some(decoded(Incoming::Refused(fault), head.size, call))
+            }
+        }
     }
 
     fn execute<F: Fs>(incoming: Incoming<'_>, context: &mut Context<'_, F>) -> Step<F> {
         match incoming {
-            Incoming::Request(request, login) => {
-                if login.is_ok()
-                    && context.shared.http.has_page
-                    && !preload(&request, &mut context.caller, context.work)
+            Incoming::Request(method, Target { segments, query }, body) => {
+                let path: Vec<&[u8]> = segments.iter().map(|segment| &**segment).collect();
+                let input = Input {
+                    method,
+                    path: &path,
+                    query,
+                    body: &body,
+                };
+                if context.shared.http.has_page
+                    && !preload(&input, &mut context.caller, context.work)
                 {
                     return Step::Retry(Event::NextTurn);
                 }
-                super::serve(&request, login, context)
+                super::route(&input, context)
             }
             Incoming::AwaitsLogin => Step::Retry(Event::Unpause),
-            Incoming::Refused(refusal) => {
+            Incoming::ExpectsContinue => {
+                context.responses = 0;
+                let out = context.out.tail_mut();
+                out.extend_from_slice(b"HTTP/1.1 100 Continue\r\n\r\n");
+                Step::Done
+            }
+            Incoming::Refused(fault) => context.respond(Err(fault)),
+            Incoming::Malformed(refusal) => {
                 context.caller.count_error();
                 Self::refuse(refusal, context.input, context.now, context.out);
                 Step::Close
@@ -89,10 +138,35 @@ impl Protocol for Client {
     }
 }
 
+impl Client {
+    /// The checks that need no body.
+    fn admit(
+        &self,
+        head: &RequestHead<'_>,
+        path: &[&[u8]],
+        login: Result<(), RequestError>,
+        shared: &Shared,
+    ) -> Result<(), Fault> {
+        // No browser gets to a Unix socket, and no web page leaves the host out.
+        if let Some(host) = head.request.host.filter(|_| self.local.is_some()) {
+            shared.http.check(host, self.tls.as_deref())?;
+        }
+        writes::check_method(head.method, path, &shared.http)?;
+        if head.method != Method::Get {
+            check_sender(head)?;
+        }
+        Ok(login?)
+    }
+
+    /// The size of the request whose body is arriving.
+    pub(in crate::session) fn declared_bytes(&self) -> Option<usize> {
+        self.body.as_ref().map(BodyReader::request_bytes)
+    }
+}
+
 /// Loads the segments that the request's lookups by time pass. Returns false if that continues in a later turn.
-fn preload<F: Fs>(request: &Request<'_>, caller: &mut Caller<'_, F>, budget: Budget) -> bool {
-    let Target { segments, query } = Target::parse(request.target);
-    let path: Vec<&[u8]> = segments.iter().map(|segment| &**segment).collect();
+fn preload<F: Fs>(input: &Input<'_>, caller: &mut Caller<'_, F>, budget: Budget) -> bool {
+    let Input { path, query, .. } = *input;
     let parameter = |wanted: &str| {
         query
             .parameters()
@@ -117,12 +191,15 @@ fn preload<F: Fs>(request: &Request<'_>, caller: &mut Caller<'_, F>, budget: Bud
         })
 }
 
-/// Whether the response has records, so that it may be large and counts against a quota. All others are short, or are sent in chunks.
-fn reads_records(request: &Request<'_>) -> bool {
-    let target = Target::parse(request.target);
-    target
-        .segments
-        .iter()
-        .skip(3)
-        .any(|segment| matches!(&**segment, b"records" | b"lookup"))
+/// Records count against a quota. Responses that are not named here are short, or are sent in chunks.
+fn profile(method: Method, path: &[&[u8]]) -> Profile {
+    let has_records = matches!(path, [b"api", b"topics", _, rest @ ..]
+        if rest.iter().any(|segment| matches!(*segment, b"records" | b"lookup")));
+    let profile = |growth| Profile::new(Asked::Http, growth);
+    match (method, path) {
+        (Method::Get, _) if has_records => profile(Growth::Contents).with_quota(Direction::Consume),
+        (Method::Get, [b"api", b"security"]) => profile(Growth::Contents),
+        _ if has_records => profile(Growth::Bounded).with_quota(Direction::Produce),
+        _ => profile(Growth::Bounded),
+    }
 }

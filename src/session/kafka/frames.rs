@@ -70,7 +70,7 @@ impl Protocol for Client {
             Err(refusal) => return Some(other(Frame::Refused(refusal), size)),
         };
         let profile = apis::profile(&request);
-        if profile.quota.is_some() {
+        if profile.quota.is_some() || self.quota_id.is_empty() {
             metered_id(header.client_id.unwrap_or_default()).clone_into(&mut self.quota_id);
         }
         Some(Decoded {

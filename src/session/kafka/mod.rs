@@ -144,7 +144,7 @@ pub(super) struct Client {
     address: Address,
     /// What the client is, where it says so.
     software: String,
-    /// The client id of the last request that has a quota.
+    /// The client id of the last request that has a quota, or else of the first request.
     quota_id: String,
     sasl: sasl::Sasl,
     /// Between its requests.
@@ -219,6 +219,11 @@ impl Client {
             sasl: sasl::Sasl::default(),
             fetch_session: None,
         }
+    }
+
+    /// Its client id and its software; empty if it has not named them.
+    pub(super) fn names(&self) -> [&str; 2] {
+        [&self.quota_id, &self.software]
     }
 
     /// What the client calls its software; a dash where it does not say.

@@ -79,6 +79,16 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ("delete on group", &["FORGET named"]),
     ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
     ("describe on cluster", &["STATS", "SECURITY", "/metrics"]),
+    ("describe on cluster", &["/api/clients", "/api/security"]),
+    ("describe on group", &["/api/groups/named/configs"]),
+    // A path is followed by its method and body, if it has them.
+    ("write on topic", &[r#"/api/topics/named/records POST {"value":"x"}"#]),
+    ("create on topic", &[r#"/api/topics POST {"name":"named"}"#]),
+    ("alter on topic", &[r#"/api/topics/named POST {"partitions":3}"#]),
+    ("alter-configs on topic", &[r#"/api/topics/named POST {"configs":{"retention.ms":1}}"#]),
+    ("read on group", &[r#"/api/groups/named/reset POST {"topic":"named","to":0}"#, "/api/groups/named/replay POST {}"]),
+    ("write on transactional-id", &["/api/transactions/named DELETE"]),
+    ("delete on topic", &["/api/topics/named DELETE"]),
     ("alter on cluster", &["SECURITY user named"]),
     ("alter-configs on cluster", &["SECURITY quota default - producer_byte_rate 1"]),
 ];
@@ -212,8 +222,11 @@ async fn assert_unchanged(before: &BTreeMap<PathBuf, Vec<u8>>, root: &mut Connec
 async fn exchange(sim: &Sim, user: Option<&str>, request: &str) -> String {
     let mut client = sim.connect("client").await;
     if request.starts_with('/') {
+        let mut parts = request.split(' ');
+        let [path, method, body] = ["", "GET", ""].map(|absent| parts.next().unwrap_or(absent));
         client.send_line(&format!(
-            "GET {request} HTTP/1.0\r\n{}\r",
+            "{method} {path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n{}\r\n{body}",
+            body.len(),
             user.map_or_else(String::new, |user| basic(user, PASSWORD))
         ));
     } else {
@@ -279,15 +292,18 @@ fn every_verb_and_path_has_a_row() {
         );
     }
     // The router matches path segments against byte string literals. Those with a space are methods.
-    for literal in include_str!("../../../session/http/mod.rs")
-        .split("b\"")
-        .skip(1)
+    for literal in concat!(
+        include_str!("../../../session/http/mod.rs"),
+        include_str!("../../../session/http/writes/mod.rs")
+    )
+    .split("b\"")
+    .skip(1)
     {
         let segment = literal.split('"').next().unwrap();
         assert!(
             segment.contains(' ')
                 || requests()
-                    .any(|(_, request)| request.split(['/', '?']).any(|part| part == segment)),
+                    .any(|(_, request)| request.split(['/', '?', ' ']).any(|part| part == segment)),
             "{segment}"
         );
     }

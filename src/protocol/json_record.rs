@@ -1,4 +1,4 @@
-//! A line of `produce --json`: a record as `consume --json` prints it.
+//! The input of `produce --json` and of `POST /api/topics/T/records`: a record as `consume --json` prints it.
 
 #![forbid(unsafe_code)]
 
@@ -8,12 +8,12 @@ use serde::{Deserialize, Deserializer};
 
 /// A record as `consume --as json` prints it, with its bytes decoded.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct JsonRecord {
-    pub(super) partition: Option<u32>,
-    pub(super) timestamp: Option<i64>,
-    pub(super) key: Option<Vec<u8>>,
-    pub(super) value: Option<Vec<u8>>,
-    pub(super) headers: Vec<(String, Option<Vec<u8>>)>,
+pub(crate) struct JsonRecord {
+    pub(crate) partition: Option<u32>,
+    pub(crate) timestamp: Option<i64>,
+    pub(crate) key: Option<Vec<u8>>,
+    pub(crate) value: Option<Vec<u8>>,
+    pub(crate) headers: Vec<(String, Option<Vec<u8>>)>,
 }
 
 /// As it stands in the line.
@@ -45,7 +45,7 @@ fn said<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Nullable>, 
 impl JsonRecord {
     /// # Errors
     /// What is wrong with the line.
-    pub(super) fn parse(line: &[u8]) -> Result<Self, String> {
+    pub(crate) fn parse(line: &[u8]) -> Result<Self, String> {
         // The derived reader would take an array for the fields in their order.
         let first = line.trim_ascii_start().first();
         if first.is_some_and(|&byte| byte != b'{') {
@@ -90,8 +90,6 @@ fn fault(error: &serde_json::Error, line: &[u8]) -> String {
         .map_or(&*text, |(what, _)| what);
     let help = if error.is_eof() {
         "; `jq -c .` puts an object on one line"
-    } else if what.starts_with("unknown field ") {
-        "; without --json, each line is one value"
     } else if what.ends_with("expected a string") {
         "; `jq -c '.value |= tostring'` converts any value to a string"
     } else {
@@ -164,7 +162,6 @@ mod tests {
             ("[1]", "jq -c '.[]'"),
             ("{", "at column 1; `jq -c .`"),
             (r#"{"value":{"a":1}}"#, "|= tostring"),
-            (r#"{"a":1}"#, "; without --json"),
             (r#"[0,1,"key",null,"value",null,[],null]"#, "is an object"),
             (r#"{"valu":"x"}"#, "unknown field `valu`"),
             (r#"{"value":5}"#, "invalid type"),

@@ -1,0 +1,105 @@
+//! The requests that change something, which `--http-writes` enables.
+
+mod replay;
+mod reset;
+mod topics;
+
+use std::ops::ControlFlow::{Break, Continue};
+
+use serde::de::DeserializeOwned;
+
+use crate::api::{ErrorCode, RequestError, quoted};
+use crate::auth::{Operation, Resource};
+use crate::fs::Fs;
+use crate::protocol::http::{Method, Refusal, Status};
+use crate::session::request::Event;
+
+use super::fault::{Fault, object};
+use super::{Access, Context, Input, Progress, Step, parameters};
+
+/// Refuses a method that the broker's own paths do not serve.
+pub(super) fn check_method(method: Method, path: &[&[u8]], access: &Access) -> Result<(), Refusal> {
+    let message = match (method, path) {
+        (Method::Get, _) => return Ok(()),
+        (Method::Post | Method::Delete, [b"api", ..]) if access.has_writes => return Ok(()),
+        (Method::Post | Method::Delete, [b"api", ..]) => {
+            "the HTTP API is read-only; start the broker with --http-writes to allow changes"
+        }
+        _ => "this method is not served here; GET and HEAD are, and POST and DELETE below /api/",
+    };
+    Err(Refusal::new(Status::METHOD_NOT_ALLOWED, message))
+}
+
+/// Starts the request for a path below `/api/`.
+pub(super) fn serve<F: Fs>(
+    path: &[&[u8]],
+    input: &Input<'_>,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, Fault> {
+    let [] = parameters::named(input.query, [])?;
+    let body = input.body;
+    match (input.method, path) {
+        (Method::Post, [b"topics"]) => topics::create(&parse(body)?, context),
+        (Method::Post, [b"topics", topic]) => topics::alter(topic, &parse(body)?, context),
+        (Method::Delete, [b"topics", topic]) => topics::delete(topic, context),
+        (Method::Post, [b"topics", topic, b"records"]) => topics::produce(topic, body, context),
+        (Method::Post, [b"groups", group, b"reset"]) => reset::start(group, parse(body)?, context),
+        (Method::Post, [b"groups", queue, b"replay"]) => {
+            replay::start(queue, &parse(body)?, context)
+        }
+        (Method::Delete, [b"transactions", id]) => abort(&String::from_utf8_lossy(id), context),
+        _ => Err(Fault::no_path("the API has no such path for this method")),
+    }
+}
+
+/// Reads a body that must be a JSON object.
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Fault> {
+    // The derived reader would take an array for the members in their order.
+    if body.trim_ascii_start().first() != Some(&b'{') {
+        return Err(Fault::bad("the body must be a JSON object, at least {}"));
+    }
+    serde_json::from_slice(body).map_err(|error| invalid_body(&error.to_string()))
+}
+
+/// The reason may quote a string of any length.
+fn invalid_body(reason: &str) -> Fault {
+    Fault::bad(format!("invalid body: {reason:.400}"))
+}
+
+/// A JSON string or number as text.
+fn text_of(value: &serde_json::Value) -> String {
+    value.as_str().map_or_else(|| value.to_string(), Into::into)
+}
+
+fn abort<F: Fs>(id: &str, context: &mut Context<'_, F>) -> Result<Step<F>, Fault> {
+    let caller = &mut context.caller;
+    caller.check(Operation::Write, Resource::TransactionalId(id.as_bytes()))?;
+    if !caller.open_transactions().any(|open| *open.id == *id) {
+        let id = quoted(id.as_bytes());
+        return Err(Fault::no_path(&format!(
+            "no open transaction has the id {id}; /api/transactions lists them"
+        )));
+    }
+    caller.abort_transaction(id)?;
+    let id = id.to_owned();
+    Ok(Step::after(Event::Flush, move |context| {
+        context.in_steps(move |context| {
+            Ok(match await_transaction(&id, context)? {
+                Continue(event) => Continue(event),
+                Break(()) => Break(object(|_| {})),
+            })
+        })
+    }))
+}
+
+/// After a flush: whether the end of a transaction is stored, or needs another flush.
+fn await_transaction<F: Fs>(id: &str, context: &Context<'_, F>) -> Progress<()> {
+    if context.caller.is_txn_completing(id) {
+        return Ok(Continue(Event::Flush));
+    }
+    if context.caller.is_txn_settled(id) {
+        return Ok(Break(()));
+    }
+    let message = "the outcome of the transaction is unknown: the broker could not store it, and decides once the disk accepts writes; see its log";
+    Err(RequestError::new(ErrorCode::Storage, message).into())
+}

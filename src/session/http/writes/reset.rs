@@ -1,0 +1,172 @@
+//! Resetting a group's offsets in one topic. All are planned before the first is committed, so that a refusal changes nothing.
+
+use std::ops::ControlFlow::{Break, Continue};
+use std::ops::Range;
+
+use serde::Deserialize;
+
+use crate::api::{OffsetSpec, Request, Stretch, Target, counted, word};
+use crate::auth::{Operation, Resource};
+use crate::broker::{Caller, Outcome, Ticket};
+use crate::fs::Fs;
+use crate::json;
+use crate::protocol::http::Status;
+use crate::protocol::line::offsets;
+use crate::session::http::fault::{Fault, object};
+use crate::session::http::{Context, Progress, Step};
+use crate::session::request::Event;
+use crate::work;
+
+use super::{invalid_body, text_of};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Body {
+    topic: String,
+    partition: Option<u32>,
+    /// An offset in any form, or `skip`.
+    to: serde_json::Value,
+    #[serde(default)]
+    dry_run: bool,
+    #[serde(default)]
+    force: bool,
+}
+
+struct Reset {
+    group: Vec<u8>,
+    body: Body,
+    /// `None` skips one record.
+    to: Option<OffsetSpec>,
+    unplanned: Range<u32>,
+    /// Partition, committed offset and new offset.
+    moves: Vec<(u32, Option<i64>, i64)>,
+    /// How many of the moves are committed.
+    done: usize,
+    unflushed: Option<Ticket>,
+}
+
+pub(super) fn start<F: Fs>(
+    group: &[u8],
+    body: Body,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, Fault> {
+    let (caller, topic) = (&context.caller, body.topic.as_bytes());
+    caller.check(Operation::Read, Resource::Group(group))?;
+    caller.check(Operation::Read, Resource::Topic(topic))?;
+    caller.group_overview(group)?;
+    let count = caller.find_partition_count(topic)?;
+    let to = match &*text_of(&body.to) {
+        "skip" if body.partition.is_some() || count == 1 => None,
+        "skip" => return Err(invalid_body("skip needs a partition")),
+        text => Some(offsets::offset(text.as_bytes())?),
+    };
+    let mut reset = Reset {
+        group: group.to_owned(),
+        to,
+        unplanned: body.partition.map_or(0..count, |only| {
+            only.min(u32::MAX - 1)..only.saturating_add(1)
+        }),
+        body,
+        moves: Vec::new(),
+        done: 0,
+        unflushed: None,
+    };
+    Ok(context.in_steps(move |context| reset.advance(context)))
+}
+
+impl Reset {
+    fn advance<F: Fs>(&mut self, context: &mut Context<'_, F>) -> Progress<Vec<u8>> {
+        let (caller, topic) = (&mut context.caller, self.body.topic.as_bytes());
+        let target = |partition| Target {
+            topic,
+            partition: Some(partition),
+        };
+        if let Some(ticket) = self.unflushed.take() {
+            let error = caller.commit_error(ticket).cloned();
+            return error.map_or(Ok(Continue(Event::NextTurn)), |error| Err(error.into()));
+        }
+        while let Some(partition) = self.unplanned.clone().next() {
+            let is_loaded = !matches!(self.to, Some(OffsetSpec::Time(time))
+                if !caller.preload(&Request::At(target(partition), time), context.work));
+            if !is_loaded {
+                return Ok(Continue(Event::NextTurn));
+            }
+            let (from, to) = self.plan(target(partition), caller)?;
+            self.moves.push((partition, from, to));
+            self.unplanned.start += 1;
+            work::charge(work::CALL);
+            if context.work.is_spent() {
+                return Ok(Continue(Event::NextTurn));
+            }
+        }
+        let members = caller.group_summary(&self.group)?.members;
+        if members > 0 && self.done == 0 && !self.body.dry_run && !self.body.force {
+            return Err(Fault {
+                status: Status::CONFLICT,
+                code: "GROUP_ACTIVE",
+                message: format!(
+                    "the group has {}, whose next commit would overwrite the new offsets; stop them, or set force",
+                    counted(members, "member")
+                ),
+            });
+        }
+        let uncommitted = self.moves.iter().skip(self.done);
+        for &(partition, _, to) in uncommitted.filter(|_| !self.body.dry_run) {
+            let request = Request::Commit {
+                group: &word::escape(&self.group),
+                target: target(partition),
+                offset: OffsetSpec::Offset(to),
+            };
+            if let Outcome::Commit(ticket) = caller.handle(&request)? {
+                self.unflushed = Some(ticket?);
+            }
+            self.done += 1;
+            work::charge(work::CALL);
+            if self.unflushed.is_some() && context.work.is_spent() {
+                break;
+            }
+        }
+        Ok(match self.unflushed {
+            Some(_) => Continue(Event::Flush),
+            None => Break(object(|reset| {
+                reset.number("members", members);
+                reset.value("partitions", |out| json::list(&self.moves, out, write_move));
+            })),
+        })
+    }
+
+    /// The committed offset of a partition, and its new one.
+    fn plan<F: Fs>(
+        &self,
+        target: Target<'_>,
+        caller: &mut Caller<'_, F>,
+    ) -> Result<(Option<i64>, i64), Fault> {
+        let (topic, partition) = (&self.body.topic, target.partition.unwrap_or(0));
+        let log = caller.partition_overview(target)?.info;
+        let progress = caller.group_progress(&self.group, topic, partition)?;
+        let to = if let Some(to) = self.to {
+            caller.resolve(target, to)?
+        } else {
+            // Markers, aborted records and compacted offsets may precede the record.
+            let stretch = Stretch {
+                from: progress.committed.unwrap_or(0).max(log.earliest),
+                to: log.latest,
+                max_records: 1,
+                max_seen: 1,
+                max_bytes: 1,
+            };
+            let found = caller.browse(target, stretch, |_| true)?;
+            let first = found.records.iter().next().map(|first| first.offset + 1);
+            let first = first.or(found.lost.map(|(_, end)| end));
+            first.ok_or_else(|| Fault::bad(format!("{topic}/{partition} has no record to skip")))?
+        };
+        Ok((progress.committed, to))
+    }
+}
+
+fn write_move(&(partition, from, to): &(u32, Option<i64>, i64), out: &mut Vec<u8>) {
+    json::object(out, |moved| {
+        moved.number("partition", partition);
+        moved.some_number("from", from).number("to", to);
+    });
+}

@@ -1,0 +1,160 @@
+//! Creating, altering and deleting a topic, and producing a record.
+
+use std::collections::BTreeMap;
+use std::iter::empty;
+use std::ops::ControlFlow::{Break, Continue};
+
+use serde::Deserialize;
+
+use crate::api::{ApiError, ErrorCode, Payload, Request, Response, Run, Target};
+use crate::broker::{Caller, Outcome, Resumed};
+use crate::format::header_block;
+use crate::fs::Fs;
+use crate::protocol::json_record::JsonRecord;
+use crate::session::http::fault::{Fault, object};
+use crate::session::http::{Context, Step};
+use crate::session::request::Event;
+
+use super::{invalid_body, text_of};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Topic {
+    name: Option<String>,
+    partitions: Option<u32>,
+    #[serde(default)]
+    configs: BTreeMap<String, serde_json::Value>,
+}
+
+impl Topic {
+    fn with_configs<T>(&self, apply: impl FnOnce(Vec<(&str, &str)>) -> T) -> T {
+        let values: Vec<_> = self.configs.values().map(text_of).collect();
+        let pairs = self.configs.keys().zip(&values);
+        apply(pairs.map(|(name, value)| (&**name, &**value)).collect())
+    }
+}
+
+pub(super) fn create<F: Fs>(body: &Topic, context: &mut Context<'_, F>) -> Result<Step<F>, Fault> {
+    let name = body.name.as_ref();
+    let topic = name.ok_or_else(|| invalid_body("it needs a name"))?;
+    let (topic, partitions) = (topic.as_bytes(), body.partitions);
+    body.with_configs(|configs| {
+        let request = Request::Create {
+            topic,
+            partitions,
+            configs,
+        };
+        change(topic, &[request], context)
+    })
+}
+
+pub(super) fn alter<F: Fs>(
+    topic: &[u8],
+    body: &Topic,
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, Fault> {
+    if body.name.is_some() || body.partitions.is_none() && body.configs.is_empty() {
+        return Err(invalid_body("it needs partitions or configs, and no name"));
+    }
+    // A refused count must not leave the settings changed.
+    if let Some(count) = body
+        .partitions
+        .filter(|_| !context.caller.is_topic_busy(topic))
+    {
+        context.caller.check_partitions(topic, count)?;
+        let current = context.caller.find_partition_count(topic)?;
+        if count <= current {
+            let reason = format!("partitions is {count}, but must be above the current {current}");
+            return Err(invalid_body(&reason));
+        }
+    }
+    body.with_configs(|configs| {
+        let alter = (!configs.is_empty()).then_some(Request::Alter { topic, configs });
+        let grow = body.partitions.map(|to| Request::Partitions(topic, to));
+        let requests: Vec<_> = alter.into_iter().chain(grow).collect();
+        change(topic, &requests, context)
+    })
+}
+
+pub(super) fn delete<F: Fs>(topic: &[u8], context: &mut Context<'_, F>) -> Result<Step<F>, Fault> {
+    change(topic, &[Request::Delete(topic)], context)
+}
+
+/// Executes the requests in order. The last one may wait while its partitions are created.
+fn change<F: Fs>(
+    topic: &[u8],
+    requests: &[Request<'_>],
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, Fault> {
+    if context.caller.is_topic_busy(topic) {
+        return Ok(Step::Retry(Event::NextTurn));
+    }
+    let mut is_parked = false;
+    for request in requests {
+        is_parked = matches!(context.caller.handle(request)?, Outcome::Parked);
+    }
+    Ok(context.in_steps(
+        move |context| match is_parked.then(|| context.caller.resume()) {
+            Some(Resumed::Reply(Response::Error(error))) => Err(error.into()),
+            Some(Resumed::Waiting) => Ok(Continue(Event::Wakeup)),
+            _ => Ok(Break(object(|_| {}))),
+        },
+    ))
+}
+
+pub(super) fn produce<F: Fs>(
+    topic: &[u8],
+    body: &[u8],
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, Fault> {
+    let record = JsonRecord::parse(body).map_err(|reason| invalid_body(&reason))?;
+    if record.headers.len() > usize::from(u16::MAX) {
+        return Err(invalid_body("a record has at most 65535 headers"));
+    }
+    let headers = record.headers.iter();
+    let headers = header_block(headers.map(|(name, value)| (name.as_bytes(), value.as_deref())));
+    let payload = Payload::Record {
+        timestamp: record.timestamp,
+        key: record.key.as_deref(),
+        value: record.value.as_deref(),
+        headers: &headers,
+    };
+    let (caller, client) = (&mut context.caller, &mut *context.client);
+    let partition = record.partition;
+    let target = Target { topic, partition };
+    if caller.is_topic_busy(topic) {
+        return Ok(Step::Retry(Event::NextTurn));
+    }
+    // Only once: if the creation fails, the append repeats it and gets the error.
+    client.creates_topic =
+        !client.creates_topic && caller.create_for_append(target, &payload, false);
+    if client.creates_topic {
+        return Ok(Step::Retry(Event::NextTurn));
+    }
+    let run = match caller.append_many(target, &payload, empty()) {
+        (_, Some(error)) => return Err(error.into()),
+        (run, None) => run.ok_or_else(not_stored)?,
+    };
+    Ok(Step::after(Event::Flush, move |context| {
+        context.in_steps(move |context| {
+            check_stored(&run, &context.caller)?;
+            Ok(Break(object(|stored| {
+                stored.number("partition", run.partition);
+                stored.number("offset", run.first_offset);
+            })))
+        })
+    }))
+}
+
+/// The result of an append, directly after the flush.
+pub(super) fn check_stored<F: Fs>(run: &Run, caller: &Caller<'_, F>) -> Result<(), ApiError> {
+    let verdict = caller.verdict(run);
+    if run.first_offset + i64::from(run.count) <= verdict.good_below {
+        return Ok(());
+    }
+    Err(verdict.error.clone().unwrap_or_else(not_stored))
+}
+
+fn not_stored() -> ApiError {
+    ApiError::new(ErrorCode::Storage, "the record could not be stored")
+}

@@ -1,0 +1,300 @@
+//! Request bodies, and the changes that `--http-writes` allows.
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::browser::{self, Answer};
+use crate::harness::{Client, Server};
+
+const JSON: &str = "Content-Type: application/json\r\n";
+const BODY_BYTES_MAX: usize = 2 * 1024 * 1024;
+
+fn start(flags: &[&str]) -> (Server, TempDir) {
+    let dir = tempfile::tempdir().unwrap();
+    (Server::start(&dir.path().join("data"), flags), dir)
+}
+
+fn head(request: &str, fields: &str) -> String {
+    format!("{request} HTTP/1.1\r\nHost: localhost:1\r\n{fields}\r\n")
+}
+
+fn send(client: &mut Client, request: &str, fields: &str, body: &str) -> Answer {
+    let fields = format!("{fields}Content-Length: {}\r\n", body.len());
+    client.send(head(request, &fields) + body);
+    Answer::read(client)
+}
+
+/// Checks the status, and returns the response.
+#[track_caller]
+fn post(server: &Server, path: &str, body: &Value, status: u16) -> Value {
+    let request = format!("POST /api/{path}");
+    let answer = send(&mut server.client(), &request, JSON, &body.to_string());
+    assert_eq!(answer.status, status, "{path} {body}: {}", answer.text());
+    answer.json()
+}
+
+fn delete(server: &Server, path: &str) -> u16 {
+    send(&mut server.client(), &format!("DELETE /api/{path}"), "", "").status
+}
+
+fn run(client: &mut Client, lines: &[&str]) {
+    for line in lines {
+        let reply = client.ask(line);
+        assert!(reply.starts_with("OK"), "{line}: {reply}");
+    }
+}
+
+fn records(server: &Server, topic: &str) -> Vec<Value> {
+    let path = format!("/api/topics/{topic}/records?max=1000");
+    let response = browser::json(server.address, &path);
+    response["records"].as_array().unwrap().clone()
+}
+
+#[test]
+fn without_the_flag_nothing_changes_and_the_error_names_it() {
+    let (server, _dir) = start(&[]);
+    run(&mut server.client(), &["CREATE t"]);
+    let refusal = post(&server, "topics/t/records", &json!({"value": "x"}), 405);
+    assert!(refusal.to_string().contains("--http-writes"));
+    assert_eq!(delete(&server, "topics/t"), 405);
+    assert!(records(&server, "t").is_empty());
+    assert_eq!(
+        browser::json(server.address, "/api/broker")["writes"],
+        false
+    );
+}
+
+#[test]
+fn what_another_site_can_send_is_refused_and_closes_the_connection() {
+    let (server, _dir) = start(&["--http-writes"]);
+    run(&mut server.client(), &["CREATE t"]);
+    let (produce, body) = ("POST /api/topics/t/records", r#"{"value":"x"}"#);
+    let from = |origin: &str| format!("{JSON}Origin: {origin}\r\n");
+    for (request, fields, status) in [
+        (produce, String::new(), 415),
+        (produce, "Content-Type: text/plain\r\n".into(), 415),
+        (
+            produce,
+            "Content-Type: text/plain; application/json\r\n".into(),
+            415,
+        ),
+        (produce, from("http://example.com"), 403),
+        (produce, from("http://localhost:2"), 403),
+        (produce, from("null"), 403),
+        ("DELETE /api/topics/t", from("http://example.com"), 403),
+        ("OPTIONS /api/topics/t", from("http://example.com"), 405),
+        (produce, format!("{JSON}Content-Length: 1\r\n"), 400),
+        (
+            produce,
+            format!("{JSON}Transfer-Encoding: chunked\r\n"),
+            400,
+        ),
+    ] {
+        let mut client = server.client();
+        let answer = send(&mut client, request, &fields, body);
+        assert_eq!(answer.status, status, "{request} {fields}");
+        assert!(!answer.fields.contains("Access-Control"));
+        assert_eq!(answer.field("X-Frame-Options"), Some("DENY"));
+        assert_eq!(client.rest(), "");
+    }
+    assert!(records(&server, "t").is_empty());
+    let mut client = server.client();
+    for fields in [
+        from("http://localhost:1"),
+        from("https://proxy.example.com") + "Sec-Fetch-Site: same-origin\r\n",
+        "Content-Type: Application/JSON ; charset=utf-8\r\n".into(),
+    ] {
+        assert_eq!(send(&mut client, produce, &fields, body).status, 200);
+    }
+}
+
+#[test]
+fn a_body_may_be_chunked_or_follow_100_continue_up_to_its_limit() {
+    // With so little memory, a body needs a reservation.
+    let (server, _dir) = start(&["--http-writes", "--max-memory-bytes", "16777216"]);
+    let produce = "POST /api/topics/t/records";
+    let chunked = head(produce, &format!("{JSON}Transfer-Encoding: chunked\r\n"));
+    let mut client = server.client();
+    for byte in format!("{chunked}4;a=b\r\n{{\"va\r\nA\r\nlue\":\"ab\"}}\r\n0\r\n\r\n").bytes() {
+        client.send([byte]);
+    }
+    assert_eq!(Answer::read(&mut client).json()["offset"], 0);
+    assert_eq!(records(&server, "t")[0]["value"], "ab");
+
+    let padded = |bytes: usize| r#"{"value":"x"}"#.to_owned() + &" ".repeat(bytes - 13);
+    let expect = |bytes| format!("{JSON}Expect: 100-continue\r\nContent-Length: {bytes}\r\n");
+    client.send(head(produce, &expect(BODY_BYTES_MAX)));
+    assert_eq!(client.line(), "HTTP/1.1 100 Continue\r");
+    assert_eq!(client.line(), "\r");
+    client.send(padded(BODY_BYTES_MAX));
+    assert_eq!(Answer::read(&mut client).json()["offset"], 1);
+    // The framing counts: 8 bytes before the data, and 7 after it.
+    let data = BODY_BYTES_MAX - 15;
+    client.send(format!(
+        "{chunked}{data:x}\r\n{}\r\n0\r\n\r\n",
+        padded(data)
+    ));
+    assert_eq!(Answer::read(&mut client).json()["offset"], 2);
+
+    for (request, status) in [
+        (head(produce, &expect(BODY_BYTES_MAX + 1)), 413),
+        (format!("{chunked}{:x}\r\n", BODY_BYTES_MAX - 9), 413),
+        (format!("{chunked}ffffffffffffffff\r\n"), 413),
+        (format!("{chunked}1\r\nabc\r\n"), 400),
+        (format!("{chunked}DELETE t\n"), 400),
+    ] {
+        let mut client = server.client();
+        client.send(&request);
+        assert_eq!(Answer::read(&mut client).status, status, "{request}");
+        assert_eq!(client.rest(), "");
+    }
+}
+
+#[test]
+fn a_topic_is_created_altered_written_and_deleted() {
+    let (server, _dir) = start(&["--http-writes"]);
+    let topic = json!({"name": "t", "partitions": 300, "configs": {"retention.ms": -1}});
+    post(&server, "topics", &topic, 200);
+    post(&server, "topics", &topic, 409);
+    let state = || {
+        let topic = browser::json(server.address, "/api/topics/t");
+        let mut configs = topic["configs"].as_array().unwrap().iter();
+        let retention = configs.find(|config| config["name"] == "retention.ms");
+        let partitions = topic["partitions"].as_array().unwrap().len();
+        (partitions, retention.unwrap()["source"] == "topic")
+    };
+    let change = |count| json!({"partitions": count, "configs": {"retention.ms": "default"}});
+    for refused in [change(2), json!({}), json!({"partition": 301}), json!([])] {
+        post(&server, "topics/t", &refused, 400);
+    }
+    assert_eq!(state(), (300, true));
+    post(&server, "topics/t", &change(301), 200);
+    assert_eq!(state(), (301, false));
+
+    let mut record = json!({"partition": 300, "timestamp": 5, "key_base64": "/w==", "value": null,
+        "headers": [["a", "x"], ["b", null]]});
+    let stored = post(&server, "topics/t/records", &record, 200);
+    assert_eq!(stored, json!({"partition": 300, "offset": 0}));
+    record["offset"] = 0.into();
+    assert_eq!(records(&server, "t"), [record]);
+    post(&server, "topics/t/records", &json!({"key": "k"}), 400);
+    let elsewhere = json!({"partition": 301, "value": ""});
+    post(&server, "topics/t/records", &elsewhere, 404);
+    assert_eq!([(); 2].map(|()| delete(&server, "topics/t")), [200, 404]);
+}
+
+#[test]
+fn a_reset_is_planned_whole_and_a_skip_passes_exactly_one_record() {
+    let (server, _dir) = start(&["--http-writes"]);
+    let mut client = server.client();
+    run(&mut client, &["CREATE t partitions=2", "PUT t/1 z"]);
+    run(&mut client, &["TXN BEGIN", "PUT t/0 gone", "TXN ABORT"]);
+    run(
+        &mut client,
+        &["PUT t/0 a", "PUT t/0 b", "COMMIT a=20b t/0 0"],
+    );
+    let reset = |body: Value, status| post(&server, "groups/a%20b/reset", &body, status);
+    let committed = || {
+        let group = browser::json(server.address, "/api/groups/a%20b");
+        [0, 1].map(|partition| group["partitions"][partition]["committed"].as_i64())
+    };
+    let plan = reset(json!({"topic": "t", "to": "latest", "dry_run": true}), 200);
+    assert_eq!(
+        plan["partitions"],
+        json!([{"partition": 0, "from": 0, "to": 4}, {"partition": 1, "from": null, "to": 1}])
+    );
+    reset(json!({"topic": "t", "to": 3}), 404);
+    reset(json!({"topic": "t", "to": "skip"}), 400);
+    reset(json!({"topic": "t", "partition": 2, "to": 0}), 404);
+    post(
+        &server,
+        "groups/x/reset",
+        &json!({"topic": "t", "to": 0}),
+        404,
+    );
+    assert_eq!(committed(), [Some(0), None]);
+    let skip = json!({"topic": "t", "partition": 0, "to": "skip"});
+    for (status, offset) in [(200, 3), (200, 4), (400, 4)] {
+        reset(skip.clone(), status);
+        assert_eq!(committed(), [Some(offset), None]);
+    }
+    run(&mut client, &["CONSUME a=20b t"]);
+    reset(json!({"topic": "t", "to": "-1h"}), 409);
+    reset(json!({"topic": "t", "to": "earliest", "force": true}), 200);
+    assert_eq!(committed(), [Some(0); 2]);
+}
+
+#[test]
+fn a_replay_returns_each_dead_letter_once_and_shares_its_position_with_the_command() {
+    let (server, _dir) = start(&["--http-writes"]);
+    let mut client = server.client();
+    let record = json!({"key": "k", "value": "v", "headers": [["own", "x"]]});
+    post(&server, "topics/jobs/records", &record, 200);
+    post(&server, "groups/q/replay", &json!({}), 404);
+    run(&mut client, &["CREATE dead"]);
+    client.list("QUEUE q errors.deadletterqueue.topic.name=dead");
+    let configs = browser::json(server.address, "/api/groups/q/configs");
+    assert!(configs.to_string().contains(r#""source":"queue""#));
+    let mut fail_job = |letter: usize| {
+        let (_, jobs) = client.list("TAKE q jobs");
+        run(&mut client, &[&format!("REJECT {}", &jobs[0][..16])]);
+        let (_, letters) = client.list(&format!("READ dead {letter} wait=60000"));
+        assert_eq!(letters.len(), 1);
+    };
+    let replay = |dry_run| {
+        post(
+            &server,
+            "groups/q/replay",
+            &json!({"dry_run": dry_run}),
+            200,
+        )
+    };
+    let command = || {
+        let output = std::process::Command::new(crate::harness::BINARY)
+            .args(["queues", "replay", "q", "-b", &server.address.to_string()])
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    fail_job(0);
+    let one = json!({"partitions": [{"topic": "jobs", "partition": 0, "records": 1}], "skipped": 0, "end": true});
+    assert_eq!([replay(true), replay(false)], [one.clone(), one]);
+    assert_eq!(command(), "");
+    fail_job(1);
+    assert_eq!(command(), "jobs\t0\t1\n");
+    assert_eq!(replay(false)["partitions"], json!([]));
+    let jobs = records(&server, "jobs");
+    assert_eq!(jobs.len(), 3);
+    for field in ["key", "value", "headers"] {
+        assert_eq!(jobs[1][field], record[field]);
+    }
+}
+
+#[test]
+fn an_open_transaction_is_aborted_and_any_other_id_is_not_found() {
+    let (server, _dir) = start(&["--http-writes"]);
+    let mut client = server.client();
+    run(&mut client, &["TXN BEGIN id=a/b", "PUT t open"]);
+    run(&mut server.client(), &["PUT t after"]);
+    assert!(records(&server, "t").is_empty());
+    let statuses =
+        ["other", "a%2Fb", "a%2Fb"].map(|id| delete(&server, &format!("transactions/{id}")));
+    assert_eq!(statuses, [404, 200, 404]);
+    assert_eq!(records(&server, "t")[0]["value"], "after");
+    assert!(client.ask("TXN COMMIT").starts_with("ERR"));
+}
+
+#[test]
+fn connected_clients_are_listed_anew_for_each_request() {
+    let (server, _dir) = start(&[]);
+    let mut clients = Vec::new();
+    for count in 1..=2 {
+        let mut client = server.client();
+        run(&mut client, &["PING"]);
+        clients.push(client);
+        let list = browser::json(server.address, "/api/clients");
+        let rows = list["clients"].as_array().unwrap();
+        assert_eq!(list["count"], rows.len());
+        let is_pinger = |row: &&Value| row["protocol"] == "line" && row["sent_bytes"] == 8;
+        assert_eq!(rows.iter().filter(is_pinger).count(), count, "{list}");
+    }
+}
