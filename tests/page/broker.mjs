@@ -1,6 +1,6 @@
 // A broker with a directory of its own, and lines to it.
 
-import { spawn } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -16,8 +16,8 @@ export class Broker {
   }
 
   /** Starts the program, and waits until it is ready. */
-  async run(address) {
-    this.process = spawn(process.env.PROGRAM, ['--listen', address, '--data-dir', join(this.directory, 'data')], { stdio: ['ignore', 'pipe', 'ignore'] });
+  async run(address, flags = []) {
+    this.process = spawn(process.env.PROGRAM, ['--listen', address, '--data-dir', join(this.directory, 'data'), ...flags], { stdio: ['ignore', 'pipe', 'ignore'] });
     this.ended = new Promise((resolve) => this.process.once('exit', resolve));
     const lines = createInterface({ input: this.process.stdout });
     const ready = new Promise((resolve) => lines.once('line', resolve));
@@ -31,8 +31,13 @@ export class Broker {
   }
 
   /** The same directory and the same port again. */
-  restart() {
-    return this.run(`127.0.0.1:${this.port}`);
+  restart(...flags) {
+    return this.run(`127.0.0.1:${this.port}`, flags);
+  }
+
+  /** Runs a line in bash, in which `mini-broker` is the program under test. */
+  bash(line) {
+    return execFileSync('bash', ['-ec', `mini-broker() { "$PROGRAM" "$@"; }; ${line}`], { cwd: this.directory }).toString();
   }
 
   async end() {

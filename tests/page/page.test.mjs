@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { readFile, rm } from 'node:fs/promises';
+import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
 import { connect } from 'node:net';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
@@ -193,6 +194,175 @@ test('a queue shows its records by state', async () => {
   assert.deepEqual(await row.getByRole('cell').allTextContents(), ['jobs / 0', '4', '2', '1', '0']);
 });
 
+async function allowWrites() {
+  await broker.kill();
+  await broker.restart('--http-writes');
+}
+
+/** Opens a form and fills in its fields. Returns the form with its command. */
+async function fill(title, values = {}) {
+  const form = page.locator('.change', { has: page.getByText(title, { exact: true }) });
+  if (await form.getAttribute('open') === null) await form.locator('summary').click();
+  for (const [label, value] of Object.entries(values)) {
+    const input = form.getByLabel(new RegExp(`^${label}`));
+    await (await input.evaluate((element) => element.tagName) === 'SELECT' ? input.selectOption(value) : input.fill(value));
+  }
+  return form;
+}
+
+const submit = async (title, values) => (await fill(title, values)).locator('button.writes').click();
+
+/** Checks what the dialog says, and presses one of its buttons. */
+async function decide(button, ...texts) {
+  const dialog = page.getByRole('dialog');
+  for (const text of texts) await dialog.getByText(text).waitFor();
+  await dialog.getByRole('button', { name: button, exact: true }).click();
+}
+
+const reported = (text) => page.locator('.toast').getByText(text).waitFor();
+/** The browser itself reports each request that is refused. */
+const forgiveRefusals = () => { complaints = complaints.filter((text) => !/^Failed to load resource: .* 4\d\d /.test(text)); };
+
+test('without the flag, forms offer only commands, and those do what the form says', async () => {
+  const text = `it's $(touch pwned) \`id\` "quoted" \\n\n\u202e${EVIL}`;
+  const run = async (title, values) => broker.bash(await (await fill(title, values)).locator('.command code').textContent());
+  await broker.say('PUT orders first', 'PUT orders second', "COMMIT -it's orders 0");
+  await open('#/topic/orders');
+  await run('Produce a record', { Key: text.replace('\n', ''), Value: text, Headers: 'a=b=c\nnone' });
+  const record = JSON.parse((await broker.say('READ orders 2 as=json')).split('\n')[1]);
+  assert.deepEqual([record.key, record.value, record.headers], [text.replace('\n', ''), text, [['a', 'b=c'], ['none', null]]]);
+  await page.getByText('--http-writes').first().waitFor();
+  assert.equal(await page.getByRole('button', { name: 'Produce' }).count(), 0);
+  await open("#/group/-it's");
+  assert.equal(await run('Skip one record'), 'orders\t0\t0\t1\n');
+  assert.equal(await run('Reset offsets', { 'Reset to': 'latest' }), 'orders\t0\t1\t3\n');
+  assert.equal(await run('Reset offsets', { 'Reset to': '2001-02-03 04:05' }), 'orders\t0\t3\t0\n');
+  assert.equal(broker.bash('ls'), 'data\n');
+});
+
+test('a topic is created, written, changed and deleted, and nothing happens without consent', async () => {
+  await allowWrites();
+  await open();
+  await submit('Create a topic', { Name: 'no spaces' });
+  await page.locator('.change .notice').getByText('no spaces').waitFor();
+  await submit('Create a topic', { Name: 'orders', Partitions: '2' });
+  await page.getByRole('heading', { name: 'orders' }).waitFor();
+  await submit('Change a setting', { Setting: 'retention.ms', 'New value': '3600000' });
+  await decide('Change', 'and becomes 3600000', 'may then delete records');
+  await page.getByRole('row', { name: 'retention.ms 3600000 1 h topic' }).waitFor();
+  await submit('Add partitions');
+  await decide('Add', 'from 2 to 3 partitions');
+  await reported('orders has 3 partitions');
+  await open('#/topic/orders/records');
+  await submit('Produce a record', { Key: 'anna', Partition: '2', Value: EVIL });
+  await reported('partition 2 at offset 0');
+  await page.getByRole('cell', { name: EVIL }).waitFor();
+  await submit('Produce a record', { Kind: 'tombstone' });
+  await decide('Produce', 'with the key "anna"');
+  await page.getByRole('cell', { name: 'tombstone' }).waitFor();
+  await broker.say('COMMIT billing orders/2 0');
+  await open('#/topic/orders');
+  await submit('Delete the topic');
+  await decide('Cancel', 'deletes 2 records', 'billing');
+  await broker.say('DESCRIBE orders');
+  await submit('Delete the topic');
+  await decide('Delete');
+  await reported('Deleted orders');
+  assert.doesNotMatch(await broker.say('TOPICS'), /orders/);
+  forgiveRefusals();
+});
+
+test("another site's page can neither cause a change nor frame this one", async () => {
+  await allowWrites();
+  await broker.say('CREATE orders');
+  const home = `http://127.0.0.1:${broker.port}`;
+  const site = createServer((_, response) => response.setHeader('Content-Type', 'text/html').end(`<iframe src="${home}/"></iframe>`));
+  await new Promise((resolve) => { site.listen(0, '127.0.0.1', resolve); });
+  await page.goto(`http://127.0.0.1:${site.address().port}/`);
+  await page.evaluate((topic) => {
+    const post = { method: 'POST', body: '{"value":"x"}', headers: { 'Content-Type': 'application/json' } };
+    return Promise.allSettled([fetch(`${topic}/records`, post), fetch(`${topic}/records`, { ...post, mode: 'no-cors' }), fetch(topic, { method: 'DELETE' })]);
+  }, `${home}/api/topics/orders`);
+  site.close().closeAllConnections();
+  assert.match(await broker.say('READ orders 0'), /^OK 0 /);
+  assert.ok(complaints.some((text) => text.includes('frame-ancestors')), complaints.join());
+  complaints = [];
+});
+
+test('a skip shows the record, and a reset shows each move and warns of members', async () => {
+  await allowWrites();
+  await broker.say(...numbered('orders', 0, 5), 'COMMIT billing orders 2');
+  await open('#/group/billing');
+  await submit('Skip one record');
+  await decide('Skip', 'value number 2');
+  await reported('Skipped offset 2');
+  const consumer = connect(broker.port, '127.0.0.1').resume();
+  consumer.write('CONSUME billing orders\n');
+  await page.getByRole('table', { name: 'Members' }).waitFor();
+  await submit('Reset offsets');
+  await decide('Reset anyway', 'repeats 3 offsets', 'has 1 member');
+  await reported('Reset 1 partition');
+  assert.match(await broker.say('COMMITTED billing orders'), /^0\t0\t5\t/m);
+  consumer.destroy();
+});
+
+test('a queue shows its settings and dead letters, and replays them', async () => {
+  await allowWrites();
+  const [receipt] = /^\w{16}/m.exec(await broker.say('CREATE dead', `PUT jobs ${EVIL}`, 'QUEUE workers errors.deadletterqueue.topic.name=dead', 'TAKE workers jobs lock=3600000'));
+  await broker.say(`REJECT ${receipt} no such image`, 'READ dead 0 wait=60000');
+  await open('#/group/workers');
+  await page.getByRole('row', { name: 'errors.deadletterqueue.topic.name dead queue' }).waitFor();
+  await page.getByRole('row', { name: `jobs / 0 / 0 1 no such image ${EVIL} no` }).waitFor();
+  await submit('Replay dead letters');
+  await decide('Replay', 'Replay 1 dead letter?', 'jobs / 0');
+  await page.getByRole('cell', { name: 'yes', exact: true }).waitFor();
+  await submit('Replay dead letters');
+  await reported('no new dead letters');
+  assert.match(await broker.say('TAKE workers jobs'), /^OK 1\n/);
+});
+
+test('a transaction is aborted from its row', async () => {
+  await allowWrites();
+  const worker = connect(broker.port, '127.0.0.1').resume();
+  worker.write('TXN BEGIN id=<b>a/b&c timeout=max\nPUT orders pending\n');
+  await open('#/transactions');
+  await page.getByRole('link', { name: '<b>a/b&c' }).click();
+  await submit('Abort a transaction');
+  await decide('Abort', 'Its partitions: orders/0');
+  await page.getByText('No transaction is open').waitFor();
+  worker.destroy();
+});
+
+test('clients, users and ACLs are listed', async () => {
+  await open('#/access');
+  await page.getByText('This broker has no users').waitFor();
+  await open('#/clients');
+  // ApiVersions v0 with the client id <b>.
+  const client = connect(broker.port, '127.0.0.1').resume();
+  client.write('0000000d001200000000000100033c623e', 'hex');
+  await page.getByRole('row', { name: /ANONYMOUS kafka <b>/ }).waitFor();
+  client.destroy();
+  await page.goto('about:blank');
+  const password = broker.bash('mini-broker users add root --admin --data-dir data').trim();
+  broker.bash("mini-broker users add shop --write 'orders*' --data-dir data");
+  await page.setExtraHTTPHeaders({ Authorization: `Basic ${btoa(`root:${password}`)}` });
+  await open('#/access');
+  await page.getByRole('row', { name: 'root admin: everything' }).waitFor();
+  await page.getByRole('row', { name: 'shop allow write topic orders prefix *' }).waitFor();
+});
+
+test('values take the width of the window until a record is opened', async () => {
+  await broker.say(`PUT orders ${'x'.repeat(80)}`);
+  await open('#/topic/orders/records');
+  const cell = page.getByRole('cell', { name: 'xxx' });
+  const isWhole = () => cell.evaluate((element) => element.scrollWidth <= element.clientWidth);
+  assert.ok(await isWhole());
+  await page.getByRole('button', { name: '0 / 0' }).click();
+  assert.ok(!await isWhole());
+  await page.getByRole('button', { name: 'Close' }).click();
+  assert.ok(await isWhole());
+});
+
 test('a topic tells of each of its groups how late it is', async () => {
   await broker.say('PUT orders x', ...Array.from({ length: 60 }, (_, i) => `COMMIT group-${10 + i} orders 0`));
   await open('#/topic/orders');
@@ -319,13 +489,14 @@ test('a thousand topics take a few dozen rows', async () => {
 });
 
 test('every view fits a narrow screen, in both themes', async () => {
-  await broker.say('CREATE orders partitions=2', ...numbered('orders', 0, 50), 'COMMIT billing orders/0 0');
+  await broker.say('CREATE orders partitions=2', ...numbered('orders', 0, 50), 'COMMIT billing orders/0 0', 'TAKE workers orders');
   await page.setViewportSize({ width: 360, height: 640 });
   for (const colorScheme of ['light', 'dark']) {
     await page.emulateMedia({ colorScheme });
-    for (const hash of ['#/', '#/topic/orders', '#/topic/orders/0?offset=1', '#/topic/orders/records', '#/groups', '#/group/billing']) {
+    for (const hash of ['#/', '#/topic/orders', '#/topic/orders/0?offset=1', '#/topic/orders/records', '#/groups', '#/group/billing', '#/group/workers', '#/clients']) {
       await open(hash);
       await page.locator('main .row:not(.head), main .drawing').first().waitFor();
+      await page.locator('details').evaluateAll((forms) => forms.forEach((form) => { form.open = true; }));
       assert.ok(await page.evaluate(() => document.scrollingElement.scrollWidth <= innerWidth), `${hash} is too wide`);
     }
   }

@@ -40,6 +40,20 @@ export async function get(parts, parameters = {}, /** @type {AbortSignal=} */ si
   return body;
 }
 
+/** A request that changes something. It is never repeated or given up, because it may have taken effect. */
+export async function send(/** @type {string} */ method, /** @type {string[]} */ parts, /** @type {object=} */ body = undefined) {
+  let response;
+  let result;
+  try {
+    response = await fetch(`/api/${path(parts)}`, { method, headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
+    result = await response.json();
+  } catch {
+    throw new Offline('The broker did not respond. The change may or may not have been made.');
+  }
+  if (!response.ok) throw new Refusal(response.status, result.error);
+  return result;
+}
+
 /** One group. A browser would remove `.` and `..` from the path. */
 export const getGroup = (/** @type {string} */ name, /** @type {AbortSignal} */ signal) => (/^\.\.?$/.test(name) ? get(['groups'], { name }, signal) : get(['groups', name], {}, signal));
 

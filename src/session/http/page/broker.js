@@ -2,9 +2,9 @@
 
 import { facts, h, renew } from './dom.js';
 import { span } from './format.js';
-import { settings } from './topic.js';
+import { settings } from './settings.js';
 
-/** @typedef {{ version: string, cluster_id: string, advertised: string, data_dir: string, fsync: string, uptime_ms: number, configs?: object[] }} Info */
+/** @typedef {{ version: string, cluster_id: string, advertised: string, data_dir: string, fsync: string, uptime_ms: number, configs?: { name: string, value: string, source: string }[] }} Info */
 
 /** @param {{ main: HTMLElement, broker: EventTarget & { info: Info | null }, signal: AbortSignal }} view */
 export function brokerView({ main, broker, signal }) {

@@ -116,20 +116,6 @@ export const miniBroker = (words, names = []) => {
   return shell(['mini-broker', ...words, ...connect(), ...guard, ...names]);
 };
 
-/** A change that the page does not make: its fields fill in the command that does. */
-export function change(title, fields, toLine) {
-  const inputs = fields.map(({ label, value, choices, ...props }) => {
-    const input = choices
-      ? h('select', {}, ...choices.map((choice) => h('option', {}, choice)))
-      : field({ ...props, value });
-    input.addEventListener('input', () => line.change(toLine(...inputs.map((each) => each.value))));
-    return Object.assign(input, { label });
-  });
-  const line = commandLine(toLine(...inputs.map((input) => input.value)));
-  return h('details.change', {}, h('summary', {}, title),
-    inputs.length > 0 && h('div.fields', {}, ...inputs.map((input) => h('label', {}, input.label, ' ', input))), line);
-}
-
 /** The title of a topic, with the ways between its views. */
 export function heading(title, here, current, partition = 0) {
   const tabs = { Overview: here, Files: `${here}/${partition}`, Records: `${here}/records` };

@@ -1,9 +1,11 @@
 // Consumer groups: members, who has which partition, and how far behind each is.
 
 import { get, getGroup, poll } from './api.js';
-import { change, commandLine, facts, h, miniBroker, netcat, notice, renew, search, shown } from './dom.js';
-import { count, groupLabel, many, named, shell, span, toGroup, toTopic } from './format.js';
+import { commandLine, facts, h, miniBroker, notice, renew, search, shown } from './dom.js';
+import { count, groupLabel, many, named, span, toGroup, toTopic } from './format.js';
+import { groupForms } from './group_forms.js';
 import { keyed, table } from './list.js';
+import { queueSections } from './queue.js';
 
 const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka', share: 'work queue' };
 
@@ -65,8 +67,8 @@ export function group({ main, parts: [, name = ''], signal }) {
     'Awaiting dead letter': keyed(({ failed = 0 }) => failed, count),
   }, toOldest);
   jobs.element.hidden = true;
-  const changes = h('div');
-  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, figures, members.element, places.element, jobs.element, changes);
+  const [queue, changes] = [h('div'), h('div.actions')];
+  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, figures, members.element, places.element, jobs.element, queue, changes);
 
   poll(signal, 2000, says, async () => {
     const now = await getGroup(name, signal);
@@ -80,27 +82,7 @@ export function group({ main, parts: [, name = ''], signal }) {
     places.element.hidden = isQueue;
     jobs.element.hidden = !isQueue;
     (isQueue ? jobs : places).show(now.partitions);
-    renew(changes, [...new Set(now.partitions.map((each) => each.topic))], (topics) => commands(name, topics));
+    renew(changes, [...new Set(now.partitions.map((each) => each.topic))], (topics) => groupForms(name, topics, isQueue));
+    if (isQueue && !queue.firstChild) queue.append(...queueSections(name, signal));
   });
-}
-
-function commands(name, topics) {
-  if (!name.isWellFormed()) return linesFor(name, topics);
-  const reset = (topic, to, place) => miniBroker(['groups', 'reset', `--topic=${topic}`, /earliest|latest/.test(to) ? to : `${to}=${place}`], [name]);
-  return [
-    change('Reset offsets', [{ label: 'Topic', choices: topics }, { label: 'Reset to', choices: ['--to-earliest', '--to-latest', '--to-offset', '--to-time'] },
-      { label: 'Offset or time', value: '-1h' }], reset),
-    change('Delete the group', [], () => miniBroker(['groups', 'delete'], [name])),
-  ];
-}
-
-/** The arguments of `mini-broker` are text, and the lines of the protocol are any bytes. */
-function linesFor(name, topics) {
-  const word = name.replace(/[^!-<>-~\u0080-\uffff]/g, (special) => `=${special.charCodeAt(0).toString(16).padStart(2, '0')}`);
-  const line = (words) => `printf '%s\\n' ${shell([words, 'QUIT'])} | ${netcat()}`;
-  return [
-    change('Reset offsets', [{ label: 'Partition', value: `${topics[0] ?? 'orders'}/0` }, { label: 'Offset or time', value: 'earliest' }],
-      (place, to) => line(`COMMIT ${word} ${place} ${to}`)),
-    change('Delete the group', [], () => line(`FORGET ${word}`)),
-  ];
 }

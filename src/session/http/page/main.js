@@ -1,5 +1,6 @@
 // The frame of the page: which view the address names, the connection, the theme, the keys.
 
+import { access, clients } from './admin.js';
 import { get, link, poll } from './api.js';
 import { brokerView } from './broker.js';
 import { Rates } from './chart.js';
@@ -28,7 +29,7 @@ const nowhere = () => main.append(h('h1', {}, 'No such page'), h('p', {}, h('a',
 
 /** The view for a path, by its first part and its length. */
 function choose(parts) {
-  const views = { '/0': topics, 'broker/1': brokerView, 'groups/1': groups, 'transactions/1': transactions, 'group/1': group, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
+  const views = { '/0': topics, 'access/1': access, 'broker/1': brokerView, 'clients/1': clients, 'groups/1': groups, 'transactions/1': transactions, 'group/1': group, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
   return views[`${parts[0] ?? ''}/${parts.length}`] ?? nowhere;
 }
 
@@ -105,6 +106,7 @@ route();
 poll(new AbortController().signal, 2000, null, async () => {
   broker.info = await get(['broker']);
   filtered.hidden = !broker.info.filtered;
+  document.documentElement.classList.toggle('can-write', broker.info.writes);
   const { stats, now } = broker.info;
   if (stats) broker.rates.add(now, [stats.records_in_total, stats.records_out_total]);
   broker.dispatchEvent(new Event('news'));

@@ -1,9 +1,10 @@
 // A partition's files, and how an offset is found in them.
 
 import { Refusal, get, insist, poll } from './api.js';
-import { change, facts, h, heading, miniBroker, notice, search, shown } from './dom.js';
+import { facts, h, heading, miniBroker, notice, search, shown } from './dom.js';
 import { drawing, passedOver } from './drawing.js';
 import { count, fromNow, many, offsetForm, size, time, toTopic } from './format.js';
+import { change } from './forms.js';
 import { keyed, table } from './list.js';
 import { card } from './record.js';
 

@@ -20,11 +20,11 @@ function kind(record, part) {
 /** A key or value in one line. */
 export function preview(record, part) {
   const what = kind(record, part);
-  if (what === 'text') return shown(record[part], { most: 240 });
+  if (what === 'text') return shown(record[part], { most: 400 });
   if (what !== 'bytes') return tag(what);
   const base64 = record[`${part}_base64`];
-  const bytes = fromBase64(base64.slice(0, 64));
-  return h('span.hex', {}, Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' '), base64.length > 64 && ' …');
+  const bytes = fromBase64(base64.slice(0, 128));
+  return h('span.hex', {}, Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' '), base64.length > 128 && ' …');
 }
 
 function laidOut(text) {

@@ -6,6 +6,7 @@ import { count, many, offsetForm, size, time, toTopic } from './format.js';
 import { list } from './list.js';
 import { Newest } from './newest.js';
 import { card, preview } from './record.js';
+import { produceForm } from './topic_forms.js';
 
 /** Records for one request, and for a page of what was asked. */
 const BATCH = 200;
@@ -58,7 +59,7 @@ export function records({ main, parts: [, topic], query, signal }) {
   const more = h('button.copy', { type: 'button', hidden: true, onclick: () => go(state.query, state.cursor) }, 'Continue');
   const done = h('progress', { max: 1, value: 0, 'aria-label': 'Scan progress' });
   const words = h('p.quiet', { role: 'status' });
-  const detail = h('aside', { 'aria-label': 'Record' }, h('p.quiet', {}, 'Choose a record to see all of it. The arrow keys move through the list.'));
+  const detail = h('aside', { 'aria-label': 'Record' });
   const open = (record) => {
     detail.replaceChildren(h('button.close', { type: 'button', 'aria-label': 'Close', onclick: close }, '×'), card(topic, record));
     detail.classList.add('open');
@@ -70,6 +71,7 @@ export function records({ main, parts: [, topic], query, signal }) {
     h('form.bar-of-tools', { onsubmit: (event) => { event.preventDefault(); ask({}); } },
       h('label', {}, 'Partition ', partition), h('label', {}, 'From ', from), h('label', {}, 'Show ', isolation),
       h('label.wide', {}, 'Search ', text), h('button', {}, 'Read'), follow, stop),
+    produceForm(topic, () => state.query.follow || start(state.query)),
     h('div.progress', {}, done, words, more), says, h('div.split', {}, all.element, detail));
   detail.addEventListener('keydown', (event) => event.key === 'Escape' && close());
 

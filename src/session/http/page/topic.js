@@ -1,11 +1,13 @@
-// One topic: its partitions, groups, settings, and the commands that change it.
+// One topic: its partitions, groups, settings, and the forms that change it.
 
 import { get, getGroup, poll } from './api.js';
 import { Rates, flow, strip } from './chart.js';
-import { change, facts, h, heading, miniBroker, notice, put, renew, shown } from './dom.js';
+import { facts, h, heading, notice, put, renew, shown } from './dom.js';
 import { count, fromNow, groupLabel, named, rate, size, span, time, toGroup, toTopic } from './format.js';
 import { behind } from './groups.js';
 import { keyed, table } from './list.js';
+import { settings } from './settings.js';
+import { produceForm, topicForms } from './topic_forms.js';
 
 const REASONS = {
   'retention.ms': 'because its records are then too old',
@@ -18,20 +20,6 @@ function forecast(next) {
   if (!next) return 'Retention has nothing to delete.';
   const when = next.next_at === null ? 'as the topic grows' : next.next_at > Date.now() ? `${fromNow(next.next_at)}, on ${time(next.next_at).slice(0, 16)}` : 'with the next pass';
   return `Retention deletes segment ${count(next.segment)} of partition ${next.partition} (${size(next.bytes)}) ${when}, ${REASONS[next.reason] ?? next.reason}.`;
-}
-
-export function settings(all) {
-  const body = all.map(({ name, value, source }) => h(source === 'topic' ? 'tr.own' : 'tr', {}, h('th', { scope: 'row' }, name),
-    h('td', {}, shown(value), readable(name, value)), h('td', {}, source)));
-  return h('table', {}, h('thead', {}, h('tr', {}, ...['Setting', 'Value', 'Set by'].map((name) => h('th', { scope: 'col' }, name)))), h('tbody', {}, ...body));
-}
-
-/** A long number in a unit that a person reads. */
-function readable(name, value) {
-  const n = Number(value);
-  if (!(n >= 1000) || n > 9e15) return null;
-  const words = name.endsWith('.ms') ? span(n) : name.endsWith('bytes') ? size(n) : null;
-  return words && h('small', {}, ` ${words}`);
 }
 
 export function topic({ main, parts: [, name], signal }) {
@@ -62,7 +50,7 @@ export function topic({ main, parts: [, name], signal }) {
   const configs = h('div.scroll');
   const changes = h('div');
   main.append(heading([shown(name)], here, 'Overview'), says, figures, disk, next, inOut, parts.element, groups.element, none,
-    h('div.halves', {}, h('section', {}, h('h2', {}, 'Settings'), configs), h('section', {}, h('h2', {}, 'Change it from a terminal'), changes)));
+    h('div.halves', {}, h('section', {}, h('h2', {}, 'Settings'), configs), h('section', {}, h('h2', {}, 'Actions'), produceForm(name), changes)));
 
   poll(signal, 2000, says, async () => {
     const now = await get(['topics', name], {}, signal);
@@ -79,7 +67,7 @@ export function topic({ main, parts: [, name], signal }) {
       return { ...each, rates: own };
     }));
     renew(configs, now.configs, settings);
-    renew(changes, [now.configs.map((each) => each.name), now.partitions.length], ([names, length]) => commands(name, names, length));
+    renew(changes, [now.configs.map((each) => each.name), now.partitions.length], ([names, length]) => topicForms(name, names, length));
     const readers = named(now.groups);
     groups.element.hidden = !readers.length;
     none.hidden = readers.length > 0;
@@ -97,14 +85,4 @@ export function topic({ main, parts: [, name], signal }) {
     }));
     return new Map(found);
   }
-}
-
-function commands(name, settings, partitions) {
-  return [
-    change('Change a setting', [{ label: 'Setting', choices: settings }, { label: 'New value', value: 'default' }],
-      (setting, value) => miniBroker(['topics', 'alter', '--config', `${setting}=${value}`], [name])),
-    change('Add partitions', [{ label: 'Total partitions', value: partitions + 1, size: 4 }],
-      (total) => miniBroker(['topics', 'alter', '--partitions', total], [name])),
-    change('Delete the topic', [], () => miniBroker(['topics', 'delete'], [name])),
-  ];
 }

@@ -2,9 +2,10 @@
 
 import { get, poll } from './api.js';
 import { Rates, chart, flow, strip } from './chart.js';
-import { change, commandLine, h, miniBroker, netcat, notice, put, search } from './dom.js';
+import { commandLine, h, miniBroker, netcat, notice, put, search } from './dom.js';
 import { count, many, rate, size, span, toTopic } from './format.js';
 import { list } from './list.js';
+import { createForm } from './topic_forms.js';
 
 const PAGE = 1000;
 
@@ -69,11 +70,9 @@ export function topics({ main, broker, signal }) {
   const total = h('p.quiet', { role: 'status' });
   const disk = strip();
   const all = list({ signal, label: 'Topics', height: 44, row, heads: ['topic', 'Topic', 'Records', 'Size', 'In/s', 'Out/s', 'Last 2 min', 'Partitions', 'Groups'], sortKeys: SORT_KEYS });
-  const full = h('div', { hidden: true }, ...overview(broker, disk, signal), h('div.bar-of-tools', {}, find, total), all.element,
-    change('Create a topic', [{ label: 'Name', value: 'orders' }, { label: 'Partitions', value: '3', size: 4 }],
-      (name, partitions) => miniBroker(['topics', 'create', '--partitions', partitions], [name])));
+  const full = h('div', { hidden: true }, ...overview(broker, disk, signal), h('div.bar-of-tools', {}, find, total), all.element);
   const empty = h('div', { hidden: true }, greeting());
-  main.append(h('h1.skip', {}, 'Topics'), says, empty, full);
+  main.append(h('h1.skip', {}, 'Topics'), says, empty, full, createForm());
 
   function show() {
     const text = find.value.toLowerCase();

@@ -1,0 +1,83 @@
+// Read-only views of the connected clients, and of users and ACLs.
+
+import { get, poll } from './api.js';
+import { commandLine, h, notice, put, search } from './dom.js';
+import { count, many, size } from './format.js';
+import { keyed, table } from './list.js';
+
+/**
+ * @typedef {{main: HTMLElement, signal: AbortSignal}} View
+ * @typedef {{address: string, user: string, protocol: ?string, tls: boolean, client: ?string, software: ?string, sent_bytes: number, queued_bytes: number}} Client
+ * @typedef {{user: string, admin: boolean}} User
+ * @typedef {{permission: string, user: string, operation: string, type: string, name: string, pattern: string, host: string}} Acl
+ */
+
+/** The items that have the typed text in one of their strings. */
+const matching = (/** @type {object[]} */ items, /** @type {HTMLInputElement} */ find) => items.filter((item) => Object.values(item)
+  .some((value) => typeof value === 'string' && value.toLowerCase().includes(find.value.toLowerCase())));
+
+export function clients(/** @type {View} */ { main, signal }) {
+  const says = notice();
+  const find = search('Find a client', { oninput: show });
+  const summary = h('p.quiet', { role: 'status' });
+  const all = table(signal, 'Clients', 'client', {
+    Address: (/** @type {Client} */ each) => each.address,
+    User: (/** @type {Client} */ each) => each.user,
+    Protocol: (/** @type {Client} */ each) => `${each.protocol ?? 'unknown'}${each.tls ? ', TLS' : ''}`,
+    'Client id': (/** @type {Client} */ each) => each.client ?? '',
+    Software: (/** @type {Client} */ each) => each.software ?? '',
+    Sent: keyed((/** @type {Client} */ each) => each.sent_bytes, size),
+    Queued: keyed((/** @type {Client} */ each) => each.queued_bytes, size),
+  }, null);
+  /** @type {Client[]} */
+  let known = [];
+  all.element.hidden = true;
+  main.append(h('div.title', {}, h('h1', {}, 'Clients'), find), says, summary, all.element);
+
+  function show() {
+    all.show(matching(known, find));
+  }
+
+  poll(signal, 2000, says, async () => {
+    const now = await get(['clients'], {}, signal);
+    known = now.clients;
+    put(summary, `${many(now.count, 'connection')}${now.count > known.length ? `; ${count(known.length)} are listed` : ''}`);
+    all.element.hidden = false;
+    show();
+  });
+}
+
+export function access(/** @type {View} */ { main, signal }) {
+  const says = notice();
+  const find = search('Find a user or ACL', { oninput: show });
+  const open = h('div', { hidden: true }, h('p', {}, 'This broker has no users, so everyone who reaches it may do everything. To protect it, run on its machine:'),
+    commandLine('mini-broker secure --data-dir DIR'));
+  const users = table(signal, 'Users', 'user', {
+    User: (/** @type {User} */ each) => each.user,
+    Permissions: (/** @type {User} */ each) => (each.admin ? 'admin: everything' : 'by ACL'),
+  }, null);
+  const acls = table(signal, 'ACLs', 'acl', {
+    'ACL of': (/** @type {Acl} */ each) => each.user,
+    Rule: (/** @type {Acl} */ each) => `${each.permission} ${each.operation}`,
+    Resource: (/** @type {Acl} */ each) => `${each.type} ${each.name}`,
+    Pattern: (/** @type {Acl} */ each) => each.pattern,
+    Host: (/** @type {Acl} */ each) => each.host,
+  }, null);
+  /** @type {{users: User[], acls: Acl[]}} */
+  let known = { users: [], acls: [] };
+  main.append(h('div.title', {}, h('h1', {}, 'Users and ACLs'), find), says, open, users.element, acls.element);
+
+  function show() {
+    users.element.hidden = !known.users.length;
+    acls.element.hidden = !known.acls.length;
+    users.show(matching(known.users, find));
+    acls.show(matching(known.acls, find));
+  }
+
+  show();
+  poll(signal, 5000, says, async () => {
+    known = await get(['security'], {}, signal);
+    open.hidden = known.users.length > 0;
+    show();
+  });
+}

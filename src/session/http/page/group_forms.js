@@ -1,0 +1,85 @@
+// The forms that change a group's offsets.
+
+import { get, send } from './api.js';
+import { h, miniBroker, netcat } from './dom.js';
+import { count, groupLabel, many, offsetForm, shell } from './format.js';
+import { change, grid, numeric } from './forms.js';
+import { preview } from './record.js';
+
+/** @typedef {{members: number, partitions: {partition: number, from: ?number, to: number}[]}} Reset */
+
+/** Partitions that a confirmation lists. */
+const LISTED = 100;
+
+/** A browser removes `.` and `..` from a path. */
+export const hasPath = (/** @type {string} */ name) => !/^\.\.?$/.test(name);
+
+const reset = (/** @type {string} */ group, /** @type {object} */ body) => /** @type {Promise<Reset>} */ (send('POST', ['groups', group, 'reset'], body));
+
+const warning = (/** @type {number} */ members) => members > 0
+  && h('p.notice', {}, `The group has ${many(members, 'member')}, whose next commit overwrites the new offset. Stop its consumers first.`);
+
+/** @returns {import('./forms.js').Action} */
+const resetAction = (/** @type {string} */ group) => ({
+  verb: 'Reset',
+  async plan(topic, partition, to) {
+    const body = { topic, partition: numeric(partition), to: offsetForm(to) };
+    const { members, partitions } = await reset(group, { ...body, dry_run: true });
+    const effect = (/** @type {number} */ shift) => (shift ? `${shift > 0 ? 'skips' : 'repeats'} ${many(Math.abs(shift), 'offset')}` : 'none');
+    const rows = partitions.slice(0, LISTED).map((move) => [`${topic} / ${move.partition}`, move.from === null ? 'nothing' : count(move.from), count(move.to),
+      move.from === null ? '' : effect(move.to - move.from)]);
+    return {
+      question: `Reset the offsets of ${groupLabel(group)}?`,
+      effects: [warning(members), grid(['Partition', 'Committed', 'New', 'Effect'], rows), partitions.length > LISTED && `And ${count(partitions.length - LISTED)} more.`],
+      verb: members ? 'Reset anyway' : 'Reset',
+      run: () => reset(group, { ...body, force: members > 0 }).then(() => `Reset ${many(partitions.length, 'partition')}.`),
+    };
+  },
+});
+
+/** @returns {import('./forms.js').Action} */
+const skipAction = (/** @type {string} */ group) => ({
+  verb: 'Skip',
+  async plan(topic, number) {
+    const body = { topic, partition: numeric(number) };
+    const { members, partitions: [{ partition, to }] } = await reset(group, { ...body, to: 'skip', dry_run: true });
+    const { records: [record] } = await get(['topics', topic, 'records'], { partition, from: to - 1, to, max: 1 });
+    return {
+      question: `Skip offset ${count(to - 1)} of ${topic} / ${partition}?`,
+      effects: [warning(members), `${groupLabel(group)} will not get this record, which stays in the topic.`,
+        record ? grid(['Key', 'Value'], [[preview(record, 'key'), preview(record, 'value')]]) : 'The record is damaged.'],
+      verb: members ? 'Skip anyway' : 'Skip',
+      // The offset that was shown, even if the group has moved since.
+      run: () => reset(group, { ...body, to, force: members > 0 }).then(() => `Skipped offset ${count(to - 1)}.`),
+    };
+  },
+});
+
+/** The flag of `groups reset` for what was typed. */
+function resetFlag(/** @type {string} */ typed) {
+  const to = offsetForm(typed);
+  if (/^(earliest|latest)$/.test(to)) return `--to-${to}`;
+  return /^\d+$/.test(to) ? `--to-offset=${to}` : `--to-time=${to.replace(/^@/, '')}`;
+}
+
+/** The arguments of `mini-broker` are text, and the lines of the protocol are any bytes. */
+function lineFor(/** @type {string} */ verb, /** @type {string} */ group, rest = '') {
+  const word = group.replace(/[^!-<>-~\u0080-\uffff]/g, (special) => `=${special.charCodeAt(0).toString(16).padStart(2, '0')}`);
+  return `printf '%s\\n' ${shell([`${verb} ${word}${rest}`, 'QUIT'])} | ${netcat()}`;
+}
+
+export function groupForms(/** @type {string} */ group, /** @type {string[]} */ topics, /** @type {boolean} */ isQueue) {
+  const isText = !/\p{Cs}/u.test(group);
+  const place = (/** @type {string} */ topic, /** @type {string} */ partition) => (partition ? `${topic}/${partition}` : topic);
+  const command = (/** @type {string} */ where, /** @type {string} */ flag) => miniBroker(['groups', 'reset', `--topic=${where}`, flag], [group]);
+  const topic = { label: 'Topic', choices: topics };
+  return [
+    topics.length > 0 && change('Reset offsets', [topic, { label: 'Partition', placeholder: 'all', size: 4 },
+      { label: 'Reset to', value: 'earliest', placeholder: 'latest, 42, -1h or a date' }],
+    (name, partition, to) => (isText ? command(place(name, partition), resetFlag(to)) : lineFor('COMMIT', group, ` ${place(name, partition || '0')} ${offsetForm(to)}`)),
+    hasPath(group) ? resetAction(group) : undefined),
+    topics.length > 0 && isText && !isQueue && change('Skip one record', [topic, { label: 'Partition', value: 0, size: 4 }],
+      (name, partition) => command(place(name, partition), '--shift-by=1'), hasPath(group) ? skipAction(group) : undefined),
+    change('Delete the group', [], () => (isText ? miniBroker(['groups', 'delete'], [group]) : lineFor('FORGET', group))),
+  ].filter(Boolean);
+}
