@@ -17,12 +17,14 @@ pub mod import;
 mod launch;
 mod limits;
 mod mirror;
+mod new_topics;
 mod old_records;
 mod online;
 pub mod produce;
 mod queues;
 pub mod repair;
 pub mod retention;
+mod run;
 mod screen;
 mod secrets;
 mod secure;
@@ -78,6 +80,8 @@ struct Cli {
 enum Command {
     #[command(after_long_help = serve::EXAMPLES)]
     Serve(launch::Launch),
+    #[command(after_long_help = launch::RUN_EXAMPLES)]
+    Run(launch::Run),
     Import(import::Args),
     Dump(dump::Args),
     Verify(verify::Args),
@@ -117,12 +121,11 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         }
         Err(answer) => return print(&answer),
     };
+    let matches = matches.subcommand().map_or(&matches, |(_, own)| own);
     match cli.command {
-        None => launch::run(&cli.serve, &matches),
-        Some(Command::Serve(args)) => launch::run(
-            &args,
-            matches.subcommand_matches("serve").unwrap_or(&matches),
-        ),
+        None => launch::run(&cli.serve, matches, &[]),
+        Some(Command::Serve(args)) => launch::run(&args, matches, &[]),
+        Some(Command::Run(args)) => launch::run(&args.launch, matches, &args.command),
         Some(Command::Import(args)) => import::run(&args),
         Some(Command::Dump(args)) => dump::run(&args),
         Some(Command::Verify(args)) => verify::run(&args),

@@ -140,6 +140,21 @@ pub(super) fn partitions(text: &str) -> Result<u32, String> {
     number.ok_or_else(|| format!("expected a whole number from 1 to {}", u32::MAX))
 }
 
+/// A setting, for clap; the broker checks its name and value.
+pub(super) fn config(text: &str) -> Result<(String, String), String> {
+    match text.split_once('=') {
+        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
+        _ => Err("use the form name=value".to_owned()),
+    }
+}
+
+pub(super) fn borrowed(configs: &[(String, String)]) -> Vec<(&str, &str)> {
+    configs
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect()
+}
+
 /// A plain offset, for clap.
 pub(super) fn plain_offset(text: &str) -> Result<i64, String> {
     let number = text.parse().ok().filter(|number| *number >= 0);

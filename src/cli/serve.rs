@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -15,7 +16,7 @@ use log::LevelFilter;
 use crate::addr::Address;
 use crate::api::counted;
 use crate::broker::{Broker, Settings, policy_store};
-use crate::clock::SystemClock;
+use crate::clock::{Clock, SystemClock};
 use crate::config::{
     self, DATA_DIR, LISTEN, MAX_BACKLOG_BYTES, MAX_BATCH_BYTES, MAX_CONNECTIONS, MAX_FETCH_BYTES,
     MAX_MEMORY_BYTES, MAX_PARTITIONS, MAX_TOPICS, MIN_FREE_BYTES, RETENTION_TOTAL_BYTES,
@@ -26,6 +27,8 @@ use crate::protocol::line;
 use crate::storage::FsyncPolicy;
 use crate::sys;
 
+use super::new_topics::NewTopic;
+use super::run::Supervisor;
 use super::tls_flags::TlsFlags;
 use super::{Failure, limits, signals, stderr};
 
@@ -37,6 +40,7 @@ Examples:
   mini-broker --listen 127.0.0.1:9092 --listen unix:/run/mini-broker.sock
   mini-broker --fsync 100ms --data-dir /srv/log  faster; a power cut can lose 100 ms
   mini-broker --config segment.bytes=64MiB       a default for topics; names are Kafka's
+  mini-broker --temp --create-topic orders:3     for tests: a free port, and no data is kept
   mini-broker --config-file server.properties --check
   printf 'PUT orders hello\\nREAD orders 0\\nQUIT\\n' | nc 127.0.0.1 9092
 
@@ -86,6 +90,10 @@ pub struct Args {
     /// A setting of the broker, or the default of a topic setting; repeat for more
     #[arg(long, value_name = "NAME=VALUE", value_parser = config::parse_config)]
     config: Vec<(String, String)>,
+
+    /// Create this topic before the ready line, unless it exists; repeat for more
+    #[arg(long, value_name = "NAME[:PARTITIONS[:SETTING=VALUE]...]")]
+    create_topic: Vec<NewTopic>,
 
     #[arg(long, value_name = "N", help = MAX_CONNECTIONS.help,
         default_value_t = MAX_CONNECTIONS.default_count(), value_parser = |text: &str| MAX_CONNECTIONS.parse_count(text))]
@@ -210,20 +218,26 @@ impl Args {
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check(args)?;
     args.check_protection(None, None)?;
-    run_with(args, &[], "")
+    run_with(args, &[], "", &[])
 }
 
-/// Serves with arguments that were checked. Logs `warnings` first, and prints `banner` after the ready line.
+/// Serves with arguments that were checked. Logs `warnings` first, and prints `banner` after the ready line. With a `command`,
+/// it prints nothing, serves until that ends, and returns its exit code.
 pub(super) fn run_with(
     args: &Args,
     warnings: &[String],
     banner: &str,
+    command: &[OsString],
 ) -> Result<ExitCode, Failure> {
-    stderr::start_log(LevelFilter::Info, args.log_format);
+    let level = match command {
+        [] => LevelFilter::Info,
+        _ => LevelFilter::Warn,
+    };
+    stderr::start_log(level, args.log_format);
     for warning in warnings {
         log::warn!("{warning}");
     }
-    let result = serve(args, banner);
+    let result = serve(args, banner, command);
     stderr::finish_log();
     result
 }
@@ -241,7 +255,7 @@ pub(super) fn check(args: &Args) -> Result<(), Failure> {
     check_advertised(args)
 }
 
-fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
+fn serve(args: &Args, banner: &str, command: &[OsString]) -> Result<ExitCode, Failure> {
     let max_descriptors = sys::raise_descriptor_limit().unwrap_or_else(|e| {
         log::warn!("the limit of file descriptors cannot be raised: {e}");
         DESCRIPTORS_UNKNOWN
@@ -253,13 +267,22 @@ fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
         listeners = net::bind_all(&args.listen)?;
         Ok(())
     });
-    let broker = broker.map_err(Failure::Failed)?;
+    let mut broker = broker.map_err(Failure::Failed)?;
+    for topic in &args.create_topic {
+        topic.create(&mut broker, clock.now())?;
+    }
     limits::report(args.max_partitions);
     let addresses: Vec<Address> = listeners.iter().map(Bound::address).collect();
     if !broker.is_protected() {
         args.tls.warn_if_exposed(&addresses);
     }
-    let stop = signals::catch_stops().map_err(|e| failed("catching signals", e))?;
+    let (supervisor, stop) = if command.is_empty() {
+        let stop = signals::catch_stops().map_err(|e| failed("catching signals", e))?;
+        (None, stop)
+    } else {
+        let (supervisor, stop) = Supervisor::start(command, &addresses)?;
+        (Some(supervisor), stop)
+    };
     let advertised = advertised(&args.advertise, &addresses);
     let serving = EventLoop::new(broker, listeners, stop, clock, args.limits(max_descriptors))
         .map_err(|e| failed("polling sockets", e))?
@@ -275,10 +298,12 @@ fn serve(args: &Args, banner: &str) -> Result<ExitCode, Failure> {
             hosts: args.http_host.clone(),
         });
     limits::check_left(max_descriptors).map_err(Failure::Failed)?;
-    announce(addresses, &args.data_dir, banner);
+    if supervisor.is_none() {
+        announce(addresses, &args.data_dir, banner);
+    }
     serving.run().map_err(Failure::Failed)?;
     log::info!("stopped");
-    Ok(ExitCode::SUCCESS)
+    Ok(supervisor.map_or(ExitCode::SUCCESS, |mut supervisor| supervisor.finish()))
 }
 
 fn on_or_off(text: &str) -> Result<bool, String> {

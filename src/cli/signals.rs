@@ -11,14 +11,16 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::thread;
 
-use signal_hook::consts::{SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGXFSZ};
+use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGXFSZ};
 use signal_hook::flag;
+use signal_hook::iterator::SignalsInfo;
+use signal_hook::iterator::exfiltrator::WithOrigin;
 use signal_hook::low_level::{emulate_default_handler, pipe};
 
 use crate::sys;
 
 /// What a shell adds to the number of the signal that ended a process.
-const EXIT_BY_SIGNAL: i32 = 128;
+pub(super) const EXIT_BY_SIGNAL: i32 = 128;
 
 /// Whether Ctrl-C ends process 1 at once.
 static INTERRUPT_ENDS: LazyLock<Arc<AtomicBool>> = LazyLock::new(ends);
@@ -76,6 +78,19 @@ pub(super) fn catch_stops() -> io::Result<UnixStream> {
     set_interrupt_caught(true);
     OTHERS_END.store(false, Ordering::SeqCst);
     Ok(ours)
+}
+
+/// Catches SIGCHLD, and the signals that are meant for a child. One that is ignored stays so, for the child too.
+pub(super) fn catch_for_child() -> io::Result<SignalsInfo<WithOrigin>> {
+    let signals = SignalsInfo::<WithOrigin>::new([SIGCHLD])?;
+    for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2] {
+        if !sys::is_ignored(signal)? {
+            signals.add_signal(signal)?;
+        }
+    }
+    set_interrupt_caught(true);
+    OTHERS_END.store(false, Ordering::SeqCst);
+    Ok(signals)
 }
 
 /// Has `speak` called before SIGINT, SIGTERM or SIGHUP ends the process. Whoever started it sees that signal, as without this, and one that is

@@ -10,7 +10,7 @@ use crate::api::ErrorCode;
 use crate::client::{Admin, ConfigSource, Error, PartitionHealth};
 
 use super::failure::failure;
-use super::online::{self, Cell, Connect, Rows};
+use super::online::{self, Cell, Connect, Rows, borrowed};
 use super::{Failure, start_words};
 
 /// List, create, alter, describe, trim or delete topics.
@@ -49,7 +49,7 @@ enum Action {
         #[arg(long, value_name = "N", value_parser = online::partitions)]
         partitions: Option<u32>,
         /// A setting of the topic; repeat for more
-        #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
+        #[arg(long, value_name = "NAME=VALUE", value_parser = online::config)]
         config: Vec<(String, String)>,
         /// Do nothing if the topic exists
         #[arg(long)]
@@ -66,7 +66,7 @@ enum Action {
         #[arg(long, value_name = "N", value_parser = online::partitions)]
         partitions: Option<u32>,
         /// A setting of the topic; the value `default` restores the broker's value; repeat for more
-        #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
+        #[arg(long, value_name = "NAME=VALUE", value_parser = online::config)]
         config: Vec<(String, String)>,
         #[command(flatten)]
         connect: Connect,
@@ -94,14 +94,6 @@ enum Action {
         #[command(flatten)]
         connect: Connect,
     },
-}
-
-/// A config as it is typed. What is allowed is the broker's to say.
-fn config(text: &str) -> Result<(String, String), String> {
-    match text.split_once('=') {
-        Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err("use the form name=value".to_owned()),
-    }
 }
 
 /// Does it. What changes something prints nothing.
@@ -206,13 +198,6 @@ fn content_with(
         Err(error) if is_content && error.is_refusal(code) => Ok(()),
         result => result.map_err(failure),
     }
-}
-
-fn borrowed(configs: &[(String, String)]) -> Vec<(&str, &str)> {
-    configs
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()))
-        .collect()
 }
 
 fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {

@@ -110,7 +110,7 @@ fn the_manual_has_a_page_for_each_subcommand() {
     let (code, _, err) = tool(&["man", "serve", "nothing"]);
     assert!(code == 2 && err.contains("has none"), "{err}");
     let (code, _, err) = tool(&["man", "nothing"]);
-    assert!(code == 2 && err.contains("serve, import"), "{err}");
+    assert!(code == 2 && err.contains("serve, run, import"), "{err}");
 }
 
 #[test]

@@ -13,6 +13,7 @@ mod completions;
 mod configuration;
 mod dump;
 mod import;
+mod run;
 mod setup;
 mod shell;
 mod upkeep;

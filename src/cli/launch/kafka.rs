@@ -3,6 +3,7 @@
 use clap::ArgAction;
 
 use crate::broker::configs::broker_names;
+use crate::cli::new_topics;
 
 use super::plan::{Origin, Plan, Rank};
 use super::properties::{Properties, items, matches};
@@ -41,6 +42,7 @@ const NO_EFFECT: &[&str] = &[
 /// Names that have a translation of their own.
 const TRANSLATED: &[&str] = &[
     "config.file",
+    "create.topics",
     "log.dirs",
     "authorizer.class.name",
     "listeners",
@@ -72,6 +74,31 @@ pub(super) fn is_interpreted(name: &str) -> bool {
         || super::flags()
             .get_arguments()
             .any(|flag| flag.get_long() == Some(&long))
+}
+
+/// Takes the lists of topics to create out of `found`. Their values may hold commas.
+pub(super) fn translate_topics(found: &mut Properties, plan: &mut Plan) -> Result<(), String> {
+    let separators = found.remove("create.topics.separator");
+    if let Some((list, origin)) = found.remove("create.topics") {
+        let separators = separators.as_ref().map_or("", |(text, _)| text);
+        for item in new_topics::split(&list, separators).iter().rev() {
+            let topic = new_topics::from_kafka_form(item);
+            let topic = topic.map_err(|error| format!("{origin}: {error}"))?;
+            plan.set("create-topic", [topic], &origin);
+        }
+    }
+    if let Some((
+        _,
+        Origin {
+            rank: Rank::File | Rank::Variable,
+            ..
+        },
+    )) = found.get("create.topic")
+        && let Some((list, origin)) = found.remove("create.topic")
+    {
+        plan.set("create-topic", new_topics::split(&list, ""), &origin);
+    }
+    Ok(())
 }
 
 /// # Errors

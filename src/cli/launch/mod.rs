@@ -9,6 +9,7 @@ mod placeholders;
 mod plan;
 mod properties;
 mod protection;
+mod temporary;
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -24,6 +25,7 @@ use crate::fs::disk::DiskFs;
 use super::online::Rows;
 use super::{Failure, secrets, serve, usage_line};
 use plan::{Origin, Plan, Rank, is_true};
+use temporary::TemporaryData;
 
 /// Run the broker; this is the default without a subcommand.
 #[derive(Debug, PartialEq, clap::Args)]
@@ -40,9 +42,32 @@ pub(super) struct Launch {
     #[arg(long)]
     container: bool,
 
+    /// For tests: use a directory that is deleted at the end, and by default a free port, --fsync never and --http-writes
+    #[arg(long)]
+    temp: bool,
+
     #[command(flatten)]
     flags: serve::Args,
 }
+
+/// Run a command with a temporary broker, and return its exit code
+///
+/// The broker is that of `serve --temp`. The command finds it in `KAFKA_BOOTSTRAP_SERVERS`, `SPRING_KAFKA_BOOTSTRAP_SERVERS`,
+/// `MINI_BROKER_CONNECT` and `SCHEMA_REGISTRY_URL`.
+#[derive(Debug, clap::Args)]
+pub(super) struct Run {
+    #[command(flatten)]
+    pub(super) launch: Launch,
+
+    /// The command and its arguments
+    #[arg(required = true, trailing_var_arg = true)]
+    pub(super) command: Vec<OsString>,
+}
+
+pub(super) const RUN_EXAMPLES: &str = "\
+Examples:
+  mini-broker run -- go test ./...
+  mini-broker run --create-topic orders:3 --create-topic users:1:cleanup.policy=compact -- pytest";
 
 /// The flags of `serve` that every source can set.
 fn flags() -> clap::Command {
@@ -54,8 +79,24 @@ fn flags() -> clap::Command {
     command
 }
 
-pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Failure> {
-    let mut plan = launch.plan(matches).map_err(Failure::Usage)?;
+/// `command` is that of `run`, or empty.
+pub(super) fn run(
+    launch: &Launch,
+    matches: &ArgMatches,
+    command: &[OsString],
+) -> Result<ExitCode, Failure> {
+    let is_temporary = launch.temp || !command.is_empty();
+    if is_temporary && matches.value_source("data_dir") == Some(ValueSource::CommandLine) {
+        return Err(Failure::Usage(
+            "--data-dir cannot be used with `run` or --temp, which delete their data; use `mini-broker serve` without --temp to keep it".to_owned(),
+        ));
+    }
+    let temporary = is_temporary.then(TemporaryData::create).transpose()?;
+    let mut plan = Plan::default();
+    if let Some(temporary) = &temporary {
+        temporary.apply(&mut plan);
+    }
+    let mut plan = launch.plan(plan, matches).map_err(Failure::Usage)?;
     let args = parse(&plan)?;
     serve::check(&args)?;
     let data_dir = plan.data_dir();
@@ -86,11 +127,11 @@ pub(super) fn run(launch: &Launch, matches: &ArgMatches) -> Result<ExitCode, Fai
         container::prepare(&data_dir, &mut plan.warnings)?;
         banner = container::BANNER;
     }
-    serve::run_with(&args, &plan.warnings, banner)
+    serve::run_with(&args, &plan.warnings, banner, command)
 }
 
 impl Launch {
-    fn plan(&self, matches: &ArgMatches) -> Result<Plan, String> {
+    fn plan(&self, mut plan: Plan, matches: &ArgMatches) -> Result<Plan, String> {
         let file = self
             .config_file
             .clone()
@@ -99,10 +140,11 @@ impl Launch {
             .map(|path| properties::from_file(&path))
             .transpose()?
             .unwrap_or_default();
-        let mut plan = Plan::default();
         if self.container {
             container::set_defaults(&mut plan);
             found.extend(properties::from_environment("KAFKA_", Rank::KafkaVariable)?);
+        } else {
+            found.extend(properties::topic_variables());
         }
         found.extend(properties::from_environment(
             "MINI_BROKER_",
@@ -111,6 +153,7 @@ impl Launch {
         plan.warnings.extend(placeholders::resolve(&mut found)?);
         let has_listeners = found.contains_key("listeners");
         listeners::translate(&mut found, self.container, &mut plan)?;
+        kafka::translate_topics(&mut found, &mut plan)?;
         kafka::translate(&found, &mut plan)?;
         let origin = Origin::new(Rank::Flag, "flag");
         for flag in flags().get_arguments() {

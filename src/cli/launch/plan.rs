@@ -82,19 +82,20 @@ impl Plan {
             .map_or_else(|| DATA_DIR.into(), PathBuf::from)
     }
 
-    /// Sets a flag other than `--config`, unless a higher source has.
+    /// Sets a flag other than `--config`, unless a higher source has. The topics of all sources are created.
     pub(super) fn set(
         &mut self,
         name: &str,
         values: impl IntoIterator<Item = impl Into<OsString>>,
         origin: &Origin,
     ) {
-        if self.rank(name) <= Some(origin.rank) {
-            self.flags.insert(
-                name.to_owned(),
-                (values.into_iter().map(Into::into).collect(), origin.clone()),
-            );
+        let mut values: Vec<_> = values.into_iter().map(Into::into).collect();
+        if name == "create-topic" {
+            values.extend_from_slice(self.flag(name));
+        } else if self.rank(name) > Some(origin.rank) {
+            return;
         }
+        self.flags.insert(name.to_owned(), (values, origin.clone()));
     }
 
     /// Sets any flag. The values of `--config` merge by setting.

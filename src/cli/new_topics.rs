@@ -1,0 +1,87 @@
+//! Topics that are created at startup: `--create-topic` and `KAFKA_CREATE_TOPICS`.
+
+use std::str::FromStr;
+
+use crate::api::{Now, quoted};
+use crate::broker::Broker;
+use crate::broker::configs::Overrides;
+use crate::fs::Fs;
+
+use super::failure::Failure;
+use super::online;
+
+/// `NAME[:PARTITIONS[:SETTING=VALUE]...]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct NewTopic {
+    name: String,
+    partitions: Option<u32>,
+    settings: Vec<(String, String)>,
+}
+
+impl FromStr for NewTopic {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut parts = text.split(':');
+        let name = online::topic(parts.next().unwrap_or_default())?;
+        let partitions = parts.next().filter(|count| !count.is_empty());
+        let partitions = partitions.map(online::partitions).transpose();
+        let partitions = partitions.map_err(|error| format!("partitions: {error}"))?;
+        let settings: Option<Vec<_>> = parts.map(|part| part.split_once('=')).collect();
+        let settings = settings.ok_or("use the form NAME[:PARTITIONS[:SETTING=VALUE]...]")?;
+        Overrides::of_topic(settings.iter().copied()).map_err(|error| error.message)?;
+        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        Ok(Self {
+            name,
+            partitions,
+            settings: settings.into_iter().map(owned).collect(),
+        })
+    }
+}
+
+impl NewTopic {
+    pub(super) fn create(&self, broker: &mut Broker<impl Fs>, now: Now) -> Result<(), Failure> {
+        let (name, settings) = (&self.name, online::borrowed(&self.settings));
+        broker
+            .create_if_missing(name, self.partitions, &settings, now)
+            .map_err(|error| {
+                Failure::Failed(format!("cannot create topic {name}: {}", error.message))
+            })
+    }
+}
+
+/// Splits a list of topics at white space, at `separators`, and at commas other than that of `compact,delete`.
+pub(super) fn split(list: &str, separators: &str) -> Vec<String> {
+    let is_separator =
+        |c: char| c == ',' || c.is_whitespace() || !c.is_alphanumeric() && separators.contains(c);
+    let is_policy = |word: Option<&str>| matches!(word, Some("compact" | "delete"));
+    let mut topics: Vec<String> = Vec::new();
+    for item in list.split(is_separator).filter(|item| !item.is_empty()) {
+        let continues = |last: &&mut String| {
+            last.contains(':')
+                && is_policy(last.rsplit([':', '=']).next())
+                && is_policy(item.split(':').next())
+        };
+        match topics.last_mut().filter(continues) {
+            Some(last) => last.extend([",", item]),
+            None => topics.push(item.to_owned()),
+        }
+    }
+    topics
+}
+
+/// Translates `NAME:PARTITIONS:REPLICAS[:POLICY]` to a value of `--create-topic`. There is always one replica.
+pub(super) fn from_kafka_form(item: &str) -> Result<String, String> {
+    let is_count = |text| online::count(text).is_ok();
+    match *item.split(':').collect::<Vec<_>>() {
+        [_] | [_, _] => Ok(item.to_owned()),
+        [name, partitions, replicas] if is_count(replicas) => Ok(format!("{name}:{partitions}")),
+        [name, partitions, replicas, policy] if is_count(replicas) => {
+            Ok(format!("{name}:{partitions}:cleanup.policy={policy}"))
+        }
+        _ => Err(format!(
+            "'{}' is not NAME:PARTITIONS:REPLICAS[:POLICY]",
+            quoted(item.as_bytes())
+        )),
+    }
+}
