@@ -21,6 +21,7 @@ mod new_topics;
 mod old_records;
 mod online;
 pub mod produce;
+mod queue_admin;
 mod queues;
 pub mod repair;
 pub mod retention;
@@ -41,6 +42,7 @@ mod tail;
 mod target;
 mod tls_flags;
 pub mod topics;
+mod transactions;
 mod trim;
 mod users;
 pub mod verify;
@@ -90,9 +92,12 @@ enum Command {
     Retention(retention::Args),
     Produce(produce::Args),
     Consume(consume::Args),
+    #[command(visible_alias = "topic")]
     Topics(topics::Args),
+    #[command(visible_alias = "group")]
     Groups(groups::Args),
     Queues(queues::Args),
+    Transactions(transactions::Args),
     Mirror(mirror::Args),
     Secure(secure::Args),
     Users(users::Args),
@@ -137,6 +142,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Topics(args)) => topics::run(&args),
         Some(Command::Groups(args)) => groups::run(&args),
         Some(Command::Queues(args)) => queues::run(&args),
+        Some(Command::Transactions(args)) => transactions::run(&args),
         Some(Command::Mirror(args)) => mirror::run(&args),
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::Users(args)) => users::run(&args),
@@ -167,13 +173,10 @@ fn connect_last(mut args: Vec<OsString>) -> Vec<OsString> {
         next.and_then(|next| next.to_str())
             .is_some_and(|next| !next.starts_with('-'))
     };
+    let is_flag = |word: &str| matches!(word, "--connect" | "--bootstrap-server" | "--brokers");
     let words = match args.get(1).and_then(|first| first.to_str()) {
-        Some("--connect" | "--bootstrap-server" | "-b") => 2,
-        Some(first)
-            if first.starts_with("--connect=") || first.starts_with("--bootstrap-server=") =>
-        {
-            1
-        }
+        Some(first) if first == "-b" || is_flag(first) => 2,
+        Some(first) if first.split_once('=').is_some_and(|(flag, _)| is_flag(flag)) => 1,
         Some(_) | None => return args,
     };
     if !is_of_a_subcommand(args.get(1 + words)) {

@@ -32,7 +32,7 @@ const CONNECT_VARIABLE: &str = "MINI_BROKER_CONNECT";
 #[derive(Debug, clap::Args)]
 pub(super) struct Connect {
     /// Address of the broker, `HOST[:PORT]`, `tls://HOST[:PORT]`, unix:PATH or `file:CLIENT.CONF`; default: `$MINI_BROKER_CONNECT`, or 127.0.0.1:9092 without it
-    #[arg(short = 'b', long, visible_alias = "bootstrap-server", value_name = "ADDR", value_parser = endpoint)]
+    #[arg(short = 'b', long, visible_aliases = ["bootstrap-server", "brokers"], value_name = "ADDR", value_parser = endpoint)]
     connect: Option<Endpoint>,
 }
 
@@ -138,6 +138,18 @@ pub(super) fn group(text: &str) -> Result<String, String> {
 pub(super) fn partitions(text: &str) -> Result<u32, String> {
     let number = text.parse().ok().filter(|number| *number >= 1);
     number.ok_or_else(|| format!("expected a whole number from 1 to {}", u32::MAX))
+}
+
+/// A replication factor, for clap. Kafka's -1 is the default.
+pub(super) fn replication_factor(text: &str) -> Result<u64, String> {
+    count(if text == "-1" { "1" } else { text })
+}
+
+/// Warns that a topic gets fewer replicas than were requested.
+pub(super) fn warn_of_replicas(factor: Option<u64>) {
+    if let Some(factor @ 2..) = factor {
+        log::warn!("the replication factor is 1, not {factor}: this broker does not replicate");
+    }
 }
 
 /// A setting, for clap; the broker checks its name and value.

@@ -20,7 +20,7 @@ use super::{Failure, say, start_words};
 
 const POLL: Duration = Duration::from_millis(200);
 
-/// Manage work queues.
+/// List, describe or alter work queues, or replay their dead letters.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub(super) struct Args {
@@ -30,11 +30,15 @@ pub(super) struct Args {
 
 const EXAMPLES: &str = "\
 Examples:
+  mini-broker queues list
+  mini-broker queues alter resizers --config share.delivery.count.limit=10
   mini-broker queues replay resizers --dry-run
   mini-broker queues replay resizers";
 
 #[derive(Debug, Subcommand)]
 enum Action {
+    #[command(flatten)]
+    Admin(super::queue_admin::Action),
     /// Return each dead letter of a queue once to its topic and partition, and print topic, partition and count
     Replay {
         /// Name of the queue
@@ -53,12 +57,15 @@ enum Action {
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
-    let Action::Replay {
-        queue,
-        dry_run,
-        json,
-        connect,
-    } = &args.action;
+    let (queue, dry_run, json, connect) = match &args.action {
+        Action::Admin(action) => return action.run().map(|()| ExitCode::SUCCESS),
+        Action::Replay {
+            queue,
+            dry_run,
+            json,
+            connect,
+        } => (queue, dry_run, json, connect),
+    };
     let mut replay = Replay::new(connect.endpoint()?, queue, *dry_run)?;
     let result = replay.run();
     let mut rows = Rows::new(*json);
@@ -108,7 +115,7 @@ impl Replay {
         let name = quoted(queue.as_bytes());
         if info.partitions.is_empty() {
             return Err(Failure::Failed(format!(
-                "there is no queue '{name}'; `mini-broker groups list --long` shows queues with the type share"
+                "there is no queue '{name}'; `mini-broker queues list` shows all"
             )));
         }
         let dead_letters = info.config::<String>(DEAD_LETTER_TOPIC);

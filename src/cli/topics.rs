@@ -46,8 +46,11 @@ enum Action {
         #[arg(value_parser = online::topic)]
         topic: String,
         /// Number of partitions; default: num.partitions of the broker
-        #[arg(long, value_name = "N", value_parser = online::partitions)]
+        #[arg(short, long, value_name = "N", value_parser = online::partitions)]
         partitions: Option<u32>,
+        /// Accepted for scripts that were written for Kafka; there is always one replica
+        #[arg(short, long, visible_alias = "replicas", value_name = "N", value_parser = online::replication_factor)]
+        replication_factor: Option<u64>,
         /// A setting of the topic; repeat for more
         #[arg(long, value_name = "NAME=VALUE", value_parser = online::config)]
         config: Vec<(String, String)>,
@@ -63,7 +66,7 @@ enum Action {
         #[arg(value_parser = online::topic)]
         topic: String,
         /// New number of partitions; it can only grow
-        #[arg(long, value_name = "N", value_parser = online::partitions)]
+        #[arg(short, long, value_name = "N", value_parser = online::partitions)]
         partitions: Option<u32>,
         /// A setting of the topic; the value `default` restores the broker's value; repeat for more
         #[arg(long, value_name = "NAME=VALUE", value_parser = online::config)]
@@ -108,9 +111,11 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             topic,
             partitions,
             config,
+            replication_factor,
             if_not_exists,
             connect,
         } => {
+            online::warn_of_replicas(*replication_factor);
             let created = connect
                 .admin()?
                 .create(topic, *partitions, &borrowed(config));

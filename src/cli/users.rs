@@ -91,6 +91,9 @@ struct Grants {
     /// Allow consuming in this group; a final * makes a prefix; repeat for more; default with --read: the user's name
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
+    /// Allow transactions with this id; a final * makes a prefix; repeat for more
+    #[arg(long, value_name = "ID")]
+    transactional_id: Vec<String>,
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -186,6 +189,8 @@ impl Grants {
                 .iter()
                 .map(|group| allow(Operation::Read, Group(group.as_bytes()))),
         );
+        let ids = self.transactional_id.iter();
+        acls.extend(ids.map(|id| allow(Write, TransactionalId(id.as_bytes()))));
         if self.monitor {
             let all = [Cluster, Topic(b"*"), Group(b"*"), TransactionalId(b"*")];
             acls.extend(all.map(|resource| allow(Operation::Describe, resource)));

@@ -4,6 +4,8 @@
 
 mod answers;
 mod offline;
+#[cfg(feature = "cli")]
+pub(super) mod transactions;
 
 use std::time::{Duration, Instant};
 
@@ -459,7 +461,7 @@ impl Admin {
 }
 
 /// ` name=value` for each.
-fn config_words(configs: &[(&str, &str)]) -> Result<String, Error> {
+pub(super) fn config_words(configs: &[(&str, &str)]) -> Result<String, Error> {
     let mut words = String::new();
     for (name, value) in configs {
         words.push(' ');

@@ -39,12 +39,15 @@ pub use crate::api::{
 #[doc(inline)]
 pub use crate::record::Isolation;
 pub use admin::{Admin, Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
-#[cfg(feature = "cli")]
-pub(crate) use consumer::queue::Lease;
 pub use consumer::{Consumer, Fetched, GroupOptions, Options as ConsumerOptions, Records, Reset};
 pub use endpoint::Endpoint;
 pub use error::{Error, Refusal};
 pub use producer::{
     Delivery, Message, Options as ProducerOptions, Placed, Producer, Transaction,
     TransactionOptions,
+};
+#[cfg(feature = "cli")]
+pub(crate) use {
+    admin::transactions::OpenTransaction,
+    consumer::queue::{Lease, QueueRow},
 };

@@ -196,3 +196,21 @@ fn commands_and_http_advise_no_verb_of_the_line_protocol() {
         assert!(response.contains(end), "{response}");
     }
 }
+
+#[test]
+fn the_words_of_rpk_and_kafka_work() {
+    let broker = mini_broker::testing::Broker::start();
+    let rpk = |line: &str| {
+        let line = line.replace("ADDR", broker.addr());
+        let output = std::process::Command::new(crate::BINARY)
+            .args(line.split(' '))
+            .output()
+            .unwrap();
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    assert_eq!(rpk("topic create a -p 3 -r 1 --brokers ADDR"), "");
+    assert!(rpk("--brokers=ADDR topic create b --replication-factor 3").contains("is 1, not 3"));
+    assert_eq!(rpk("--brokers ADDR topic list"), "a\t3\t0\t0\nb\t1\t0\t0\n");
+    assert_eq!(rpk("group list --brokers ADDR"), "");
+}

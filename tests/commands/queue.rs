@@ -462,3 +462,31 @@ fn the_brokers_settings_are_the_defaults_of_queues() {
     let result = ended(worker(&broker, &["--exec", "false", "--count", "1"]));
     assert!(result.err.contains("delivery 1, the last"), "{result:?}");
 }
+
+#[test]
+fn queues_are_listed_described_and_altered() {
+    let broker = with_jobs("a\nb\nc\n");
+    run(&broker, &["consume", "t", "--group", "no-queue"]).good();
+    let queues = |line: &str| run(&broker, &line.split(' ').collect::<Vec<_>>());
+    assert_eq!(queues("queues describe q").code, 1);
+    queues("queues alter q --config share.delivery.count.limit=2").good();
+    assert_eq!(
+        queues("queues alter q --config share.delivery.count.limit=0").code,
+        2
+    );
+    ended(worker(&broker, &["--count", "1"])).good();
+    assert_eq!(queues("queues list").good(), "q\t0\t2\t0\t0\t0\n");
+    let described = queues("queues describe q").good();
+    assert!(
+        described.contains("config\tshare.delivery.count.limit\t2\tqueue\n"),
+        "{described}"
+    );
+    assert!(
+        described.ends_with("partition\tt\t0\t2\t0\t0\t0\n"),
+        "{described}"
+    );
+    queues("queues alter q --config share.delivery.count.limit=default").good();
+    let described = queues("queues describe q --json").good();
+    let setting = r#"{"config":"share.delivery.count.limit","value":"5","source":"default"}"#;
+    assert!(described.contains(setting), "{described}");
+}

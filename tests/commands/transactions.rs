@@ -218,3 +218,34 @@ fn repair_restores_lost_markers_and_rebuilds_a_damaged_index() {
         }
     }
 }
+
+#[test]
+fn an_open_transaction_is_listed_described_and_aborted_by_its_id() {
+    let broker = Broker::start();
+    let id = "a b=\\n";
+    let mut producer = Producer::connect(broker.addr()).unwrap();
+    let options = TransactionOptions::default().id(id);
+    let mut txn = producer.transaction_with(options).unwrap();
+    txn.send(&Message::to("t").value("open")).unwrap();
+    txn.flush().unwrap();
+    run_with_input(&broker, &["produce", "t"], b"later\n").good();
+    let listed = run(&broker, &["transactions", "list", "--json"]).good();
+    assert!(
+        listed.starts_with(r#"{"id":"a b=\\n","age_ms":"#),
+        "{listed}"
+    );
+    assert!(listed.ends_with(",\"partitions\":1}\n"), "{listed}");
+    let described = run(&broker, &["transactions", "describe", id]).good();
+    assert!(described.ends_with("\tt\t0\n"), "{described}");
+    run(&broker, &["transactions", "abort", id]).good();
+    assert!(txn.commit().is_err());
+    assert_eq!(run(&broker, &["consume", "t"]).good(), "later\n");
+    assert_eq!(run(&broker, &["transactions", "list"]).good(), "");
+    for action in ["describe", "abort"] {
+        let result = run(&broker, &["transactions", action, id]);
+        assert!(
+            result.code == 1 && result.err.contains("no open transaction"),
+            "{result:?}"
+        );
+    }
+}

@@ -160,3 +160,18 @@ fn what_is_typed_wrongly_gets_one_clear_answer() {
     }
     assert!(!dir.path().join("data").exists());
 }
+
+#[test]
+fn a_new_user_may_write_with_its_transactional_ids_only() {
+    let dir = tempfile::tempdir().unwrap();
+    for (line, expected) in [
+        ("users add root --admin", 0),
+        ("users add shop --transactional-id shop-*", 0),
+        ("acls check shop write --transactional-id shop-1", 0),
+        ("acls check shop write --transactional-id other", 1),
+    ] {
+        let args: Vec<_> = line.split(' ').chain(["--data-dir", "data"]).collect();
+        let (code, _, err) = tool_in(dir.path(), &args, b"");
+        assert_eq!(code, expected, "{line}: {err}");
+    }
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::lines::{self, Line};
 use super::records::{Chunk, Pool, Records};
+use crate::client::admin::config_words;
 use crate::client::words::{group_line, number_of, numbers, text_of, topic_word};
 use crate::client::{Admin, Error};
 
@@ -19,7 +20,8 @@ pub(crate) struct Lease {
 /// The response to `QUEUE`.
 #[derive(Debug, Default)]
 pub(crate) struct QueueInfo {
-    configs: Vec<(String, String)>,
+    /// Name, value and source.
+    pub(crate) configs: Vec<[String; 3]>,
     pub(crate) partitions: Vec<QueueRow>,
 }
 
@@ -36,18 +38,15 @@ pub(crate) struct QueueRow {
 
 impl QueueInfo {
     pub(crate) fn config<T: std::str::FromStr>(&self, name: &str) -> Option<T> {
-        self.configs
-            .iter()
-            .find(|config| config.0 == name)?
-            .1
-            .parse()
-            .ok()
+        let [_, value, _] = self.configs.iter().find(|[other, ..]| other == name)?;
+        value.parse().ok()
     }
 
     fn add(&mut self, fields: &[Vec<u8>]) -> Option<()> {
         match fields {
-            [kind, name, value, ..] if kind == b"config" => {
-                self.configs.push((text_of(name)?, text_of(value)?));
+            [kind, name, value, source, ..] if kind == b"config" => {
+                self.configs
+                    .push([text_of(name)?, text_of(value)?, text_of(source)?]);
             }
             [kind, topic, partition, ready, locked, delayed, failed, ..]
                 if kind == b"partition" =>
@@ -79,6 +78,15 @@ impl Admin {
                 .ok_or_else(|| Error::unexpected(&fields.join(&b'\t')))?;
         }
         Ok(info)
+    }
+
+    pub(crate) fn alter_queue(
+        &mut self,
+        queue: &str,
+        configs: &[(&str, &str)],
+    ) -> Result<(), Error> {
+        self.queue(queue, config_words(configs)?.trim_start())
+            .map(drop)
     }
 
     /// `TAKE`. The leases are in the order of the records.

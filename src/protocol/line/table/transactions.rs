@@ -81,7 +81,9 @@ pub(crate) fn write_list(open: &[TxnDescription], now_ms: i64, out: &mut Vec<u8>
         } else {
             partitions.join(",")
         };
-        out.extend_from_slice(&escape(txn.id.as_bytes()));
+        // In a field of a response, a backslash begins an escape.
+        let id = String::from_utf8_lossy(&escape(txn.id.as_bytes())).replace('\\', "=5C");
+        out.extend_from_slice(id.as_bytes());
         out.extend_from_slice(
             format!(
                 "\t{}\t{}\t{partitions}\n",

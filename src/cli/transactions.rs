@@ -1,0 +1,110 @@
+//! `mini-broker transactions`: finds and aborts open transactions.
+
+use std::process::ExitCode;
+
+use crate::api::quoted;
+use crate::client::{Admin, OpenTransaction};
+
+use super::online::{Cell, Connect, Rows};
+use super::{Failure, start_words};
+
+/// List, describe or abort open transactions.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker transactions list
+  mini-broker transactions describe export-7
+  mini-broker transactions abort export-7";
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Print a line for each open transaction, oldest first: id, age and timeout in milliseconds, number of partitions
+    List {
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Print a line for each partition of an open transaction: id, age and timeout in milliseconds, topic, partition
+    Describe {
+        /// The transactional id
+        id: String,
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Abort an open transaction, which discards its records
+    Abort {
+        /// The transactional id
+        id: String,
+        #[command(flatten)]
+        connect: Connect,
+    },
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    start_words();
+    match &args.action {
+        Action::List { json, connect } => {
+            let mut open = connect.admin()?.open_transactions()?;
+            open.sort_by_key(|txn| std::cmp::Reverse(txn.age_ms));
+            let mut rows = Rows::new(*json);
+            for txn in &open {
+                let count = Cell::from(txn.partitions.len() as u64);
+                rows.row(&cells(txn, &[("partitions", count)]));
+            }
+            rows.print()?;
+        }
+        Action::Describe { id, json, connect } => {
+            let txn = find(&mut connect.admin()?, id)?;
+            let mut rows = Rows::new(*json);
+            let mut row = |topic, partition| {
+                rows.row(&cells(&txn, &[("topic", topic), ("partition", partition)]));
+            };
+            for (topic, partition) in &txn.partitions {
+                row(Cell::from(topic.as_str()), Cell::from(*partition));
+            }
+            if txn.partitions.is_empty() {
+                row(Cell::None, Cell::None);
+            }
+            rows.print()?;
+        }
+        Action::Abort { id, connect } => {
+            let mut admin = connect.admin()?;
+            find(&mut admin, id)?;
+            admin.abort_transaction(id)?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn cells<'a>(
+    txn: &'a OpenTransaction,
+    more: &[(&'static str, Cell<'a>)],
+) -> Vec<(&'static str, Cell<'a>)> {
+    let own = [
+        ("id", txn.id.as_str().into()),
+        ("age_ms", txn.age_ms.into()),
+        ("timeout_ms", txn.timeout_ms.into()),
+    ];
+    [&own, more].concat()
+}
+
+fn find(admin: &mut Admin, id: &str) -> Result<OpenTransaction, Failure> {
+    let mut open = admin.open_transactions()?.into_iter();
+    open.find(|txn| txn.id == id).ok_or_else(|| {
+        Failure::Failed(format!(
+            "no open transaction has the id '{}'; `mini-broker transactions list` shows those that this user may describe",
+            quoted(id.as_bytes())
+        ))
+    })
+}
