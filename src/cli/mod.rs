@@ -14,6 +14,7 @@ pub mod dump;
 mod failure;
 pub mod groups;
 pub mod import;
+mod kafka_scripts;
 mod launch;
 mod limits;
 mod mirror;
@@ -114,7 +115,11 @@ enum Command {
 /// What the person who typed the command has to know; nothing was printed of it yet.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure> {
     signals::prepare();
-    let args = connect_last(args.into_iter().collect());
+    let args: Vec<_> = args.into_iter().collect();
+    if let Some(result) = kafka_scripts::run(&args) {
+        return result;
+    }
+    let args = connect_last(args);
     let (cli, matches) = match parse(&args) {
         Ok(parsed) => parsed,
         Err(error) if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand => {

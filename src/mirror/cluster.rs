@@ -73,35 +73,22 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub(super) fn connect(side: &'static str, bootstrap: &Bootstrap) -> Result<Self> {
-        let mut failures = Vec::new();
-        for endpoint in &bootstrap.servers {
-            let any = match Connection::open(endpoint, bootstrap.scram) {
-                Err(Error::Retriable(message)) => {
-                    failures.push(message);
-                    continue;
-                }
-                result => result?,
-            };
-            let mut cluster = Self {
-                side,
-                controller: -1,
-                nodes: BTreeMap::new(),
-                topics: BTreeMap::new(),
-                any,
-                coordinators: BTreeMap::new(),
-                request_limits: BTreeMap::new(),
-                names: BTreeMap::new(),
-                endpoint: endpoint.clone(),
-                scram: bootstrap.scram,
-                connections: BTreeMap::new(),
-            };
-            cluster.refresh()?;
-            return Ok(cluster);
-        }
-        Err(Error::Retriable(format!(
-            "cannot reach {side}: {}",
-            failures.join("; ")
-        )))
+        let (endpoint, any) = bootstrap.connect(side)?;
+        let mut cluster = Self {
+            side,
+            controller: -1,
+            nodes: BTreeMap::new(),
+            topics: BTreeMap::new(),
+            any,
+            coordinators: BTreeMap::new(),
+            request_limits: BTreeMap::new(),
+            names: BTreeMap::new(),
+            endpoint: endpoint.clone(),
+            scram: bootstrap.scram,
+            connections: BTreeMap::new(),
+        };
+        cluster.refresh()?;
+        Ok(cluster)
     }
 
     pub(super) fn refresh(&mut self) -> Result<()> {

@@ -48,7 +48,29 @@ impl Bootstrap {
                 scram: None,
             });
         };
-        let file = ClientFile::read(Path::new(path))?;
+        Self::from_file(Path::new(path), None)
+    }
+
+    /// Connects to the first server that responds. `side` names the cluster in an error.
+    pub(super) fn connect(&self, side: &str) -> Result<(&Endpoint, Connection)> {
+        let mut failures = Vec::new();
+        for endpoint in &self.servers {
+            match Connection::open(endpoint, self.scram) {
+                Err(Error::Retriable(message)) => failures.push(message),
+                result => return Ok((endpoint, result?)),
+            }
+        }
+        let failures = failures.join("; ");
+        Err(Error::Retriable(format!("cannot reach {side}: {failures}")))
+    }
+
+    /// `servers` replaces those of the file.
+    pub(crate) fn from_file(
+        path: &Path,
+        servers: Option<&str>,
+    ) -> std::result::Result<Self, String> {
+        let file = ClientFile::read(path)?;
+        let path = path.display();
         let name = file
             .get("sasl.mechanism")
             .or(file.get("sasl.mechanisms"))
@@ -59,8 +81,8 @@ impl Bootstrap {
                 "{path}: sasl.mechanism is {name:?}; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
             ));
         }
-        let servers = file
-            .servers()?
+        let servers = servers
+            .map_or_else(|| file.servers(), Ok)?
             .split(',')
             .map(|server| file.endpoint_at(server));
         Ok(Self {
@@ -85,7 +107,7 @@ impl Frame {
 pub(super) struct Connection {
     stream: Stream,
     address: String,
-    versions: Vec<ApiVersion>,
+    pub(super) versions: Vec<ApiVersion>,
     in_flight: VecDeque<Call>,
     correlation_id: i32,
 }

@@ -1,0 +1,134 @@
+//! What the binary does under the names of Kafka's scripts, which health checks and init containers call.
+
+mod target;
+mod topics;
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+
+use crate::api::counted;
+use crate::protocol::wire::{APIS, Api};
+
+use super::failure::Failure;
+use super::online::print_out;
+use target::Target;
+
+/// Print the Kafka APIs of a broker; `mini-broker status` shows its health
+#[derive(Debug, Parser)]
+#[command(name = "kafka-broker-api-versions", version, infer_long_args = true)]
+struct ApiVersions {
+    #[command(flatten)]
+    target: Target,
+}
+
+/// The part of Confluent's utility that waits for a broker
+#[derive(Debug, Parser)]
+#[command(name = "cub")]
+enum Cub {
+    /// Wait until the broker responds
+    KafkaReady {
+        /// How many brokers must run; mini-broker is one
+        expected_brokers: usize,
+        /// Seconds to wait
+        timeout: u32,
+        /// Address of the broker; default: that of --config
+        #[arg(
+            short,
+            long = "bootstrap_broker_list",
+            required_unless_present = "config"
+        )]
+        bootstrap: Option<String>,
+        /// Properties for TLS and SASL
+        #[arg(short, long)]
+        config: Option<PathBuf>,
+    },
+}
+
+/// `None` if the program has another name.
+pub(super) fn run(args: &[OsString]) -> Option<Result<ExitCode, Failure>> {
+    let name = Path::new(args.first()?).file_name()?.to_str()?;
+    let (parsed, ours) = match name.strip_suffix(".sh").unwrap_or(name) {
+        "kafka-topics" => (parse::<topics::Args>(args).map(|args| args.run()), "topics"),
+        "kafka-broker-api-versions" => {
+            (parse::<ApiVersions>(args).map(|args| args.run()), "status")
+        }
+        "cub" => (parse(args).map(Cub::run), "status"),
+        _ => return None,
+    };
+    Some(parsed.unwrap_or_else(|error| {
+        if !error.use_stderr() {
+            return print_out(error.to_string().as_bytes()).map(|()| ExitCode::SUCCESS);
+        }
+        let message = format!(
+            "{}; this {name} has only the common options, and `mini-broker {ours}` has more",
+            super::usage_line(&error)
+        );
+        // Kafka's scripts exit with 1 for wrong arguments too.
+        Err(if name == "cub" {
+            Failure::Usage(message)
+        } else {
+            Failure::Failed(message)
+        })
+    }))
+}
+
+fn parse<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
+    super::start_words();
+    super::secrets::parse(args, |args| T::try_parse_from(args))
+}
+
+impl ApiVersions {
+    /// Like Kafka's script, it does not wait for the broker.
+    fn run(&self) -> Result<ExitCode, Failure> {
+        let (_, overview) = self.target.wait(Duration::ZERO)?;
+        let lines = overview.versions.iter().map(|api| {
+            let (key, min, max) = (api.api_key, api.min_version, api.max_version);
+            let name = Api::find(APIS, key).map_or("UNKNOWN", |api| api.name);
+            let from = if min == max {
+                String::new()
+            } else {
+                format!("{min} to ")
+            };
+            format!("\t{name}({key}): {from}{max} [usable: {max}]")
+        });
+        let lines = lines.collect::<Vec<_>>().join(",\n");
+        let mut out = String::new();
+        for (id, address) in &overview.nodes {
+            let address = address.escape_debug();
+            let _ = writeln!(
+                out,
+                "{address} (id: {id} rack: null isFenced: false) -> (\n{lines}\n)"
+            );
+        }
+        print_out(out.as_bytes()).map(|()| ExitCode::SUCCESS)
+    }
+}
+
+impl Cub {
+    fn run(self) -> Result<ExitCode, Failure> {
+        let Self::KafkaReady {
+            expected_brokers,
+            timeout,
+            bootstrap,
+            config,
+        } = self;
+        let target = Target {
+            bootstrap_server: bootstrap,
+            command_config: config,
+        };
+        let (_, overview) = target.wait(Duration::from_secs(timeout.into()))?;
+        if overview.nodes.len() < expected_brokers {
+            return Err(Failure::Failed(format!(
+                "expected {} but found {}; mini-broker runs as a single node",
+                counted(expected_brokers, "broker"),
+                overview.nodes.len()
+            )));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}

@@ -1,0 +1,202 @@
+//! `kafka-topics`.
+
+use std::fmt::Write as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+
+use crate::api::ErrorCode;
+use crate::cli::failure::Failure;
+use crate::cli::online::{self, print_out};
+use crate::client::{Admin, ConfigSource};
+use crate::mirror::TopicOverview;
+
+use super::target::Target;
+
+/// Kafka's `default.api.timeout.ms`.
+const BROKER_WAIT: Duration = Duration::from_mins(1);
+
+/// List, describe, create, alter or delete topics; `mini-broker topics` does more
+#[derive(Debug, clap::Parser)]
+#[command(
+    name = "kafka-topics",
+    version,
+    infer_long_args = true,
+    args_override_self = true
+)]
+#[command(group = clap::ArgGroup::new("action").required(true))]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
+pub(super) struct Args {
+    #[command(flatten)]
+    target: Target,
+    /// List the names of topics
+    #[arg(long, group = "action")]
+    list: bool,
+    /// Describe topics
+    #[arg(long, group = "action")]
+    describe: bool,
+    /// Create a topic
+    #[arg(long, group = "action", requires = "topic")]
+    create: bool,
+    /// Add partitions to topics
+    #[arg(long, group = "action", requires_all = ["topic", "partitions"])]
+    alter: bool,
+    /// Delete topics
+    #[arg(long, group = "action", requires = "topic")]
+    delete: bool,
+    /// A name; except with --create, also several between | or commas, each with .* for any text
+    #[arg(long)]
+    topic: Option<String>,
+    /// Number of partitions
+    #[arg(long, value_name = "N", value_parser = online::partitions)]
+    partitions: Option<u32>,
+    /// There is always one replica
+    #[arg(long, value_name = "N", value_parser = online::replication_factor, allow_negative_numbers = true)]
+    replication_factor: Option<u64>,
+    /// A setting of the new topic; repeat for more
+    #[arg(long, value_name = "NAME=VALUE", value_parser = online::config, conflicts_with_all = ["list", "describe", "alter", "delete"])]
+    config: Vec<(String, String)>,
+    /// Succeed if no topic matches
+    #[arg(long)]
+    if_exists: bool,
+    /// Succeed if the topic exists
+    #[arg(long)]
+    if_not_exists: bool,
+    /// Leave out the broker's internal topics
+    #[arg(long)]
+    exclude_internal: bool,
+}
+
+impl Args {
+    pub(super) fn run(&self) -> Result<ExitCode, Failure> {
+        let mut out = String::new();
+        let result = self.execute(&mut out);
+        // Scripts look for this line on stdout.
+        if let Err(Failure::Usage(message) | Failure::Failed(message)) = &result {
+            let _ = writeln!(out, "Error while executing topic command : {message}");
+        }
+        print_out(out.as_bytes())?;
+        result.map_err(|(Failure::Usage(message) | Failure::Failed(message))| {
+            Failure::Failed(message)
+        })?;
+        Ok(ExitCode::SUCCESS)
+    }
+
+    fn execute(&self, out: &mut String) -> Result<(), Failure> {
+        let pattern = self.topic.as_deref().unwrap_or(".*");
+        let names = if self.create {
+            Vec::new()
+        } else {
+            alternatives(pattern)?
+        };
+        let (endpoint, mut overview) = self.target.wait(BROKER_WAIT)?;
+        let is_change = self.alter || self.delete;
+        overview.topics.retain(|topic| {
+            !(topic.is_internal && (self.exclude_internal || is_change && topic.name != pattern))
+                && names.iter().any(|name| is_match(name, &topic.name))
+        });
+        if self.list {
+            out.extend(overview.topics.iter().flat_map(|topic| [&topic.name, "\n"]));
+            return Ok(());
+        }
+        let mut admin = Admin::connect_to(endpoint)?;
+        if self.create {
+            return self.create_topic(&mut admin, pattern, out);
+        }
+        if overview.topics.is_empty() && self.topic.is_some() && !self.if_exists {
+            let pattern = pattern.escape_debug();
+            return Err(Failure::Failed(format!(
+                "Topic '{pattern}' does not exist as expected"
+            )));
+        }
+        for topic in &overview.topics {
+            match self.partitions {
+                Some(count) if self.alter => admin.partitions(&topic.name, count)?,
+                _ if self.delete => admin.delete(&topic.name)?,
+                _ => describe(&mut admin, topic, out)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn create_topic(&self, admin: &mut Admin, name: &str, out: &mut String) -> Result<(), Failure> {
+        match admin.create(name, self.partitions, &online::borrowed(&self.config)) {
+            Err(error) if error.is_refusal(ErrorCode::TopicExists) => {
+                if self.if_not_exists {
+                    return Ok(());
+                }
+                return Err(Failure::Failed(format!("Topic '{name}' already exists.")));
+            }
+            result => result?,
+        }
+        online::warn_of_replicas(self.replication_factor);
+        let _ = writeln!(out, "Created topic {name}.");
+        Ok(())
+    }
+}
+
+/// Kafka takes a regular expression. Here a dot stands for itself, so a name never selects another topic.
+fn alternatives(pattern: &str) -> Result<Vec<String>, Failure> {
+    let names = pattern
+        .trim_matches(['"', '\''])
+        .split(['|', ','])
+        .map(|name| {
+            let name = name.trim().trim_start_matches('^').trim_end_matches('$');
+            let plain = name.replace(".*", "_").replace("\\.", "_");
+            online::topic(&plain).map(|_| name.replace(".*", "*").replace("\\.", "."))
+        });
+    names.collect::<Result<_, _>>().map_err(|_| {
+        Failure::Failed(format!(
+            "--topic '{}': only names, | and .* are supported; `mini-broker topics list` prints all names",
+            pattern.escape_debug()
+        ))
+    })
+}
+
+/// `*` in the pattern stands for any text.
+fn is_match(pattern: &str, name: &str) -> bool {
+    let Some((start, (middle, end))) = pattern
+        .split_once('*')
+        .map(|(start, rest)| (start, rest.rsplit_once('*').unwrap_or(("", rest))))
+    else {
+        return pattern == name;
+    };
+    let inner = name
+        .strip_prefix(start)
+        .and_then(|rest| rest.strip_suffix(end));
+    inner
+        .and_then(|inner| {
+            middle
+                .split('*')
+                .try_fold(inner, |rest, part| Some(rest.split_once(part)?.1))
+        })
+        .is_some()
+}
+
+fn describe(admin: &mut Admin, topic: &TopicOverview, out: &mut String) -> Result<(), Failure> {
+    let (name, count) = (&topic.name, topic.leaders.len());
+    let id = BASE64_URL_SAFE_NO_PAD.encode(topic.id);
+    let configs = admin.describe(name)?.configs.into_iter();
+    let configs: Vec<_> = configs
+        .filter(|config| config.source != ConfigSource::Default && config.name != "record.version")
+        .map(|config| format!("{}={}", config.name, config.value))
+        .collect();
+    let configs = configs.join(",");
+    let _ = writeln!(
+        out,
+        "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: 1\tConfigs: {configs}"
+    );
+    for (partition, leader) in topic.leaders.iter().enumerate() {
+        let state = if *leader < 0 {
+            "none\tReplicas: 0\tIsr: "
+        } else {
+            "0\tReplicas: 0\tIsr: 0"
+        };
+        let _ = writeln!(
+            out,
+            "\tTopic: {name}\tPartition: {partition}\tLeader: {state}\tElr: \tLastKnownElr: "
+        );
+    }
+    Ok(())
+}

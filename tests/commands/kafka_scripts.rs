@@ -1,0 +1,140 @@
+//! The binary under the names of Kafka's scripts.
+
+use std::net::TcpListener;
+use std::os::unix::process::CommandExt;
+use std::process::{Child, Command, Stdio};
+
+use mini_broker::testing::Broker;
+
+use crate::{BINARY, Ended, ended};
+
+fn start(line: &str) -> Child {
+    let (name, args) = line.split_once(' ').unwrap();
+    let mut command = Command::new(BINARY);
+    command.arg0(name).args(args.split(' '));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.spawn().unwrap()
+}
+
+fn topics(broker: &Broker, args: &str) -> Ended {
+    let address = broker.addr();
+    ended(start(&format!(
+        "/opt/kafka/bin/kafka-topics.sh --bootstrap-server {address} {args}"
+    )))
+}
+
+#[test]
+fn kafka_topics_has_kafkas_output_and_exit_codes() {
+    let broker = Broker::start();
+    let create = "--create --topic a.b --partitions 1 --replication-factor 1 --config retention.ms=5 --config cleanup.policy=compact";
+    assert_eq!(topics(&broker, create).good(), "Created topic a.b.\n");
+    assert_eq!(
+        topics(&broker, &format!("{create} --if-not-exists")).good(),
+        ""
+    );
+    topics(&broker, "--create --topic axb").good();
+    assert_eq!(
+        topics(&broker, "--alter --topic a.b --partitions 2").good(),
+        ""
+    );
+    let described = topics(&broker, "--describe --topic a.b").good();
+    let (before, rest) = described.split_once("TopicId: ").unwrap();
+    assert_eq!(
+        [before, &rest[22..]].concat(),
+        "Topic: a.b\t\tPartitionCount: 2\tReplicationFactor: 1\tConfigs: cleanup.policy=compact,retention.ms=5
+\tTopic: a.b\tPartition: 0\tLeader: 0\tReplicas: 0\tIsr: 0\tElr: \tLastKnownElr: \n\
+\tTopic: a.b\tPartition: 1\tLeader: 0\tReplicas: 0\tIsr: 0\tElr: \tLastKnownElr: \n"
+    );
+    for (args, text) in [
+        (create, "topic command : Topic 'a.b' already exists.\n"),
+        ("--delete --topic c", "Topic 'c' does not exist as expected"),
+        ("--describe --topic c", "Topic 'c' does not exist"),
+        (
+            "--alter --topic a.b --partitions 1",
+            "Error while executing",
+        ),
+        ("--create --topic c --config colour=red", "colour"),
+        ("--delete --topic a[.]b", "only names, | and .*"),
+        ("--delete", "--topic"),
+        ("--topic a.b", "--list"),
+        ("--list --delete --topic a.b", "cannot be used with"),
+        ("--list --zookeeper z:2181", "`mini-broker topics`"),
+    ] {
+        let result = topics(&broker, args);
+        let output = result.text() + &result.err;
+        assert!(
+            result.code == 1 && output.contains(text),
+            "{args}: {output}"
+        );
+    }
+    for (pattern, expected) in [
+        ("a.*", "a.b\naxb\n"),
+        (".*x.*", "axb\n"),
+        ("c|a\\.b", "a.b\n"),
+        ("a.*ab", ""),
+    ] {
+        assert_eq!(
+            topics(&broker, &format!("--list --topic {pattern}")).good(),
+            expected
+        );
+    }
+    for _ in 0..2 {
+        assert_eq!(
+            topics(&broker, "--delete --topic a.b --if-exists").good(),
+            ""
+        );
+    }
+    assert_eq!(topics(&broker, "--list --exclude-internal").good(), "axb\n");
+    crate::run(&broker, &["shell", "COMMIT g axb 0"]).good();
+    let all = topics(&broker, "--describe").good();
+    assert!(all.contains("Topic: axb\t"), "{all}");
+    topics(&broker, "--delete --topic .*").good();
+    assert_eq!(topics(&broker, "--list").good(), "__consumer_offsets\n");
+}
+
+#[test]
+fn health_checks_succeed_only_with_a_broker() {
+    let broker = Broker::start();
+    let address = broker.addr();
+    let versions = |address: &str| {
+        ended(start(&format!(
+            "kafka-broker-api-versions --bootstrap-server={address}"
+        )))
+    };
+    let listed = versions(address).good();
+    let first = format!("{address} (id: 0 rack: null isFenced: false) -> (\n\tProduce(0): 0 to ");
+    assert!(
+        listed.starts_with(&first) && listed.ends_with("]\n)\n"),
+        "{listed}"
+    );
+    let cub =
+        |address: &str, rest| ended(start(&format!("cub kafka-ready -b {address} {rest}"))).code;
+    assert_eq!([cub(address, "1 60"), cub(address, "3 60")], [0, 1]);
+
+    let closing = TcpListener::bind("127.0.0.1:0").unwrap();
+    let dead = closing.local_addr().unwrap().to_string();
+    std::thread::spawn(move || closing.incoming().for_each(drop));
+    assert_eq!([versions(&dead).code, cub(&dead, "1 0")], [1, 1]);
+    assert_eq!(cub(&format!("{dead},{address}"), "1 0"), 0);
+}
+
+#[test]
+fn a_broker_that_is_still_starting_is_awaited() {
+    let broker = Broker::start();
+    for line in [
+        "kafka-topics --list --bootstrap-server",
+        "cub kafka-ready 1 60 -b",
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let child = start(&format!("{line} {}", listener.local_addr().unwrap()));
+        listener.incoming().take(2).for_each(drop);
+        let (client, _) = listener.accept().unwrap();
+        let server = std::net::TcpStream::connect(broker.addr()).unwrap();
+        std::thread::scope(|scope| {
+            scope.spawn(|| std::io::copy(&mut &server, &mut &client));
+            std::io::copy(&mut &client, &mut &server).unwrap();
+            server.shutdown(std::net::Shutdown::Both).unwrap();
+        });
+        ended(child).good();
+    }
+}
