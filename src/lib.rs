@@ -18,6 +18,7 @@
 //! | `client` | [`client`] |
 //! | `tls` | TLS for the client |
 //! | `broker` | [`testing`] |
+//! | `schemas` | the schema registry in that broker |
 //! | `cli` (default) | all of these, and the program `mini-broker` |
 
 // The hidden modules are the program's own parts. Their released items stay public: see tests/api.
@@ -94,6 +95,9 @@ pub mod protocol;
 #[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod record;
+#[cfg(all(target_os = "linux", feature = "schemas"))]
+#[allow(dead_code, unused_imports, reason = "the registry is its only user")]
+mod schema;
 #[cfg(all(target_os = "linux", feature = "broker"))]
 mod session;
 #[cfg(all(target_os = "linux", feature = "broker", test))]

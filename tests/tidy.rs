@@ -26,6 +26,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("entropy", &[]),
     ("murmur2", &[]),
     ("record", &[]),
+    ("schema", &[]),
     ("sys", &[]),
     ("text", &[]),
     ("tls", &[]),

@@ -14,7 +14,8 @@ fn features_with(module: &str) -> &'static [&'static str] {
     match feature {
         None => &["client", "broker"],
         Some("client") => &["client"],
-        Some("broker") => &["broker"],
+        // What needs `schemas` in a module of the broker has a `cfg` of its own.
+        Some("broker" | "schemas") => &["broker"],
         Some("cli") => &[],
         Some(other) => panic!("{module}: the feature {other} has no place among the layers"),
     }

@@ -1,0 +1,13 @@
+//! Avro, as its specification and its Java library define it.
+
+mod decode;
+mod encode;
+mod parse;
+mod resolution;
+mod types;
+
+pub(super) use decode::decode;
+pub(super) use encode::encode;
+pub(super) use parse::parse;
+pub(super) use resolution::reads;
+pub(super) use types::Types;

@@ -1,0 +1,413 @@
+//! Parses an Avro schema, and prints it in the same pass with the member order of the Java library.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::json::{self, Json, Order};
+use super::super::limits::{self, Error, Import, NAME_BYTES_MAX, quoted, refuse};
+use super::types::{Field, Kind, Type, TypeId, Types, split_name};
+
+/// Members of a type that are not custom properties.
+const TYPE_MEMBERS: &str = "aliases doc fields items name namespace size symbols type values";
+const ENUM_MEMBERS: &str =
+    "aliases default doc fields items name namespace size symbols type values";
+const FIELD_MEMBERS: &str = "aliases default doc name order type";
+
+/// The first types of every schema.
+const PRIMITIVES: [(&str, Kind); 8] = [
+    ("null", Kind::Null),
+    ("boolean", Kind::Boolean),
+    ("int", Kind::Int),
+    ("long", Kind::Long),
+    ("float", Kind::Float),
+    ("double", Kind::Double),
+    ("bytes", Kind::Bytes),
+    ("string", Kind::String),
+];
+
+/// Returns the types, and the stored and the normalized text.
+pub(in crate::schema) fn parse(
+    text: &str,
+    imports: &[Import],
+) -> Result<(Types, [String; 2]), Error> {
+    let mut parser = Parser::default();
+    for (name, kind) in PRIMITIVES {
+        parser.add(name, kind);
+    }
+    for import in imports {
+        let parsed = Json::parse_like_java(import.text).and_then(|json| parser.any(&json, ""));
+        parsed.map_err(|error| import.blame(error))?;
+        parser.texts = Default::default();
+    }
+    parser.types.first_own = parser.types.all.len();
+    parser.types.root = parser.any(&Json::parse_like_java(text)?, "")?;
+    Ok((parser.types, parser.texts))
+}
+
+#[derive(Default)]
+struct Parser {
+    types: Types,
+    named: BTreeMap<String, TypeId>,
+    /// Stored and normalized. The latter has sorted properties and aliases.
+    texts: [String; 2],
+}
+
+impl Parser {
+    fn add(&mut self, name: &str, kind: Kind) -> TypeId {
+        self.types.all.push(Type {
+            kind,
+            name: name.to_owned(),
+            ..Type::default()
+        });
+        self.types.all.len() - 1
+    }
+
+    fn print(&mut self, write: impl Fn(&mut String, Order)) {
+        let [stored, normalized] = &mut self.texts;
+        write(stored, Order::Given);
+        write(normalized, Order::Sorted);
+    }
+
+    fn push(&mut self, text: &str) {
+        self.print(|out, _| out.push_str(text));
+    }
+
+    fn print_string(&mut self, name: &str, value: &str) {
+        self.print(|out, _| {
+            json::write_name(name, out);
+            json::write_string(value.chars(), out);
+        });
+    }
+
+    fn copy(&mut self, from: &Json, name: &str) {
+        if let Some(value) = from.get(name) {
+            self.push(&format!(",\"{name}\":{value}"));
+        }
+    }
+
+    fn print_doc(&mut self, from: &Json) {
+        if let Some(doc) = from.get("doc").and_then(Json::as_str) {
+            self.print_string("doc", doc);
+        }
+    }
+
+    fn print_properties(&mut self, from: &Json, reserved: &str) {
+        self.print(|out, order| {
+            for (name, value) in properties(from, reserved, order) {
+                json::write_name(name, out);
+                out.push_str(&value.print(order));
+            }
+        });
+    }
+
+    fn print_aliases(&mut self, aliases: &[&str]) {
+        let mut seen = BTreeSet::new();
+        let given: Vec<_> = aliases.iter().filter(|alias| seen.insert(*alias)).collect();
+        let sorted: Vec<_> = seen.into_iter().collect();
+        self.print(|out, order| {
+            let aliases = if order == Order::Given {
+                &given
+            } else {
+                &sorted
+            };
+            let items = aliases
+                .iter()
+                .map(|alias| Json::String((**alias).to_owned()));
+            if !aliases.is_empty() {
+                json::write_name("aliases", out);
+                out.push_str(&Json::Array(items.collect()).to_string());
+            }
+        });
+    }
+
+    /// Parses a type inside the namespace `space`.
+    fn any(&mut self, json: &Json, space: &str) -> Result<TypeId, Error> {
+        let word = match json {
+            Json::String(name) => return self.reference(name, space),
+            Json::Array(branches) => return self.union(branches, space),
+            Json::Object(_) => string(json, "type")?,
+            _ => refuse!(
+                "{} is not a type; write a name, an object or a union",
+                json.describe()
+            ),
+        };
+        let primitive = PRIMITIVES.into_iter().find(|(name, _)| *name == word);
+        let has_properties = properties(json, TYPE_MEMBERS, Order::Sorted).count() > 0;
+        let kind = match (word, primitive) {
+            ("record" | "error" | "enum" | "fixed", _) => return self.define(json, word, space),
+            ("array", _) => Kind::Array(self.element(json, word, "items", space)?),
+            ("map", _) => Kind::Map(self.element(json, word, "values", space)?),
+            (_, Some((_, kind))) if has_properties => {
+                self.push(&format!("{{\"type\":\"{word}\""));
+                kind
+            }
+            _ => return self.reference(word, space),
+        };
+        self.print_properties(json, TYPE_MEMBERS);
+        self.push("}");
+        let id = self.add(word, kind);
+        if let Some(added) = self.types.all.last_mut() {
+            added.scale = scale(json);
+        }
+        Ok(id)
+    }
+
+    fn element(
+        &mut self,
+        json: &Json,
+        word: &str,
+        name: &str,
+        space: &str,
+    ) -> Result<TypeId, Error> {
+        self.push(&format!("{{\"type\":\"{word}\",\"{name}\":"));
+        self.any(member(json, name)?, space)
+    }
+
+    fn reference(&mut self, name: &str, space: &str) -> Result<TypeId, Error> {
+        let primitive = PRIMITIVES.iter().position(|(known, _)| *known == name);
+        let named = || {
+            self.named
+                .get(&qualify(name, space))
+                .or(self.named.get(name))
+        };
+        let Some(id) = primitive.or_else(|| named().copied()) else {
+            refuse!(
+                "unknown type {}; define it before its first use, or add a reference",
+                quoted(name)
+            );
+        };
+        let name = relative(&self.types.get(id).name, space).to_owned();
+        self.print(|out, _| json::write_string(name.chars(), out));
+        Ok(id)
+    }
+
+    fn union(&mut self, branches: &[Json], space: &str) -> Result<TypeId, Error> {
+        let (mut ids, mut names) = (Vec::new(), BTreeSet::new());
+        self.push("[");
+        for branch in branches {
+            if matches!(branch, Json::Array(_)) {
+                refuse!("a union contains a union; merge them");
+            }
+            self.print(|out, _| json::separate(out));
+            let id = self.any(branch, space)?;
+            let name = &self.types.get(id).name;
+            if !names.insert(name.clone()) {
+                refuse!("a union contains {name} twice");
+            }
+            ids.push(id);
+        }
+        self.push("]");
+        Ok(self.add("union", Kind::Union(ids)))
+    }
+
+    /// Parses a named type.
+    fn define(&mut self, json: &Json, word: &str, outer: &str) -> Result<TypeId, Error> {
+        let given_space = json.get("namespace").and_then(Json::as_str);
+        let full = qualify(string(json, "name")?, given_space.unwrap_or(outer));
+        let (space, name) = split_name(&full);
+        check_name(name)?;
+        limits::check(full.len(), NAME_BYTES_MAX, "bytes in a name")?;
+        if space.contains(char::is_control) || space.starts_with('.') {
+            refuse!("{} is not a namespace", quoted(space));
+        } else if space.is_empty() && is_type_word(name) {
+            refuse!("{name} is a type of Avro; choose another name, or a namespace");
+        }
+        let id = self.add(&full, Kind::Null);
+        if self.named.insert(full.clone(), id).is_some() {
+            refuse!("{full} is defined twice; after its definition, write only its name");
+        }
+        self.push("{");
+        self.print_string("type", word);
+        self.print_string("name", name);
+        if space != outer {
+            self.print_string("namespace", space);
+        }
+        self.print_doc(json);
+        let (kind, positions) = match word {
+            "enum" => self.symbols(json),
+            "fixed" => self.size(json).map(|kind| (kind, BTreeMap::new())),
+            _ => self.fields(json, space),
+        }
+        .map_err(|error| error.at(name))?;
+        self.print_properties(
+            json,
+            if word == "enum" {
+                ENUM_MEMBERS
+            } else {
+                TYPE_MEMBERS
+            },
+        );
+        let aliases = strings(json, "aliases")?.into_iter();
+        let aliases: Vec<_> = aliases.map(|alias| qualify(alias, space)).collect();
+        let printed: Vec<_> = aliases.iter().map(|alias| relative(alias, space)).collect();
+        self.print_aliases(&printed);
+        self.push("}");
+        if let Some(defined) = self.types.all.get_mut(id) {
+            (defined.kind, defined.positions) = (kind, positions);
+            (defined.aliases, defined.scale) = (aliases.into_iter().collect(), scale(json));
+        }
+        Ok(id)
+    }
+
+    fn size(&mut self, json: &Json) -> Result<Kind, Error> {
+        let given = member(json, "size")?;
+        let Some(Ok(size)) = given.number::<i32>().map(usize::try_from) else {
+            refuse!("{} is not a size", given.describe());
+        };
+        self.copy(json, "size");
+        Ok(Kind::Fixed(size))
+    }
+
+    fn symbols(&mut self, json: &Json) -> Result<(Kind, BTreeMap<String, usize>), Error> {
+        member(json, "symbols")?;
+        let symbols = strings(json, "symbols")?;
+        let positions = positions(symbols.iter().copied())?;
+        self.copy(json, "symbols");
+        let default = json.get("default").and_then(Json::as_str);
+        if let Some(default) = default {
+            if !positions.contains_key(default) {
+                refuse!("the default {} is not one of the symbols", quoted(default));
+            }
+            self.copy(json, "default");
+        }
+        let kind = Kind::Enum {
+            symbols: symbols.into_iter().map(str::to_owned).collect(),
+            has_default: default.is_some(),
+        };
+        Ok((kind, positions))
+    }
+
+    fn fields(
+        &mut self,
+        json: &Json,
+        space: &str,
+    ) -> Result<(Kind, BTreeMap<String, usize>), Error> {
+        let Json::Array(items) = member(json, "fields")? else {
+            refuse!("\"fields\" must be an array");
+        };
+        self.push(",\"fields\":[");
+        let mut fields = Vec::new();
+        for item in items {
+            let name = string(item, "name")?;
+            let field = self.field(item, name, space);
+            fields.push(field.map_err(|error| error.at(format_args!("field {}", quoted(name))))?);
+        }
+        self.push("]");
+        let positions = positions(fields.iter().map(|field| field.name.as_str()))?;
+        Ok((Kind::Record(fields), positions))
+    }
+
+    fn field(&mut self, json: &Json, name: &str, space: &str) -> Result<Field, Error> {
+        self.print(|out, _| json::separate(out));
+        self.push("{");
+        self.print_string("name", name);
+        self.push(",\"type\":");
+        let of = self.any(member(json, "type")?, space)?;
+        self.print_doc(json);
+        self.copy(json, "default");
+        if json.get("order").is_some() {
+            match string(json, "order")?.to_ascii_lowercase().as_str() {
+                "ascending" => {}
+                order @ ("descending" | "ignore") => self.print_string("order", order),
+                order => refuse!(
+                    "the order {} is not ascending, descending or ignore",
+                    quoted(order)
+                ),
+            }
+        }
+        let aliases = strings(json, "aliases")?;
+        self.print_aliases(&aliases);
+        self.print_properties(json, FIELD_MEMBERS);
+        self.push("}");
+        Ok(Field {
+            name: name.to_owned(),
+            aliases: aliases.into_iter().map(str::to_owned).collect(),
+            of,
+            default: json.get("default").cloned(),
+        })
+    }
+}
+
+fn member<'a>(json: &'a Json, name: &str) -> Result<&'a Json, Error> {
+    json.get(name)
+        .ok_or_else(|| Error::Invalid(format!("the member \"{name}\" is missing")))
+}
+
+fn string<'a>(json: &'a Json, name: &str) -> Result<&'a str, Error> {
+    match member(json, name)? {
+        Json::String(text) => Ok(text),
+        other => refuse!("\"{name}\" must be a string, not {}", other.describe()),
+    }
+}
+
+/// An optional array of names.
+fn strings<'a>(json: &'a Json, name: &str) -> Result<Vec<&'a str>, Error> {
+    let as_name = |item: &'a Json| item.as_str().filter(|text| text.len() <= NAME_BYTES_MAX);
+    let strings = match json.get(name) {
+        None => Some(Vec::new()),
+        Some(Json::Array(items)) => items.iter().map(as_name).collect(),
+        Some(_) => None,
+    };
+    strings.ok_or_else(|| Error::Invalid(format!("\"{name}\" must be an array of names")))
+}
+
+fn properties<'a>(
+    json: &'a Json,
+    reserved: &str,
+    order: Order,
+) -> impl Iterator<Item = (&'a str, &'a Json)> {
+    json.members_in(order)
+        .filter(|(name, _)| reserved.split(' ').all(|word| word != *name))
+}
+
+fn positions<'a>(names: impl Iterator<Item = &'a str>) -> Result<BTreeMap<String, usize>, Error> {
+    let mut positions = BTreeMap::new();
+    for (position, name) in names.enumerate() {
+        check_name(name)?;
+        if positions.insert(name.to_owned(), position).is_some() {
+            refuse!("{name} is listed twice");
+        }
+    }
+    Ok(positions)
+}
+
+fn scale(json: &Json) -> Option<u8> {
+    let is_decimal = json.get("logicalType")?.as_str() == Some("decimal");
+    json.get("scale")
+        .map_or(Some(0), Json::number)
+        .filter(|_| is_decimal)
+}
+
+fn check_name(name: &str) -> Result<(), Error> {
+    if !name.starts_with(|c: char| c.is_alphabetic() || c == '_')
+        || !name.chars().all(|c| c.is_alphanumeric() || c == '_')
+    {
+        refuse!(
+            "{} is not a name; use letters, digits and _, and no digit first",
+            quoted(name)
+        );
+    }
+    limits::check(name.len(), NAME_BYTES_MAX, "bytes in a name")
+}
+
+fn is_type_word(name: &str) -> bool {
+    matches!(
+        name,
+        "record" | "enum" | "array" | "map" | "union" | "fixed"
+    ) || PRIMITIVES.iter().any(|(known, _)| *known == name)
+}
+
+fn qualify(name: &str, space: &str) -> String {
+    if name.contains('.') || space.is_empty() {
+        name.strip_prefix('.').unwrap_or(name).to_owned()
+    } else {
+        format!("{space}.{name}")
+    }
+}
+
+/// How a full name is written inside the namespace `space`.
+fn relative<'a>(full: &'a str, space: &str) -> &'a str {
+    match split_name(full) {
+        (own, name) if own == space && !is_type_word(name) => name,
+        _ => full,
+    }
+}

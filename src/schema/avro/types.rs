@@ -1,0 +1,176 @@
+//! A parsed Avro schema.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::super::json::Json;
+use super::super::limits::{self, Error, STEPS_MAX, refuse};
+
+/// An index into [`Types::all`].
+pub(super) type TypeId = usize;
+
+#[derive(Debug, Default)]
+pub(super) enum Kind {
+    #[default]
+    Null,
+    Boolean,
+    Int,
+    Long,
+    Float,
+    Double,
+    Bytes,
+    String,
+    Array(TypeId),
+    Map(TypeId),
+    Union(Vec<TypeId>),
+    Record(Vec<Field>),
+    Enum {
+        symbols: Vec<String>,
+        has_default: bool,
+    },
+    Fixed(usize),
+}
+
+#[derive(Debug)]
+pub(super) struct Field {
+    pub(super) name: String,
+    pub(super) aliases: BTreeSet<String>,
+    pub(super) of: TypeId,
+    pub(super) default: Option<Json>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Type {
+    pub(super) kind: Kind,
+    /// The full name of a named type, or a word such as `int` or `array`.
+    pub(super) name: String,
+    /// Full names.
+    pub(super) aliases: BTreeSet<String>,
+    /// The position of each field or symbol.
+    pub(super) positions: BTreeMap<String, usize>,
+    /// The scale, if the logical type is `decimal`.
+    pub(super) scale: Option<u8>,
+}
+
+/// The types of a schema and of its references.
+#[derive(Debug, Default)]
+pub(in crate::schema) struct Types {
+    pub(super) all: Vec<Type>,
+    pub(super) root: TypeId,
+    /// The types before this one belong to the references.
+    pub(super) first_own: TypeId,
+}
+
+impl Types {
+    #[expect(clippy::indexing_slicing, reason = "only the parser makes ids")]
+    pub(super) fn get(&self, id: TypeId) -> &Type {
+        &self.all[id]
+    }
+
+    /// Whether JSON names the branch of a union's value. It does not for a type that is merely nullable.
+    pub(super) fn is_tagged(&self, branches: &[TypeId]) -> bool {
+        let is_null = |id: &TypeId| matches!(self.get(*id).kind, Kind::Null);
+        branches.len() > 2 || branches.len() == 2 && !branches.iter().any(is_null)
+    }
+
+    pub(in crate::schema) fn check_defaults(&self) -> Result<(), Error> {
+        let mut steps = 0;
+        for record in self.all.iter().skip(self.first_own) {
+            let Kind::Record(fields) = &record.kind else {
+                continue;
+            };
+            for field in fields {
+                if let Some(default) = &field.default
+                    && !self.is_default(field.of, default, 0, &mut steps)?
+                {
+                    refuse!(
+                        "{}.{}: the default, {}, is not a value of the field's type {}",
+                        record.name,
+                        field.name,
+                        default.describe(),
+                        self.describe(field.of)
+                    );
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn is_default(
+        &self,
+        id: TypeId,
+        value: &Json,
+        depth: usize,
+        steps: &mut usize,
+    ) -> Result<bool, Error> {
+        *steps += 1;
+        limits::check(*steps, STEPS_MAX, "steps to check the defaults")?;
+        limits::check_nesting(depth)?;
+        let mut fits = |id, value| self.is_default(id, value, depth + 1, steps);
+
+        match (&self.get(id).kind, value) {
+            (Kind::Null, Json::Null)
+            | (Kind::Boolean, Json::Bool(_))
+            | (Kind::Float | Kind::Double, Json::Number(_))
+            | (Kind::Bytes | Kind::String | Kind::Enum { .. } | Kind::Fixed(_), Json::String(_)) => {
+                Ok(true)
+            }
+            (Kind::Float | Kind::Double, Json::String(text)) => Ok(non_finite(text).is_some()),
+            (Kind::Int, _) => Ok(value.number::<i32>().is_some()),
+            (Kind::Long, _) => Ok(value.number::<i64>().is_some()),
+            (Kind::Union(branches), _) => until(true, branches.iter().map(|id| fits(*id, value))),
+            (Kind::Array(of), Json::Array(items)) => {
+                until(false, items.iter().map(|item| fits(*of, item)))
+            }
+            (Kind::Map(of), Json::Object(members)) => {
+                until(false, members.iter().map(|member| fits(*of, &member.2)))
+            }
+            (Kind::Record(fields), Json::Object(_)) => {
+                let results = fields.iter().map(|field| {
+                    let given = value.get(&field.name).or(field.default.as_ref());
+                    given.map_or(Ok(false), |given| fits(field.of, given))
+                });
+                until(false, results)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// A type for a message.
+    pub(super) fn describe(&self, id: TypeId) -> String {
+        let Type { kind, name, .. } = self.get(id);
+        match kind {
+            Kind::Union(branches) => {
+                let names = branches.iter().map(|id| self.get(*id).name.as_str());
+                let more = if branches.len() > 8 { ", ..." } else { "" };
+                format!("[{}{more}]", names.take(8).collect::<Vec<_>>().join(", "))
+            }
+            Kind::Fixed(size) => format!("{name} (fixed, size {size})"),
+            _ => name.clone(),
+        }
+    }
+}
+
+/// `any` or `all` for results: stops at the first error or at `wanted`.
+fn until(
+    wanted: bool,
+    mut results: impl Iterator<Item = Result<bool, Error>>,
+) -> Result<bool, Error> {
+    results
+        .find(|result| *result != Ok(!wanted))
+        .unwrap_or(Ok(!wanted))
+}
+
+/// The floating-point values that JSON can only hold as strings.
+pub(super) fn non_finite(text: &str) -> Option<f64> {
+    match text {
+        "NaN" => Some(f64::NAN),
+        "Infinity" => Some(f64::INFINITY),
+        "-Infinity" => Some(f64::NEG_INFINITY),
+        _ => None,
+    }
+}
+
+/// The namespace and the simple name.
+pub(super) fn split_name(full: &str) -> (&str, &str) {
+    full.rsplit_once('.').unwrap_or(("", full))
+}

@@ -1,0 +1,308 @@
+//! JSON that keeps the order of members and the spelling of numbers. `serde_json` can do that only with features that change all JSON in the program.
+
+use std::fmt::{self, Write as _};
+
+use super::limits::{self, Error, refuse};
+
+#[derive(Debug, Clone)]
+pub(super) enum Json {
+    Null,
+    Bool(bool),
+    Number(String),
+    String(String),
+    Array(Vec<Json>),
+    /// Sorted by name, each with its position in the text.
+    Object(Vec<(String, usize, Json)>),
+}
+
+/// How JSON is printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Order {
+    Given,
+    Sorted,
+}
+
+impl Json {
+    pub(super) fn parse(text: &str) -> Result<Self, Error> {
+        Parser::parse(text, false)
+    }
+
+    /// As Avro's Java library parses: it skips comments and respells fractions.
+    pub(super) fn parse_like_java(text: &str) -> Result<Self, Error> {
+        Parser::parse(text, true)
+    }
+
+    pub(super) fn get(&self, name: &str) -> Option<&Self> {
+        let members = self.members();
+        let index = members.binary_search_by_key(&name, |member| &member.0);
+        Some(&members.get(index.ok()?)?.2)
+    }
+
+    /// The members of an object, sorted; none for other values.
+    pub(super) fn members(&self) -> &[(String, usize, Self)] {
+        match self {
+            Self::Object(members) => members,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn members_in(&self, order: Order) -> impl Iterator<Item = (&str, &Self)> {
+        let mut members: Vec<_> = self.members().iter().collect();
+        if order == Order::Given {
+            members.sort_by_key(|member| member.1);
+        }
+        members.into_iter().map(|(name, _, value)| (&**name, value))
+    }
+
+    /// The items of an array; none for other values.
+    pub(super) fn items(&self) -> &[Self] {
+        match self {
+            Self::Array(items) => items,
+            _ => &[],
+        }
+    }
+
+    pub(super) fn as_str(&self) -> Option<&str> {
+        match self {
+            Self::String(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    pub(super) fn number<T: std::str::FromStr>(&self) -> Option<T> {
+        match self {
+            Self::Number(text) => text.parse().ok(),
+            _ => None,
+        }
+    }
+
+    /// The value for a message, in constant time.
+    pub(super) fn describe(&self) -> String {
+        match self {
+            Self::Array(_) => "an array".to_owned(),
+            Self::Object(_) => "an object".to_owned(),
+            Self::String(text) => limits::quoted(text),
+            Self::Number(text) => text.chars().take(100).collect(),
+            Self::Null | Self::Bool(_) => self.to_string(),
+        }
+    }
+
+    pub(super) fn print(&self, order: Order) -> String {
+        let mut out = String::new();
+        self.write(order, &mut out);
+        out
+    }
+
+    fn write(&self, order: Order, out: &mut String) {
+        match self {
+            Self::Null => out.push_str("null"),
+            Self::Bool(value) => out.push_str(if *value { "true" } else { "false" }),
+            Self::Number(text) => out.push_str(text),
+            Self::String(text) => write_string(text.chars(), out),
+            Self::Array(items) => {
+                out.push('[');
+                for item in items {
+                    separate(out);
+                    item.write(order, out);
+                }
+                out.push(']');
+            }
+            Self::Object(_) => {
+                out.push('{');
+                for (name, value) in self.members_in(order) {
+                    write_name(name, out);
+                    value.write(order, out);
+                }
+                out.push('}');
+            }
+        }
+    }
+}
+
+impl fmt::Display for Json {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.print(Order::Given))
+    }
+}
+
+/// Writes a comma unless an array or object has just begun.
+pub(super) fn separate(out: &mut String) {
+    if !out.ends_with(['[', '{']) {
+        out.push(',');
+    }
+}
+
+/// Begins a member.
+pub(super) fn write_name(name: &str, out: &mut String) {
+    separate(out);
+    write_string(name.chars(), out);
+    out.push(':');
+}
+
+/// Escapes as Java does, since the guid depends on it.
+pub(super) fn write_string(text: impl Iterator<Item = char>, out: &mut String) {
+    out.push('"');
+    for c in text {
+        match c {
+            '"' | '\\' | '\n' | '\r' | '\t' => out.extend(c.escape_default()),
+            '\x08' => out.push_str("\\b"),
+            '\x0c' => out.push_str("\\f"),
+            ..' ' => _ = write!(out, "\\u{:04X}", u32::from(c)),
+            _ => out.push(c),
+        }
+    }
+    out.push('"');
+}
+
+/// Escapes the control characters that JSON allows, because terminals obey them.
+pub(super) fn escape_controls(json: String) -> String {
+    if !json.contains(char::is_control) {
+        return json;
+    }
+    json.chars().fold(String::new(), |mut out, c| {
+        if c.is_control() {
+            _ = write!(out, "\\u{:04X}", u32::from(c));
+        } else {
+            out.push(c);
+        }
+        out
+    })
+}
+
+struct Parser<'a> {
+    text: &'a str,
+    rest: &'a str,
+    is_java: bool,
+}
+
+impl Parser<'_> {
+    fn parse(text: &str, is_java: bool) -> Result<Json, Error> {
+        let rest = text;
+        let mut parser = Parser {
+            text,
+            rest,
+            is_java,
+        };
+        let value = parser.value(0)?;
+        parser.skip_space();
+        if !parser.rest.is_empty() {
+            return parser.expected("the end");
+        }
+        Ok(value)
+    }
+
+    fn expected<T>(&self, what: &str) -> Result<T, Error> {
+        let at = self.text.len() - self.rest.len();
+        let found = limits::quoted(self.rest);
+        refuse!("invalid JSON at byte {at}: expected {what}, found {found}")
+    }
+
+    fn skip_space(&mut self) {
+        loop {
+            self.rest = self.rest.trim_start_matches([' ', '\t', '\n', '\r']);
+            let after_comment = match self.rest.split_at_checked(2) {
+                Some(("//", rest)) => Some(rest.split_once('\n').unwrap_or_default()),
+                Some(("/*", rest)) => rest.split_once("*/"),
+                _ => None,
+            };
+            match after_comment {
+                Some((_, rest)) if self.is_java => self.rest = rest,
+                _ => return,
+            }
+        }
+    }
+
+    fn eat(&mut self, token: &str) -> bool {
+        self.skip_space();
+        let rest = self.rest.strip_prefix(token);
+        self.rest = rest.unwrap_or(self.rest);
+        rest.is_some()
+    }
+
+    /// Whether another item follows the `count` items of an array or object.
+    fn has_item(&mut self, count: usize, end: &str) -> Result<bool, Error> {
+        if self.eat(end) {
+            Ok(false)
+        } else if count == 0 || self.eat(",") {
+            Ok(true)
+        } else {
+            self.expected(&format!("a comma or {end}"))
+        }
+    }
+
+    fn value(&mut self, depth: usize) -> Result<Json, Error> {
+        if self.eat("[") {
+            limits::check_nesting(depth + 1)?;
+            let mut items = Vec::new();
+            while self.has_item(items.len(), "]")? {
+                items.push(self.value(depth + 1)?);
+            }
+            items.shrink_to_fit();
+            Ok(Json::Array(items))
+        } else if self.eat("{") {
+            limits::check_nesting(depth + 1)?;
+            self.object(depth + 1)
+        } else if self.rest.starts_with('"') {
+            self.string().map(Json::String)
+        } else if self.eat("null") {
+            Ok(Json::Null)
+        } else if self.eat("true") {
+            Ok(Json::Bool(true))
+        } else if self.eat("false") {
+            Ok(Json::Bool(false))
+        } else {
+            self.number().map(Json::Number)
+        }
+    }
+
+    fn object(&mut self, depth: usize) -> Result<Json, Error> {
+        let mut members = Vec::new();
+        while self.has_item(members.len(), "}")? {
+            let name = self.string()?;
+            if !self.eat(":") {
+                return self.expected("a colon");
+            }
+            members.push((name, members.len(), self.value(depth)?));
+        }
+        members.sort_by(|a, b| a.0.cmp(&b.0));
+        // A repeated name has its first position and its last value.
+        members.dedup_by(|later, first| {
+            let is_repeated = later.0 == first.0;
+            if is_repeated {
+                std::mem::swap(&mut later.2, &mut first.2);
+            }
+            is_repeated
+        });
+        members.shrink_to_fit();
+        Ok(Json::Object(members))
+    }
+
+    fn string(&mut self) -> Result<String, Error> {
+        let mut strings = serde_json::Deserializer::from_str(self.rest).into_iter::<String>();
+        let Some(Ok(text)) = strings.next() else {
+            return self.expected("a valid string");
+        };
+        self.rest = self.rest.split_at(strings.byte_offset()).1;
+        Ok(text)
+    }
+
+    fn number(&mut self) -> Result<String, Error> {
+        let is_part = |c: char| c.is_ascii_digit() || "+-.eE".contains(c);
+        let length = self.rest.len() - self.rest.trim_start_matches(is_part).len();
+        let (text, rest) = self.rest.split_at(length);
+        let Ok(value) = serde_json::from_str::<f64>(text) else {
+            return self.expected("a value");
+        };
+        self.rest = rest;
+        if !self.is_java || !text.contains(['.', 'e', 'E']) {
+            return Ok(text.to_owned());
+        }
+        // `serde_json` may round the last digit differently.
+        let value = text.parse().unwrap_or(value);
+        if value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
+            return Ok(format!("{value:?}"));
+        }
+        let text = format!("{value:E}");
+        Ok(text.replace('E', if text.contains('.') { "E" } else { ".0E" }))
+    }
+}

@@ -1,0 +1,232 @@
+//! A JSON Schema with its references: the form of its keywords, and the target of each `$ref`. Nothing is fetched.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use super::super::json::{Json, Order};
+use super::super::limits::{Error, Import, quoted, refuse};
+
+/// Keywords whose value is a schema or an array of schemas.
+const SUBSCHEMAS: &str = "additionalItems additionalProperties allOf anyOf contains else if items not oneOf prefixItems propertyNames then unevaluatedItems unevaluatedProperties";
+
+/// Keywords whose value maps names to schemas.
+const SCHEMA_MAPS: &str =
+    "$defs definitions dependencies dependentSchemas patternProperties properties";
+
+const NUMBERS: &str =
+    "maxItems maxLength maxProperties maximum minItems minLength minProperties minimum multipleOf";
+
+const TYPES: &str = "array boolean integer null number object string";
+
+fn is_in(words: &str, word: &str) -> bool {
+    words.split(' ').any(|known| known == word)
+}
+
+/// The schema and then its references, each with its name.
+#[derive(Debug)]
+pub(in crate::schema) struct Documents {
+    pub(super) root: Json,
+    imports: Vec<(String, Json)>,
+}
+
+/// The target of each schema with a `$ref`, by the address of that schema.
+pub(super) type Targets<'a> = HashMap<*const Json, &'a Json>;
+
+/// Returns the documents, and the stored and the normalized text.
+pub(in crate::schema) fn parse(
+    text: &str,
+    imports: &[Import],
+) -> Result<(Documents, [String; 2]), Error> {
+    let root = Json::parse(text)?;
+    let texts = [root.print(Order::Given), root.print(Order::Sorted)];
+    let imports = imports.iter().map(|import| {
+        let json = Json::parse(import.text).map_err(|error| import.blame(error))?;
+        Ok((import.name.to_owned(), json))
+    });
+    let imports = imports.collect::<Result<_, _>>()?;
+    let documents = Documents { root, imports };
+    documents.targets()?;
+    Ok((documents, texts))
+}
+
+/// A schema with its document, and the nearest schema around it that has an `$id`.
+#[derive(Clone, Copy)]
+struct Located<'a> {
+    json: &'a Json,
+    document: &'a Json,
+    resource: &'a Json,
+}
+
+#[derive(Default)]
+struct Walk<'a> {
+    seen: HashSet<*const Json>,
+    /// Schemas by reference name and `$id`, and also by the last segment of those.
+    resources: BTreeMap<&'a str, Located<'a>>,
+    anchors: HashMap<(*const Json, &'a str), Located<'a>>,
+    references: Vec<(Located<'a>, &'a str)>,
+}
+
+impl Documents {
+    /// Checks all schemas, and resolves their `$ref`s.
+    pub(super) fn targets(&self) -> Result<Targets<'_>, Error> {
+        let mut walk = Walk::default();
+        let imports = self
+            .imports
+            .iter()
+            .map(|(name, json)| (name.as_str(), json));
+        for (name, json) in imports.chain([("", &self.root)]) {
+            let (document, resource) = (json, json);
+            let located = Located {
+                json,
+                document,
+                resource,
+            };
+            walk.name(name, located);
+            walk.visit(located)?;
+        }
+        let mut targets = Targets::new();
+        while let Some((from, reference)) = walk.references.pop() {
+            let Some(target) = walk.resolve(from, reference) else {
+                refuse!(
+                    "the $ref {} leads nowhere; define its target, or add a reference of that name",
+                    quoted(reference)
+                );
+            };
+            targets.insert(from.json, target.json);
+            walk.visit(target)?;
+        }
+        Ok(targets)
+    }
+}
+
+fn last_segment(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+impl<'a> Walk<'a> {
+    fn name(&mut self, name: &'a str, located: Located<'a>) {
+        self.resources.insert(name, located);
+        self.resources.entry(last_segment(name)).or_insert(located);
+    }
+
+    fn visit(&mut self, mut at: Located<'a>) -> Result<(), Error> {
+        if !matches!(at.json, Json::Object(_) | Json::Bool(_)) {
+            refuse!(
+                "a schema must be an object or a boolean, not {}",
+                at.json.describe()
+            );
+        } else if !self.seen.insert(at.json) {
+            return Ok(());
+        }
+        let text = |keyword| at.json.get(keyword).and_then(Json::as_str);
+        let id = text("$id").or(text("id")).unwrap_or_default();
+        let (base, anchor) = id.split_once('#').unwrap_or((id, ""));
+        let anchors = [Some(anchor), text("$anchor"), text("$dynamicAnchor")];
+        if !base.is_empty() {
+            at.resource = at.json;
+            self.name(base, at);
+        }
+        for anchor in anchors
+            .into_iter()
+            .flatten()
+            .filter(|anchor| !anchor.is_empty())
+        {
+            self.anchors.insert((at.resource, anchor), at);
+        }
+        for (keyword, _, value) in at.json.members() {
+            check_keyword(keyword, value)?;
+            if let ("$ref", Json::String(reference)) = (keyword.as_str(), value) {
+                self.references.push((at, reference));
+            }
+            let children: Vec<&Json> = match value {
+                Json::Array(items) if is_in(SUBSCHEMAS, keyword) => items.iter().collect(),
+                _ if is_in(SUBSCHEMAS, keyword) => vec![value],
+                _ if is_in(SCHEMA_MAPS, keyword) => {
+                    value.members().iter().map(|member| &member.2).collect()
+                }
+                _ => continue,
+            };
+            for json in children {
+                if keyword != "dependencies" || !matches!(json, Json::Array(_)) {
+                    self.visit(Located { json, ..at })
+                        .map_err(|error| error.at(keyword))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn resolve(&self, from: Located<'a>, reference: &'a str) -> Option<Located<'a>> {
+        let (base, fragment) = reference.split_once('#').unwrap_or((reference, ""));
+        let starts = if base.is_empty() {
+            // Generators give subschemas an `$id` and still point from the document's root.
+            [from.resource, from.document].map(|json| {
+                Some(Located {
+                    json,
+                    resource: json,
+                    ..from
+                })
+            })
+        } else {
+            [base, last_segment(base)].map(|name| self.resources.get(name).copied())
+        };
+        starts.into_iter().flatten().find_map(|start| {
+            if !fragment.is_empty() && !fragment.starts_with('/') {
+                return self
+                    .anchors
+                    .get(&(std::ptr::from_ref(start.json), fragment))
+                    .copied();
+            }
+            let json = fragment
+                .split('/')
+                .skip(1)
+                .try_fold(start.json, |json, step| {
+                    let step = unescape(step);
+                    json.get(&step)
+                        .or_else(|| json.items().get(step.parse::<usize>().ok()?))
+                })?;
+            Some(Located { json, ..start })
+        })
+    }
+}
+
+/// Decodes a step of a JSON pointer in a URI.
+fn unescape(step: &str) -> String {
+    let mut parts = step.split('%');
+    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
+    for part in parts {
+        let escape = part.split_at_checked(2);
+        let escape = escape.and_then(|(hex, rest)| Some((u8::from_str_radix(hex, 16).ok()?, rest)));
+        let (byte, rest) = escape.unwrap_or((b'%', part));
+        bytes.extend([byte].into_iter().chain(rest.bytes()));
+    }
+    String::from_utf8_lossy(&bytes)
+        .replace("~1", "/")
+        .replace("~0", "~")
+}
+
+fn check_keyword(keyword: &str, value: &Json) -> Result<(), Error> {
+    let is_type = |value: &Json| value.as_str().is_some_and(|name| is_in(TYPES, name));
+    let is_array = matches!(value, Json::Array(_));
+    let (is_valid, expected) = match keyword {
+        "type" => (
+            is_type(value) || is_array && value.items().iter().all(is_type),
+            "array, boolean, integer, null, number, object, string, or an array of these",
+        ),
+        "$ref" | "pattern" => (value.as_str().is_some(), "a string"),
+        "allOf" | "anyOf" | "enum" | "oneOf" | "prefixItems" => (is_array, "an array"),
+        "required" => (
+            is_array && value.items().iter().all(|name| name.as_str().is_some()),
+            "an array of names",
+        ),
+        _ if is_in(NUMBERS, keyword) => (matches!(value, Json::Number(_)), "a number"),
+        _ if is_in(SCHEMA_MAPS, keyword) => (matches!(value, Json::Object(_)), "an object"),
+        _ => (
+            !is_array || keyword == "items" || !is_in(SUBSCHEMAS, keyword),
+            "a schema",
+        ),
+    };
+    if !is_valid {
+        refuse!("\"{keyword}\" must be {expected}, not {}", value.describe());
+    }
+    Ok(())
+}

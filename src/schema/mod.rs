@@ -1,0 +1,193 @@
+//! The three schema languages of the registry: parsing, printing, compatibility, and records as JSON.
+//!
+//! These are pure functions. Their input is untrusted, and a panic or a stack overflow in any thread ends the broker, so all recursion and all
+//! work that is not linear has a limit in `limits.rs`. Printings and verdicts follow Confluent Schema Registry.
+
+#![forbid(unsafe_code)]
+
+mod avro;
+mod comparison;
+mod json;
+mod json_schema;
+mod limits;
+mod protobuf;
+#[cfg(test)]
+mod tests;
+mod wire;
+
+use comparison::Comparison;
+pub(crate) use comparison::Direction;
+use json::Json;
+pub(crate) use limits::{Error, IMPORTS_MAX, Import, SCHEMA_BYTES_MAX};
+pub(crate) use wire::{Framed, Guid, KEY_HEADER, SchemaId, VALUE_HEADER};
+
+/// The `schemaType` of a schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) enum Language {
+    Avro,
+    Protobuf,
+    Json,
+}
+
+impl Language {
+    pub(crate) const ALL: [Self; 3] = [Self::Avro, Self::Protobuf, Self::Json];
+
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Avro => "AVRO",
+            Self::Protobuf => "PROTOBUF",
+            Self::Json => "JSON",
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|known| known.name() == name)
+    }
+}
+
+#[derive(Debug)]
+enum Parsed {
+    Avro(avro::Types),
+    Protobuf(protobuf::File),
+    Json(json_schema::Documents),
+}
+
+/// A valid schema with all that it references.
+#[derive(Debug)]
+pub(crate) struct Schema {
+    parsed: Parsed,
+    stored: String,
+    normalized: String,
+}
+
+impl Schema {
+    /// Parses a schema that is to be registered. `imports` are its transitive references, dependencies first. Protobuf is `.proto` text or a
+    /// descriptor in base64.
+    pub(crate) fn parse(language: Language, text: &str, imports: &[Import]) -> Result<Self, Error> {
+        let schema = Self::load(language, text, imports)?;
+        if let Parsed::Avro(types) = &schema.parsed {
+            types.check_defaults()?;
+        }
+        Ok(schema)
+    }
+
+    /// Parses a schema that is already registered. Other registries accept Avro defaults of the wrong type, so this does too.
+    pub(crate) fn load(language: Language, text: &str, imports: &[Import]) -> Result<Self, Error> {
+        limits::check_size(text, imports)?;
+        let (parsed, [stored, normalized]) = match language {
+            Language::Avro => {
+                let (types, texts) = avro::parse(text, imports)?;
+                (Parsed::Avro(types), texts)
+            }
+            Language::Protobuf => {
+                let (file, texts) = protobuf::parse(text, imports)?;
+                (Parsed::Protobuf(file), texts)
+            }
+            Language::Json => {
+                let (documents, texts) = json_schema::parse(text, imports)?;
+                (Parsed::Json(documents), texts)
+            }
+        };
+        // Either text can be stored, and must then load.
+        limits::check_size(&stored, &[])?;
+        limits::check_size(&normalized, &[])?;
+        Ok(Self {
+            parsed,
+            stored,
+            normalized,
+        })
+    }
+
+    pub(crate) fn language(&self) -> Language {
+        match self.parsed {
+            Parsed::Avro(_) => Language::Avro,
+            Parsed::Protobuf(_) => Language::Protobuf,
+            Parsed::Json(_) => Language::Json,
+        }
+    }
+
+    /// The text that the registry stores and serves.
+    pub(crate) fn stored(&self) -> &str {
+        &self.stored
+    }
+
+    /// The text under `normalize`.
+    pub(crate) fn normalized(&self) -> &str {
+        &self.normalized
+    }
+
+    /// The descriptor of a Protobuf schema in base64.
+    pub(crate) fn serialized(&self) -> Option<String> {
+        match &self.parsed {
+            Parsed::Protobuf(file) => Some(file.serialized()),
+            _ => None,
+        }
+    }
+
+    /// Why this schema may not follow `old`; empty if it may. `is_lenient` lets optional JSON properties come and go.
+    pub(crate) fn incompatibilities(
+        &self,
+        old: &Self,
+        direction: Direction,
+        is_lenient: bool,
+    ) -> Vec<String> {
+        let mut comparison = Comparison::new(direction);
+        let is_readable = match direction.reader_and_writer(&self.parsed, &old.parsed) {
+            (Parsed::Avro(reader), Parsed::Avro(writer)) => {
+                avro::reads(reader, writer, &mut comparison)
+            }
+            (Parsed::Protobuf(reader), Parsed::Protobuf(writer)) => {
+                protobuf::reads(reader, writer, &mut comparison)
+            }
+            (Parsed::Json(reader), Parsed::Json(writer)) => {
+                json_schema::reads(reader, writer, is_lenient, &mut comparison)
+            }
+            _ => {
+                let (from, to) = (old.language().name(), self.language().name());
+                return vec![format!(
+                    "schemaType changes from {from} to {to}, which only the level NONE accepts"
+                )];
+            }
+        };
+        comparison.finish(is_readable)
+    }
+
+    /// A key or value as one line of JSON. Neither the payload nor the JSON may exceed `bytes_max`.
+    pub(crate) fn decode(&self, framed: &Framed, bytes_max: usize) -> Result<String, Error> {
+        limits::check_output(framed.payload.len(), bytes_max)?;
+        let text = match &self.parsed {
+            Parsed::Avro(types) => avro::decode(types, framed.payload, bytes_max)?,
+            Parsed::Protobuf(file) => file.decode(framed, bytes_max)?,
+            Parsed::Json(_) => {
+                let text = str::from_utf8(framed.payload)
+                    .map_err(|error| Error::Invalid(format!("invalid JSON: {error}")))?;
+                Json::parse(text)?.to_string()
+            }
+        };
+        let text = json::escape_controls(text);
+        limits::check_output(text.len(), bytes_max)?;
+        Ok(text)
+    }
+
+    /// JSON as a key or value with the prefix of schema `id`. `message` names a Protobuf message; the default is the first. A JSON Schema does not
+    /// validate the record.
+    pub(crate) fn encode(
+        &self,
+        id: i32,
+        json: &str,
+        message: Option<&str>,
+    ) -> Result<Vec<u8>, Error> {
+        let mut out = wire::prefix(id);
+        match (&self.parsed, message) {
+            (Parsed::Protobuf(file), _) => file.encode(json, message, &mut out)?,
+            (_, Some(name)) => {
+                return Err(Error::Invalid(format!(
+                    "the message {name:?} was named, but only Protobuf schemas have messages"
+                )));
+            }
+            (Parsed::Avro(types), None) => avro::encode(types, &Json::parse(json)?, &mut out)?,
+            (Parsed::Json(_), None) => out.extend(Json::parse(json)?.to_string().bytes()),
+        }
+        Ok(out)
+    }
+}

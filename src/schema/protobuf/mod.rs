@@ -1,0 +1,11 @@
+//! Protobuf. Text and descriptors are both printed as text, and only that text is compiled, so `prost-reflect` never sees a client's descriptor.
+
+mod compatibility;
+mod compile;
+mod descriptor;
+mod options;
+mod print;
+mod records;
+
+pub(super) use compatibility::reads;
+pub(super) use compile::{File, parse};

@@ -1,0 +1,159 @@
+use super::*;
+use Language::Json;
+
+#[test]
+fn printings_and_verdicts_match_confluent() {
+    assert_matches_confluent(Json);
+}
+
+#[test]
+fn text_and_records_keep_their_order_and_numbers() {
+    let schema = parse(Json, r#"{ "minimum": 1.50, "maximum": 1e3 }"#);
+    assert_eq!(schema.stored(), r#"{"minimum":1.50,"maximum":1e3}"#);
+    let json = r#"{"b":123456789012345678901234567890,"a":[1.0]}"#;
+    let record = schema.encode(1, &json.replace(',', ",\n "), None).unwrap();
+    assert_eq!(&record[5..], json.as_bytes());
+    assert_eq!(decode(&schema, &record[5..]).unwrap(), json);
+    assert_says(
+        &decode(&schema, b"{").unwrap_err(),
+        "invalid JSON at byte 1",
+    );
+}
+
+#[test]
+fn a_property_added_to_an_open_object_is_explained_and_passes_if_lenient() {
+    let (new, old) = (
+        r#"{"type":"object","properties":{"b":{"type":"string"}}}"#,
+        r#"{"type":"object"}"#,
+    );
+    for part in [
+        "#/properties/b: only the new schema lists it, and the object is open",
+        "\"compatibilityPolicy\": \"LENIENT\"",
+    ] {
+        assert_says(&problems(Json, new, old), part);
+    }
+    let lenient = |new: &str| {
+        parse(Json, new).incompatibilities(&parse(Json, old), Direction::Backward, true)
+    };
+    assert!(lenient(new).is_empty());
+    assert_says(
+        &lenient(&new.replacen('{', r#"{"required":["b"],"#, 1))[0],
+        "required without a default",
+    );
+}
+
+#[test]
+fn problems_name_the_keyword_also_inside_alternatives() {
+    for (new, old, message) in [
+        (
+            r#"{"maxLength":1}"#,
+            r#"{"maxLength":2}"#,
+            "#/maxLength: 1 in the new schema is stricter than 2",
+        ),
+        (
+            r#"{"contains":{"const":1}}"#,
+            r#"{"contains":{"const":2}}"#,
+            "#/contains: it has changed",
+        ),
+        (
+            r#"{"enum":[1]}"#,
+            r#"{"enum":[1.0,"x"]}"#,
+            "#/enum: \"x\" is listed in the old schema",
+        ),
+        (
+            r#"{"type":["null","string"],"minLength":2}"#,
+            r#"{"type":["null","string"]}"#,
+            "#/minLength: only the new schema has it",
+        ),
+    ] {
+        assert_says(&problems(Json, new, old), message);
+    }
+}
+
+#[test]
+fn alternatives_are_paired_in_any_order() {
+    let old = r#"{"anyOf":[{"type":"integer"},{"type":"number"}]}"#;
+    assert_eq!(
+        problems(
+            Json,
+            r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#,
+            old
+        ),
+        ""
+    );
+}
+
+#[test]
+fn references_are_followed_and_nothing_is_fetched() {
+    for target in [
+        "n.json#/$defs/a~1b%20c",
+        "https://example.com/x/n.json#it",
+        "urn:n#it",
+    ] {
+        let text = json!({"items": {"$ref": target}}).to_string();
+        assert_refused(Json, &text, "leads nowhere");
+        let [new, old] = ["integer", "number"].map(|of| {
+            let import = json!({"$id": "urn:n", "$defs": {"a/b c": {"$anchor": "it", "type": of}}})
+                .to_string();
+            Schema::parse(
+                Json,
+                &text,
+                &[Import {
+                    name: "n.json",
+                    text: &import,
+                }],
+            )
+            .unwrap()
+        });
+        assert_says(
+            &new.incompatibilities(&old, Direction::Backward, false)[0],
+            "#/items: integer in the new schema",
+        );
+        assert!(
+            new.incompatibilities(&old, Direction::Forward, false)
+                .is_empty()
+        );
+    }
+}
+
+#[test]
+fn keywords_next_to_a_reference_apply_in_draft_2020_only() {
+    let schema = |draft: &str, max: u8| {
+        json!({"$schema": draft, "$defs": {"s": {"type": "string"}}, "$ref": "#/$defs/s", "maxLength": max}).to_string()
+    };
+    for (draft, is_compatible) in [
+        ("http://json-schema.org/draft-07/schema#", true),
+        ("https://json-schema.org/draft/2020-12/schema", false),
+    ] {
+        assert_eq!(
+            problems(Json, &schema(draft, 1), &schema(draft, 2)).is_empty(),
+            is_compatible
+        );
+    }
+}
+
+#[test]
+fn malformed_keywords_are_refused() {
+    assert_refused(
+        Json,
+        r#"{"properties":{"a":{"type":"text"}}}"#,
+        "properties: \"type\" must be array, boolean",
+    );
+    assert_refused(Json, r#"{"items":3}"#, "an object or a boolean, not 3");
+    assert_refused(Json, r#"{"minimum":"1"}"#, "\"minimum\" must be a number");
+}
+
+#[test]
+fn a_comparison_ends_at_its_limits() {
+    let choices = |numbers: &mut dyn Iterator<Item = u32>| {
+        json!({"oneOf": numbers.map(|n| json!({"const": n})).collect::<Vec<_>>()}).to_string()
+    };
+    let (up, down) = (choices(&mut (0..3000)), choices(&mut (0..3000).rev()));
+    assert_eq!(problems(Json, &up, &up), "");
+    assert_says(&problems(Json, &up, &down), "more than 1000000 steps");
+    let links: Vec<_> = (1..=1000)
+        .map(|n| json!({"anyOf": [{"properties": {"a": {"$ref": format!("#/all/{}", n % 1000)}}}]}))
+        .collect();
+    let chain = json!({"all": links, "$ref": "#/all/0"}).to_string();
+    assert_says(&problems(Json, &chain, &chain), "levels of nesting");
+}

@@ -1,0 +1,158 @@
+//! How a key or value names its schema, and the variable-length integers of Avro and of Protobuf's message path.
+
+use std::fmt;
+
+use serde_json::Value;
+
+use super::limits::{Error, refuse};
+
+/// The header that can hold the prefix of a record's key.
+pub(crate) const KEY_HEADER: &str = "__key_schema_id";
+
+/// The header that can hold the prefix of a record's value.
+pub(crate) const VALUE_HEADER: &str = "__value_schema_id";
+
+/// The hash of a schema, which is the same in every registry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) struct Guid(pub(crate) [u8; 16]);
+
+impl Guid {
+    /// Hashes the stored text, the name, subject and version of each reference, and the metadata.
+    pub(crate) fn of<'a>(
+        stored: &str,
+        references: impl IntoIterator<Item = (&'a str, &'a str, i32)>,
+        metadata: Option<&Value>,
+    ) -> Self {
+        let mut hash = md5::Context::new();
+        hash.consume(stored);
+        for (name, subject, version) in references {
+            hash.consume(name);
+            hash.consume(subject);
+            hash.consume(version.to_be_bytes());
+        }
+        if let Some(metadata) = metadata.filter(|metadata| !metadata.is_null()) {
+            hash.consume([1]);
+            let map = |name| metadata.get(name).and_then(Value::as_object);
+            for (key, value) in map("tags").into_iter().chain(map("properties")).flatten() {
+                hash.consume(key);
+                hash.consume(sorted_strings(value));
+            }
+            hash.consume(
+                metadata
+                    .get("sensitive")
+                    .map(sorted_strings)
+                    .unwrap_or_default(),
+            );
+        }
+        Self(hash.finalize().0)
+    }
+
+    /// Parses the form of a UUID.
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let number = u128::from_str_radix(&text.replace('-', ""), 16).ok()?;
+        let guid = Self(number.to_be_bytes());
+        guid.to_string().eq_ignore_ascii_case(text).then_some(guid)
+    }
+}
+
+/// A string, or a set of strings joined in order.
+fn sorted_strings(value: &Value) -> String {
+    let items = value.as_array().into_iter().flatten().chain([value]);
+    let set: std::collections::BTreeSet<_> = items.filter_map(Value::as_str).collect();
+    set.into_iter().collect()
+}
+
+impl fmt::Display for Guid {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (index, byte) in self.0.iter().enumerate() {
+            let dash = if matches!(index, 4 | 6 | 8 | 10) {
+                "-"
+            } else {
+                ""
+            };
+            write!(f, "{dash}{byte:02x}")?;
+        }
+        Ok(())
+    }
+}
+
+/// How a record names its schema.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
+pub(crate) enum SchemaId {
+    Id(i32),
+    Guid(Guid),
+}
+
+/// A key or value that names its schema.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Framed<'a> {
+    pub(crate) id: SchemaId,
+    /// The rest of the header, if the id is there. Protobuf's message path follows the id.
+    pub(super) header: Option<&'a [u8]>,
+    pub(super) payload: &'a [u8],
+}
+
+impl<'a> Framed<'a> {
+    /// Reads the prefix from the header if the record has one, and otherwise from the bytes.
+    pub(crate) fn of(bytes: &'a [u8], header: Option<&'a [u8]>) -> Option<Self> {
+        let (id, rest) = match header.unwrap_or(bytes).split_first()? {
+            (0, rest) => {
+                let (id, rest) = rest.split_first_chunk()?;
+                (SchemaId::Id(i32::from_be_bytes(*id)), rest)
+            }
+            (1, rest) => {
+                let (guid, rest) = rest.split_first_chunk()?;
+                (SchemaId::Guid(Guid(*guid)), rest)
+            }
+            _ => return None,
+        };
+        Some(Self {
+            id,
+            header: header.map(|_| rest),
+            payload: header.map_or(rest, |_| bytes),
+        })
+    }
+}
+
+pub(super) fn prefix(id: i32) -> Vec<u8> {
+    [0].into_iter().chain(id.to_be_bytes()).collect()
+}
+
+pub(super) fn take<'a>(input: &mut &'a [u8], length: usize) -> Result<&'a [u8], Error> {
+    match input.split_off(..length) {
+        Some(bytes) => Ok(bytes),
+        None => refuse!("the record ends too early"),
+    }
+}
+
+/// Reads a zigzag varint.
+pub(super) fn take_long(input: &mut &[u8]) -> Result<i64, Error> {
+    let mut value = 0;
+    for shift in (0..64).step_by(7) {
+        let byte = take(input, 1)?.first().copied().unwrap_or(0);
+        value |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            return Ok((value >> 1).cast_signed() ^ -(value & 1).cast_signed());
+        }
+    }
+    refuse!("an integer is longer than 64 bits")
+}
+
+/// Reads a length or an index.
+pub(super) fn take_size(input: &mut &[u8]) -> Result<usize, Error> {
+    let value = take_long(input)?;
+    usize::try_from(value).or_else(|_| refuse!("the length or index {value} is negative"))
+}
+
+pub(super) fn put_long(value: i64, out: &mut Vec<u8>) {
+    let mut rest = ((value << 1) ^ (value >> 63)).cast_unsigned();
+    while rest >= 0x80 {
+        out.push(rest.to_le_bytes()[0] | 0x80);
+        rest >>= 7;
+    }
+    out.push(rest.to_le_bytes()[0]);
+}
+
+pub(super) fn put_size(size: usize, out: &mut Vec<u8>) {
+    put_long(i64::try_from(size).unwrap_or(i64::MAX), out);
+}
