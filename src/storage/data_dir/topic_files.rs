@@ -142,10 +142,7 @@ impl<F: Fs> DataDir<F> {
             }
             Err(e) => return Err(CreateError::Refused(Error::io("look-up", &path)(e))),
         }
-        let mut is_new = Vec::new();
-        for partition in 0..topic.partitions {
-            is_new.push(self.clear_stranger(&self.partition_dir(&topic.name, partition))?);
-        }
+        let is_new = self.claim_dirs(topic, 0)?;
         if let Err(error) = self.write_new(topic, 0) {
             self.undo_create(topic, &is_new);
             return Err(CreateError::Storage(error));
@@ -182,10 +179,7 @@ impl<F: Fs> DataDir<F> {
     /// # Errors
     /// As [`DataDir::add_partitions`].
     pub fn begin_partitions(&self, topic: &TopicFile, from: u32) -> Result<Vec<bool>, CreateError> {
-        let mut is_new = vec![false; usize::try_from(from).unwrap_or(usize::MAX)];
-        for partition in from..topic.partitions {
-            is_new.push(self.clear_stranger(&self.partition_dir(&topic.name, partition))?);
-        }
+        let is_new = self.claim_dirs(topic, from)?;
         self.write_new(topic, from).map_err(CreateError::Storage)?;
         Ok(is_new)
     }
@@ -360,6 +354,34 @@ impl<F: Fs> DataDir<F> {
                 topic.name
             );
         }
+    }
+
+    /// Prepares the directories of the partitions from `from` on. Returns for each partition whether its directory must be created.
+    fn claim_dirs(&self, topic: &TopicFile, from: u32) -> Result<Vec<bool>, CreateError> {
+        let mut is_new = vec![false; usize::try_from(from).unwrap_or(usize::MAX)];
+        let mut listing = None;
+        for partition in from..topic.partitions {
+            let name = partition_dir_name(&topic.name, partition);
+            let is_missing = self.clear_stranger(&self.root.join(&name))?;
+            is_new.push(is_missing);
+            if is_missing {
+                continue;
+            }
+            // Where case is ignored, it may be left from a topic of another spelling, under which a start would not find it.
+            let entries = match &listing {
+                Some(entries) => entries,
+                None => listing.insert(self.list(&self.root).map_err(CreateError::Refused)?),
+            };
+            if entries
+                .binary_search_by(|entry| entry.name.as_os_str().cmp(name.as_ref()))
+                .is_err()
+                && let Some(twin) = twin_of(&name, entries)
+                && let Some((twin, _)) = twin.rsplit_once('-')
+            {
+                return Err(CreateError::Twin(twin.to_owned()));
+            }
+        }
+        Ok(is_new)
     }
 
     /// Makes sure that no records lie where a partition is to be: removes empty segments. Returns whether there is no such directory.
