@@ -7,6 +7,9 @@ use std::io::{self, ErrorKind, Read};
 use std::os::unix::fs::{DirBuilderExt, DirEntryExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
 
+use crate::fs::Fs;
+use crate::fs::disk::DiskFs;
+
 /// The names in a directory, with their inodes.
 pub(super) type Listing = BTreeMap<OsString, u64>;
 
@@ -142,4 +145,19 @@ pub(super) fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
         None if from.is_symlink() => Err(at(from)(io::Error::other("dangling symbolic link"))),
         _ => Ok(()),
     }
+}
+
+/// Makes a directory and all that is in it durable: with one call where the file system supports that, otherwise file by file.
+pub(super) fn sync_tree(path: &Path) -> io::Result<()> {
+    if DiskFs.is_synced_with(path, path)? {
+        return DiskFs.sync_all(path);
+    }
+    if path.is_dir() {
+        for entry in fs::read_dir(path)? {
+            sync_tree(&entry?.path())?;
+        }
+    }
+    File::open(path)
+        .and_then(|file| file.sync_all())
+        .map_err(at(path))
 }

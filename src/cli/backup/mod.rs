@@ -25,7 +25,9 @@ use crate::storage::data_dir::{
     parse_partition_dir, parse_properties, read_checkpoint,
 };
 use ends::{End, Ends, Request};
-use files::{Source, at, copy_dir, copy_tree, fingerprint, if_found, list, retain, set_attributes};
+use files::{
+    Source, at, copy_dir, copy_tree, fingerprint, if_found, list, retain, set_attributes, sync_tree,
+};
 
 /// Copy a data directory, and verify the copy.
 ///
@@ -71,8 +73,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             "the copy is damaged: after a crash, start the broker once so that it removes incomplete writes; otherwise check the data directory with `mini-broker repair`",
         )));
     }
-    DiskFs
-        .sync_all(&partial)
+    sync_tree(&partial)
         .and_then(|()| fs::rename(&partial, &args.copy))
         .and_then(|()| DiskFs.sync_dir(&args.copy.join("..")))
         .map_err(failed)?;
