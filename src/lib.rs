@@ -33,95 +33,80 @@
     )
 )]
 
-#[cfg(not(target_os = "linux"))]
-compile_error!(
-    "mini-broker needs Linux: it is built on epoll, sendfile and sync_file_range; in a container or a virtual machine with Linux it runs anywhere"
-);
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+compile_error!("mini-broker needs Linux or macOS; on other systems, use its container image");
 
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod addr;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod api;
-#[cfg(target_os = "linux")]
 mod auth;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod broker;
-#[cfg(all(target_os = "linux", feature = "cli"))]
+#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod cli;
-#[cfg(all(target_os = "linux", feature = "client"))]
+#[cfg(feature = "client")]
 pub mod client;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod clock;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 mod compat;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod config;
-#[cfg(all(target_os = "linux", feature = "cli"))]
+#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod dump;
-#[cfg(target_os = "linux")]
 mod entropy;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod format;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod fs;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod json;
-#[cfg(all(target_os = "linux", feature = "cli"))]
+#[cfg(feature = "cli")]
 mod mirror;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod murmur2;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod net;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod outbox;
-#[cfg(target_os = "linux")]
 mod properties;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod protocol;
-#[cfg(target_os = "linux")]
 #[doc(hidden)]
 pub mod record;
-#[cfg(all(target_os = "linux", feature = "schemas"))]
+#[cfg(feature = "schemas")]
 #[allow(dead_code, unused_imports, reason = "the registry is its only user")]
 mod schema;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 mod session;
-#[cfg(all(target_os = "linux", feature = "broker", test))]
+#[cfg(all(feature = "broker", test))]
 mod sim;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub mod storage;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[expect(
     unsafe_code,
     reason = "the one module that talks to the kernel in its own words"
 )]
 #[doc(hidden)]
 pub mod sys;
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 pub mod testing;
-#[cfg(target_os = "linux")]
 mod text;
-#[cfg(target_os = "linux")]
 mod tls;
-#[cfg(target_os = "linux")]
 mod work;
 
-#[cfg(all(target_os = "linux", feature = "broker"))]
+#[cfg(feature = "broker")]
 #[doc(hidden)]
 pub use auth::fuzz::fuzz_security;
 

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
@@ -67,7 +66,7 @@ pub(super) fn skip_offline(
 /// # Errors
 /// The system refuses that.
 pub(super) fn write_as_owner(dir: &Path) -> Result<(), Failure> {
-    let is_root = fs::metadata("/proc/self").is_ok_and(|process| process.uid() == 0);
+    let is_root = rustix::process::geteuid().is_root();
     let Ok(owner) = dir.metadata() else {
         // It is made anew.
         return Ok(());

@@ -4,7 +4,7 @@
 
 use std::io;
 
-use memmap2::{Advice, MmapMut, MmapOptions};
+use memmap2::{MmapMut, MmapOptions};
 
 /// Zeroed memory, in small pages: nothing is taken from the system until it is touched, a page at a time, and all of it goes back at once
 /// on drop. Huge pages would be found faster, but the kernel clears each when it is first touched: a hundred keys that fall into as many of
@@ -21,7 +21,8 @@ impl Memory {
     /// Where the system has no room for them.
     pub fn zeroed(bytes: usize) -> io::Result<Self> {
         let map = MmapOptions::new().len(bytes.max(1)).map_anon()?;
-        if let Err(error) = map.advise(Advice::NoHugePage) {
+        #[cfg(target_os = "linux")]
+        if let Err(error) = map.advise(memmap2::Advice::NoHugePage) {
             log::debug!("huge pages may be used: {error}");
         }
         Ok(Self { map })

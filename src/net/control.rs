@@ -1,10 +1,9 @@
 //! The control socket, through which commands with `--data-dir` reach the broker that holds the directory.
 //!
-//! It is an abstract Unix socket, so it leaves no file, and any local process can connect. A peer must therefore be root or the broker's own user,
+//! It is a Unix socket outside the directory, and on Linux any local process can connect. A peer must therefore be root or the broker's own user,
 //! and must prove that it can read the directory by sending the content of LOCK as its password.
 
 use std::os::fd::AsFd;
-use std::os::linux::net::SocketAddrExt;
 use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::path::Path;
@@ -25,16 +24,27 @@ fn locate(data_dir: &Path) -> io::Result<(SocketAddr, String)> {
     let hash = Mechanism::Sha256
         .hash(format!("{} {} {mark}", directory.dev(), directory.ino()).as_bytes());
     let name = format!("mini-broker/{}", URL_SAFE_NO_PAD.encode(hash));
-    Ok((
-        SocketAddr::from_abstract_name(name)?,
-        mark.trim_end().to_owned(),
-    ))
+    Ok((sys::local_socket(&name)?, mark.trim_end().to_owned()))
 }
 
-pub(super) fn listen(data_dir: &Path) -> io::Result<mio::net::UnixListener> {
+/// The listening socket. If it has a file, that is removed with it.
+#[derive(Debug)]
+pub(super) struct ControlSocket(pub(super) mio::net::UnixListener);
+
+impl Drop for ControlSocket {
+    fn drop(&mut self) {
+        if let Ok(address) = self.0.local_addr()
+            && let Some(path) = address.as_pathname()
+        {
+            let _ = fs::remove_file(path);
+        }
+    }
+}
+
+pub(super) fn listen(data_dir: &Path) -> io::Result<ControlSocket> {
     let listener = UnixListener::bind_addr(&locate(data_dir)?.0)?;
     listener.set_nonblocking(true)?;
-    Ok(mio::net::UnixListener::from_std(listener))
+    Ok(ControlSocket(mio::net::UnixListener::from_std(listener)))
 }
 
 /// Whether the other end is root or this process's user.

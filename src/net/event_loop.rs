@@ -4,7 +4,7 @@ use std::io::{self, Read};
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream as StdUnixStream;
 
-use mio::net::{UnixListener, UnixStream};
+use mio::net::UnixStream;
 use mio::{Events, Interest, Poll, Token};
 
 use crate::api::Now;
@@ -14,7 +14,7 @@ use crate::fs::Fs;
 use crate::session::http::HttpSettings;
 
 use super::bind::Bound;
-use super::control;
+use super::control::{self, ControlSocket};
 use super::listener::{Accepted, LISTENERS_MAX, Listener};
 use super::server::{Limits, Server};
 use super::socket::Socket;
@@ -37,7 +37,7 @@ pub struct EventLoop<F: Fs> {
     listener: Option<Listener>,
     /// A byte on it, or its end, stops the loop.
     stop: UnixStream,
-    control: Option<UnixListener>,
+    control: Option<ControlSocket>,
     server: Server<F, Socket>,
 }
 
@@ -103,7 +103,7 @@ impl<F: Fs> EventLoop<F> {
             control::listen(&self.server.broker.settings().data_dir).and_then(|mut listener| {
                 self.poll
                     .registry()
-                    .register(&mut listener, CONTROL, Interest::READABLE)?;
+                    .register(&mut listener.0, CONTROL, Interest::READABLE)?;
                 Ok(listener)
             });
         self.control = opened.inspect_err(|error| log::warn!("no control socket: {error}; `users` and `acls` need --connect while this broker runs")).ok();
@@ -209,7 +209,7 @@ impl<F: Fs> EventLoop<F> {
 
     /// Accepts one connection a turn. Registering again raises a new event if more are waiting.
     fn accept_control(&mut self, now: Now) {
-        let Some(listener) = &mut self.control else {
+        let Some(ControlSocket(listener)) = &mut self.control else {
             return;
         };
         let registry = self.poll.registry();

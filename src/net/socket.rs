@@ -56,7 +56,8 @@ impl Socket {
 
     /// Asks for all of its events.
     pub(super) fn register(&mut self, registry: &Registry, token: Token) -> io::Result<()> {
-        let interests = Interest::READABLE | Interest::WRITABLE | Interest::PRIORITY;
+        let interests = Interest::READABLE | Interest::WRITABLE;
+        let interests = sys::URGENT_DATA.map_or(interests, |urgent| interests | urgent);
         let source: &mut dyn Source = match self {
             Self::Tcp(stream) => stream,
             Self::Unix(stream) => stream,

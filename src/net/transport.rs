@@ -51,7 +51,7 @@ pub(crate) struct Readiness {
     pub(crate) write_closed: bool,
     /// The connection was reset.
     pub(crate) error: bool,
-    /// TCP urgent data has arrived.
+    /// TCP urgent data has arrived, or the system would not report it.
     pub(crate) urgent: bool,
 }
 
@@ -63,7 +63,7 @@ impl From<&mio::event::Event> for Readiness {
             read_closed: event.is_read_closed(),
             write_closed: event.is_write_closed(),
             error: event.is_error(),
-            urgent: event.is_priority(),
+            urgent: event.is_priority() || crate::sys::URGENT_DATA.is_none(),
         }
     }
 }

@@ -18,8 +18,9 @@ pub fn set_keepalive(socket: BorrowedFd<'_>, after_secs: u32) -> io::Result<()> 
         .with_interval(interval)
         .with_retries(PROBES);
     let socket = SockRef::from(&socket);
-    socket.set_tcp_keepalive(&probes)?;
-    socket.set_tcp_user_timeout(Some(after))
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(after))?;
+    socket.set_tcp_keepalive(&probes)
 }
 
 /// Sets the backlog of a listening socket.

@@ -4,58 +4,58 @@
 //! call and the check of its result. [`crate::fs::disk`] and [`crate::net`] build on them.
 
 use std::fs::File;
-use std::io::{self, IoSliceMut};
-use std::num::NonZeroU64;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::io;
+use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt;
+use std::os::unix::process::CommandExt;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
-use rustix::fs::{FallocateFlags, Mode, SeekFrom};
-use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
-use rustix::net::SendFlags;
+use rustix::fs::{Mode, RawMode, SeekFrom};
+use rustix::io::Errno;
 use rustix::process::{Resource, getrlimit, setrlimit, umask};
+use socket2::SockRef;
 
-mod credentials;
+#[cfg_attr(all(target_os = "linux", not(feature = "portable")), path = "fast.rs")]
+#[cfg_attr(
+    any(not(target_os = "linux"), feature = "portable"),
+    path = "portable.rs"
+)]
+mod calls;
 mod deprecated;
 mod interfaces;
-#[cfg(feature = "cli")]
-mod jobs;
 mod map;
+#[cfg_attr(target_os = "linux", path = "linux.rs")]
+#[cfg_attr(target_os = "macos", path = "macos.rs")]
+mod system;
 
-pub(crate) use credentials::{peer_credentials, with_file_owner};
+pub use calls::*;
 pub use deprecated::*;
 #[cfg(feature = "cli")]
 pub(crate) use interfaces::interface_addresses;
-#[cfg(feature = "cli")]
-pub(crate) use jobs::{in_new_session, stopped_groups};
 pub use map::RawMap;
+pub use system::*;
 
-/// Sends up to `len` bytes of `file` from `position` to a socket, without a copy through this process; the file's own cursor does not
-/// move. Returns how many; 0 means that the file ends before `position`.
-///
-/// # Errors
-/// What the system says; `WouldBlock` where the socket is full.
-pub fn sendfile(
-    socket: BorrowedFd<'_>,
-    file: BorrowedFd<'_>,
-    position: u64,
-    len: usize,
-) -> io::Result<usize> {
-    let mut at = position;
-    let sent = retry_on_intr(|| rustix::fs::sendfile(socket, file, Some(&mut at), len))?;
-    Ok(sent)
-}
-
-/// Sends bytes with `MSG_NOSIGNAL`, and with `MSG_MORE` where `more` follows at once, so that a header and what sendfile sends behind it share packets.
+/// Sends bytes without raising SIGPIPE. With `more`, they share packets with the file range that follows at once.
 ///
 /// # Errors
 /// What the system says; `WouldBlock` where the socket is full.
 pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], more: bool) -> io::Result<usize> {
-    let mut flags = SendFlags::NOSIGNAL;
-    flags.set(SendFlags::MORE, more);
-    Ok(retry_on_intr(|| rustix::net::send(socket, bytes, flags))?)
+    let flags = libc::MSG_NOSIGNAL | if more { SEND_MORE } else { 0 };
+    loop {
+        match SockRef::from(&socket).send_with_flags(bytes, flags) {
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            result => return result,
+        }
+    }
+}
+
+/// Makes the command the leader of a new session and process group. It has no controlling terminal that could stop or signal it.
+pub(crate) fn in_new_session(command: &mut Command) -> &mut Command {
+    // SAFETY: the closure makes one system call and does not allocate, so it may run between fork and exec.
+    unsafe { command.pre_exec(|| Ok(rustix::process::setsid().map(drop)?)) }
 }
 
 /// Whether nobody is left to read what is written to a pipe, a socket or a terminal. No where that cannot be told, as of a file.
@@ -76,8 +76,9 @@ pub fn is_reader_gone(out: BorrowedFd<'_>) -> io::Result<bool> {
 /// What the system says.
 pub fn raise_descriptor_limit() -> io::Result<u64> {
     let mut limit = getrlimit(Resource::Nofile);
-    if limit.current != limit.maximum {
-        limit.current = limit.maximum;
+    let ceiling = descriptor_ceiling(limit.maximum);
+    if limit.current != ceiling {
+        limit.current = ceiling;
         setrlimit(Resource::Nofile, limit)?;
     }
     Ok(limit.current.unwrap_or(u64::MAX))
@@ -87,45 +88,6 @@ pub fn raise_descriptor_limit() -> io::Result<u64> {
 #[must_use]
 pub fn descriptor_limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
-}
-
-/// Bytes that were sent through a TCP socket and that the peer's machine has not acknowledged.
-///
-/// # Errors
-/// What the system says.
-pub fn untaken_bytes(socket: BorrowedFd<'_>) -> io::Result<u64> {
-    let mut bytes = 0_i32;
-    // SAFETY: the descriptor is borrowed, so open; the pointer is to a live i32, which is what the call fills.
-    checked(unsafe { libc::ioctl(socket.as_raw_fd(), libc::TIOCOUTQ, &raw mut bytes) })?;
-    Ok(u64::try_from(bytes).unwrap_or(0))
-}
-
-/// How long the peer's machine at a TCP socket has answered nothing, where it was asked more than once: zero for one that answers, though it may have no room.
-///
-/// # Errors
-/// What the system says.
-pub fn silence(socket: BorrowedFd<'_>) -> io::Result<Duration> {
-    let mut info = std::mem::MaybeUninit::<libc::tcp_info>::zeroed();
-    let mut size =
-        libc::socklen_t::try_from(size_of::<libc::tcp_info>()).map_err(io::Error::other)?;
-    // SAFETY: the descriptor is borrowed, so open; the pointers are to a live value and to its size, and the call fills no more than that.
-    checked(unsafe {
-        libc::getsockopt(
-            socket.as_raw_fd(),
-            libc::IPPROTO_TCP,
-            libc::TCP_INFO,
-            info.as_mut_ptr().cast(),
-            &raw mut size,
-        )
-    })?;
-    // SAFETY: it is made of integers, and was zero before the call filled what the kernel knows of.
-    let info = unsafe { info.assume_init() };
-    let unanswered = info.tcpi_retransmits.saturating_add(info.tcpi_probes);
-    Ok(if unanswered > 1 {
-        Duration::from_millis(info.tcpi_last_ack_recv.into())
-    } else {
-        Duration::ZERO
-    })
 }
 
 /// Whether the process ignores a signal: it may have been started so.
@@ -145,6 +107,8 @@ pub fn is_ignored(signal: i32) -> io::Result<bool> {
 /// while nothing else makes files.
 pub fn with_umask<T>(mask: u32, call: impl FnOnce() -> T) -> T {
     let before = umask(Mode::all());
+    // The width of a mode differs between systems.
+    let mask = RawMode::try_from(u64::from(mask & 0o777)).unwrap_or_default();
     umask(before | Mode::from_bits_truncate(mask));
     let result = call();
     umask(before);
@@ -164,21 +128,6 @@ pub fn become_user(uid: u32, gid: u32) -> io::Result<()> {
     checked(unsafe { libc::setuid(uid) })
 }
 
-/// Allocates the first `len` bytes of a file for real; a shorter file grows to `len` bytes of zeros.
-///
-/// # Errors
-/// What the system says; `StorageFull` where there is no room.
-pub fn allocate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
-    if len == 0 {
-        return Ok(());
-    }
-    match retry_on_intr(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len)) {
-        // Not every file system has the call.
-        Err(Errno::OPNOTSUPP | Errno::NOSYS) => write_zeros(file, len),
-        result => Ok(result?),
-    }
-}
-
 /// Allocates by writing zeros behind a file's end, up to `len`.
 fn write_zeros(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
     static ZEROS: [u8; 64 * 1024] = [0; 64 * 1024];
@@ -196,30 +145,6 @@ fn write_zeros(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
 /// What mapping a file ends with where its file system has no mappings.
 pub const NO_MAPPINGS: i32 = libc::ENODEV;
 
-/// Starts to write dirty pages of the range out, without waiting for them.
-///
-/// # Errors
-/// What the system says.
-pub fn start_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Result<()> {
-    let (at, len) = (offset(position)?, offset(len)?);
-    let flags = libc::SYNC_FILE_RANGE_WRITE;
-    // SAFETY: the descriptor is borrowed, so open; the call touches no memory of ours.
-    checked(unsafe { libc::sync_file_range(file.as_raw_fd(), at, len, flags) })
-}
-
-/// Writes dirty pages of the range out and waits for them. What the file system keeps about the file stays where it is.
-///
-/// # Errors
-/// What the system says; an error of the write is told once, here or by the next sync of this descriptor.
-pub fn finish_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Result<()> {
-    let (at, len) = (offset(position)?, offset(len)?);
-    let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
-        | libc::SYNC_FILE_RANGE_WRITE
-        | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    // SAFETY: the descriptor is borrowed, so open; the call touches no memory of ours.
-    checked(unsafe { libc::sync_file_range(file.as_raw_fd(), at, len, flags) })
-}
-
 /// What is said to the kernel about pages of a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Advice {
@@ -229,36 +154,6 @@ pub enum Advice {
     WillNeed,
     /// Nothing beyond what is read or asked for is to be read ahead.
     Random,
-}
-
-/// Advises on a range of a file; a `len` of 0 reaches to its end.
-///
-/// # Errors
-/// What the system says.
-pub fn advise(file: BorrowedFd<'_>, position: u64, len: u64, advice: Advice) -> io::Result<()> {
-    let advice = match advice {
-        Advice::DontNeed => rustix::fs::Advice::DontNeed,
-        Advice::WillNeed => rustix::fs::Advice::WillNeed,
-        Advice::Random => rustix::fs::Advice::Random,
-    };
-    let len = NonZeroU64::new(len);
-    Ok(rustix::fs::fadvise(file, position, len, advice)?)
-}
-
-/// Whether the byte at `position` can be read without waiting for the disk. Yes behind the file's end, and where the file system
-/// cannot tell.
-///
-/// # Errors
-/// What the system says.
-pub fn is_byte_resident(file: BorrowedFd<'_>, position: u64) -> io::Result<bool> {
-    let mut byte = [0];
-    let mut place = [IoSliceMut::new(&mut byte)];
-    let nowait = ReadWriteFlags::NOWAIT;
-    match retry_on_intr(|| rustix::io::preadv2(file, &mut place, position, nowait)) {
-        Ok(_) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(true),
-        Err(Errno::AGAIN) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
 }
 
 /// Where the last hole of a file begins, if the file ends with one; else its length. Moves the file's cursor.
@@ -274,30 +169,6 @@ pub fn data_end(file: BorrowedFd<'_>) -> io::Result<u64> {
             Err(error) => return Err(error.into()),
         }
     }
-}
-
-/// Writes out what is dirty of the file system that holds the open file.
-///
-/// # Errors
-/// What the system says.
-pub fn sync_filesystem(file: BorrowedFd<'_>) -> io::Result<()> {
-    Ok(rustix::fs::syncfs(file)?)
-}
-
-/// Whether [`sync_filesystem`] syncs the file system that holds `path` and reports each failed write. Overlays (every container without a volume)
-/// hide errors of the file system below; FUSE and network file systems may do nothing at all.
-///
-/// # Errors
-/// What the system says.
-pub fn is_syncfs_reliable(path: &Path) -> io::Result<bool> {
-    // The number's type differs between systems.
-    let kind = i128::from(rustix::fs::statfs(path)?.f_type);
-    let known = [
-        libc::EXT4_SUPER_MAGIC,
-        libc::XFS_SUPER_MAGIC,
-        libc::BTRFS_SUPER_MAGIC,
-    ];
-    Ok(known.iter().any(|known| i128::from(*known) == kind))
 }
 
 /// The largest piece of a file that the page cache keeps as one: 2 MiB where a page has 4 KiB.
@@ -326,10 +197,6 @@ pub(crate) fn total_bytes(path: &Path) -> Option<u64> {
     Some(stat.f_blocks.saturating_mul(stat.f_frsize))
 }
 
-fn offset(value: u64) -> io::Result<i64> {
-    i64::try_from(value).map_err(|_| io::ErrorKind::InvalidInput.into())
-}
-
 fn checked(result: i32) -> io::Result<()> {
     if result < 0 {
         Err(io::Error::last_os_error())
@@ -338,14 +205,18 @@ fn checked(result: i32) -> io::Result<()> {
     }
 }
 
-/// How many descriptors this process has open. Newer kernels tell it as the size of the directory, older ones want it counted.
-pub(crate) fn open_descriptors() -> u64 {
-    const OWN: &str = "/proc/self/fd";
-    match std::fs::metadata(OWN) {
-        Ok(metadata) if metadata.len() > 0 => metadata.len(),
-        Ok(_) => std::fs::read_dir(OWN).map_or(0, |names| names.count() as u64),
-        Err(_) => 0,
-    }
+/// The CPU time of this process, in user and system mode.
+pub(crate) fn cpu_time() -> Duration {
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: the pointer is to a live value of the type that the call fills.
+    unsafe { libc::clock_gettime(libc::CLOCK_PROCESS_CPUTIME_ID, &raw mut time) };
+    Duration::new(
+        time.tv_sec.try_into().unwrap_or(0),
+        time.tv_nsec.try_into().unwrap_or(0),
+    )
 }
 
 /// The name of this machine; empty if it has none. It does not need `/proc/sys`, which a sandbox may hide.

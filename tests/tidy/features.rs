@@ -9,8 +9,9 @@ fn features_with(module: &str) -> &'static [&'static str] {
     let lib = fs::read_to_string(root().join("src/lib.rs")).unwrap();
     let is_it = |line: &str| line.trim_start_matches("pub ") == format!("mod {module};");
     let before: Vec<&str> = lib.lines().take_while(|line| !is_it(line)).collect();
-    let condition = before.iter().rfind(|line| line.starts_with("#[cfg("));
-    let feature = condition.and_then(|line| line.split('"').nth(3));
+    let mut attributes = before.iter().rev().take_while(|line| !line.ends_with(';'));
+    let condition = attributes.find(|line| line.starts_with("#[cfg("));
+    let feature = condition.and_then(|line| line.split('"').nth(1));
     match feature {
         None => &["client", "broker"],
         Some("client") => &["client"],

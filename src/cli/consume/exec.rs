@@ -1,7 +1,6 @@
 //! The command of one job of `consume --exec`, and what its exit status means.
 
 use std::ffi::OsStr;
-use std::fs::File;
 use std::io;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
@@ -10,7 +9,6 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use rustix::fs::{MemfdFlags, memfd_create};
 use rustix::process::WaitStatus;
 
 use crate::client::Fetched;
@@ -73,7 +71,7 @@ pub(super) fn retry_delay(delivery: u32) -> Duration {
 /// `sh -c script`, with the record in its stdin and environment.
 pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> io::Result<Command> {
     // Unlike a pipe, a file needs no reader, and holds the whole value even if the worker is killed.
-    let stdin = File::from(memfd_create("value", MemfdFlags::CLOEXEC)?);
+    let stdin = crate::sys::anonymous_file()?;
     stdin.write_all_at(record.value.unwrap_or_default(), 0)?;
     let mut command = Command::new("sh");
     command

@@ -20,10 +20,10 @@ use crate::cli::stdio;
 use crate::sys;
 
 /// Outlives a killed worker and then kills its jobs. Each input line is `+ PID` or `- PID` for a job that starts or ends, or
-/// a signal's name. It signals the process group of every descendant, because `timeout` starts a group of its own.
+/// a signal's name. It signals the process group of every descendant, because `timeout` starts a group of its own; `$0` lists children.
 const GUARD: &str = r#"
 trap '' HUP INT QUIT TERM
-groups() { for pid; do echo "-$pid"; groups $(cat /proc/"$pid"/task/*/children); done; }
+groups() { for pid; do echo "-$pid"; groups $(eval "$0"); done; }
 while read -r action job; do
   case $action in
     +) jobs="$jobs $job " ;;
@@ -67,7 +67,7 @@ impl<K: Copy> JobProcesses<K> {
         let (child_signals, sender) = UnixStream::pair()?;
         pipe::register(SIGCHLD, sender)?;
         let guard = Command::new("sh")
-            .args(["-c", GUARD])
+            .args(["-c", GUARD, sys::LIST_CHILDREN])
             .process_group(0)
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

@@ -5,13 +5,13 @@ use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, fchown};
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, Mode, OFlags};
+use rustix::fs::{AtFlags, Mode, OFlags, RawMode};
 
 use crate::cli::Failure;
 
 /// The modes of files with and without secrets.
-pub(super) const SECRET: u32 = 0o600;
-pub(super) const PUBLIC: u32 = 0o644;
+pub(super) const SECRET: RawMode = 0o600;
+pub(super) const PUBLIC: RawMode = 0o644;
 
 /// An open folder whose files are replaced atomically and durably.
 pub(super) struct Folder {
@@ -65,7 +65,7 @@ impl Folder {
         })
     }
 
-    pub(super) fn write(&self, name: &str, text: &str, mode: u32) -> Result<(), Failure> {
+    pub(super) fn write(&self, name: &str, text: &str, mode: RawMode) -> Result<(), Failure> {
         let temporary = format!(".{name}.new");
         // A leftover may have a wider mode. If it cannot be removed, the exclusive open fails.
         let _ = rustix::fs::unlinkat(&self.handle, &temporary, AtFlags::empty());

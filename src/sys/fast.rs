@@ -1,0 +1,188 @@
+//! What only Linux can do. `portable.rs` has the same items for other systems.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, IoSliceMut};
+use std::num::NonZeroU64;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::linux::net::SocketAddrExt;
+use std::os::unix::net::SocketAddr;
+use std::path::Path;
+
+use mio::Interest;
+use rustix::fs::{FallocateFlags, MemfdFlags, memfd_create};
+use rustix::io::{Errno, ReadWriteFlags, retry_on_intr};
+
+use super::{Advice, checked, write_zeros};
+
+/// The flag of `send` that holds bytes back for those that follow.
+pub(super) const SEND_MORE: i32 = libc::MSG_MORE;
+
+/// The interest in TCP urgent data. Where it is not reported, a short read does not prove that a socket is empty.
+pub(crate) const URGENT_DATA: Option<Interest> = Some(Interest::PRIORITY);
+
+/// A shell command that prints the children of the process `$pid`.
+pub(crate) const LIST_CHILDREN: &str = r#"cat /proc/"$pid"/task/*/children"#;
+
+/// Sends up to `len` bytes of `file` from `position` to a socket, without a copy through this process; the file's own cursor does not
+/// move. Returns how many; 0 means that the file ends before `position`.
+///
+/// # Errors
+/// What the system says; `WouldBlock` where the socket is full.
+pub fn sendfile(
+    socket: BorrowedFd<'_>,
+    file: BorrowedFd<'_>,
+    position: u64,
+    len: usize,
+) -> io::Result<usize> {
+    let mut at = position;
+    let sent = retry_on_intr(|| rustix::fs::sendfile(socket, file, Some(&mut at), len))?;
+    Ok(sent)
+}
+
+/// Allocates the first `len` bytes of a file for real; a shorter file grows to `len` bytes of zeros.
+///
+/// # Errors
+/// What the system says; `StorageFull` where there is no room.
+pub fn allocate(file: BorrowedFd<'_>, len: u64) -> io::Result<()> {
+    if len == 0 {
+        return Ok(());
+    }
+    match retry_on_intr(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len)) {
+        // Not every file system has the call.
+        Err(Errno::OPNOTSUPP | Errno::NOSYS) => write_zeros(file, len),
+        result => Ok(result?),
+    }
+}
+
+/// Starts to write dirty pages of the range out, without waiting for them.
+///
+/// # Errors
+/// What the system says.
+pub fn start_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Result<()> {
+    let (at, len) = (offset(position)?, offset(len)?);
+    let flags = libc::SYNC_FILE_RANGE_WRITE;
+    // SAFETY: the descriptor is borrowed, so open; the call touches no memory of ours.
+    checked(unsafe { libc::sync_file_range(file.as_raw_fd(), at, len, flags) })
+}
+
+/// Writes dirty pages of the range out and waits for them. What the file system keeps about the file stays where it is.
+///
+/// # Errors
+/// What the system says; an error of the write is told once, here or by the next sync of this descriptor.
+pub fn finish_writeback(file: BorrowedFd<'_>, position: u64, len: u64) -> io::Result<()> {
+    let (at, len) = (offset(position)?, offset(len)?);
+    let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
+        | libc::SYNC_FILE_RANGE_WRITE
+        | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+    // SAFETY: the descriptor is borrowed, so open; the call touches no memory of ours.
+    checked(unsafe { libc::sync_file_range(file.as_raw_fd(), at, len, flags) })
+}
+
+/// Advises on a range of a file; a `len` of 0 reaches to its end.
+///
+/// # Errors
+/// What the system says.
+pub fn advise(file: BorrowedFd<'_>, position: u64, len: u64, advice: Advice) -> io::Result<()> {
+    let advice = match advice {
+        Advice::DontNeed => rustix::fs::Advice::DontNeed,
+        Advice::WillNeed => rustix::fs::Advice::WillNeed,
+        Advice::Random => rustix::fs::Advice::Random,
+    };
+    let len = NonZeroU64::new(len);
+    Ok(rustix::fs::fadvise(file, position, len, advice)?)
+}
+
+/// Whether the byte at `position` can be read without waiting for the disk. Yes behind the file's end, and where the file system
+/// cannot tell.
+///
+/// # Errors
+/// What the system says.
+pub fn is_byte_resident(file: BorrowedFd<'_>, position: u64) -> io::Result<bool> {
+    let mut byte = [0];
+    let mut place = [IoSliceMut::new(&mut byte)];
+    let nowait = ReadWriteFlags::NOWAIT;
+    match retry_on_intr(|| rustix::io::preadv2(file, &mut place, position, nowait)) {
+        Ok(_) | Err(Errno::OPNOTSUPP | Errno::NOSYS) => Ok(true),
+        Err(Errno::AGAIN) => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Writes out what is dirty of the file system that holds the open file.
+///
+/// # Errors
+/// What the system says.
+pub fn sync_filesystem(file: BorrowedFd<'_>) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(file)?)
+}
+
+/// Whether [`sync_filesystem`] syncs the file system that holds `path` and reports each failed write. Overlays (every container without a volume)
+/// hide errors of the file system below; FUSE and network file systems may do nothing at all.
+///
+/// # Errors
+/// What the system says.
+pub fn is_syncfs_reliable(path: &Path) -> io::Result<bool> {
+    // The number's type differs between systems.
+    let kind = i128::from(rustix::fs::statfs(path)?.f_type);
+    let known = [
+        libc::EXT4_SUPER_MAGIC,
+        libc::XFS_SUPER_MAGIC,
+        libc::BTRFS_SUPER_MAGIC,
+    ];
+    Ok(known.iter().any(|known| i128::from(*known) == kind))
+}
+
+fn offset(value: u64) -> io::Result<i64> {
+    i64::try_from(value).map_err(|_| io::ErrorKind::InvalidInput.into())
+}
+
+/// How many descriptors this process has open. Newer kernels tell it as the size of the directory, older ones want it counted.
+pub(crate) fn open_descriptors() -> u64 {
+    const OWN: &str = "/proc/self/fd";
+    match fs::metadata(OWN) {
+        Ok(metadata) if metadata.len() > 0 => metadata.len(),
+        Ok(_) => fs::read_dir(OWN).map_or(0, |names| names.count() as u64),
+        Err(_) => 0,
+    }
+}
+
+/// Runs `call` with the file permissions of another user, who also owns what it creates. It has no effect unless the process is root.
+pub(crate) fn with_file_owner<T>(uid: u32, gid: u32, call: impl FnOnce() -> T) -> T {
+    // SAFETY: the calls take numbers, and affect only this thread.
+    let switch = |uid, gid| unsafe { (libc::setfsuid(uid), libc::setfsgid(gid)) };
+    let (old_uid, old_group) = switch(uid, gid);
+    let result = call();
+    switch(old_uid.cast_unsigned(), old_group.cast_unsigned());
+    result
+}
+
+/// The process groups in which `root` or one of its descendants is stopped by a signal.
+pub(crate) fn stopped_groups(root: i32) -> BTreeSet<i32> {
+    let (mut groups, mut pending) = (BTreeSet::new(), vec![root]);
+    while let Some(pid) = pending.pop() {
+        // A process may end at any moment. Its name may hold any bytes, and is followed by state, parent and group.
+        let stat = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let stat = String::from_utf8_lossy(&stat);
+        let mut fields = stat.rsplit(')').next().unwrap_or_default().split(' ');
+        if fields.nth(1) == Some("T") {
+            groups.extend(fields.nth(1).and_then(|group| group.parse::<i32>().ok()));
+        }
+        let threads = fs::read_dir(format!("/proc/{pid}/task"));
+        for thread in threads.into_iter().flatten().flatten() {
+            let children = fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+            pending.extend(children.split_whitespace().flat_map(str::parse::<i32>));
+        }
+    }
+    groups
+}
+
+/// An empty file without a name.
+pub(crate) fn anonymous_file() -> io::Result<File> {
+    Ok(memfd_create("value", MemfdFlags::CLOEXEC)?.into())
+}
+
+/// The address of a Unix socket that local processes find by its name. It is abstract, so it leaves no file.
+pub(crate) fn local_socket(name: &str) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
+}

@@ -1,0 +1,51 @@
+//! The form that macOS gives the calls that POSIX lacks. `linux.rs` has the same items, and explains them.
+
+use std::io;
+use std::os::fd::{AsRawFd, BorrowedFd};
+use std::time::Duration;
+
+use super::checked;
+
+/// The value of a socket option that is an integer.
+fn option(socket: BorrowedFd<'_>, level: i32, name: i32) -> io::Result<i32> {
+    let (mut value, mut size) = (0_i32, 4);
+    let place = (&raw mut value).cast();
+    // SAFETY: the descriptor is borrowed, so open; the pointers are to a live integer and to its size.
+    checked(unsafe { libc::getsockopt(socket.as_raw_fd(), level, name, place, &raw mut size) })?;
+    Ok(value)
+}
+
+/// Bytes in the send buffer, which keeps them until the peer has acknowledged them.
+///
+/// # Errors
+/// Those of `getsockopt`.
+pub fn untaken_bytes(socket: BorrowedFd<'_>) -> io::Result<u64> {
+    Ok(u64::try_from(option(socket, libc::SOL_SOCKET, libc::SO_NWRITE)?).unwrap_or(0))
+}
+
+/// Always zero: macOS does not report it, so its own retransmission timeout closes the connection.
+///
+/// # Errors
+/// None.
+pub fn silence(_socket: BorrowedFd<'_>) -> io::Result<Duration> {
+    Ok(Duration::ZERO)
+}
+
+pub(crate) fn peer_credentials(socket: BorrowedFd<'_>) -> io::Result<(u32, i32)> {
+    let (mut uid, mut gid) = (u32::MAX, u32::MAX);
+    // SAFETY: the descriptor is borrowed, so open; both pointers are to live integers.
+    checked(unsafe { libc::getpeereid(socket.as_raw_fd(), &raw mut uid, &raw mut gid) })?;
+    let pid = option(socket, libc::SOL_LOCAL, libc::LOCAL_PEERPID);
+    Ok((uid, pid.unwrap_or(0)))
+}
+
+/// The hard limit is usually infinite, but the kernel has a limit of its own.
+pub(super) fn descriptor_ceiling(hard: Option<u64>) -> Option<u64> {
+    /// `OPEN_MAX`, which every version allows.
+    const FALLBACK: u32 = 10_240;
+    let (mut value, mut size) = (FALLBACK, 4);
+    let (name, place) = (c"kern.maxfilesperproc".as_ptr(), (&raw mut value).cast());
+    // SAFETY: the name ends with a zero; the pointers are to a live integer and to its size, and no new value is given.
+    unsafe { libc::sysctlbyname(name, place, &raw mut size, std::ptr::null_mut(), 0) };
+    Some(hard.unwrap_or(u64::MAX).min(value.into()))
+}
