@@ -5,7 +5,7 @@
 
 use std::fs::File;
 use std::io;
-use std::os::fd::BorrowedFd;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::FileExt;
 use std::os::unix::process::CommandExt;
 use std::path::Path;
@@ -53,9 +53,18 @@ pub fn send(socket: BorrowedFd<'_>, bytes: &[u8], more: bool) -> io::Result<usiz
 }
 
 /// Makes the command the leader of a new session and process group. It has no controlling terminal that could stop or signal it.
-pub(crate) fn in_new_session(command: &mut Command) -> &mut Command {
-    // SAFETY: the closure makes one system call and does not allocate, so it may run between fork and exec.
-    unsafe { command.pre_exec(|| Ok(rustix::process::setsid().map(drop)?)) }
+/// Before it runs, it sends the line `? PID` to `guard`, which so learns of it even if this process is killed at that moment.
+pub(crate) fn in_new_session(command: &mut Command, guard: OwnedFd) -> &mut Command {
+    let prepare = move || {
+        let pid = rustix::process::setsid()?;
+        let mut digits = itoa::Buffer::new();
+        for part in ["? ", digits.format(pid.as_raw_pid()), "\n"] {
+            let _ = send(guard.as_fd(), part.as_bytes(), false);
+        }
+        Ok(())
+    };
+    // SAFETY: the closure only makes system calls and does not allocate, so it may run between fork and exec.
+    unsafe { command.pre_exec(prepare) }
 }
 
 /// Whether nobody is left to read what is written to a pipe, a socket or a terminal. No where that cannot be told, as of a file.

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io::{self, Read, Write};
+use std::net::Shutdown;
+use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStderr, Command, Stdio};
@@ -19,19 +21,21 @@ use crate::api::share::STDERR_BYTES_MAX;
 use crate::cli::stdio;
 use crate::sys;
 
-/// Outlives a killed worker and then kills its jobs. Each input line is `+ PID` or `- PID` for a job that starts or ends, or
-/// a signal's name. It signals the process group of every descendant, because `timeout` starts a group of its own; `$0` lists children.
+/// Outlives a killed worker and then kills its jobs. Each input line is `? [PID]` for the job that is starting, if any, `+ PID` or `- PID` for one that has
+/// started or ended, or a signal's name. It signals the process group of every descendant, because `timeout` starts a group of its own; `$0` lists children.
 const GUARD: &str = r#"
 trap '' HUP INT QUIT TERM
+jobs= starting=
 groups() { for pid; do echo "-$pid"; groups $(eval "$0"); done; }
 while read -r action job; do
   case $action in
-    +) jobs="$jobs $job " ;;
+    \?) starting=$job ;;
+    +) jobs="$jobs $job " starting= ;;
     -) jobs="${jobs%% $job *}${jobs#* $job }" ;;
     *) kill -s "$action" -- $(groups $jobs) ;;
   esac
 done
-kill -s KILL -- $(groups $jobs)
+kill -s KILL -- $(groups $jobs $starting)
 "#;
 
 /// How long a job's stderr may stay open, held by a process that it left running.
@@ -56,6 +60,7 @@ struct Process<K> {
 /// The running jobs, each with a key of the worker.
 pub(super) struct JobProcesses<K> {
     guard: Child,
+    guard_input: UnixStream,
     /// Receives a byte for each SIGCHLD.
     child_signals: UnixStream,
     by_pid: BTreeMap<i32, Process<K>>,
@@ -66,15 +71,17 @@ impl<K: Copy> JobProcesses<K> {
     pub(super) fn new() -> io::Result<Self> {
         let (child_signals, sender) = UnixStream::pair()?;
         pipe::register(SIGCHLD, sender)?;
+        let (guard_input, input) = UnixStream::pair()?;
         let guard = Command::new("sh")
             .args(["-c", GUARD, sys::LIST_CHILDREN])
             .process_group(0)
-            .stdin(Stdio::piped())
+            .stdin(OwnedFd::from(input))
             .stdout(Stdio::null())
             .stderr(Stdio::null())
             .spawn()?;
         Ok(Self {
             guard,
+            guard_input,
             child_signals,
             by_pid: BTreeMap::new(),
             checked_at: Instant::now(),
@@ -84,7 +91,9 @@ impl<K: Copy> JobProcesses<K> {
     /// Starts a job. If its stderr is piped, the end of it is kept for the outcome.
     pub(super) fn start(&mut self, key: K, mut command: Command) -> io::Result<()> {
         // A terminal would send it the worker's Ctrl-C, and stop it when it reads.
-        let mut child = sys::in_new_session(&mut command).spawn()?;
+        let spawned =
+            sys::in_new_session(&mut command, self.guard_input.try_clone()?.into()).spawn();
+        let mut child = spawned.inspect_err(|_| self.instruct_guard("?"))?;
         let pid = Pid::from_child(&child).as_raw_pid();
         self.instruct_guard(&format!("+ {pid}"));
         let process = Process {
@@ -102,10 +111,8 @@ impl<K: Copy> JobProcesses<K> {
     }
 
     fn instruct_guard(&mut self, line: &str) {
-        if let Some(stdin) = &mut self.guard.stdin {
-            // Jobs run without a guard that an operator has killed.
-            let _ = stdin.write_all(format!("{line}\n").as_bytes());
-        }
+        // Jobs run without a guard that an operator has killed.
+        let _ = self.guard_input.write_all(format!("{line}\n").as_bytes());
     }
 
     /// Waits up to `timeout` for a child to change, and reaps all that have ended. Process 1 of a container also inherits orphans.
@@ -143,7 +150,7 @@ impl<K: Copy> JobProcesses<K> {
 
 impl<K> Drop for JobProcesses<K> {
     fn drop(&mut self) {
-        // This closes the guard's stdin first.
+        let _ = self.guard_input.shutdown(Shutdown::Write);
         let _ = self.guard.wait();
     }
 }
