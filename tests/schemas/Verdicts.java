@@ -17,12 +17,15 @@ public class Verdicts {
         System.out.print(out);
     }
 
-    static boolean reads(Schema reader, Schema writer) {
+    static String reads(Schema reader, Schema writer) {
         try {
-            return SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getType()
-                == SchemaCompatibility.SchemaCompatibilityType.COMPATIBLE;
-        } catch (RuntimeException severalFieldsMatchTheAliases) {
-            return false;
+            var verdict = SchemaCompatibility.checkReaderWriterCompatibility(reader, writer).getType();
+            return String.valueOf(verdict == SchemaCompatibility.SchemaCompatibilityType.COMPATIBLE);
+        } catch (RuntimeException error) {
+            if (String.valueOf(error.getMessage()).contains("matches multiple fields")) {
+                return "throws";
+            }
+            throw error;
         }
     }
 }

@@ -537,27 +537,29 @@ impl<'a> Check<'a> {
 
     fn dependencies(&mut self, reader: &'a Json, writer: &'a Json, place: Place) -> bool {
         let (by, of) = self.comparison.sides();
-        let maps = |json| {
-            ["dependencies", "dependentRequired", "dependentSchemas"]
-                .map(|keyword| or_anything(json, keyword))
-        };
+        let keywords = ["dependencies", "dependentRequired", "dependentSchemas"];
         let is_list = |json: &Json| matches!(json, Json::Array(_));
-        maps(reader)
-            .iter()
-            .flat_map(|map| map.members())
-            .all(|(name, _, read)| {
-                let place = format_args!("{place}/dependencies/{}", Name(name));
-                let mut written = maps(writer).into_iter().filter_map(|map| map.get(name));
-                match written.find(|written| is_list(written) == is_list(read)) {
-                    Some(written) if is_list(read) => {
-                        self.comparison.spend(1) && self.has_all(written, read, &place, (of, by))
-                    }
-                    Some(written) => self.schemas(read, written, &place),
-                    None => self
-                        .comparison
-                        .refuse(place, format_args!("only {by} has it"), LOOSEN),
+        let mut entries = keywords.into_iter().flat_map(|keyword| {
+            let members = or_anything(reader, keyword).members().iter();
+            members.map(move |(name, _, read)| (keyword, name, read))
+        });
+        entries.all(|(keyword, name, read)| {
+            let place = format_args!("{place}/dependencies/{}", Name(name));
+            // The drafts have different keywords for it.
+            let mut written = [keyword]
+                .into_iter()
+                .chain(keywords)
+                .filter_map(|keyword| writer.get(keyword)?.get(name));
+            match written.find(|written| is_list(written) == is_list(read)) {
+                Some(written) if is_list(read) => {
+                    self.comparison.spend(1) && self.has_all(written, read, &place, (of, by))
                 }
-            })
+                Some(written) => self.schemas(read, written, &place),
+                None => self
+                    .comparison
+                    .refuse(place, format_args!("only {by} has it"), LOOSEN),
+            }
+        })
     }
 }
 

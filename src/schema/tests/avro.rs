@@ -156,6 +156,16 @@ fn a_problem_names_the_field_the_rule_and_the_remedy_for_its_direction() {
 }
 
 #[test]
+fn a_field_whose_aliases_match_two_fields_is_incompatible() {
+    let new = record("R", r#"{"name":"a","type":"int","aliases":["b"]}"#);
+    let old = record(
+        "R",
+        r#"{"name":"a","type":"int"},{"name":"b","type":"int"}"#,
+    );
+    assert_says(&problems(Avro, &new, &old), "R.a: its name and aliases");
+}
+
+#[test]
 fn a_comparison_ends_at_its_limits() {
     let union = |branch: &dyn Fn(usize) -> String| {
         format!("[{}]", (0..2000).map(branch).collect::<Vec<_>>().join(","))

@@ -152,16 +152,25 @@ fn random_pairs_agree_with_the_java_library() {
         let is_readable = reader
             .incompatibilities(writer, Direction::Backward, false)
             .is_empty();
+        // Java has no verdict if aliases match twice, even in a branch of a union that it would not take.
+        let verdict = if answer.starts_with("throws") {
+            "throws".to_owned()
+        } else {
+            is_readable.to_string()
+        };
         assert_eq!(
-            format!("{is_readable} {}", reader.stored()),
+            format!("{verdict} {}", reader.stored()),
             answer,
             "SEED={seed}: after {}",
             writer.stored()
         );
     }
-    let readable = answers
-        .lines()
-        .filter(|answer| answer.starts_with("true"))
-        .count();
-    println!("SEED={seed}: {PAIRS} pairs agree, {readable} of them compatible");
+    let [yes, no] = ["true", "false"].map(|verdict| {
+        answers
+            .lines()
+            .filter(|answer| answer.starts_with(verdict))
+            .count()
+    });
+    println!("SEED={seed}: {PAIRS} printings agree; compatible={yes} incompatible={no}");
+    assert!(yes.min(no) > pairs.len() / 5, "SEED={seed}");
 }

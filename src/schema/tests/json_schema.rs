@@ -71,6 +71,12 @@ fn problems_name_the_keyword_also_inside_alternatives() {
 }
 
 #[test]
+fn a_dependency_under_two_keywords_is_compared_with_its_own() {
+    let schema = r#"{"dependencies":{"a":["b"]},"dependentRequired":{"a":["c"]}}"#;
+    assert_eq!(problems(Json, schema, schema), "");
+}
+
+#[test]
 fn alternatives_are_paired_in_any_order() {
     let old = r#"{"anyOf":[{"type":"integer"},{"type":"number"}]}"#;
     assert_eq!(
