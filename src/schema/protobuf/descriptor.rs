@@ -1,8 +1,12 @@
 //! Reads a binary descriptor into the form that the parser gives for text: options are spelled out, and default JSON names are absent.
 
-use prost_reflect::prost::DecodeError;
+use std::collections::BTreeSet;
+
+use prost_reflect::prost::{DecodeError, Message as _};
 use prost_reflect::prost_types::uninterpreted_option::NamePart;
-use prost_reflect::prost_types::{FileDescriptorProto, FileOptions, UninterpretedOption};
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FileDescriptorProto, FileOptions, UninterpretedOption,
+};
 use prost_reflect::{DescriptorPool, DynamicMessage, Kind, ReflectMessage, Value};
 
 use super::super::limits::{Error, refuse};
@@ -19,13 +23,32 @@ pub(super) fn read(bytes: &[u8], pool: &DescriptorPool) -> Result<FileDescriptor
         .get_message_by_name(standard.full_name())
         .unwrap_or(standard);
     let read = DynamicMessage::decode(form, bytes).and_then(|mut file| {
-        spell_all(&mut file)?;
+        spell_all(
+            &mut file,
+            &inner_scopes(&FileDescriptorProto::decode(bytes)?, pool),
+        )?;
         file.transcode_to()
     });
     read.or_else(|error| invalid(&error))
 }
 
-fn spell_all(message: &mut DynamicMessage) -> Result<(), DecodeError> {
+/// The names that can hide an outermost package of the same name.
+fn inner_scopes(file: &FileDescriptorProto, pool: &DescriptorPool) -> BTreeSet<String> {
+    let own = file
+        .message_type
+        .iter()
+        .map(DescriptorProto::name)
+        .chain(file.enum_type.iter().map(EnumDescriptorProto::name));
+    let mut names: BTreeSet<_> = own
+        .chain(file.package().split('.').skip(1))
+        .map(str::to_owned)
+        .collect();
+    names.extend(pool.all_messages().map(|message| message.name().to_owned()));
+    names.extend(pool.all_enums().map(|of| of.name().to_owned()));
+    names
+}
+
+fn spell_all(message: &mut DynamicMessage, scopes: &BTreeSet<String>) -> Result<(), DecodeError> {
     let text = |name| Some(message.get_field_by_name(name)?.as_str()?.to_owned());
     if text("json_name")
         .is_some_and(|given| text("name").map(|name| json_name(&name)) == Some(given))
@@ -34,11 +57,11 @@ fn spell_all(message: &mut DynamicMessage) -> Result<(), DecodeError> {
     }
     for (field, value) in message.fields_mut() {
         match value {
-            Value::Message(options) if field.name() == "options" => spell(options)?,
+            Value::Message(options) if field.name() == "options" => spell(options, scopes)?,
             Value::List(items) => items
                 .iter_mut()
                 .filter_map(Value::as_message_mut)
-                .try_for_each(spell_all)?,
+                .try_for_each(|item| spell_all(item, scopes))?,
             _ => {}
         }
     }
@@ -75,10 +98,16 @@ fn entries(message: &DynamicMessage) -> impl Iterator<Item = (String, bool, Vec<
     }))
 }
 
-fn spell(options: &mut DynamicMessage) -> Result<(), DecodeError> {
+fn spell(options: &mut DynamicMessage, scopes: &BTreeSet<String>) -> Result<(), DecodeError> {
     // All kinds of options have this list under the same number.
     let mut spelled = FileOptions::default();
-    for (name_part, is_extension, texts) in entries(options) {
+    for (mut name_part, is_extension, texts) in entries(options) {
+        if name_part
+            .split_once('.')
+            .is_some_and(|(first, _)| scopes.contains(first))
+        {
+            name_part.insert(0, '.');
+        }
         let name = vec![NamePart {
             name_part,
             is_extension,

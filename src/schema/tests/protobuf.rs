@@ -52,6 +52,18 @@ fn text_and_the_descriptor_of_protoc_are_the_same_schema() {
 }
 
 #[test]
+fn an_option_is_found_if_a_type_has_the_name_of_its_package() {
+    let schema = parse(
+        Protobuf,
+        &data("order.proto").replace("package shop", "package State"),
+    );
+    assert_says(&schema.normalized(), "(.State.rule)");
+    for text in [schema.normalized(), &schema.serialized().unwrap()] {
+        assert_eq!(parse(Protobuf, text).normalized(), schema.normalized());
+    }
+}
+
+#[test]
 fn records_match_protobuf_for_python_in_both_directions() {
     for case in json_data("records.json")["messages"].as_array().unwrap() {
         let (file, payload) = (case["file"].as_str().unwrap(), bytes(&case["payload"]));
