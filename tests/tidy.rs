@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("dump", &["api", "auth", "format", "fs", "json", "record", "storage"]),
     ("compat", &["api", "broker", "format", "fs", "storage"]),
     ("config", &["api", "broker", "storage"]),
-    ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "protocol", "record", "sys", "tls"]),
+    ("session", &["addr", "api", "auth", "broker", "clock", "format", "fs", "json", "outbox", "protocol", "record", "schema", "sys", "tls"]),
     ("net", &["addr", "api", "auth", "broker", "clock", "config", "fs", "outbox", "protocol", "session", "sys", "tls"]),
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("mirror", &["addr", "auth", "client", "format", "protocol", "record"]),
@@ -307,6 +307,10 @@ fn the_data_path_shares_nothing_between_threads() {
             for word in line.split(|c: char| !c.is_alphanumeric() && c != '_') {
                 // rustls takes its configuration in an `Arc`.
                 if word == "Arc" && source.text.contains("use rustls::") {
+                    continue;
+                }
+                // The registry's tasks get immutable texts.
+                if word == "Arc" && source.path.starts_with("src/session/http/registry/") {
                     continue;
                 }
                 let is_shared = matches!(word, "Arc" | "Mutex" | "RwLock" | "Condvar" | "mpsc");

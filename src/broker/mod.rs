@@ -56,6 +56,8 @@ use groups::{Groups, Leave};
 use read::reader::Reader;
 use store::Store;
 
+#[cfg(feature = "schemas")]
+pub(crate) use caller::SchemaRecord;
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
 pub(crate) use coordinator::appends::ProduceOptions;
 pub use groups::{ConsumeId, Ticket};

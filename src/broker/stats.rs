@@ -23,6 +23,8 @@ pub(super) struct Stats {
     /// When the TLS certificate expires, and how long it is valid; 0 without one.
     certificate_expiry_ms: u64,
     certificate_lifetime_ms: u64,
+    /// Ids that different schemas claim, as of the registry's last request.
+    pub(super) schema_id_conflicts: usize,
     /// Records of all partitions, deleted ones included.
     pub(super) traffic: Traffic,
     /// Syncs of a partition that the broker asked for.
@@ -127,8 +129,7 @@ impl<F: Fs> Broker<F> {
     /// STATS.
     pub(super) fn stats(&mut self, now: Now) -> Response {
         let is_ready = self.store.check_appends(now).is_ok();
-        let store = &self.store;
-        let stats = &store.stats;
+        let (store, stats) = (&self.store, &self.store.stats);
         let uptime = now.mono.saturating_sub(stats.started.mono);
         let count = |is: fn(&&Partition<F>) -> bool| store.partitions.iter().filter(is).count();
         let read_only = count(|p| p.log.is_read_only());
@@ -193,6 +194,7 @@ impl<F: Fs> Broker<F> {
             ("stored_bytes", stored),
             ("certificate_expiry_ms", stats.certificate_expiry_ms),
             ("certificate_lifetime_ms", stats.certificate_lifetime_ms),
+            ("schema_id_conflicts", small(stats.schema_id_conflicts)),
         ])
     }
 }

@@ -104,6 +104,11 @@ fn problems(
             "cannot be written; see the broker's log",
         ),
         (
+            "schema_id_conflicts",
+            "schema id",
+            "cannot be trusted, because of conflicting records in _schemas; see the broker's log",
+        ),
+        (
             "uncleanable_partitions",
             "partition",
             "cannot be compacted; if the disk is not full, run `mini-broker repair DIR` and restart the broker",

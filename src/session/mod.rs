@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     /// Whether a request waits for `clients`, the JSON of all connections.
     wants_clients: bool,
     clients: Option<Vec<u8>>,
+    #[cfg(feature = "schemas")]
+    registry: http::registry::Registry,
 }
 
 impl Shared {
@@ -61,6 +63,8 @@ impl Shared {
             tail_lines: line::TailLines::default(),
             wants_clients: false,
             clients: None,
+            #[cfg(feature = "schemas")]
+            registry: http::registry::Registry::default(),
         }
     }
 }

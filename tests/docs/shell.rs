@@ -28,7 +28,7 @@ pub(crate) fn run(page: &Page) {
     }
     let directory = tempfile::tempdir().unwrap();
     let tools = directory.path().join(".tools");
-    let server = Server::start(&directory.path().join("data"), &[]);
+    let server = Server::start(&directory.path().join("data"), &["--http-writes"]);
     let port = server.address.port().to_string();
     fs::create_dir(&tools).unwrap();
     script(&tools.join("nc"), NC);

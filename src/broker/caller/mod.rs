@@ -13,6 +13,8 @@ mod logins;
 mod queues;
 mod records;
 mod requests;
+#[cfg(feature = "schemas")]
+mod schemas;
 mod security;
 mod share;
 mod topics;
@@ -20,3 +22,5 @@ mod transactions;
 
 pub(crate) use gate::{Caller, Gate};
 pub(crate) use identity::{ClientCertificate, Identity, NeedsTls};
+#[cfg(feature = "schemas")]
+pub(crate) use schemas::SchemaRecord;

@@ -13,6 +13,7 @@ use crate::storage::{Error, FsyncPolicy};
 
 use crate::broker::errors;
 use crate::broker::partition::Failure;
+use crate::broker::registry::SCHEMAS_TOPIC;
 
 impl<F: Fs> Store<F> {
     /// Writes every partition that was appended to, syncs as the policy says, and publishes.
@@ -100,6 +101,10 @@ impl<F: Fs> Store<F> {
         };
         let log = &partition.log;
         if self.settings.fsync == FsyncPolicy::Always || self.has_unsynced_transaction(key) {
+            return true;
+        }
+        // A schema's id that a power cut took back would be given to another schema, while records still carry it.
+        if &*topic.name == SCHEMAS_TOPIC {
             return true;
         }
         let unsynced = log.written_offset().saturating_sub(log.durable_offset());

@@ -43,6 +43,9 @@ impl Status {
     pub const EXPECTATION_FAILED: Self = Self(417, "Expectation Failed");
     /// A Host that is not this broker's.
     pub const MISDIRECTED: Self = Self(421, "Misdirected Request");
+    /// A well-formed body whose content is invalid.
+    #[cfg(feature = "schemas")]
+    pub(crate) const UNPROCESSABLE: Self = Self(422, "Unprocessable Content");
     /// Too long a head.
     pub const FIELDS_TOO_LARGE: Self = Self(431, "Request Header Fields Too Large");
     /// A disk that fails, a damaged record.

@@ -24,6 +24,8 @@ mod partition;
 mod pieces;
 mod record;
 mod records;
+#[cfg(feature = "schemas")]
+pub(super) mod registry;
 mod requests;
 mod topic;
 mod topics;
@@ -227,6 +229,8 @@ fn route<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> Step<F> {
                 Err(fault) => Err(fault),
             }
         }
+        #[cfg(feature = "schemas")]
+        path if registry::owns(path) => return registry::serve(input, context),
         [b"api", b"clients"] if has_page => return admin::clients(context),
         _ => answer(input, context),
     };

@@ -69,7 +69,11 @@ impl Protocol for Client {
         };
         let target = Target::parse(head.request.target);
         let path: Vec<&[u8]> = target.segments.iter().map(|segment| &**segment).collect();
-        self.error_format = Fault::to_body;
+        self.error_format = match &*path {
+            #[cfg(feature = "schemas")]
+            path if super::registry::owns(path) => super::registry::error_body,
+            _ => Fault::to_body,
+        };
         let Poll::Ready(login) = authenticate(&mut head, &path, &shared.http, caller) else {
             return Some(decoded(Incoming::AwaitsLogin, head.size, Self::NO_CALL));
         };
@@ -151,7 +155,12 @@ impl Client {
         if let Some(host) = head.request.host.filter(|_| self.local.is_some()) {
             shared.http.check(host, self.tls.as_deref())?;
         }
-        writes::check_method(head.method, path, &shared.http)?;
+        match path {
+            // Its look-ups are POSTs too, so each handler checks `--http-writes`.
+            #[cfg(feature = "schemas")]
+            path if super::registry::owns(path) => {}
+            path => writes::check_method(head.method, path, &shared.http)?,
+        }
         if head.method != Method::Get {
             check_sender(head)?;
         }

@@ -4,6 +4,7 @@ mod api;
 mod browser;
 mod damage;
 mod metrics;
+pub(crate) mod registry;
 mod writes;
 
 use mini_broker::storage::FsyncPolicy;

@@ -65,6 +65,11 @@ pub(super) const STATS: &[Metric<&str>] = &[
         "mini_broker_certificate_lifetime_seconds",
         "Length of the TLS certificate's validity; 0 without one.",
     ),
+    gauge(
+        "schema_id_conflicts",
+        "mini_broker_schema_id_conflicts",
+        "Ids that different schemas claim in _schemas.",
+    ),
     gauge("topics", "mini_broker_topics", "Topics."),
     gauge(
         "partitions",

@@ -1,0 +1,159 @@
+//! The topic `_schemas`, for the schema registry. Any user's request may read it, because the registry filters by subject.
+
+use std::ops::Range;
+
+use crate::api::{Browsed, ErrorCode, RequestError, Run, Stretch, Target};
+use crate::auth::{Operation, Resource};
+use crate::broker::errors;
+use crate::broker::partition::Partition;
+use crate::broker::read::reader::Reader;
+use crate::broker::registry::SCHEMAS_TOPIC;
+use crate::fs::Fs;
+use crate::fs::task::Task;
+use crate::record::{Isolation, PlainRecord};
+use crate::storage::data_dir::TopicUuid;
+
+use super::Caller;
+
+const TARGET: Target<'static> = Target {
+    topic: SCHEMAS_TOPIC.as_bytes(),
+    partition: Some(0),
+};
+
+/// A record holds a schema of 1 MiB as an escaped string.
+const CONFIGS: [(&str, &str); 3] = [
+    ("cleanup.policy", "compact"),
+    ("max.message.bytes", "4194304"),
+    ("record.version", "3"),
+];
+
+/// How much one read takes.
+const READ_BYTES: u64 = 128 * 1024;
+
+/// A key and its value.
+pub(crate) type SchemaRecord = (Vec<u8>, Option<Vec<u8>>);
+
+impl<F: Fs> Caller<'_, F> {
+    /// `None` if there is no such topic. One that cannot be opened is an error, never an empty registry.
+    fn schema_partition(&self) -> Result<Option<&Partition<F>>, RequestError> {
+        self.check_admitted()?;
+        let store = &self.general().store;
+        store.check_served(TARGET.topic)?;
+        let key = store.partition_keys(SCHEMAS_TOPIC).first();
+        match key.and_then(|&key| store.partitions.get(key)) {
+            Some(offline) if offline.log.is_offline() => {
+                Err(errors::of_system(&offline.log.refusal()).into())
+            }
+            partition => Ok(partition),
+        }
+    }
+
+    /// The topic's id, and the offsets that are committed and will survive a power cut.
+    pub(crate) fn schema_offsets(&self) -> Result<(Option<TopicUuid>, Range<i64>), RequestError> {
+        let offsets = self
+            .schema_partition()?
+            .map_or(0..0, |Partition { log, .. }| {
+                // Every flush syncs this topic.
+                let durable = if log.has_failed() {
+                    log.durable_offset()
+                } else {
+                    i64::MAX
+                };
+                log.log_start_offset()..log.read_end(Isolation::Committed).min(durable)
+            });
+        Ok((self.general().store.topic_uuid(TARGET.topic), offsets))
+    }
+
+    /// The first records among the offsets.
+    pub(crate) fn read_schemas(&mut self, offsets: Range<i64>) -> Result<Browsed, RequestError> {
+        self.check_admitted()?;
+        let stretch = Stretch {
+            from: offsets.start,
+            to: offsets.end,
+            max_records: u64::MAX,
+            max_seen: u64::MAX,
+            max_bytes: READ_BYTES,
+        };
+        let reader = Reader::new(self.connection());
+        Ok(self
+            .own_state()
+            .store
+            .browse_as(reader, TARGET, stretch, |_| true)?)
+    }
+
+    /// Appends at `offset`. `None` asks for another try in the next turn: the topic is new, or this turn has appended to it.
+    pub(crate) fn append_schemas(
+        &mut self,
+        operation: Operation,
+        resource: Resource<'_>,
+        offset: i64,
+        records: &[SchemaRecord],
+    ) -> Result<Option<Run>, RequestError> {
+        let now = self.now();
+        let broker = self.authorize_change(operation, resource)?;
+        broker.store.check_appends(now)?;
+        let unavailable = |message: &str| Err(RequestError::new(ErrorCode::ReadOnly, message));
+        let mut groups = broker
+            .groups
+            .group_ids(b"")
+            .map(|id| broker.groups.group_summary(id));
+        if groups.any(|group| group.protocol_type == "sr" && group.members > 0) {
+            return unavailable(
+                "another schema registry keeps its _schemas on this broker; send changes to it, or stop it",
+            );
+        }
+        drop(groups);
+        if broker.is_topic_busy(TARGET.topic) {
+            return Ok(None);
+        }
+        let Some(Partition { log, is_dirty, .. }) = self.schema_partition()? else {
+            let broker = self.authorize_change(operation, resource)?;
+            broker.store.look_at_owner(now)?;
+            broker
+                .coordinator()
+                .create_topic(None, TARGET.topic, Some(1), &CONFIGS, now)?;
+            return Ok(None);
+        };
+        if log.config().cleanup.deletes()
+            || self.general().store.partition_count(TARGET.topic) != Some(1)
+        {
+            return unavailable(
+                "_schemas needs one partition and cleanup.policy=compact; alter the topic, or delete it if it is empty",
+            );
+        }
+        if log.log_end_offset() != offset {
+            return match (is_dirty, log.is_read_only()) {
+                (true, _) => Ok(None),
+                (_, true) => Err(errors::of_append(&log.refusal()).into()),
+                _ => unavailable("_schemas has an open transaction; try again when it has ended"),
+            };
+        }
+        let mut records = records.iter().map(|(key, value)| PlainRecord {
+            key: Some(key),
+            value: value.as_deref(),
+        });
+        let Some(first) = records.next() else {
+            return unavailable("the change has no records");
+        };
+        let broker = self.authorize_change(operation, resource)?;
+        match broker
+            .coordinator()
+            .append_many(TARGET, &first.into(), records, now)
+        {
+            (_, Some(error)) => Err(error.into()),
+            (run, None) => Ok(run),
+        }
+    }
+
+    pub(crate) fn set_schema_conflicts(&mut self, ids: usize) {
+        self.own_state().store.stats.schema_id_conflicts = ids;
+    }
+
+    /// Runs a computation outside the event loop.
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Task<T> {
+        self.general().store.fs.spawn(|_| work())
+    }
+}

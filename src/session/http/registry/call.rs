@@ -1,0 +1,403 @@
+//! What a handler gets and returns. It changes nothing itself, so it can run again after every wait.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+use crate::api::{RequestError, quoted};
+use crate::auth::Operation;
+use crate::broker::{Caller, SchemaRecord};
+use crate::fs::Fs;
+use crate::protocol::http::Method;
+use crate::schema::{self, IMPORTS_MAX, Language};
+
+use super::state::{Content, Reference, State, Version};
+use super::subject::{context_of, qualify, resource, split};
+use super::tasks::{Outcome, Printed, QUEUE_MAX, Source, Tasks, Ticket, Work};
+use super::topic::Replica;
+
+const SUBJECT_BYTES_MAX: usize = 1024;
+
+/// Versions and settings together, and the bytes of all versions. They bound the memory; records of others are applied regardless.
+const ENTRIES_MAX: usize = 100_000;
+const STATE_BYTES_MAX: usize = 128 << 20;
+
+/// Confluent's error codes. The first three digits are the status.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Code {
+    BadRequest = 400,
+    NoPath = 404,
+    WritesOff = 40301,
+    NoSubject = 40401,
+    NoVersion = 40402,
+    NoSchema = 40403,
+    SubjectDeleted = 40404,
+    SubjectNotDeleted = 40405,
+    VersionDeleted = 40406,
+    VersionNotDeleted = 40407,
+    NoLevel = 40408,
+    NoMode = 40409,
+    Incompatible = 40901,
+    InvalidSchema = 42201,
+    InvalidVersion = 42202,
+    InvalidLevel = 42203,
+    InvalidMode = 42204,
+    NotPermitted = 42205,
+    Referenced = 42206,
+    InvalidSubject = 42208,
+    TooLarge = 42209,
+    InvalidRuleSet = 42210,
+    Busy = 503,
+}
+
+/// A [`Stop::Refused`] with a formatted message.
+macro_rules! refusal {
+    ($code:ident, $($message:tt)+) => {
+        Stop::Refused(Code::$code, format!($($message)+))
+    };
+}
+pub(super) use refusal;
+
+/// Why a handler has no reply.
+#[derive(Debug)]
+pub(super) enum Stop {
+    Refused(Code, String),
+    Failed(RequestError),
+    /// It runs again when this work is done.
+    Waits(Rc<Ticket>),
+}
+
+impl From<RequestError> for Stop {
+    fn from(error: RequestError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<schema::Error> for Stop {
+    fn from(error: schema::Error) -> Self {
+        match error {
+            schema::Error::Invalid(_) => refusal!(InvalidSchema, "{error}"),
+            schema::Error::TooLarge(_) => refusal!(TooLarge, "{error}"),
+        }
+    }
+}
+
+pub(super) enum Reply {
+    Body(Vec<u8>),
+    /// The items of an array, encoded as the peer reads them.
+    List(Box<dyn Iterator<Item = Vec<u8>>>),
+    /// The body is sent once the records are durable.
+    Change {
+        /// The permission that it needs on the subject.
+        needs: Operation,
+        subject: String,
+        records: Vec<SchemaRecord>,
+        body: Vec<u8>,
+    },
+}
+
+pub(super) type Handled = Result<Reply, Stop>;
+
+pub(super) fn encode(value: &Value) -> Vec<u8> {
+    value.to_string().into_bytes()
+}
+
+/// A name for a message.
+pub(super) fn named(name: &str) -> String {
+    format!("'{}'", quoted(name.as_bytes()))
+}
+
+/// A request, kept while it waits.
+#[derive(Debug)]
+pub(super) struct Request {
+    pub(super) method: Method,
+    /// Without `/contexts/NAME` and a trailing slash.
+    pub(super) path: Vec<String>,
+    pub(super) context: String,
+    pub(super) query: Vec<(String, String)>,
+    pub(super) body: Vec<u8>,
+}
+
+pub(super) struct Call<'a, F: Fs> {
+    pub(super) caller: &'a Caller<'a, F>,
+    pub(super) request: &'a Request,
+    pub(super) replica: &'a Replica,
+    pub(super) state: &'a State,
+    pub(super) tasks: &'a mut Tasks,
+    /// The work that this request has waited for.
+    pub(super) finished: &'a [Rc<Ticket>],
+    pub(super) has_writes: bool,
+}
+
+impl<'a, F: Fs> Call<'a, F> {
+    pub(super) fn parameters(
+        &self,
+        name: &'static str,
+    ) -> impl Iterator<Item = &'a str> + use<'a, F> {
+        let all = self.request.query.iter();
+        all.filter(move |pair| pair.0 == name).map(|pair| &*pair.1)
+    }
+
+    pub(super) fn parameter(&self, name: &'static str) -> Option<&'a str> {
+        self.parameters(name).find(|value| !value.is_empty())
+    }
+
+    /// Python sends `True`.
+    pub(super) fn flag(&self, name: &'static str) -> bool {
+        self.parameter(name)
+            .is_some_and(|value| value.eq_ignore_ascii_case("true"))
+    }
+
+    pub(super) fn body<T: DeserializeOwned>(&self, code: Code) -> Result<T, Stop> {
+        serde_json::from_slice(&self.request.body).map_err(|error| {
+            let code = if error.is_data() {
+                code
+            } else {
+                Code::BadRequest
+            };
+            let cause = quoted(error.to_string().as_bytes());
+            Stop::Refused(code, format!("the body of the request is invalid: {cause}"))
+        })
+    }
+
+    /// The page of the items that `offset` and `limit` select.
+    pub(super) fn list<T: 'static>(
+        &self,
+        items: impl Iterator<Item = T>,
+        encode: fn(T) -> Vec<u8>,
+    ) -> Handled {
+        let number = |name| {
+            let text = self.parameter(name).unwrap_or("-1");
+            let number: i64 = text
+                .parse()
+                .map_err(|_| refusal!(BadRequest, "{name} {} is not a number", named(text)))?;
+            Ok::<_, Stop>(usize::try_from(number).ok())
+        };
+        let page = items.skip(number("offset")?.unwrap_or(0));
+        let page: Vec<T> = page.take(number("limit")?.unwrap_or(usize::MAX)).collect();
+        Ok(Reply::List(Box::new(page.into_iter().map(encode))))
+    }
+
+    /// The full name of a subject or context, if the caller has the permission on it.
+    pub(super) fn scope(&self, name: &str, operation: Operation) -> Result<String, Stop> {
+        let scope = qualify(&self.request.context, name);
+        if scope.len() > SUBJECT_BYTES_MAX
+            || scope.contains(|c: char| c.is_control() || c == char::REPLACEMENT_CHARACTER)
+        {
+            return Err(refusal!(
+                InvalidSubject,
+                "the subject {} is invalid; use up to {SUBJECT_BYTES_MAX} bytes of UTF-8 without control characters",
+                named(&scope)
+            ));
+        }
+        self.caller.check(operation, resource(&scope))?;
+        Ok(scope)
+    }
+
+    /// As [`Self::scope`], but not a context.
+    pub(super) fn subject(&self, name: &str, operation: Operation) -> Result<String, Stop> {
+        if split(&qualify(&self.request.context, name)).1.is_empty() {
+            return Err(refusal!(InvalidSubject, "the subject has no name"));
+        }
+        self.scope(name, operation)
+    }
+
+    pub(super) fn sees(&self, subject: &str) -> bool {
+        self.caller.may(Operation::Describe, resource(subject))
+    }
+
+    /// Oldest first, and at least one.
+    pub(super) fn versions(
+        &self,
+        subject: &str,
+        with_deleted: bool,
+    ) -> Result<Vec<&'a Version>, Stop> {
+        self.version(subject, "latest", with_deleted)?;
+        Ok(self.state.versions(subject, with_deleted).collect())
+    }
+
+    /// `which` is a number, `latest` or -1.
+    pub(super) fn version(
+        &self,
+        subject: &str,
+        which: &str,
+        with_deleted: bool,
+    ) -> Result<&'a Version, Stop> {
+        let number = match (which, which.parse::<i32>()) {
+            ("latest" | "-1", _) => None,
+            (_, Ok(number @ 1..)) => Some(number),
+            _ => {
+                return Err(refusal!(
+                    InvalidVersion,
+                    "the version {} is invalid; give a number from 1, or latest",
+                    named(which)
+                ));
+            }
+        };
+        let latest = self.state.versions(subject, with_deleted).next_back();
+        let latest =
+            latest.ok_or_else(|| refusal!(NoSubject, "subject {} not found", named(subject)))?;
+        let found = self.state.version(subject, number.unwrap_or(latest.number));
+        found
+            .filter(|version| with_deleted || !version.is_deleted)
+            .ok_or_else(|| {
+                refusal!(
+                    NoVersion,
+                    "version {which} of subject {} not found; the latest is {}",
+                    named(subject),
+                    latest.number
+                )
+            })
+    }
+
+    pub(super) fn check_flag(&self) -> Result<(), Stop> {
+        if self.has_writes {
+            return Ok(());
+        }
+        Err(refusal!(
+            WritesOff,
+            "the schema registry is read-only; start the broker with --http-writes"
+        ))
+    }
+
+    /// Precedes every change but that of a mode.
+    pub(super) fn check_writable(&self, subject: &str) -> Result<(), Stop> {
+        self.check_flag()?;
+        match self.state.mode(subject) {
+            "READWRITE" | "IMPORT" => Ok(()),
+            mode => Err(refusal!(
+                NotPermitted,
+                "the mode is {}; set it to READWRITE below /mode",
+                named(mode)
+            )),
+        }
+    }
+
+    /// Precedes a new version or setting.
+    pub(super) fn check_room(&self, bytes: usize) -> Result<(), Stop> {
+        if self.state.entries() < ENTRIES_MAX && self.state.bytes + bytes <= STATE_BYTES_MAX {
+            return Ok(());
+        }
+        Err(refusal!(
+            TooLarge,
+            "the registry is full: the limit for versions and settings is {ENTRIES_MAX}, and {} MiB; delete some permanently",
+            STATE_BYTES_MAX >> 20
+        ))
+    }
+
+    /// The outcome of the work, or the stop that waits for it.
+    pub(super) fn run(&mut self, work: Work) -> Result<Rc<Outcome>, Stop> {
+        let finished = self.finished.iter().find(|ticket| ticket.work == work);
+        if let Some(outcome) = finished.and_then(|ticket| ticket.outcome.get()) {
+            return Ok(Rc::clone(outcome));
+        }
+        Err(self.tasks.submit(work).map_or_else(
+            || {
+                refusal!(
+                    Busy,
+                    "the queue of schemas to check is at its limit of {QUEUE_MAX}; try again"
+                )
+            },
+            Stop::Waits,
+        ))
+    }
+
+    /// The printings of a request's schema.
+    pub(super) fn print(&mut self, source: &Source) -> Result<Printed, Stop> {
+        if let Some(printed) = self.tasks.recall(source) {
+            return Ok(printed);
+        }
+        let outcome = self.run(Work::PrintNew(source.clone()))?;
+        let printed = outcome.printed.first().cloned();
+        let printed = printed.ok_or_else(|| refusal!(Busy, "the schema was not parsed"))??;
+        self.tasks.remember(source.clone(), printed.clone());
+        Ok(printed)
+    }
+
+    /// Sets [`Version::printed`] of those whose references exist.
+    pub(super) fn print_versions(&mut self, versions: &[&Version]) -> Result<(), Stop> {
+        let (missing, sources): (Vec<&Version>, Vec<_>) = versions
+            .iter()
+            .filter(|version| version.printed.get().is_none())
+            .filter_map(|&version| {
+                Some((
+                    version,
+                    self.source(&version.subject, &version.content).ok()?,
+                ))
+            })
+            .unzip();
+        if !sources.is_empty() {
+            for (version, printed) in missing
+                .iter()
+                .zip(&self.run(Work::PrintStored(sources))?.printed)
+            {
+                version.printed.get_or_init(|| printed.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Resolves the references of a subject's schema.
+    pub(super) fn source(&self, subject: &str, content: &Content) -> Result<Source, Stop> {
+        let language = Language::from_name(&content.schema_type).ok_or_else(|| {
+            let name = named(&content.schema_type);
+            refusal!(
+                InvalidSchema,
+                "the schemaType {name} is not AVRO, PROTOBUF or JSON"
+            )
+        })?;
+        let mut source = Source {
+            language,
+            text: content.text.clone(),
+            imports: Vec::new(),
+        };
+        self.import(
+            subject,
+            &content.references,
+            &mut BTreeSet::new(),
+            &mut source,
+        )?;
+        Ok(source)
+    }
+
+    fn import<'r>(
+        &'r self,
+        subject: &str,
+        references: &'r [Reference],
+        names: &mut BTreeSet<&'r str>,
+        source: &mut Source,
+    ) -> Result<(), Stop> {
+        for to in references {
+            if !names.insert(&to.name) {
+                continue;
+            }
+            if names.len() > IMPORTS_MAX {
+                return Err(refusal!(
+                    TooLarge,
+                    "the references, with their own, exceed the limit of {IMPORTS_MAX}"
+                ));
+            }
+            let target = self
+                .state
+                .version(&qualify(context_of(subject), &to.subject), to.version);
+            let target = target.ok_or_else(|| missing_reference(to))?;
+            self.import(&target.subject, &target.content.references, names, source)?;
+            source
+                .imports
+                .push((to.name.clone(), target.content.text.clone()));
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn missing_reference(to: &Reference) -> Stop {
+    refusal!(
+        InvalidSchema,
+        "the reference {} needs version {} of subject {}; register that first",
+        named(&to.name),
+        to.version,
+        named(&to.subject)
+    )
+}

@@ -1,0 +1,311 @@
+//! Deletions, levels and modes.
+
+use serde_json::{Map, Value, json};
+
+use crate::auth::Operation::{Alter, Describe, Write};
+use crate::broker::SchemaRecord;
+use crate::fs::Fs;
+
+use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
+use super::state::{Setting, Version, is_blank};
+use super::subject::{context_of, qualify, resource};
+use super::topic::{Key, record_of};
+
+/// A member of a setting: its name in a request and in a record, and its values. Without any, it is a boolean.
+type Member = (&'static str, &'static str, &'static [&'static str]);
+
+#[rustfmt::skip]
+const CONFIG: &[Member] = &[
+    ("compatibility", "compatibilityLevel", &["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"]),
+    ("compatibilityPolicy", "compatibilityPolicy", &["STRICT", "LENIENT"]),
+    ("normalize", "normalize", &[]),
+];
+const MODE: &[Member] = &[("mode", "mode", &["READWRITE", "READONLY", "IMPORT"])];
+
+/// Members of Confluent's config that must not be dropped silently.
+const UNSUPPORTED: [(&str, Code); 6] = [
+    ("defaultRuleSet", Code::InvalidRuleSet),
+    ("overrideRuleSet", Code::InvalidRuleSet),
+    ("defaultMetadata", Code::InvalidLevel),
+    ("overrideMetadata", Code::InvalidLevel),
+    ("compatibilityGroup", Code::InvalidLevel),
+    ("alias", Code::InvalidLevel),
+];
+
+fn change(subject: String, records: Vec<SchemaRecord>, body: &Value) -> Reply {
+    Reply::Change {
+        needs: Alter,
+        subject,
+        records,
+        body: encode(body),
+    }
+}
+
+impl<F: Fs> Call<'_, F> {
+    /// Deletes one version, or else the subject with its settings.
+    pub(super) fn delete(&self, name: &str, which: Option<&str>) -> Handled {
+        let (subject, is_permanent) = (self.subject(name, Alter)?, self.flag("permanent"));
+        self.check_writable(&subject)?;
+        let (mut versions, [deleted, not_deleted]) = match which {
+            Some(which) => {
+                let with_deleted = is_permanent || !matches!(which, "latest" | "-1");
+                (
+                    vec![self.version(&subject, which, with_deleted)?],
+                    [Code::VersionDeleted, Code::VersionNotDeleted],
+                )
+            }
+            None => (
+                self.versions(&subject, true)?,
+                [Code::SubjectDeleted, Code::SubjectNotDeleted],
+            ),
+        };
+        let what = which.map_or(String::new(), |which| format!("version {which} of "))
+            + "subject "
+            + &named(&subject);
+        if is_permanent && versions.iter().any(|version| !version.is_deleted) {
+            return Err(Stop::Refused(
+                not_deleted,
+                format!("{what} must first be deleted without permanent=true"),
+            ));
+        }
+        versions.retain(|version| version.is_deleted == is_permanent);
+        let Some(&last) = versions.last() else {
+            return Err(Stop::Refused(
+                deleted,
+                format!("{what} is already deleted; permanent=true also removes its schemas"),
+            ));
+        };
+        // The id of a softly deleted referrer is still served, which needs its references.
+        let mut referrers = versions
+            .iter()
+            .flat_map(|version| self.state.referrers(version));
+        if let Some(user) = referrers.find(|user| {
+            (is_permanent || !user.is_deleted) && (which.is_some() || *user.subject != *subject)
+        }) {
+            let by = if self.sees(&user.subject) {
+                format!(
+                    "version {} of subject {}",
+                    user.number,
+                    named(&user.subject)
+                )
+            } else {
+                "another subject".to_owned()
+            };
+            return Err(refusal!(
+                Referenced,
+                "{what} is referenced by {by}; delete that first"
+            ));
+        }
+        self.deletion(subject, (&versions, last), which.is_none())
+    }
+
+    /// Deletes versions softly, or permanently if they are deleted already.
+    fn deletion(
+        &self,
+        subject: String,
+        (versions, last): (&[&Version], &Version),
+        is_whole: bool,
+    ) -> Handled {
+        let mut records = Vec::new();
+        if last.is_deleted {
+            records = self.replica.reserve(last.context(), last.id);
+            let keys = versions
+                .iter()
+                .rev()
+                .map(|version| Key::Schema(subject.clone(), version.number));
+            records.extend(keys.flat_map(|key| self.replica.tombstones(&key)));
+        } else if !is_whole {
+            records.push(record_of(&Version {
+                is_deleted: true,
+                ..last.clone()
+            }));
+        } else {
+            // It replaces an earlier such record, so it covers the versions of that too.
+            let highest = self.version(&subject, "latest", true)?.number;
+            records.push(
+                Key::DeleteSubject(subject.clone())
+                    .record(&json!({"subject": subject, "version": highest})),
+            );
+        }
+        if !is_whole {
+            return Ok(change(subject, records, &json!(last.number)));
+        }
+        for setting in [Setting::Config, Setting::Mode] {
+            if self.own(setting, &subject).is_some() {
+                records.extend(
+                    self.replica
+                        .tombstones(&Key::Setting(setting, subject.clone())),
+                );
+            }
+        }
+        Ok(change(
+            subject,
+            records,
+            &versions.iter().map(|version| version.number).collect(),
+        ))
+    }
+
+    fn own(&self, setting: Setting, scope: &str) -> Option<&Map<String, Value>> {
+        self.state.settings.get(&(setting, scope.to_owned()))
+    }
+
+    /// The setting as a response shows it. The global one always exists.
+    fn describe(&self, setting: Setting, scope: &str, inherits: bool) -> Result<Value, Stop> {
+        let (code, what, member, value) = match setting {
+            Setting::Config => (
+                Code::NoLevel,
+                "level",
+                "compatibilityLevel",
+                self.state.level(scope),
+            ),
+            Setting::Mode => (Code::NoMode, "mode", "mode", self.state.mode(scope)),
+        };
+        let own = self.own(setting, scope);
+        if own.is_none() && !inherits && !scope.is_empty() {
+            return Err(Stop::Refused(
+                code,
+                format!(
+                    "{} has no {what} of its own; defaultToGlobal=true shows the one in force",
+                    named(scope)
+                ),
+            ));
+        }
+        let inherited = || {
+            self.own(setting, &qualify(context_of(scope), ""))
+                .or(self.own(setting, ""))
+        };
+        let mut members = own.or_else(inherited).cloned().unwrap_or_default();
+        members.retain(|name, value| {
+            !value.is_null() && !["subject", "offset", "ts"].contains(&&**name)
+        });
+        members.insert(member.to_owned(), value.into());
+        Ok(members.into())
+    }
+
+    pub(super) fn get_setting(&self, setting: Setting, name: &str) -> Handled {
+        let scope = self.scope(name, Describe)?;
+        Ok(Reply::Body(encode(&self.describe(
+            setting,
+            &scope,
+            self.flag("defaultToGlobal"),
+        )?)))
+    }
+
+    fn check_setting_writable(&self, setting: Setting, scope: &str) -> Result<(), Stop> {
+        match setting {
+            Setting::Config => self.check_writable(scope),
+            Setting::Mode => self.check_flag(),
+        }
+    }
+
+    pub(super) fn delete_setting(&self, setting: Setting, name: &str) -> Handled {
+        let scope = self.scope(name, Alter)?;
+        self.check_setting_writable(setting, &scope)?;
+        let before = self.describe(setting, &scope, false).map_err(|_| {
+            refusal!(
+                NoSubject,
+                "{} has no such setting of its own",
+                named(&scope)
+            )
+        })?;
+        let records = self
+            .replica
+            .tombstones(&Key::Setting(setting, scope.clone()));
+        Ok(change(scope, records, &before))
+    }
+
+    pub(super) fn put_setting(&self, setting: Setting, name: &str) -> Handled {
+        let scope = self.scope(name, Describe)?;
+        let given = self.members(setting)?;
+        let response: Value = given
+            .iter()
+            .map(|((name, ..), value)| (*name, value.clone()))
+            .collect();
+        // KafkaJS's client sets the level with each registration. Asking for the one in force is no change.
+        let may = |operation| self.caller.may(operation, resource(&scope));
+        if !(may(Alter) && self.has_writes)
+            && may(Write)
+            && response == json!({"compatibility": self.state.level(&scope)})
+        {
+            return Ok(Reply::Body(encode(&response)));
+        }
+        self.scope(name, Alter)?;
+        self.check_setting_writable(setting, &scope)?;
+        if response == json!({"mode": "IMPORT"})
+            && self.state.mode(&scope) != "IMPORT"
+            && !self.flag("force")
+        {
+            let mut subjects = self.state.subjects().filter(|subject| {
+                ***subject == *scope || qualify(context_of(subject), "") == scope
+            });
+            if subjects.any(|subject| self.state.versions(subject, false).next().is_some()) {
+                return Err(refusal!(
+                    NotPermitted,
+                    "IMPORT needs a subject or context without schemas, or force=true"
+                ));
+            }
+        }
+        let own = self.own(setting, &scope);
+        if own.is_none() {
+            self.check_room(0)?;
+        }
+        let mut members = own.cloned().unwrap_or_default();
+        members.extend(
+            given
+                .into_iter()
+                .map(|((_, name, _), value)| (name.to_owned(), value)),
+        );
+        members.extend((!scope.is_empty()).then(|| ("subject".to_owned(), json!(scope))));
+        let record = Key::Setting(setting, scope.clone()).record(&members.into());
+        Ok(change(scope, vec![record], &response))
+    }
+
+    /// The members of the request's body, at least one.
+    fn members(&self, setting: Setting) -> Result<Vec<(Member, Value)>, Stop> {
+        let (table, code) = match setting {
+            Setting::Config => (CONFIG, Code::InvalidLevel),
+            Setting::Mode => (MODE, Code::InvalidMode),
+        };
+        let mut body: Map<String, Value> = self.body(code)?;
+        body.retain(|_, value| !is_blank(value) && *value != "");
+        if let Some((name, code)) = UNSUPPORTED
+            .iter()
+            .find(|(name, _)| body.contains_key(*name))
+        {
+            return Err(Stop::Refused(
+                *code,
+                format!("{name} is not supported; remove it"),
+            ));
+        }
+        let mut given = Vec::new();
+        for &member @ (name, _, choices) in table {
+            match body.remove(name) {
+                None => {}
+                Some(flag @ Value::Bool(_)) if choices.is_empty() => given.push((member, flag)),
+                Some(Value::String(text)) if choices.contains(&&*text.to_ascii_uppercase()) => {
+                    given.push((member, text.to_ascii_uppercase().into()));
+                }
+                Some(other) => {
+                    let choices = if choices.is_empty() {
+                        "true, false".to_owned()
+                    } else {
+                        choices.join(", ")
+                    };
+                    let other = other
+                        .as_str()
+                        .map_or_else(|| named(&other.to_string()), named);
+                    return Err(Stop::Refused(
+                        code,
+                        format!("{name} is {other}; give one of {choices}"),
+                    ));
+                }
+            }
+        }
+        if given.is_empty() {
+            let names: Vec<_> = table.iter().map(|member| member.0).collect();
+            let message = format!("the body sets nothing; give {}", names.join(" or "));
+            return Err(Stop::Refused(code, message));
+        }
+        Ok(given)
+    }
+}

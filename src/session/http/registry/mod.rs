@@ -1,0 +1,344 @@
+//! The REST API of Confluent's Schema Registry, on the topic `_schemas`.
+//!
+//! A request first applies the topic's new records, so an unused registry costs nothing. Its handler only reads that state; it replies, names
+//! work for a task, or returns records to append. Those are appended only if the state reflects the whole log, so each id is assigned once.
+
+mod call;
+mod changes;
+mod reads;
+mod register;
+mod state;
+mod subject;
+mod tasks;
+mod topic;
+
+use std::iter::Peekable;
+use std::rc::Rc;
+
+use serde_json::json;
+
+use crate::api::{ErrorCode, RequestError, Verdict};
+use crate::auth::Operation;
+use crate::broker::SchemaRecord;
+use crate::fs::Fs;
+use crate::protocol::http::{Head, Method, Status};
+use crate::schema::SCHEMA_BYTES_MAX;
+use crate::session::request::{Event, Pending};
+use crate::work;
+
+use super::budget::Budget;
+use super::fault::Fault;
+use super::{Client, Context, Input, Step};
+use call::{Call, Code, Handled, Reply, Request, Stop, encode, refusal};
+use state::Setting;
+use subject::{DEFAULT_CONTEXT, resource};
+use tasks::{Tasks, Ticket};
+use topic::Replica;
+
+const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
+
+/// The first segments of its paths.
+const ROOTS: [&str; 7] = [
+    "subjects",
+    "schemas",
+    "config",
+    "mode",
+    "compatibility",
+    "contexts",
+    "associations",
+];
+
+/// A registration needs at most so many different pieces of work.
+const TICKETS_MAX: usize = 4;
+
+/// The work of parsing one byte of a body.
+const WORK_PER_BYTE: usize = 8;
+
+#[derive(Debug, Default)]
+pub(in crate::session) struct Registry {
+    replica: Replica,
+    tasks: Tasks,
+}
+
+pub(super) fn owns(path: &[&[u8]]) -> bool {
+    path.first()
+        .is_some_and(|first| ROOTS.iter().any(|root| root.as_bytes() == *first))
+}
+
+fn route<F: Fs>(call: &mut Call<'_, F>) -> Handled {
+    use Method::{Delete, Get, Post, Put};
+    let request = call.request;
+    let path: Vec<&str> = request.path.iter().map(String::as_str).collect();
+    match (request.method, &*path) {
+        (Get, ["schemas", "ids", id, rest @ ..])
+            if matches!(rest, [] | ["schema" | "subjects" | "versions"]) =>
+        {
+            call.by_id(id, rest)
+        }
+        (Get, ["schemas", "guids", guid, rest @ ..]) if matches!(rest, [] | ["ids"]) => {
+            call.by_guid(guid, rest)
+        }
+        (Get, ["subjects", name, "versions", which, rest @ ..])
+            if matches!(rest, [] | ["schema" | "referencedby"]) =>
+        {
+            call.by_version(name, which, rest)
+        }
+        (Get, ["subjects", name, "metadata"]) => call.by_metadata(name),
+        (Get, ["subjects", name, "versions"]) => call.list_versions(name),
+        (Get, ["subjects"]) => call.list_subjects(),
+        (Get, ["schemas"]) => call.list_schemas(),
+        (Get, ["schemas", "types"]) => call.list_types(),
+        (Get, ["contexts"]) => call.list_contexts(),
+        // Confluent's serializers ask before their first record, and then fall back to the topic's name.
+        (Get, ["associations", "resources", _, ..]) => Ok(Reply::Body(b"[]".to_vec())),
+        (Post, ["subjects", name]) => call.look_up(name),
+        (Post, ["subjects", name, "versions"]) => call.register(name),
+        (Post, ["compatibility", "subjects", name, "versions", which @ ..]) if which.len() < 2 => {
+            call.check(name, which.first().copied())
+        }
+        (Delete, ["subjects", name]) => call.delete(name, None),
+        (Delete, ["subjects", name, "versions", which]) => call.delete(name, Some(which)),
+        (method @ (Get | Put | Delete), [root @ ("config" | "mode"), name @ ..])
+            if name.len() < 2 =>
+        {
+            let setting = if *root == "mode" {
+                Setting::Mode
+            } else {
+                Setting::Config
+            };
+            let name = name.first().copied().unwrap_or_default();
+            match method {
+                Put => call.put_setting(setting, name),
+                Delete => call.delete_setting(setting, name),
+                _ => call.get_setting(setting, name),
+            }
+        }
+        _ => Err(refusal!(
+            NoPath,
+            "the schema registry has no such path for this method; /subjects lists the subjects"
+        )),
+    }
+}
+
+pub(super) fn serve<F: Fs>(input: &Input<'_>, context: &mut Context<'_, F>) -> Step<F> {
+    if !context.shared.http.has_page {
+        return refuse(
+            Code::NoPath,
+            "the schema registry is off: this broker was started with --page off",
+            context,
+        );
+    }
+    if input.body.len() > SCHEMA_BYTES_MAX {
+        let message = format!(
+            "the request exceeds the limit of {SCHEMA_BYTES_MAX} bytes; split the schema with references"
+        );
+        return refuse(Code::TooLarge, &message, context);
+    }
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    let (scope, path) = match input.path {
+        [b"contexts", name, rest @ ..] if owns(rest) => (
+            format!(".{}", text(name).trim_matches(':').trim_start_matches('.')),
+            rest,
+        ),
+        path => (DEFAULT_CONTEXT.to_owned(), path),
+    };
+    if scope.contains(':') {
+        return refuse(
+            Code::InvalidSubject,
+            "the name of a context cannot contain a colon",
+            context,
+        );
+    }
+    let path = path.strip_suffix(&[&b""[..]]).unwrap_or(path);
+    let request = Request {
+        method: input.method,
+        path: path.iter().map(|segment| text(segment)).collect(),
+        context: scope,
+        query: input
+            .query
+            .parameters()
+            .map(|(name, value)| (text(&name), text(&value)))
+            .collect(),
+        body: input.body.to_vec(),
+    };
+    let tickets = Vec::new();
+    Box::new(Job { request, tickets }).poll(context)
+}
+
+/// A request until its handler has replied.
+struct Job {
+    request: Request,
+    /// Only the last may be unfinished.
+    tickets: Vec<Rc<Ticket>>,
+}
+
+impl<F: Fs> Pending<F, Client> for Job {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        let (Registry { replica, tasks }, caller) =
+            (&mut context.shared.registry, &mut context.caller);
+        if let Some(pause) = self
+            .tickets
+            .last()
+            .and_then(|ticket| tasks.poll(ticket, caller))
+        {
+            caller.wake_after(pause);
+            return Step::Continue(self, Event::Unpause);
+        }
+        match replica.catch_up(caller, context.work) {
+            Ok(true) => {}
+            Ok(false) => return Step::Continue(self, Event::NextTurn),
+            Err(error) => return context.respond(Err(error.into())),
+        }
+        work::charge(self.request.body.len() * WORK_PER_BYTE);
+        let handled = route(&mut Call {
+            caller,
+            request: &self.request,
+            replica,
+            state: &replica.state,
+            tasks,
+            finished: &self.tickets,
+            has_writes: context.shared.http.has_writes,
+        });
+        match handled {
+            Ok(Reply::Body(body)) => context.send(Status::OK, MEDIA_TYPE, &body),
+            Ok(Reply::List(items)) => Listing::start(items, context),
+            Ok(Reply::Change {
+                needs,
+                subject,
+                records,
+                body,
+            }) => append((needs, &subject), &records, body, context)
+                .unwrap_or(Step::Continue(self, Event::NextTurn)),
+            Err(Stop::Waits(ticket)) => {
+                self.tickets
+                    .drain(..self.tickets.len().saturating_sub(TICKETS_MAX));
+                self.tickets.push(ticket);
+                Step::Continue(self, Event::NextTurn)
+            }
+            Err(Stop::Refused(code, message)) => refuse(code, &message, context),
+            Err(Stop::Failed(error)) => context.respond(Err(error.into())),
+        }
+    }
+
+    fn keeps_input(&self) -> bool {
+        true
+    }
+}
+
+/// Responds after the flush. `None` if the log has records that the state lacks, so that the handler must run again.
+fn append<F: Fs>(
+    (operation, subject): (Operation, &str),
+    records: &[SchemaRecord],
+    body: Vec<u8>,
+    context: &mut Context<'_, F>,
+) -> Option<Step<F>> {
+    let replica = &context.shared.registry.replica;
+    let appended = if replica.is_damaged {
+        let message = "_schemas is damaged, so an id could be given twice; restore a backup, or run `mini-broker repair`";
+        Err(RequestError::new(ErrorCode::Corrupt, message))
+    } else {
+        context
+            .caller
+            .append_schemas(operation, resource(subject), replica.next_offset, records)
+    };
+    Some(match appended.transpose()? {
+        Err(error) => context.respond(Err(error.into())),
+        Ok(run) => Step::after(
+            Event::Flush,
+            move |context: &mut Context<'_, F>| match context.caller.verdict(&run).clone() {
+                Verdict {
+                    good_below,
+                    error: Some(error),
+                } if good_below < run.first_offset + i64::from(run.count) => {
+                    context.respond(Err(error.into()))
+                }
+                _ => context.send(Status::OK, MEDIA_TYPE, &body),
+            },
+        ),
+    })
+}
+
+/// An array that is sent in pieces.
+struct Listing(Peekable<Box<dyn Iterator<Item = Vec<u8>>>>);
+
+impl Listing {
+    fn start<F: Fs>(
+        items: Box<dyn Iterator<Item = Vec<u8>>>,
+        context: &mut Context<'_, F>,
+    ) -> Step<F> {
+        let (mut listing, mut first) = (Self(items.peekable()), b"[".to_vec());
+        if listing.write(&mut first) {
+            return context.send(Status::OK, MEDIA_TYPE, &first);
+        }
+        let (call, out) = (context.call, context.out.tail_mut());
+        call.write_head(&Head::new(Status::OK, MEDIA_TYPE), context.now.wall_ms, out);
+        if call.is_head {
+            return context.done();
+        }
+        call.piece(out, |out| out.extend_from_slice(&first));
+        Step::Continue(Box::new(listing), Event::OutputDrained)
+    }
+
+    /// Returns whether the array has ended.
+    fn write(&mut self, out: &mut Vec<u8>) -> bool {
+        let budget = Budget::begin(out);
+        while let Some(item) = self.0.next() {
+            out.extend(item);
+            if self.0.peek().is_some() {
+                out.push(b',');
+                if budget.is_spent(out) {
+                    return false;
+                }
+            }
+        }
+        out.push(b']');
+        true
+    }
+}
+
+impl<F: Fs> Pending<F, Client> for Listing {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        let out = context.out.tail_mut();
+        if !context.call.piece(out, |out| self.write(out)) {
+            return Step::Continue(self, Event::OutputDrained);
+        }
+        context.call.end_pieces(out);
+        context.done()
+    }
+}
+
+fn refuse<F: Fs>(code: Code, message: &str, context: &mut Context<'_, F>) -> Step<F> {
+    let number = code as u16;
+    let statuses = [
+        Status::FORBIDDEN,
+        Status::NOT_FOUND,
+        Status::CONFLICT,
+        Status::UNPROCESSABLE,
+        Status::UNAVAILABLE,
+    ];
+    let status = statuses
+        .into_iter()
+        .find(|status| [number, number / 100].contains(&status.code()));
+    context.send(
+        status.unwrap_or(Status::BAD_REQUEST),
+        MEDIA_TYPE,
+        &error_json(number, message),
+    )
+}
+
+/// Old Java clients fail on a third member.
+fn error_json(code: u16, message: &str) -> Vec<u8> {
+    encode(&json!({"error_code": code, "message": message}))
+}
+
+/// An error of the broker or of HTTP, in the registry's form.
+pub(super) fn error_body(fault: &Fault) -> (&'static str, Vec<u8>) {
+    let code = match fault.status.code() {
+        status @ (401 | 403 | 500) => status * 100 + 1,
+        status => status,
+    };
+    (
+        MEDIA_TYPE,
+        error_json(code, &format!("{}: {}", fault.code, fault.message)),
+    )
+}

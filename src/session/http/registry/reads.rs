@@ -1,0 +1,252 @@
+//! Schemas by id, guid or version, and lists.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use serde_json::json;
+
+use crate::auth::Operation::Describe;
+use crate::fs::Fs;
+use crate::json;
+use crate::schema::{Guid, Language};
+
+use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
+use super::state::Version;
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
+
+/// Begins a `subjectPrefix` that applies in all contexts.
+const ALL_CONTEXTS: &str = ":*:";
+
+fn plain<T: serde::Serialize>(item: T) -> Vec<u8> {
+    encode(&json!(item))
+}
+
+impl<'a, F: Fs> Call<'a, F> {
+    /// The schema's text in the requested `format`.
+    fn text(&mut self, version: &Version) -> Result<Arc<str>, Stop> {
+        let content = &version.content;
+        if self.parameter("format") != Some("serialized")
+            || content.schema_type != Language::Protobuf.name()
+        {
+            return Ok(Arc::clone(&content.text));
+        }
+        if version.printed.get().is_none() {
+            self.source(&version.subject, content)?;
+            self.print_versions(&[version])?;
+        }
+        let printed = version.printed.get().cloned().transpose()?;
+        Ok(printed
+            .and_then(|printed| printed.serialized)
+            .unwrap_or_else(|| Arc::clone(&content.text)))
+    }
+
+    /// `rest` is the end of the path.
+    pub(super) fn show(&mut self, version: &Version, rest: &[&str]) -> Handled {
+        let text = self.text(version)?;
+        if rest == ["schema"] {
+            return Ok(Reply::Body(text.as_bytes().to_vec()));
+        }
+        let highest = self.state.highest_ids.get(version.context());
+        let mut body = Vec::new();
+        json::object(&mut body, |object| {
+            version.write(&text, object);
+            if let Some(id) = highest.filter(|_| self.flag("fetchMaxId")) {
+                object.number("maxId", *id);
+            }
+        });
+        Ok(Reply::Body(body))
+    }
+
+    /// A hidden schema looks like a missing one; only the log has the refusal.
+    fn not_found(&self, what: &str, hidden: Option<&Version>) -> Stop {
+        if let Some(version) = hidden {
+            drop(self.caller.check(Describe, resource(&version.subject)));
+        }
+        let hint = if self.caller.is_protected() {
+            " in the subjects that this user may describe"
+        } else {
+            ""
+        };
+        refusal!(NoSchema, "schema {} not found{hint}", named(what))
+    }
+
+    /// Ids count in a context, which the `subject` parameter may name.
+    pub(super) fn by_id(&mut self, text: &str, rest: &[&str]) -> Handled {
+        let (state, id) = (
+            self.state,
+            text.parse().map_err(|_| self.not_found(text, None))?,
+        );
+        let subject = qualify(
+            &self.request.context,
+            self.parameter("subject").unwrap_or_default(),
+        );
+        let (context, name) = split(&subject);
+        let is_near = |version: &&Version| version.context() == context;
+        let is_visible = |version: &&Version| self.sees(&version.subject);
+        // The consumer of a copied topic knows only the plain name of its subject.
+        let may_be_copy = context == DEFAULT_CONTEXT
+            && !name.is_empty()
+            && state.versions(&subject, true).next().is_none();
+        let copies = state.with_id(id).take_while(|_| may_be_copy);
+        let version = state
+            .versions(&subject, true)
+            .rfind(|version| version.id == id)
+            .filter(is_visible)
+            .or_else(|| {
+                copies
+                    .filter(|copy| split(&copy.subject).1 == name)
+                    .find(is_visible)
+            })
+            .or_else(|| state.with_id(id).filter(is_near).find(is_visible))
+            .ok_or_else(|| self.not_found(text, state.with_id(id).find(is_near)))?;
+        let with_deleted = self.flag("deleted");
+        let users = state.with_id(id).filter(|user| {
+            user.context() == version.context()
+                && (with_deleted || !user.is_deleted)
+                && is_visible(user)
+        });
+        match rest {
+            ["subjects"] => {
+                let mut subjects: Vec<_> = users.map(|user| user.subject.to_string()).collect();
+                subjects.dedup();
+                self.list(subjects.into_iter(), plain)
+            }
+            ["versions"] => self.list(
+                users.map(|user| json!({"subject": *user.subject, "version": user.number})),
+                plain,
+            ),
+            _ => {
+                drop(users);
+                self.show(version, rest)
+            }
+        }
+    }
+
+    pub(super) fn by_guid(&mut self, text: &str, rest: &[&str]) -> Handled {
+        let state = self.state;
+        let users = || {
+            Guid::parse(text)
+                .into_iter()
+                .flat_map(|guid| state.with_guid(guid))
+        };
+        let version = users().find(|user| self.sees(&user.subject));
+        let version = version.ok_or_else(|| self.not_found(text, users().next()))?;
+        if rest.is_empty() {
+            return self.show(version, rest);
+        }
+        let ids = users()
+            .filter(|user| self.sees(&user.subject))
+            .map(|user| (user.context(), user.id));
+        let ids: BTreeSet<_> = ids.collect();
+        self.list(
+            ids.into_iter()
+                .map(|(context, id)| json!({"context": context, "id": id})),
+            plain,
+        )
+    }
+
+    pub(super) fn by_version(&mut self, name: &str, which: &str, rest: &[&str]) -> Handled {
+        let subject = self.subject(name, Describe)?;
+        let version = self.version(&subject, which, self.flag("deleted"))?;
+        if rest != ["referencedby"] {
+            return self.show(version, rest);
+        }
+        let referrers = self
+            .state
+            .referrers(version)
+            .filter(|user| !user.is_deleted && self.sees(&user.subject));
+        let ids: BTreeSet<_> = referrers.map(|user| user.id).collect();
+        self.list(ids.into_iter(), plain)
+    }
+
+    /// The latest version that has all the properties.
+    pub(super) fn by_metadata(&mut self, name: &str) -> Handled {
+        let subject = self.subject(name, Describe)?;
+        let version = self
+            .versions(&subject, self.flag("deleted"))?
+            .into_iter()
+            .rfind(|version| {
+                let properties = version
+                    .content
+                    .metadata
+                    .as_ref()
+                    .and_then(|all| all.get("properties"));
+                let mut wanted = self.parameters("key").zip(self.parameters("value"));
+                properties.is_some_and(|own| {
+                    wanted.all(|(key, value)| own.get(key).is_some_and(|own| own == value))
+                })
+            });
+        let missing = || refusal!(NoSchema, "no version has this metadata");
+        self.show(version.ok_or_else(missing)?, &[])
+    }
+
+    /// Whether `deleted` and `deletedOnly` select a version.
+    fn selects(&self, version: &Version) -> bool {
+        if self.flag("deletedOnly") {
+            return version.is_deleted;
+        }
+        !version.is_deleted || self.flag("deleted")
+    }
+
+    pub(super) fn list_versions(&self, name: &str) -> Handled {
+        let subject = self.subject(name, Describe)?;
+        let versions = self.versions(&subject, self.flag("deleted") || self.flag("deletedOnly"))?;
+        let selected = versions.into_iter().filter(|version| self.selects(version));
+        self.list(selected.map(|version| version.number), plain)
+    }
+
+    /// The visible subjects that `subjectPrefix` selects.
+    fn subjects(&self, default_prefix: &'a str) -> impl Iterator<Item = &'a Rc<str>> {
+        let prefix = self.parameter("subjectPrefix").unwrap_or(default_prefix);
+        let anywhere = prefix.strip_prefix(ALL_CONTEXTS);
+        let scope = qualify(&self.request.context, anywhere.unwrap_or(prefix));
+        let is_anywhere = anywhere.is_some() && self.request.context == DEFAULT_CONTEXT;
+        self.state.subjects().filter(move |subject| {
+            let ((context, name), (wanted, start)) = (split(subject), split(&scope));
+            (is_anywhere || context == wanted) && name.starts_with(start) && self.sees(subject)
+        })
+    }
+
+    pub(super) fn list_subjects(&self) -> Handled {
+        let subjects = self.subjects(ALL_CONTEXTS).filter(|subject| {
+            let mut versions = self.state.versions(subject, true);
+            let representative = self
+                .state
+                .versions(subject, false)
+                .next_back()
+                .or(versions.next());
+            representative.is_some_and(|version| self.selects(version))
+        });
+        self.list(subjects.cloned(), |subject| plain(&*subject))
+    }
+
+    pub(super) fn list_schemas(&self) -> Handled {
+        let (with_deleted, only_latest) = (self.flag("deleted"), self.flag("latestOnly"));
+        let versions = self.subjects("").flat_map(|subject| {
+            let latest = self
+                .state
+                .versions(subject, with_deleted)
+                .next_back()
+                .map(|last| last.number);
+            let all = self.state.versions(subject, with_deleted);
+            all.filter(move |version| !only_latest || Some(version.number) == latest)
+        });
+        self.list(versions.cloned(), |version| {
+            version.to_json(&version.content.text)
+        })
+    }
+
+    pub(super) fn list_contexts(&self) -> Handled {
+        let visible = self.state.subjects().filter(|subject| self.sees(subject));
+        let contexts: BTreeSet<_> = visible
+            .map(|subject| context_of(subject))
+            .chain([DEFAULT_CONTEXT])
+            .collect();
+        self.list(contexts.into_iter().map(str::to_owned), plain)
+    }
+
+    pub(super) fn list_types(&self) -> Handled {
+        self.list(Language::ALL.into_iter().map(Language::name), plain)
+    }
+}

@@ -1,0 +1,373 @@
+//! Requests that bring a schema: looking it up, checking it, and registering it.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+
+use crate::auth::Operation::{Describe, Write};
+use crate::fs::Fs;
+use crate::schema::Direction::{self, Backward, Forward};
+use crate::schema::IMPORTS_MAX;
+
+use super::call::{Call, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal};
+use super::state::{Content, Document, Setting, Version};
+use super::subject::{context_of, qualify, resource};
+use super::tasks::{Printed, Work};
+use super::topic::record_of;
+
+/// The shape that Confluent's clients can read back.
+#[derive(Deserialize, Serialize)]
+struct Metadata {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tags: Option<BTreeMap<String, BTreeSet<String>>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    properties: Option<BTreeMap<String, String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sensitive: Option<BTreeSet<String>>,
+}
+
+/// The schema of a request.
+struct Candidate {
+    subject: String,
+    content: Content,
+    /// Some clients send 0 or -1 for none.
+    id: Option<i32>,
+    number: Option<i32>,
+    is_normalized: bool,
+}
+
+impl<'a, F: Fs> Call<'a, F> {
+    fn candidate(&self, subject: String) -> Result<Candidate, Stop> {
+        let document: Document = self.body(Code::InvalidSchema)?;
+        let [id, number] = [document.id, document.version].map(|number| number.filter(|n| *n > 0));
+        let mut content = Content::from(document);
+        if content.rule_set.is_some() {
+            return Err(refusal!(
+                InvalidRuleSet,
+                "rules are not supported; remove the ruleSet"
+            ));
+        }
+        if content.references.len() > IMPORTS_MAX {
+            return Err(refusal!(
+                TooLarge,
+                "the references exceed the limit of {IMPORTS_MAX}"
+            ));
+        }
+        if let Some(value) = &mut content.metadata {
+            *value = json!(Metadata::deserialize(&*value).map_err(|_| {
+                refusal!(InvalidSchema, "metadata needs tags with arrays of strings, properties with strings, and sensitive as an array of strings")
+            })?);
+        }
+        for to in &mut content.references {
+            let target = qualify(context_of(&subject), &to.subject);
+            self.caller.check(Describe, resource(&target))?;
+            let found = self.version(&target, &to.version.to_string(), to.version > 0);
+            to.version = found.map_err(|_| missing_reference(to))?.number;
+        }
+        let by_config = self.state.in_force(Setting::Config, &subject, "normalize");
+        Ok(Candidate {
+            is_normalized: self.flag("normalize") || by_config == Some(&Value::Bool(true)),
+            subject,
+            content,
+            id,
+            number,
+        })
+    }
+
+    fn print_candidate(&mut self, candidate: &Candidate) -> Result<Printed, Stop> {
+        self.print(&self.source(&candidate.subject, &candidate.content)?)
+    }
+
+    /// The latest version with the candidate's schema. Without metadata, it matches a version with any.
+    fn find(
+        &mut self,
+        candidate: &Candidate,
+        with_deleted: bool,
+        in_any_form: bool,
+    ) -> Result<Option<&'a Version>, Stop> {
+        let new = &candidate.content;
+        let similar = self
+            .state
+            .versions(&candidate.subject, with_deleted)
+            .rev()
+            .filter(|version| {
+                let old = &version.content;
+                old.schema_type == new.schema_type
+                    && (new.metadata.is_none() || old.metadata == new.metadata)
+                    && old.references.len() == new.references.len()
+                    && (old.references == new.references
+                        || new.references.iter().all(|to| old.references.contains(to)))
+            });
+        let similar: Vec<_> = similar.collect();
+        let first =
+            |is: &dyn Fn(&Version) -> bool| similar.iter().copied().find(|version| is(version));
+        if let found @ Some(_) = first(&|old| old.content.text == new.text) {
+            return Ok(found);
+        }
+        let new = self.print_candidate(candidate)?;
+        let text = if candidate.is_normalized {
+            &new.normalized
+        } else {
+            &new.stored
+        };
+        if let found @ Some(_) = first(&|old| old.content.text == *text) {
+            return Ok(found);
+        }
+        // Another registry may have stored the same schema in its own printing.
+        self.print_versions(&similar)?;
+        let printed = |is: &dyn Fn(&Printed) -> bool| {
+            first(&|old| {
+                old.printed
+                    .get()
+                    .is_some_and(|old| old.as_ref().is_ok_and(is))
+            })
+        };
+        Ok(printed(&|old| old.stored == new.stored)
+            .or_else(|| printed(&|old| in_any_form && old.normalized == new.normalized)))
+    }
+
+    pub(super) fn look_up(&mut self, name: &str) -> Handled {
+        let candidate = self.candidate(self.subject(name, Describe)?)?;
+        let with_deleted = self.flag("deleted");
+        self.version(&candidate.subject, "latest", with_deleted)?;
+        let version = self.find(&candidate, with_deleted, true)?.ok_or_else(|| {
+            refusal!(
+                NoSchema,
+                "schema not found in subject {}; register it first",
+                named(&candidate.subject)
+            )
+        })?;
+        self.show(version, &[])
+    }
+
+    /// Why the subject's level refuses the candidate: against `only`, or else the versions that the level names.
+    fn problems(
+        &mut self,
+        candidate: &Candidate,
+        only: Option<&Version>,
+    ) -> Result<Vec<String>, Stop> {
+        let (state, subject) = (self.state, &*candidate.subject);
+        let level = state.level(subject);
+        let directions: &[Direction] = match level.trim_end_matches("_TRANSITIVE") {
+            "NONE" => return Ok(Vec::new()),
+            "BACKWARD" => &[Backward],
+            "FORWARD" => &[Forward],
+            _ => &[Backward, Forward],
+        };
+        let count = if level.ends_with("_TRANSITIVE") {
+            usize::MAX
+        } else {
+            1
+        };
+        let versions = only.map_or_else(
+            || state.versions(subject, false).rev().take(count).collect(),
+            |only| vec![only],
+        );
+        if versions.is_empty() {
+            return Ok(Vec::new());
+        }
+        let old = versions
+            .iter()
+            .map(|old| Ok((old.number, self.source(subject, &old.content)?)));
+        let policy = state.in_force(Setting::Config, subject, "compatibilityPolicy");
+        let work = Work::Compare {
+            old: old.collect::<Result<_, Stop>>()?,
+            new: self.source(subject, &candidate.content)?,
+            directions,
+            is_lenient: policy.is_some_and(|policy| policy == "LENIENT"),
+        };
+        Ok(self.run(work)?.problems.clone())
+    }
+
+    pub(super) fn check(&mut self, name: &str, which: Option<&str>) -> Handled {
+        let candidate = self.candidate(self.subject(name, Describe)?)?;
+        let only = match which.map(|which| self.version(&candidate.subject, which, false)) {
+            Some(Err(Stop::Refused(Code::NoSubject, _)))
+                if matches!(which, Some("latest" | "-1")) =>
+            {
+                None
+            }
+            only => only.transpose()?,
+        };
+        self.print_candidate(&candidate)?;
+        let problems = self.problems(&candidate, only)?;
+        Ok(Reply::Body(encode(&if self.flag("verbose") {
+            json!({"is_compatible": problems.is_empty(), "messages": problems})
+        } else {
+            json!({"is_compatible": problems.is_empty()})
+        })))
+    }
+
+    pub(super) fn register(&mut self, name: &str) -> Handled {
+        let mut candidate = self.candidate(self.subject(name, Write)?)?;
+        // This changes nothing, so it works in a read-only registry too.
+        if let Some(version) = self.find(&candidate, false, candidate.is_normalized)?
+            && candidate.id.is_none_or(|id| id == version.id)
+            && candidate
+                .number
+                .is_none_or(|number| number == version.number)
+        {
+            return self.show(version, &[]);
+        }
+        self.check_writable(&candidate.subject)?;
+        let printed = self.print_candidate(&candidate)?;
+        let (id, number) = if self.state.mode(&candidate.subject) == "IMPORT" {
+            // The text stays as it is, because the guid depends on it. A descriptor is the exception.
+            if printed.serialized.is_some() && !candidate.content.text.contains([';', '{']) {
+                candidate.content.text = printed.stored;
+            }
+            self.place_import(&candidate)?
+        } else {
+            let number = self.check_next_version(&mut candidate)?;
+            candidate.content.text = if candidate.is_normalized {
+                printed.normalized
+            } else {
+                printed.stored
+            };
+            (self.id_for(&candidate)?, number)
+        };
+        let Candidate {
+            subject, content, ..
+        } = candidate;
+        let version = Version {
+            subject: subject.as_str().into(),
+            number,
+            id,
+            guid: content.guid(),
+            is_deleted: false,
+            content: Rc::new(content),
+            printed: OnceCell::new(),
+            bytes: 0,
+        };
+        let body = version.to_json(&version.content.text);
+        self.check_room(body.len())?;
+        let mut records = self.replica.reserve(version.context(), id);
+        records.push(record_of(&version));
+        Ok(Reply::Change {
+            needs: Write,
+            subject,
+            records,
+            body,
+        })
+    }
+
+    /// The number of a new version that may follow the latest, whose metadata it inherits if it has none.
+    fn check_next_version(&mut self, candidate: &mut Candidate) -> Result<i32, Stop> {
+        let (state, subject) = (self.state, named(&candidate.subject));
+        if candidate.id.is_some() {
+            return Err(refusal!(
+                NotPermitted,
+                "an id can only be chosen in the mode IMPORT; omit it, or set that mode for subject {subject}"
+            ));
+        }
+        for to in &candidate.content.references {
+            let target = qualify(context_of(&candidate.subject), &to.subject);
+            state
+                .version(&target, to.version)
+                .filter(|target| !target.is_deleted)
+                .ok_or_else(|| missing_reference(to))?;
+        }
+        let number = self.next_number(&candidate.subject)?;
+        if candidate.number.is_some_and(|wanted| wanted != number) {
+            return Err(refusal!(
+                InvalidSchema,
+                "the next version of subject {subject} is {number}; give that, or none"
+            ));
+        }
+        if let Some(latest) = state.versions(&candidate.subject, false).next_back() {
+            if latest.content.rule_set.is_some() {
+                return Err(refusal!(
+                    InvalidRuleSet,
+                    "subject {subject} has rules, which a new version here would lose; register it in the registry that set them"
+                ));
+            }
+            candidate.content.metadata = candidate
+                .content
+                .metadata
+                .take()
+                .or(latest.content.metadata.clone());
+        }
+        let problems = self.problems(candidate, None)?;
+        if problems.is_empty() {
+            return Ok(number);
+        }
+        Err(refusal!(
+            Incompatible,
+            "the schema is incompatible with subject {subject} under the level {}: {}",
+            named(state.level(&candidate.subject)),
+            problems.join("; ")
+        ))
+    }
+
+    fn next_number(&self, subject: &str) -> Result<i32, Stop> {
+        let last = self.state.versions(subject, true).next_back();
+        successor(last.map(|last| last.number), "version")
+    }
+
+    /// The id that the schema has in other subjects of its context, or else a new one.
+    fn id_for(
+        &self,
+        Candidate {
+            subject, content, ..
+        }: &Candidate,
+    ) -> Result<i32, Stop> {
+        let (state, context) = (self.state, context_of(subject));
+        let same = state.with_guid(content.guid()).find(|other| {
+            other.context() == context
+                && *other.content == *content
+                && !state.conflicts.contains(&(context.to_owned(), other.id))
+        });
+        same.map_or_else(
+            || successor(state.highest_ids.get(context).copied(), "id"),
+            |same| Ok(same.id),
+        )
+    }
+
+    /// The id and version of an imported schema. It replaces no other, not even a softly deleted one.
+    fn place_import(&self, candidate: &Candidate) -> Result<(i32, i32), Stop> {
+        let (state, subject) = (self.state, &*candidate.subject);
+        let Some(id) = candidate.id else {
+            return Err(refusal!(
+                NotPermitted,
+                "subject {} is in the mode IMPORT; give an id, or set READWRITE",
+                named(subject)
+            ));
+        };
+        let number = candidate
+            .number
+            .map_or_else(|| self.next_number(subject), Ok)?;
+        let holder = state
+            .with_id(id)
+            .find(|other| other.context() == context_of(subject));
+        if holder.is_some_and(|other| *other.content != candidate.content) {
+            return Err(refusal!(
+                NotPermitted,
+                "id {id} belongs to another schema; import into a new context, as in :.name:subject"
+            ));
+        }
+        if state
+            .version(subject, number)
+            .is_some_and(|other| other.id != id)
+        {
+            return Err(refusal!(
+                NotPermitted,
+                "version {number} of subject {} has another id; delete it permanently first",
+                named(subject)
+            ));
+        }
+        Ok((id, number))
+    }
+}
+
+fn successor(last: Option<i32>, what: &str) -> Result<i32, Stop> {
+    let next = last.unwrap_or(0).max(0).checked_add(1);
+    next.ok_or_else(|| {
+        refusal!(
+            NotPermitted,
+            "the highest possible {what} is taken; use another context"
+        )
+    })
+}

@@ -1,0 +1,315 @@
+//! What the records of `_schemas` add up to, with indexes.
+
+use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use crate::api::quoted;
+use crate::json;
+use crate::schema::{self, Guid};
+
+use super::subject::{context_of, qualify};
+use super::tasks::Printed;
+
+/// A schema's dependency on a version of another subject.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
+pub(super) struct Reference {
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: i32,
+}
+
+/// A schema as a request body or a record has it.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Document {
+    pub(super) id: Option<i32>,
+    pub(super) version: Option<i32>,
+    pub(super) guid: Option<String>,
+    pub(super) deleted: Option<bool>,
+    schema: String,
+    schema_type: Option<String>,
+    references: Option<Vec<Reference>>,
+    metadata: Option<Value>,
+    rule_set: Option<Value>,
+}
+
+/// What an id stands for.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Content {
+    /// Other registries have more than our three.
+    pub(super) schema_type: String,
+    pub(super) text: Arc<str>,
+    pub(super) references: Vec<Reference>,
+    pub(super) metadata: Option<Value>,
+    pub(super) rule_set: Option<Value>,
+}
+
+/// Whether a value has nothing but nulls and empty collections.
+pub(super) fn is_blank(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Array(items) => items.is_empty(),
+        Value::Object(members) => members.values().all(is_blank),
+        _ => false,
+    }
+}
+
+impl From<Document> for Content {
+    fn from(document: Document) -> Self {
+        let schema_type = document.schema_type.filter(|name| !name.is_empty());
+        Self {
+            schema_type: schema_type.unwrap_or_else(|| "AVRO".to_owned()),
+            text: document.schema.into(),
+            references: document.references.unwrap_or_default(),
+            metadata: document.metadata.filter(|value| !is_blank(value)),
+            rule_set: document.rule_set.filter(|value| !is_blank(value)),
+        }
+    }
+}
+
+impl Content {
+    pub(super) fn guid(&self) -> Guid {
+        let references = self.references.iter();
+        let references = references.map(|to| (&*to.name, &*to.subject, to.version));
+        Guid::of(&self.text, references, self.metadata.as_ref())
+    }
+}
+
+/// One version of a subject.
+#[derive(Debug, Clone)]
+pub(super) struct Version {
+    pub(super) subject: Rc<str>,
+    pub(super) number: i32,
+    pub(super) id: i32,
+    pub(super) guid: Guid,
+    /// Softly: its id is still served.
+    pub(super) is_deleted: bool,
+    pub(super) content: Rc<Content>,
+    /// Set when a request first needs it.
+    pub(super) printed: OnceCell<Result<Printed, schema::Error>>,
+    /// The size of its record.
+    pub(super) bytes: usize,
+}
+
+impl Version {
+    /// The members of its record, and of responses. `text` is the schema in the requested format.
+    pub(super) fn write(&self, text: &str, object: &mut json::Object<'_>) {
+        let content = &self.content;
+        object
+            .text("subject", &self.subject)
+            .number("version", self.number)
+            .number("id", self.id)
+            .text("guid", &self.guid.to_string())
+            .text("schemaType", &content.schema_type);
+        let references =
+            (!content.references.is_empty()).then(|| serde_json::json!(content.references));
+        for (name, value) in [
+            ("references", &references),
+            ("metadata", &content.metadata),
+            ("ruleSet", &content.rule_set),
+        ] {
+            if let Some(value) = value {
+                object.value(name, |out| out.extend(value.to_string().into_bytes()));
+            }
+        }
+        object.text("schema", text).flag("deleted", self.is_deleted);
+    }
+
+    pub(super) fn to_json(&self, text: &str) -> Vec<u8> {
+        let mut out = Vec::new();
+        json::object(&mut out, |object| self.write(text, object));
+        out
+    }
+
+    pub(super) fn context(&self) -> &str {
+        context_of(&self.subject)
+    }
+
+    /// Its entry in the index of referrers, for each reference.
+    fn as_referrer(&self) -> impl Iterator<Item = Entry<(String, i32)>> {
+        self.content.references.iter().map(|to| {
+            let target = (qualify(self.context(), &to.subject), to.version);
+            (target, Rc::clone(&self.subject), self.number)
+        })
+    }
+}
+
+/// A key of an index, and the subject and number of a version that has it.
+type Entry<K> = (K, Rc<str>, i32);
+
+/// What a subject, a context or the whole registry can have of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Setting {
+    Config,
+    Mode,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    subjects: BTreeMap<Rc<str>, BTreeMap<i32, Version>>,
+    by_id: BTreeSet<Entry<i32>>,
+    by_guid: BTreeSet<Entry<Guid>>,
+    referrers: BTreeSet<Entry<(String, i32)>>,
+    /// The members of their records, by subject. The global ones have the empty subject.
+    pub(super) settings: BTreeMap<(Setting, String), Map<String, Value>>,
+    /// The highest id that each context has had.
+    pub(super) highest_ids: BTreeMap<String, i32>,
+    /// The contexts and ids that different schemas claim.
+    pub(super) conflicts: BTreeSet<(String, i32)>,
+    /// Of the records of all versions.
+    pub(super) bytes: usize,
+}
+
+impl State {
+    /// Versions and settings together.
+    pub(super) fn entries(&self) -> usize {
+        self.by_id.len() + self.settings.len()
+    }
+
+    /// With those whose versions are all deleted softly.
+    pub(super) fn subjects(&self) -> impl Iterator<Item = &Rc<str>> {
+        self.subjects.keys()
+    }
+
+    /// Oldest first.
+    pub(super) fn versions<'s>(
+        &'s self,
+        subject: &str,
+        with_deleted: bool,
+    ) -> impl DoubleEndedIterator<Item = &'s Version> + use<'s> {
+        let all = self
+            .subjects
+            .get(subject)
+            .into_iter()
+            .flat_map(BTreeMap::values);
+        all.filter(move |version| with_deleted || !version.is_deleted)
+    }
+
+    pub(super) fn version(&self, subject: &str, number: i32) -> Option<&Version> {
+        self.subjects.get(subject)?.get(&number)
+    }
+
+    /// In all contexts.
+    pub(super) fn with_id(&self, id: i32) -> impl Iterator<Item = &Version> {
+        self.find(&self.by_id, id)
+    }
+
+    pub(super) fn with_guid(&self, guid: Guid) -> impl Iterator<Item = &Version> {
+        self.find(&self.by_guid, guid)
+    }
+
+    pub(super) fn referrers<'s>(
+        &'s self,
+        of: &Version,
+    ) -> impl Iterator<Item = &'s Version> + use<'s> {
+        self.find(&self.referrers, (of.subject.to_string(), of.number))
+    }
+
+    fn find<'s, K: Ord + Clone>(
+        &'s self,
+        index: &'s BTreeSet<Entry<K>>,
+        key: K,
+    ) -> impl Iterator<Item = &'s Version> {
+        index
+            .range((key.clone(), Rc::from(""), i32::MIN)..)
+            .take_while(move |entry| entry.0 == key)
+            .filter_map(|(_, subject, number)| self.version(subject, *number))
+    }
+
+    /// A member of a setting: the subject's own, or else that of its context, or else the global one.
+    pub(super) fn in_force(&self, setting: Setting, subject: &str, member: &str) -> Option<&Value> {
+        let scopes = [
+            subject.to_owned(),
+            qualify(context_of(subject), ""),
+            String::new(),
+        ];
+        scopes.into_iter().find_map(|scope| {
+            let value = self.settings.get(&(setting, scope))?.get(member);
+            value.filter(|value| !value.is_null())
+        })
+    }
+
+    pub(super) fn level(&self, subject: &str) -> &str {
+        let level = self.in_force(Setting::Config, subject, "compatibilityLevel");
+        level.and_then(Value::as_str).unwrap_or("BACKWARD")
+    }
+
+    pub(super) fn mode(&self, subject: &str) -> &str {
+        let mode = self.in_force(Setting::Mode, subject, "mode");
+        mode.and_then(Value::as_str).unwrap_or("READWRITE")
+    }
+
+    pub(super) fn raise_highest_id(&mut self, context: &str, id: i32) {
+        let highest = self.highest_ids.entry(context.to_owned()).or_default();
+        *highest = id.max(*highest);
+    }
+
+    pub(super) fn insert(&mut self, version: Version) {
+        let (subject, number, id) = (Rc::clone(&version.subject), version.number, version.id);
+        let context = context_of(&subject);
+        self.remove(&subject, number);
+        let holder = self.with_id(id).find(|other| other.context() == context);
+        if let Some(other) = holder.filter(|other| other.content != version.content) {
+            log::error!(
+                "_schemas gives id {id} to different schemas, in the subjects {} and {}; delete one of them permanently",
+                quoted(other.subject.as_bytes()),
+                quoted(subject.as_bytes())
+            );
+            self.conflicts.insert((context.to_owned(), id));
+        }
+        self.raise_highest_id(context, id);
+        self.bytes += version.bytes;
+        self.by_id.insert((id, Rc::clone(&subject), number));
+        self.by_guid
+            .insert((version.guid, Rc::clone(&subject), number));
+        self.referrers.extend(version.as_referrer());
+        self.subjects
+            .entry(subject)
+            .or_default()
+            .insert(number, version);
+    }
+
+    pub(super) fn remove(&mut self, subject: &str, number: i32) {
+        let versions = self.subjects.get_mut(subject);
+        let Some(version) = versions.and_then(|versions| versions.remove(&number)) else {
+            return;
+        };
+        if self.versions(subject, true).next().is_none() {
+            self.subjects.remove(subject);
+        }
+        self.bytes -= version.bytes;
+        self.by_id
+            .remove(&(version.id, Rc::clone(&version.subject), number));
+        self.by_guid
+            .remove(&(version.guid, Rc::clone(&version.subject), number));
+        for entry in version.as_referrer() {
+            self.referrers.remove(&entry);
+        }
+        let claim = (version.context().to_owned(), version.id);
+        if self.conflicts.contains(&claim) {
+            let holders = self
+                .with_id(version.id)
+                .filter(|other| other.context() == claim.0);
+            let holders: Vec<_> = holders.map(|other| &other.content).collect();
+            if holders
+                .iter()
+                .all(|content| Some(content) == holders.first())
+            {
+                self.conflicts.remove(&claim);
+            }
+        }
+    }
+
+    /// Deletes the versions up to `last` softly.
+    pub(super) fn hide(&mut self, subject: &str, last: i32) {
+        let versions = self.subjects.get_mut(subject).into_iter();
+        for (_, version) in versions.flat_map(|versions| versions.range_mut(..=last)) {
+            version.is_deleted = true;
+        }
+    }
+}

@@ -1,0 +1,38 @@
+//! Names of subjects: `S` in the default context, and `:.name:S` in another. Without `S`, it stands for the context itself.
+
+use crate::auth::Resource;
+
+pub(super) const DEFAULT_CONTEXT: &str = ".";
+
+/// The context and the name in it.
+pub(super) fn split(subject: &str) -> (&str, &str) {
+    match subject.strip_prefix(':') {
+        Some(rest) if rest.starts_with('.') => rest.split_once(':').unwrap_or((rest, "")),
+        _ => (DEFAULT_CONTEXT, subject),
+    }
+}
+
+pub(super) fn context_of(subject: &str) -> &str {
+    split(subject).0
+}
+
+/// The full name of a subject that is in `context`, unless it names its own.
+pub(super) fn qualify(context: &str, subject: &str) -> String {
+    match split(subject) {
+        (DEFAULT_CONTEXT, name) if name.len() < subject.len() || context == DEFAULT_CONTEXT => {
+            name.to_owned()
+        }
+        (DEFAULT_CONTEXT, name) => format!(":{context}:{name}"),
+        (own, name) => format!(":{own}:{name}"),
+    }
+}
+
+/// What a subject's permissions are those of.
+pub(super) fn resource(subject: &str) -> Resource<'_> {
+    let (_, name) = split(subject);
+    if name.is_empty() {
+        return Resource::Cluster;
+    }
+    let topic = name.strip_suffix("-key").or(name.strip_suffix("-value"));
+    Resource::Topic(topic.unwrap_or(name).as_bytes())
+}

@@ -1,0 +1,229 @@
+//! Parses, prints and compares schemas outside the event loop, one task at a time.
+//!
+//! Work is a value of immutable texts. A request that waited for it runs again from its start, and uses the result only if it asks for equal
+//! work, so no result outlives the state that it was computed from.
+
+use std::cell::OnceCell;
+use std::collections::{HashMap, VecDeque};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::broker::Caller;
+use crate::fs::Fs;
+use crate::fs::task::Task;
+use crate::schema::{self, Direction, Import, Language, Schema};
+
+/// Different pieces of work that may wait.
+pub(super) const QUEUE_MAX: usize = 256;
+
+/// The texts of requests that are remembered with their printings. Above it, all are forgotten.
+const SEEN_BYTES_MAX: usize = 16 << 20;
+
+/// A schema with all that it imports, dependencies first.
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+pub(super) struct Source {
+    pub(super) language: Language,
+    pub(super) text: Arc<str>,
+    pub(super) imports: Vec<(String, Arc<str>)>,
+}
+
+impl Source {
+    /// A stored schema may have defaults that a new one may not.
+    fn parse(&self, is_new: bool) -> Result<Schema, schema::Error> {
+        let imports = self
+            .imports
+            .iter()
+            .map(|(name, text)| Import { name, text });
+        let parse = if is_new { Schema::parse } else { Schema::load };
+        parse(self.language, &self.text, &imports.collect::<Vec<_>>())
+    }
+
+    fn print(&self, is_new: bool) -> Result<Printed, schema::Error> {
+        let schema = self.parse(is_new)?;
+        let share = |text: &str| {
+            if *self.text == *text {
+                Arc::clone(&self.text)
+            } else {
+                text.into()
+            }
+        };
+        Ok(Printed {
+            stored: share(schema.stored()),
+            normalized: share(schema.normalized()),
+            serialized: schema.serialized().map(Into::into),
+        })
+    }
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Printed {
+    pub(super) stored: Arc<str>,
+    pub(super) normalized: Arc<str>,
+    /// The descriptor of a Protobuf schema, in Base64.
+    pub(super) serialized: Option<Arc<str>>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Work {
+    PrintNew(Source),
+    PrintStored(Vec<Source>),
+    Compare {
+        new: Source,
+        /// With their version numbers.
+        old: Vec<(i32, Source)>,
+        directions: &'static [Direction],
+        is_lenient: bool,
+    },
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outcome {
+    pub(super) printed: Vec<Result<Printed, schema::Error>>,
+    /// The conflicts with the first version that has any.
+    pub(super) problems: Vec<String>,
+}
+
+impl Work {
+    fn run(&self) -> Outcome {
+        let mut outcome = Outcome::default();
+        match self {
+            Self::PrintNew(source) => outcome.printed.push(source.print(true)),
+            Self::PrintStored(all) => outcome
+                .printed
+                .extend(all.iter().map(|one| one.print(false))),
+            Self::Compare {
+                new,
+                old,
+                directions,
+                is_lenient,
+            } => {
+                let new = new.parse(true);
+                for (number, old) in old {
+                    let problems = match (&new, &old.parse(false)) {
+                        (Ok(new), Ok(old)) => directions
+                            .iter()
+                            .flat_map(|direction| {
+                                new.incompatibilities(old, *direction, *is_lenient)
+                            })
+                            .collect(),
+                        (Err(error), _) | (_, Err(error)) => {
+                            vec![format!("cannot be compared: {error}")]
+                        }
+                    };
+                    outcome.problems.extend(
+                        problems
+                            .iter()
+                            .map(|problem| format!("version {number}: {problem}")),
+                    );
+                    if !problems.is_empty() {
+                        break;
+                    }
+                }
+            }
+        }
+        outcome
+    }
+}
+
+/// Held by the requests that want the work. Work that nobody holds any more is not started.
+#[derive(Debug)]
+pub(super) struct Ticket {
+    pub(super) work: Work,
+    pub(super) outcome: OnceCell<Rc<Outcome>>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Tasks {
+    running: Option<(Weak<Ticket>, Task<Outcome>)>,
+    queue: VecDeque<Weak<Ticket>>,
+    seen: HashMap<Source, Printed>,
+    seen_bytes: usize,
+}
+
+impl Tasks {
+    /// `None` if the queue is full. Requests with equal work share a ticket, as do the producers of one application when they start.
+    pub(super) fn submit(&mut self, work: Work) -> Option<Rc<Ticket>> {
+        self.queue.retain(|ticket| ticket.strong_count() > 0);
+        let all = self
+            .running
+            .iter()
+            .map(|(ticket, _)| ticket)
+            .chain(&self.queue);
+        let shared = all
+            .filter_map(Weak::upgrade)
+            .find(|ticket| ticket.work == work);
+        if shared.is_some() || self.queue.len() >= QUEUE_MAX {
+            return shared;
+        }
+        let outcome = OnceCell::new();
+        let ticket = Rc::new(Ticket { work, outcome });
+        self.queue.push_back(Rc::downgrade(&ticket));
+        Some(ticket)
+    }
+
+    /// Collects a finished task and starts the next. Every waiting request does this, so that none depends on another's connection.
+    /// Returns how long the holder of the ticket should pause, unless its work is done.
+    pub(super) fn poll<F: Fs>(
+        &mut self,
+        ticket: &Rc<Ticket>,
+        caller: &Caller<'_, F>,
+    ) -> Option<Duration> {
+        loop {
+            if let Some((holder, task)) = self.running.take_if(|(_, task)| task.is_over()) {
+                let outcome = Rc::new(task.wait());
+                if let Some(holder) = holder.upgrade() {
+                    holder.outcome.get_or_init(|| outcome);
+                }
+            }
+            if self.running.is_some() {
+                break;
+            }
+            let Some(next) = self.queue.pop_front() else {
+                break;
+            };
+            if let Some(work) = next.upgrade().map(|ticket| ticket.work.clone()) {
+                self.running = Some((next, caller.spawn(move || work.run())));
+            }
+        }
+        // Together, all waiting requests poll a few times in a millisecond.
+        let waiting = self.queue.len() + Rc::strong_count(ticket);
+        ticket
+            .outcome
+            .get()
+            .is_none()
+            .then(|| Duration::from_millis(1 + waiting as u64 / 4))
+    }
+
+    pub(super) fn recall(&self, source: &Source) -> Option<Printed> {
+        self.seen.get(source).cloned()
+    }
+
+    pub(super) fn remember(&mut self, source: Source, printed: Printed) {
+        let texts = [&source.text, &printed.stored, &printed.normalized].into_iter();
+        let names = source
+            .imports
+            .iter()
+            .map(|(name, _)| name.len() + size_of::<(String, Arc<str>)>());
+        let bytes = texts
+            .chain(&printed.serialized)
+            .map(|text| text.len())
+            .chain(names)
+            .sum::<usize>()
+            + size_of::<(Source, Printed)>();
+        if self.seen_bytes + bytes > SEEN_BYTES_MAX {
+            (self.seen, self.seen_bytes) = Default::default();
+        }
+        self.seen_bytes += bytes;
+        self.seen.insert(source, printed);
+    }
+}
+
+impl Drop for Tasks {
+    /// A long comparison must not delay the shutdown.
+    fn drop(&mut self) {
+        if let Some((_, task)) = self.running.take() {
+            task.leave();
+        }
+    }
+}

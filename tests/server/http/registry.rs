@@ -1,0 +1,460 @@
+//! The schema registry's REST API, and its topic.
+
+use std::fmt::Write;
+use std::path::Path;
+use std::process::Command;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::browser::Answer;
+use crate::harness::{BINARY, Client, Server};
+
+const WRITES: &[&str] = &["--http-writes"];
+
+fn send(client: &mut Client, login: &str, request: &str, body: &str) {
+    let mut head = format!(
+        "{request} HTTP/1.1\r\nHost: localhost\r\nContent-Length: {}\r\n",
+        body.len()
+    );
+    if !login.is_empty() {
+        write!(head, "Authorization: Basic {}\r\n", STANDARD.encode(login)).unwrap();
+    }
+    client.send(format!(
+        "{head}Content-Type: application/vnd.schemaregistry.v1+json\r\n\r\n{body}"
+    ));
+}
+
+fn call(server: &Server, login: &str, request: &str, body: &str) -> (u16, Value) {
+    let mut client = server.client();
+    send(&mut client, login, request, body);
+    let answer = Answer::read(&mut client);
+    (answer.status, serde_json::from_slice(&answer.body).unwrap())
+}
+
+/// Objects may have more members, and messages more text.
+fn matches(found: &Value, expected: &Value) -> bool {
+    match (found, expected) {
+        (Value::Object(_), Value::Object(members)) => {
+            members.iter().all(|(name, value)| match value.as_str() {
+                Some(part) if name == "message" => found[name].as_str().unwrap().contains(part),
+                _ => matches(&found[name], value),
+            })
+        }
+        (Value::Array(found), Value::Array(expected)) => {
+            found.len() == expected.len()
+                && found
+                    .iter()
+                    .zip(expected)
+                    .all(|(found, expected)| matches(found, expected))
+        }
+        _ => found == expected,
+    }
+}
+
+/// Replaces the names of Avro schemas by JSON strings. `$AB` reads `$A` and the reverse; `$B` reads `$AB`, but not `$A`.
+fn expand(text: &str) -> String {
+    let record = |fields: &str| format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#);
+    let (a, b) = (
+        r#"{"name":"a","type":"int"}"#,
+        r#"{"name":"b","type":"int"}"#,
+    );
+    [
+        (
+            "$AB",
+            record(&format!(r#"{a},{{"name":"b","type":"int","default":0}}"#)),
+        ),
+        ("$A", record(a)),
+        ("$B", record(b)),
+        ("$SPACED", record(a).replace(',', ", ")),
+        ("$USER", r#"{"type":"array","items":"R"}"#.to_owned()),
+        ("$INT", r#""int""#.to_owned()),
+    ]
+    .iter()
+    .fold(text.to_owned(), |text, (name, schema)| {
+        text.replace(name, &json!(schema).to_string())
+    })
+}
+
+/// Each line is `METHOD PATH [BODY] => RESPONSE`, or `=> !CODE [part of the message]`. A body that is only a schema is wrapped.
+#[track_caller]
+pub(crate) fn script_as(server: &Server, login: &str, lines: &str) {
+    for line in lines.trim().lines() {
+        let (request, expected) = line.trim().split_once(" => ").unwrap();
+        let words: Vec<_> = request.splitn(3, ' ').chain([""]).collect();
+        let body = if words[2].starts_with('$') {
+            format!(r#"{{"schema":{}}}"#, words[2])
+        } else {
+            words[2].to_owned()
+        };
+        let (status, found) = call(server, login, &words[..2].join(" "), &expand(&body));
+        let (expected_status, expected) = match expected.strip_prefix('!') {
+            Some(error) => {
+                let (code, part) = error.split_once(' ').unwrap_or((error, ""));
+                assert_eq!(
+                    found.as_object().map(serde_json::Map::len),
+                    Some(2),
+                    "{line}: {found}"
+                );
+                (
+                    code[..3].parse().unwrap(),
+                    json!({"error_code": code.parse::<u16>().unwrap(), "message": part}),
+                )
+            }
+            None => (200, serde_json::from_str(&expand(expected)).unwrap()),
+        };
+        assert!(
+            status == expected_status && matches(&found, &expected),
+            "{line}: {status} {found}"
+        );
+    }
+}
+
+#[track_caller]
+pub(crate) fn script(server: &Server, lines: &str) {
+    script_as(server, "", lines);
+}
+
+fn start(flags: &[&str]) -> (tempfile::TempDir, Server) {
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(&dir.path().join("data"), flags);
+    (dir, server)
+}
+
+/// Runs the program in `dir`, and returns all its output.
+fn run(dir: &Path, server: &Server, command: &str, input: &str) -> String {
+    let script = format!("printf %s \"$1\" | \"$0\" {command} 2>&1");
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script, BINARY, input]).current_dir(dir);
+    let output = shell
+        .env("MINI_BROKER_CONNECT", server.address.to_string())
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
+/// Appends lines of `KEY VALUE` to `_schemas`, as another registry would.
+fn append(dir: &Path, server: &Server, lines: &str) {
+    server
+        .client()
+        .ask("CREATE _schemas cleanup.policy=compact");
+    let mut input = String::new();
+    for (key, value) in lines
+        .trim()
+        .lines()
+        .filter_map(|line| line.trim().split_once(' '))
+    {
+        let value = (value != "null").then(|| expand(value));
+        writeln!(input, "{}", json!({"key": key, "value": value})).unwrap();
+    }
+    assert_eq!(run(dir, server, "produce _schemas --json", &input), "");
+}
+
+#[test]
+fn a_schema_has_one_id_in_all_subjects_and_after_a_kill() {
+    let (dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"GET /subjects => []
+        GET /schemas/ids/1 => !40403
+        POST /subjects/t-value $A => !40401"#,
+    );
+    assert_eq!(server.client().ask("TOPICS"), "OK 0");
+    script(
+        &server,
+        r#"POST /subjects/t-value/versions $SPACED => {"id":1,"version":1,"schema":$A}
+        POST /subjects/t-value/versions/ {"schema":$A,"references":null,"id":-1,"other":1} => {"id":1,"version":1}
+        POST /subjects/t-value/versions?normalize=False $AB => {"id":2,"version":2}
+        POST /subjects/a%2Fb/versions $AB => {"id":2,"version":1,"subject":"a/b"}
+        POST /subjects/t-value/versions {"schema":$INT,"version":9} => !42201 next version
+        POST /subjects/t-value/versions {"schema":"{"} => !42201
+        POST /subjects/t-value/versions {"schema":$A,"schemaType":"XML"} => !42201 XML
+        POST /subjects/t-value/versions {"schema":$A,"ruleSet":{"domainRules":[{}]}} => !42210
+        POST /subjects/t-value/versions { => !400
+        POST /subjects/a%0Ab/versions $A => !42208"#,
+    );
+    server.kill();
+    let server = Server::start(&dir.path().join("data"), &[]);
+    script(
+        &server,
+        r#"GET /schemas/ids/1?subject=&fetchMaxId=True => {"schema":$A,"schemaType":"AVRO","maxId":2}
+        GET /schemas/ids/2/subjects => ["a/b","t-value"]
+        GET /schemas/ids/2/versions => [{"subject":"a/b","version":1},{"subject":"t-value","version":2}]
+        GET /subjects/t-value/versions/1/schema => {"name":"R"}
+        GET /subjects/t-value/versions/-1 => {"id":2,"version":2}
+        GET /subjects/t-value/versions => [1,2]
+        GET /subjects?offset=1&limit=5 => ["t-value"]
+        GET /schemas?subjectPrefix=t&latestOnly=true => [{"subject":"t-value","id":2}]
+        GET /subjects/t-value/versions/3 => !40402
+        GET /subjects/t-value/versions/0 => !42202
+        GET /associations/resources/-/t => []
+        GET /subjects/t-value/other => !404
+        POST /subjects/t-value $SPACED => {"id":1,"version":1}
+        POST /subjects/t-value $INT => !40403
+        POST /subjects/t-value/versions $A => {"id":1}
+        POST /subjects/u-value/versions $A => !40301 --http-writes
+        PUT /config {"compatibility":"NONE"} => !40301 --http-writes
+        DELETE /subjects/t-value => !40301 --http-writes"#,
+    );
+    let (_, first) = call(&server, "", "GET /schemas/ids/1", "");
+    let guid = first["guid"].as_str().unwrap();
+    script(
+        &server,
+        &format!(
+            r#"GET /schemas/guids/{guid} => {{"schema":$A}}
+        GET /schemas/guids/{guid}/ids => [{{"context":".","id":1}}]"#
+        ),
+    );
+    script(
+        &start(&["--page", "off"]).1,
+        "GET /subjects => !404 --page off",
+    );
+}
+
+#[test]
+fn the_level_of_subject_context_or_registry_decides_on_a_new_version() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"GET /config => {"compatibilityLevel":"BACKWARD"}
+        GET /config/s => !40408
+        POST /compatibility/subjects/s/versions/latest $B => {"is_compatible":true}
+        POST /subjects/s/versions $A => {"version":1}
+        POST /subjects/s/versions $B => !40901 version 1:
+        POST /subjects/s/versions $AB => {"version":2}
+        POST /compatibility/subjects/s/versions?verbose=true $B => {"is_compatible":true,"messages":[]}
+        POST /compatibility/subjects/s/versions/1 $B => {"is_compatible":false}
+        PUT /config {"compatibility":"backward_transitive"} => {"compatibility":"BACKWARD_TRANSITIVE"}
+        GET /config/s?defaultToGlobal=true => {"compatibilityLevel":"BACKWARD_TRANSITIVE"}
+        POST /subjects/s/versions $B => !40901 version 1:
+        PUT /config/s {"compatibility":"FORWARD"} => {"compatibility":"FORWARD"}
+        POST /subjects/s/versions $B => !40901 version 2:
+        PUT /config/s {"compatibility":"SIDEWAYS"} => !42203 SIDEWAYS
+        PUT /config/s {"alias":"other"} => !42203 alias
+        PUT /config/s {"compatibility":"NONE","normalize":true} => {"normalize":true}
+        POST /subjects/s/versions $INT => {"version":3}
+        DELETE /config/s => {"compatibilityLevel":"NONE"}
+        GET /config/s => !40408
+        PUT /contexts/.c/config {"compatibility":"FULL"} => {"compatibility":"FULL"}
+        GET /config/:.c:s?defaultToGlobal=true => {"compatibilityLevel":"FULL"}"#,
+    );
+}
+
+#[test]
+fn a_version_is_deleted_in_two_steps_and_not_while_it_is_referenced() {
+    let (_dir, server) = start(WRITES);
+    let user = r#"{"schema":$USER,"references":[{"name":"R","subject":"r","version":1}]}"#;
+    script(
+        &server,
+        &format!(
+            r#"POST /subjects/u/versions {user} => !42201 register that first
+        POST /subjects/r/versions $A => {{"id":1}}
+        POST /subjects/u/versions {user} => {{"id":2,"references":[{{"subject":"r"}}]}}
+        GET /subjects/r/versions/1/referencedby => [2]
+        DELETE /subjects/r => !42206 version 1 of subject 'u'
+        DELETE /subjects/u?permanent=true => !40405
+        DELETE /subjects/u/versions/1?permanent=true => !40407
+        DELETE /subjects/u/versions/latest => 1
+        DELETE /subjects/u/versions/1 => !40406
+        DELETE /subjects/u => !40404
+        DELETE /subjects/r => [1]
+        GET /subjects => []
+        GET /subjects?deleted=true => ["r","u"]
+        GET /subjects/u/versions/1 => !40401
+        GET /subjects/u/versions/1?deleted=true => {{"deleted":true}}
+        GET /schemas/ids/2 => {{"schema":$USER}}
+        DELETE /subjects/r?permanent=true => !42206
+        DELETE /subjects/u/versions/1?permanent=true => 1
+        GET /schemas/ids/2 => !40403
+        POST /subjects/r/versions $B => {{"id":3,"version":2}}
+        POST /subjects/other/versions $A => {{"id":1}}"#
+        ),
+    );
+}
+
+#[test]
+fn contexts_count_their_own_ids_and_an_import_keeps_ids() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/s/versions $A => {"id":1}
+        POST /subjects/:.c:t/versions $B => {"id":1}
+        POST /contexts/.c/subjects/s/versions $INT => {"id":2,"subject":":.c:s"}
+        GET /schemas/ids/1 => {"schema":$A}
+        GET /schemas/ids/2 => !40403
+        GET /schemas/ids/1?subject=t => {"schema":$B}
+        GET /contexts/.c/schemas/ids/1 => {"schema":$B}
+        GET /contexts => [".",".c"]
+        GET /subjects => [":.c:s",":.c:t","s"]
+        GET /contexts/.c/subjects => [":.c:s",":.c:t"]
+        POST /subjects/s/versions {"schema":$AB,"id":7} => !42205 IMPORT
+        GET /mode/s => !40409
+        PUT /mode/s {"mode":"OFF"} => !42204
+        PUT /mode/s {"mode":"IMPORT"} => !42205 force
+        PUT /mode/s?force=true {"mode":"IMPORT"} => {"mode":"IMPORT"}
+        POST /subjects/s/versions $INT => !42205 give an id
+        POST /subjects/s/versions {"schema":$INT,"id":1} => !42205 another schema
+        POST /subjects/s/versions {"schema":$INT,"id":7,"version":1} => !42205 another id
+        POST /subjects/s/versions {"schema":$INT,"id":7,"version":5} => {"id":7,"version":5}
+        PUT /mode {"mode":"READONLY"} => {"mode":"READONLY"}
+        POST /subjects/new/versions $B => !42205 READONLY
+        DELETE /mode => {"mode":"READONLY"}
+        POST /subjects/new/versions {"schema":$B,"metadata":{"properties":{"v":"1"}}} => {"id":8}
+        POST /subjects/new/versions {"schema":$B,"metadata":{"properties":{"v":"2"}}} => {"id":9}
+        POST /subjects/new/versions {"schema":$B,"metadata":{"tags":1}} => !42201 metadata
+        GET /subjects/new/metadata?key=v&value=1 => {"id":8,"metadata":{"properties":{"v":"1"}}}"#,
+    );
+}
+
+#[test]
+fn records_of_other_registries_are_applied_and_deleted_in_their_spelling() {
+    let (dir, server) = start(WRITES);
+    let dir = dir.path();
+    let key = r#"{"subject":"s","version":1,"magic":1,"keytype":"SCHEMA","seq":0}"#;
+    script(&server, "GET /subjects => []");
+    append(
+        dir,
+        &server,
+        &format!(
+            r#"{{"keytype":"NOOP","magic":0}} null
+        junk junk
+        {{"keytype":"DELETE_SUBJECT","subject":"gone","magic":0}} {{"subject":"gone","version":3}}
+        {key} {{"subject":"s","version":1,"id":40,"schema":$SPACED}}
+        {{"keytype":"CONFIG","subject":null,"magic":0}} {{"compatibilityLevel":"FULL"}}
+        {{"keytype":"SCHEMA","subject":"ruled","version":1,"magic":1}} {{"id":5,"schema":$A,"ruleSet":{{"domainRules":[1]}}}}
+        {{"keytype":"SCHEMA","subject":"twin","version":1,"magic":1}} {{"id":40,"schema":$INT}}"#
+        ),
+    );
+    script(
+        &server,
+        r#"GET /schemas/ids/40?subject=s => {"schema":$SPACED}
+        GET /schemas/ids/40?subject=twin => {"schema":$INT}
+        GET /schemas/ids/5 => {"ruleSet":{"domainRules":[1]}}
+        POST /subjects/ruled/versions $AB => !42210
+        GET /config => {"compatibilityLevel":"FULL"}
+        POST /subjects/s/versions $A => {"id":40,"version":1}"#,
+    );
+    assert!(run(dir, &server, "status", "").contains("1 schema id cannot be trusted"));
+    script(
+        &server,
+        r#"DELETE /subjects/s => [1]
+        DELETE /subjects/s?permanent=true => [1]
+        POST /subjects/s/versions $A => {"id":41}"#,
+    );
+    assert!(run(dir, &server, "status", "").contains("status    healthy"));
+    let records = run(dir, &server, "consume _schemas --json", "");
+    let records: Vec<Value> = records
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect();
+    let tombstones = records
+        .iter()
+        .filter(|record| record["value"].is_null())
+        .skip(1);
+    let keys: Vec<_> = tombstones
+        .map(|record| record["key"].as_str().unwrap())
+        .collect();
+    assert_eq!(
+        keys,
+        [
+            key,
+            r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#
+        ]
+    );
+
+    server.client().ask("ALTER _schemas cleanup.policy=delete");
+    script(
+        &server,
+        "POST /subjects/new/versions $B => !503 cleanup.policy=compact",
+    );
+    server.client().ask("DELETE _schemas");
+    script(&server, "GET /subjects => []");
+}
+
+#[test]
+fn a_subject_has_the_permissions_of_its_topic() {
+    let (dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/secret-value/versions $INT => {"id":1}"#,
+    );
+    for user in ["root --admin", "writer --write t", "reader --read t"] {
+        let command = format!("users add {user} --password-stdin --data-dir data");
+        run(dir.path(), &server, &command, "password\n");
+    }
+    script(
+        &server,
+        "GET /subjects => !40101\nPOST /subjects/t-value/versions $A => !40101",
+    );
+    script_as(
+        &server,
+        "writer:password",
+        r#"POST /subjects/t-value/versions $A => {"id":2}
+        POST /subjects/secret-value $INT => !40301 describe on topic secret
+        POST /subjects/missing-value $INT => !40301
+        POST /subjects/t-key/versions {"schema":$USER,"references":[{"name":"R","subject":"secret-value","version":1}]} => !40301
+        PUT /config/t-value {"compatibility":"BACKWARD"} => {"compatibility":"BACKWARD"}
+        PUT /config/t-value {"compatibility":"NONE"} => !40301 alter on topic t
+        DELETE /subjects/t-value => !40301"#,
+    );
+    script_as(
+        &server,
+        "reader:password",
+        r#"GET /subjects => ["t-value"]
+        GET /schemas => [{"id":2}]
+        GET /schemas/ids/2 => {"schema":$A}
+        GET /schemas/ids/1?subject=t-value => !40403
+        GET /schemas/ids/1?subject=secret-value => !40403
+        GET /config => !40301 cluster
+        POST /subjects/t-value/versions $AB => !40301 write on topic t"#,
+    );
+    script_as(&server, "root:password", "DELETE /subjects/t-value => [1]");
+}
+
+#[test]
+fn concurrent_registrations_get_distinct_ids_and_a_long_list_is_whole() {
+    let (_dir, server) = start(WRITES);
+    let mut clients: Vec<_> = (0..60).map(|_| server.client()).collect();
+    for (n, client) in clients.iter_mut().enumerate() {
+        let schema =
+            json!({"type": "fixed", "name": "F", "size": 1 + n / 2, "doc": "x".repeat(4000)});
+        let body = json!({"schema": schema.to_string()}).to_string();
+        send(client, "", &format!("POST /subjects/s{n}/versions"), &body);
+    }
+    // One that leaves must not keep the others waiting.
+    clients.drain(..2);
+    let ids: Vec<_> = clients
+        .iter_mut()
+        .map(|client| {
+            serde_json::from_slice::<Value>(&Answer::read(client).body).unwrap()["id"]
+                .as_i64()
+                .unwrap()
+        })
+        .collect();
+    assert!(ids.chunks(2).all(|pair| pair[0] == pair[1]), "{ids:?}");
+    assert_eq!(
+        ids.iter().collect::<std::collections::BTreeSet<_>>().len(),
+        29
+    );
+    let (_, all) = call(&server, "", "GET /schemas", "");
+    assert!(all.as_array().unwrap().len() >= 58);
+}
+
+#[test]
+fn requests_are_refused_above_their_limits() {
+    let (_dir, server) = start(WRITES);
+    let body = |bytes: usize| format!(r#"{{"schema":"\"int\"{}"}}"#, " ".repeat(bytes - 20));
+    let register = |subject: &str, body: &str| {
+        call(
+            &server,
+            "",
+            &format!("POST /subjects/{subject}/versions"),
+            body,
+        )
+        .1
+    };
+    assert_eq!(register("s", &body(1 << 20))["id"], 1);
+    assert_eq!(register("s", &body((1 << 20) + 1))["error_code"], 42209);
+    assert_eq!(register(&"s".repeat(1024), &body(20))["id"], 1);
+    assert_eq!(register(&"s".repeat(1025), &body(20))["error_code"], 42208);
+}
