@@ -28,9 +28,17 @@ pub(crate) struct TopicPlan {
     pub(super) ancestors: Vec<Uuid>,
 }
 
+/// The state of a schema registry. Its copy gives the target the same ids.
+const SCHEMAS: &str = "_schemas";
+
 pub(super) fn foreign_records(partition: &Partition) -> Error {
+    let advice = if *partition.topic == *SCHEMAS {
+        "the ids of two registries would collide, so leave it out with --topic, and import its schemas into a context of the target"
+    } else {
+        "check --name, copy to another --prefix, or delete the topic there"
+    };
     Error::Fatal(format!(
-        "{partition} on the target has records that this mirror did not write; check --name, copy to another --prefix, or delete the topic there"
+        "{partition} on the target has records that this mirror did not write; {advice}"
     ))
     .in_topic(TARGET, &partition.topic)
 }
@@ -50,6 +58,12 @@ impl Session<'_> {
         self.state.journal.catch_up(&mut self.target)?;
         let mut names = self.selected();
         self.check_patterns(&names)?;
+        let copies_schemas = self.options.prefix.is_empty() && self.options.selects(SCHEMAS);
+        if !copies_schemas && self.source.partition_count(SCHEMAS) > 0 {
+            self.state.warn_once(format!(
+                "the target's registry does not get the source's schemas, so ids in the copied records may be unknown or wrong there; copy {SCHEMAS} too, without --prefix"
+            ));
+        }
         let selected = names.len();
         names.retain(|name| {
             !self

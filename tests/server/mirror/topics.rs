@@ -2,6 +2,7 @@
 
 use super::{Pair, Running, TIMEOUT, feed, produce, run};
 use crate::harness::Server;
+use crate::http::registry::script;
 
 fn topics(server: &Server) -> Vec<String> {
     let list = run(server, "topics list");
@@ -143,4 +144,34 @@ fn a_failing_topic_stops_no_other_and_continues_once_its_copy_is_deleted() {
     produce(&pair.source, "t", 6..7);
     pair.mirror("").fails_with("foreign/0");
     pair.assert_equal("t");
+}
+
+#[test]
+fn schemas_move_with_their_ids_and_never_into_another_registry() {
+    let directory = tempfile::tempdir().unwrap();
+    let [source, target, other] = ["source", "target", "other"]
+        .map(|name| Server::start(&directory.path().join(name), &["--http-writes"]));
+    produce(&source, "t", 0..1);
+    script(
+        &source,
+        r#"POST /subjects/t-value/versions $A => {"id":1}
+        POST /subjects/gone/versions $B => {"id":2}"#,
+    );
+    mirror(&source, &target, "").output(0);
+    script(&target, r#"GET /schemas/ids/2 => {"schema":$B}"#);
+    script(
+        &source,
+        "DELETE /subjects/gone => [1]\nDELETE /subjects/gone?permanent=true => [1]",
+    );
+    mirror(&source, &target, "--finish").output(0);
+    script(
+        &target,
+        r#"GET /schemas => [{"subject":"t-value","id":1,"schema":$A}]
+        POST /subjects/t-value/versions $AB => {"id":3,"version":2}"#,
+    );
+
+    script(&other, r#"POST /subjects/own/versions $INT => {"id":1}"#);
+    mirror(&source, &other, "--name other").fails_with("ids of two registries would collide");
+    script(&other, r#"GET /schemas => [{"subject":"own"}]"#);
+    mirror(&source, &other, "--prefix copy.").wait_for_message("does not get the source's schemas");
 }
