@@ -11,6 +11,7 @@ import librdkafka
 import mirror
 import mirror_command
 import rust_tests
+import schemas
 import security
 import share
 import streams
@@ -32,6 +33,10 @@ class Suite:
 ALL = {
     "kafka-tools": Suite(tools.run),
     "security": Suite(security.run),
+    "schemas-python": Suite(schemas.python),
+    "schemas-go": Suite(schemas.go),
+    "schemas-javascript": Suite(schemas.javascript),
+    "schemas-kafkajs": Suite(schemas.kafkajs),
     "differential": Suite(differential.run),
     "dump-log": Suite(dumps.run),
     "connect": Suite(connect.run),
