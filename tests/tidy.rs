@@ -50,7 +50,7 @@ const LAYERS: &[(&str, &[&str])] = &[
     ("client", &["addr", "api", "auth", "format", "json", "murmur2", "properties", "record", "tls"]),
     ("mirror", &["addr", "auth", "client", "format", "protocol", "record"]),
     ("testing", &["addr", "broker", "clock", "config", "fs", "net", "protocol", "storage"]),
-    ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "storage", "sys", "testing", "text", "tls"]),
+    ("cli", &["addr", "api", "auth", "broker", "client", "clock", "config", "dump", "format", "fs", "json", "mirror", "net", "properties", "protocol", "record", "schema", "storage", "sys", "testing", "text", "tls"]),
 ];
 
 /// Where a clock may be read: the edge, and the clients' side. Everything else is handed the time as a value.

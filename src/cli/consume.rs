@@ -26,6 +26,7 @@ use crate::record::{Record, StoredRecord};
 
 use super::failure::{Stop, failure};
 use super::online::{Progress, check_reader, write_out};
+use super::schemas::records::{Decoded, Decoder, write_json};
 use super::target::{no_partition, parse_target};
 use super::{Failure, start_words};
 pub use args::Args;
@@ -50,6 +51,9 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     let (topic, partition) = parse_target(&args.target)?;
     let mut run = Run::new(args, topic, partition);
+    if args.decode {
+        run.decoder = Some(Decoder::new(args.connect.endpoint()?));
+    }
     let done = match (&args.group, &args.queue) {
         (Some(group), _) => run.group(group),
         (_, Some(queue)) => run.queue(queue),
@@ -69,6 +73,7 @@ struct Run<'a> {
     topic: &'a str,
     partition: Option<u32>,
     form: Form,
+    decoder: Option<Decoder>,
     /// Records that are still to be printed, where there is a limit.
     left: Option<u64>,
     /// Where printing goes on in each partition, as far as it is not committed to a group.
@@ -110,6 +115,7 @@ impl<'a> Run<'a> {
             topic,
             partition,
             form: if args.json { Form::Json } else { args.form },
+            decoder: None,
             left: args.count,
             printed: BTreeMap::new(),
             heard: Instant::now(),
@@ -387,9 +393,38 @@ impl<'a> Run<'a> {
         Ok(())
     }
 
+    /// Decodes the key or value under `--decode`.
+    fn decode(&mut self, record: &Fetched<'_>, part: &'static str) -> Result<Decoded, Stop> {
+        let is_hidden = part == "key" && self.form == Form::Value && self.args.format.is_none();
+        while let Some(decoder) = self.decoder.as_mut().filter(|_| !is_hidden) {
+            match decoder.decode(record, part) {
+                Ok(Some(Err(reason))) if self.form != Form::Json => {
+                    self.progress.tell(&format!(
+                        "{}/{} offset {}: the {part} is not decoded: {reason}",
+                        self.topic, record.partition, record.offset
+                    ));
+                    break;
+                }
+                Ok(decoded) => return Ok(decoded),
+                Err(error) => self.try_again(error)?,
+            }
+        }
+        Ok(None)
+    }
+
     /// Takes a record for printing; false where it is the last one.
     fn print(&mut self, record: &Fetched<'_>) -> Result<bool, Stop> {
         self.heard = Instant::now();
+        let decoded = [self.decode(record, "key")?, self.decode(record, "value")?];
+        let [key, value] = decoded.each_ref().map(|part| {
+            let (_, json) = part.as_ref()?.as_ref().ok()?;
+            Some(json.as_bytes())
+        });
+        let record = &Fetched {
+            key: key.or(record.key),
+            value: value.or(record.value),
+            ..*record
+        };
         let stored = StoredRecord {
             offset: record.offset,
             crc_ok: true,
@@ -403,6 +438,9 @@ impl<'a> Run<'a> {
         let with_partition = self.partition.is_none();
         match &self.args.format {
             Some(template) => template.write(self.topic, record, &mut self.out),
+            None if self.args.decode && self.form == Form::Json => {
+                write_json(record, &decoded, &mut self.out);
+            }
             None => self
                 .form
                 .line(record.partition, with_partition, &stored, &mut self.out),

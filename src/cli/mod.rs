@@ -27,6 +27,7 @@ mod queues;
 pub mod repair;
 pub mod retention;
 mod run;
+mod schemas;
 mod screen;
 mod secrets;
 mod secure;
@@ -99,6 +100,7 @@ enum Command {
     Groups(groups::Args),
     Queues(queues::Args),
     Transactions(transactions::Args),
+    Schemas(schemas::Args),
     Mirror(mirror::Args),
     Secure(secure::Args),
     Users(users::Args),
@@ -148,6 +150,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Result<ExitCode, Failure
         Some(Command::Groups(args)) => groups::run(&args),
         Some(Command::Queues(args)) => queues::run(&args),
         Some(Command::Transactions(args)) => transactions::run(&args),
+        Some(Command::Schemas(args)) => schemas::run(&args),
         Some(Command::Mirror(args)) => mirror::run(&args),
         Some(Command::Secure(args)) => secure::run(&args),
         Some(Command::Users(args)) => users::run(&args),

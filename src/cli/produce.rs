@@ -5,6 +5,7 @@
 mod ledger;
 mod transaction;
 
+use std::borrow::Cow;
 use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -23,6 +24,7 @@ use crate::text::without_mark;
 use super::failure::{failure, with_cli_advice};
 use super::old_records::OldRecords;
 use super::online::{Connect, Progress};
+use super::schemas::records::Encoder;
 use super::spoken::TERMINAL_LINE_BYTES;
 use super::target::parse_target;
 use super::{Failure, signals, start_words};
@@ -77,6 +79,18 @@ pub struct Args {
     /// Store each file as one value, instead of reading stdin
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["key_separator", "json"])]
     file: Vec<PathBuf>,
+
+    /// Each value is JSON: encode it with the latest schema of this subject
+    #[arg(long, value_name = "SUBJECT")]
+    schema: Option<String>,
+
+    /// The same for each key
+    #[arg(long, value_name = "SUBJECT")]
+    key_schema: Option<String>,
+
+    /// The Protobuf message of --schema; default: its first
+    #[arg(long, value_name = "NAME", requires = "schema")]
+    message: Option<String>,
 
     /// Store all input or none, in one transaction; it must end within the broker's transaction.max.timeout.ms
     #[arg(long)]
@@ -139,6 +153,8 @@ struct Sink<'t> {
     partition: Option<u32>,
     /// What all records have in common.
     common: Message<'t>,
+    /// Of keys and of values.
+    encoders: [Option<Encoder>; 2],
     /// Shared with the thread that speaks before a signal ends the command.
     ledger: Arc<Mutex<Ledger>>,
     /// Whether somebody was told of a timestamp that is none.
@@ -158,6 +174,14 @@ impl<'t> Sink<'t> {
         endpoint: Endpoint,
         output: Output<'t>,
     ) -> Result<Self, Failure> {
+        let encoder = |subject: Option<&str>, message: Option<String>| {
+            let encoder = subject.map(|subject| Encoder::new(&endpoint, subject, message));
+            encoder.transpose()
+        };
+        let encoders = [
+            encoder(args.key_schema.as_deref(), None)?,
+            encoder(args.schema.as_deref(), args.message.clone())?,
+        ];
         let files = args.file.len() as u64;
         let (total, noun) = match files {
             0 => (None, "record"),
@@ -186,6 +210,7 @@ impl<'t> Sink<'t> {
             topic,
             partition,
             common: common_fields(args, topic, partition),
+            encoders,
             ledger,
             is_warned: false,
             is_typed,
@@ -232,7 +257,7 @@ impl<'t> Sink<'t> {
                 lock(&self.ledger).add(place, None);
                 Ok(())
             }
-            _ if args.json && line.trim_ascii().is_empty() => {
+            _ if (args.json || args.schema.is_some()) && line.trim_ascii().is_empty() => {
                 lock(&self.ledger).add(place, None);
                 Ok(())
             }
@@ -318,15 +343,31 @@ impl<'t> Sink<'t> {
     }
 
     fn send(&mut self, place: Place, message: &Message<'_>) -> Result<(), Failure> {
+        let encode = |name: &str, encoder: Option<&Encoder>, json: Option<&[u8]>| {
+            let bytes = encoder
+                .zip(json)
+                .map(|(encoder, json)| encoder.encode(json));
+            let failure = |reason| Failure::Failed(format!("{place}: the {name} {reason}"));
+            bytes.transpose().map_err(failure)
+        };
+        let key = encode("key", self.encoders[0].as_ref(), message.key)?;
+        let value = encode("value", self.encoders[1].as_ref(), message.value)?;
+        let mut message = Cow::Borrowed(message);
+        if let Some(key) = &key {
+            message.to_mut().key = Some(key);
+        }
+        if let Some(value) = &value {
+            message.to_mut().value = Some(value);
+        }
         let producer = match &mut self.output {
             Output::Plain(producer) => producer,
             Output::Atomic(atomic) => {
                 self.progress.advance(1);
-                return atomic.send(place, message);
+                return atomic.send(place, &message);
             }
         };
         let delivery = producer
-            .send(message)
+            .send(&message)
             .map_err(|error| Failure::Failed(format!("{place}: {}", with_cli_advice(&error))))?;
         self.progress.advance(1);
         let mut ledger = lock(&self.ledger);

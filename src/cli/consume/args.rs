@@ -91,6 +91,10 @@ pub struct Args {
     #[arg(long, value_name = "TEXT", conflicts_with_all = ["form", "json"])]
     pub(super) format: Option<Template>,
 
+    /// Print Avro, Protobuf and JSON Schema records as JSON; others are printed as they are, with the reason on stderr or in the JSON object
+    #[arg(long, conflicts_with = "exec")]
+    pub(super) decode: bool,
+
     /// Exit with 1 if no record arrives for this long, such as 5s; a bare number is milliseconds
     #[arg(long, value_name = "DURATION", value_parser = online::milliseconds)]
     pub(super) timeout: Option<u64>,

@@ -24,8 +24,8 @@ const HEADERS_MAX: usize = u16::MAX as usize;
 pub struct Message<'a> {
     pub(super) topic: &'a str,
     pub(super) partition: Option<u32>,
-    pub(super) key: Option<&'a [u8]>,
-    pub(super) value: Option<&'a [u8]>,
+    pub(crate) key: Option<&'a [u8]>,
+    pub(crate) value: Option<&'a [u8]>,
     pub(super) timestamp: Option<i64>,
     /// In the record layout's own encoding.
     pub(super) headers: Vec<u8>,

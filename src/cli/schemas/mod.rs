@@ -1,0 +1,214 @@
+//! `mini-broker schemas`: the subjects of the schema registry.
+
+pub(super) mod records;
+mod registry;
+
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
+
+use crate::api::quoted;
+use crate::client::Error;
+use crate::schema::SCHEMA_BYTES_MAX;
+
+use super::failure::with_cli_advice;
+use super::online::{Connect, Rows, print_out};
+use super::{Failure, start_words};
+use registry::{Reference, Registered, escaped};
+
+/// List, show, check or register schemas.
+#[derive(Debug, clap::Args)]
+#[command(after_long_help = EXAMPLES)]
+pub(super) struct Args {
+    #[command(subcommand)]
+    action: Action,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  mini-broker schemas register orders-value order.avsc
+  mini-broker schemas check orders-value order.proto --reference money.proto=money
+  mini-broker schemas show orders-value 1";
+
+#[derive(Debug, clap::Subcommand)]
+enum Action {
+    /// Print a line for the latest version of each subject: subject, version, id, type
+    List {
+        /// Print all versions of this subject instead
+        subject: Option<String>,
+        /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Print the text of a schema
+    Show {
+        /// Its subject
+        #[arg(required_unless_present = "id")]
+        subject: Option<String>,
+        /// Its version
+        #[arg(default_value = "latest")]
+        version: String,
+        /// Its id, instead of a subject
+        #[arg(long, value_name = "N", conflicts_with = "subject")]
+        id: Option<u32>,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Exit with 1 and the reasons if a schema is invalid, or incompatible with a subject
+    Check(Candidate),
+    /// Add a schema to a subject unless it is there, and print its id; the broker needs --http-writes
+    Register(Candidate),
+}
+
+#[derive(Debug, clap::Args)]
+struct Candidate {
+    /// The subject, such as TOPIC-value
+    subject: String,
+    /// The file with the schema
+    file: PathBuf,
+    /// Default: protobuf for FILE.proto, json for a schema with `$schema` or `properties`, otherwise avro
+    #[arg(long = "type", value_name = "TYPE", value_parser = ["avro", "protobuf", "json"], ignore_case = true)]
+    language: Option<String>,
+    /// A type, import or `$ref` that another subject defines, by default in its latest version; repeat for more
+    #[arg(long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = reference)]
+    reference: Vec<Reference>,
+    #[command(flatten)]
+    connect: Connect,
+}
+
+fn reference(text: &str) -> Result<Reference, &'static str> {
+    let (name, target) = text.split_once('=').ok_or("use NAME=SUBJECT[@VERSION]")?;
+    let (subject, version) = target
+        .rsplit_once('@')
+        .and_then(|(subject, version)| Some((subject, version.parse().ok()?)))
+        .unwrap_or((target, -1));
+    let (name, subject) = (name.to_owned(), subject.to_owned());
+    Ok(Reference {
+        name,
+        subject,
+        version,
+    })
+}
+
+pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
+    start_words();
+    match &args.action {
+        Action::List {
+            subject,
+            json,
+            connect,
+        } => list(connect, subject.as_deref(), *json)?,
+        Action::Show {
+            subject,
+            version,
+            id,
+            connect,
+        } => {
+            let subject = escaped(subject.as_deref().unwrap_or_default());
+            let path = match id {
+                Some(id) => format!("/schemas/ids/{id}"),
+                None => format!("/subjects/{subject}/versions/{}", escaped(version)),
+            };
+            let found: Registered = request(connect, &path, None)?;
+            print_out(format!("{}\n", found.schema.trim_end()).as_bytes())?;
+        }
+        Action::Check(candidate) => {
+            let verdict: Value = candidate.post("/compatibility")?;
+            let reasons = verdict
+                .get("messages")
+                .and_then(Value::as_array)
+                .into_iter();
+            let reasons: Vec<_> = reasons.flatten().filter_map(Value::as_str).collect();
+            if verdict.get("is_compatible") != Some(&Value::Bool(true)) {
+                let reasons = reasons.join("; ");
+                return Err(Failure::Failed(format!(
+                    "the schema is incompatible: {reasons}"
+                )));
+            }
+        }
+        Action::Register(candidate) => {
+            let added: Registered = candidate.post("")?;
+            print_out(format!("{}\n", added.id).as_bytes())?;
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn request<T: DeserializeOwned>(
+    connect: &Connect,
+    path: &str,
+    body: Option<&str>,
+) -> Result<T, Failure> {
+    connect.admin()?;
+    registry::request(&connect.endpoint()?, path, body).map_err(|error| match error {
+        Error::Refused(refusal) if refusal.message.contains("_REQUIRED: ") => {
+            Failure::Failed(with_cli_advice(&refusal.message.replacen(':', "", 1)))
+        }
+        Error::Refused(refusal) => Failure::Failed(refusal.message),
+        error => error.into(),
+    })
+}
+
+fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), Failure> {
+    let (prefix, only_latest) = (escaped(subject.unwrap_or(":*:")), subject.is_none());
+    let path = format!("/schemas?subjectPrefix={prefix}&latestOnly={only_latest}");
+    let mut all: Vec<Registered> = request(connect, &path, None)?;
+    all.retain(|each| subject.is_none_or(|subject| each.subject == subject));
+    if let Some(subject) = subject.filter(|_| all.is_empty()) {
+        return Err(Failure::Failed(format!(
+            "subject '{}' not found; `mini-broker schemas list` prints those that this user may describe",
+            quoted(subject.as_bytes())
+        )));
+    }
+    let mut rows = Rows::new(is_json);
+    for each in &all {
+        rows.row(&[
+            ("subject", each.subject.as_str().into()),
+            ("version", i64::from(each.version).into()),
+            ("id", i64::from(each.id).into()),
+            ("type", each.schema_type.as_str().into()),
+        ]);
+    }
+    rows.print()
+}
+
+impl Candidate {
+    fn post<T: DeserializeOwned>(&self, root: &str) -> Result<T, Failure> {
+        let name = self.file.display();
+        let text = File::open(&self.file)
+            .and_then(|file| io::read_to_string(file.take(2 * SCHEMA_BYTES_MAX as u64)))
+            .map_err(|error| Failure::Failed(format!("cannot read {name}: {error}")))?;
+        let text = text.trim_start_matches('\u{feff}');
+        let document: Value = serde_json::from_str(text).unwrap_or_default();
+        let language = match &self.language {
+            Some(language) => language.as_str(),
+            None if self.file.extension().is_some_and(|end| end == "proto") => "protobuf",
+            None if document
+                .get("$schema")
+                .or(document.get("properties"))
+                .is_some() =>
+            {
+                "json"
+            }
+            None => "avro",
+        };
+        let body = json!({"schema": text, "schemaType": language.to_uppercase(), "references": self.reference});
+        let body = body.to_string();
+        if body.len() > SCHEMA_BYTES_MAX {
+            return Err(Failure::Failed(format!(
+                "{name} exceeds the limit of {SCHEMA_BYTES_MAX} bytes; split the schema with references"
+            )));
+        }
+        let path = format!(
+            "{root}/subjects/{}/versions?verbose=true",
+            escaped(&self.subject)
+        );
+        request(&self.connect, &path, Some(&body))
+    }
+}

@@ -1,0 +1,135 @@
+//! Keys and values as JSON, for `consume --decode` and `produce --schema`.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use crate::cli::Failure;
+use crate::client::{Endpoint, Error, Fetched};
+use crate::json;
+use crate::schema::{Framed, KEY_HEADER, Schema, SchemaId, VALUE_HEADER};
+
+use super::registry::{escaped, load};
+
+/// Of one key or value, and of its JSON.
+const DECODED_BYTES_MAX: usize = 64 << 20;
+
+/// Above this number of schemas, all are forgotten.
+const CACHED_MAX: usize = 1024;
+
+/// A schema that was unusable is requested again after this time: a mirror may bring it after its records.
+const RETRY: Duration = Duration::from_secs(5);
+
+/// The id of the schema and the JSON, or the reason for failure. `None` for null, and for a key without a schema id.
+pub(in crate::cli) type Decoded = Option<Result<(i32, String), String>>;
+
+type Cached = (Instant, Result<(i32, Schema), String>);
+
+pub(in crate::cli) struct Decoder {
+    endpoint: Endpoint,
+    /// Keys and values have different subjects, which may be in different contexts.
+    schemas: HashMap<(&'static str, SchemaId), Cached>,
+}
+
+impl Decoder {
+    pub(in crate::cli) fn new(endpoint: Endpoint) -> Self {
+        let schemas = HashMap::new();
+        Self { endpoint, schemas }
+    }
+
+    /// `part` is `key` or `value`.
+    pub(in crate::cli) fn decode(
+        &mut self,
+        record: &Fetched<'_>,
+        part: &'static str,
+    ) -> Result<Decoded, Error> {
+        let (bytes, header) = match part {
+            "key" => (record.key, KEY_HEADER),
+            _ => (record.value, VALUE_HEADER),
+        };
+        let header = record.headers().filter(|each| each.0 == header.as_bytes());
+        let header = header.last().and_then(|(_, value)| value);
+        let Some(framed) = bytes.and_then(|bytes| Framed::of(bytes, header)) else {
+            let is_plain = part == "key" || bytes.is_none();
+            return Ok((!is_plain).then(|| Err("it has no schema id".to_owned())));
+        };
+        let key = (part, framed.id);
+        let is_fresh = |(since, schema): &Cached| schema.is_ok() || since.elapsed() < RETRY;
+        if !self.schemas.get(&key).is_some_and(is_fresh) {
+            let subject = escaped(record.topic);
+            let path = match framed.id {
+                SchemaId::Id(id) => format!("/schemas/ids/{id}?subject={subject}-{part}"),
+                SchemaId::Guid(guid) => format!("/schemas/guids/{guid}"),
+            };
+            if self.schemas.len() >= CACHED_MAX {
+                self.schemas.clear();
+            }
+            let schema = load(&self.endpoint, &path)?;
+            self.schemas.insert(key, (Instant::now(), schema));
+        }
+        Ok(self.schemas.get(&key).map(|(_, schema)| {
+            let (id, schema) = schema.as_ref().map_err(String::clone)?;
+            let json = schema.decode(&framed, DECODED_BYTES_MAX);
+            Ok((*id, json.map_err(|error| format!("schema {id}: {error}"))?))
+        }))
+    }
+}
+
+/// Appends the line of `--json`, in which a decoded key or value is JSON instead of a string.
+pub(in crate::cli) fn write_json(
+    record: &Fetched<'_>,
+    [key, value]: &[Decoded; 2],
+    out: &mut Vec<u8>,
+) {
+    json::object(out, |object| {
+        object
+            .number("partition", record.partition)
+            .number("offset", record.offset)
+            .number("timestamp", record.timestamp);
+        for (name, bytes, decoded) in [("key", record.key, key), ("value", record.value, value)] {
+            match decoded {
+                Some(Ok((id, json))) => object
+                    .value(name, |out| out.extend_from_slice(json.as_bytes()))
+                    .number(&format!("{name}_schema_id"), *id),
+                Some(Err(reason)) => object
+                    .bytes(name, bytes)
+                    .text(&format!("{name}_error"), reason),
+                None => object.bytes(name, bytes),
+            };
+        }
+        if !record.header_block.is_empty() {
+            json::headers_member(record.header_block, object.member());
+        }
+    });
+    out.push(b'\n');
+}
+
+/// The latest schema of a subject.
+#[derive(Debug)]
+pub(in crate::cli) struct Encoder {
+    id: i32,
+    schema: Schema,
+    message: Option<String>,
+}
+
+impl Encoder {
+    pub(in crate::cli) fn new(
+        endpoint: &Endpoint,
+        subject: &str,
+        message: Option<String>,
+    ) -> Result<Self, Failure> {
+        let path = format!("/subjects/{}/versions/latest", escaped(subject));
+        let (id, schema) = load(endpoint, &path)?.map_err(Failure::Failed)?;
+        Ok(Self {
+            id,
+            schema,
+            message,
+        })
+    }
+
+    pub(in crate::cli) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        let refusal = |reason: String| format!("does not fit schema {}: {reason}", self.id);
+        let json = str::from_utf8(json).map_err(|error| refusal(error.to_string()))?;
+        let bytes = self.schema.encode(self.id, json, self.message.as_deref());
+        bytes.map_err(|error| refusal(error.to_string()))
+    }
+}

@@ -1,0 +1,159 @@
+//! A client of the broker's schema registry.
+
+use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use memchr::memmem;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::client::endpoint::Stream;
+use crate::client::{Endpoint, Error, Refusal};
+use crate::schema::{IMPORTS_MAX, Import, Language, Schema};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Above the listing of a full registry.
+const RESPONSE_BYTES_MAX: u64 = 256 << 20;
+
+#[derive(Debug, Clone, Deserialize, Serialize)]
+pub(super) struct Reference {
+    pub(super) name: String,
+    pub(super) subject: String,
+    pub(super) version: i32,
+}
+
+/// One version of a subject.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Registered {
+    pub(super) subject: String,
+    pub(super) version: i32,
+    pub(super) id: i32,
+    pub(super) schema_type: String,
+    pub(super) schema: String,
+    #[serde(default)]
+    references: Vec<Reference>,
+}
+
+/// A name for a path or a query.
+pub(super) fn escaped(name: &str) -> String {
+    let escape = |byte: u8| format!("%{byte:02X}");
+    name.bytes().map(escape).collect()
+}
+
+/// Sends a GET, or a POST with a body. The caller has logged in at this endpoint before, so it does not require TLS where we use none.
+pub(super) fn request<T: DeserializeOwned>(
+    endpoint: &Endpoint,
+    path: &str,
+    body: Option<&str>,
+) -> Result<T, Error> {
+    let address = || endpoint.address.clone();
+    let mut stream =
+        Stream::connect(endpoint, Instant::now() + TIMEOUT).map_err(|source| Error::Connect {
+            address: address(),
+            source: Arc::new(source),
+        })?;
+    if endpoint.scram.is_some() && !endpoint.is_tls && stream.is_remote() {
+        return Err(Error::Usage(
+            "the schema registry has no SCRAM; use TLS, or set sasl.mechanism=PLAIN to send the password itself".to_owned(),
+        ));
+    }
+    let login = endpoint
+        .login
+        .as_ref()
+        .map_or(String::new(), |(user, password)| {
+            let credentials = STANDARD.encode(format!("{user}:{password}"));
+            format!("Authorization: Basic {credentials}\r\n")
+        });
+    let (method, body) = body.map_or(("GET", ""), |body| ("POST", body));
+    // HTTP/1.0 has no chunks, and needs no Host, which the broker might not know as its name.
+    let request = format!(
+        "{method} {path} HTTP/1.0\r\n{login}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let mut response = Vec::new();
+    (stream.socket.set_read_timeout(Some(TIMEOUT)))
+        .and_then(|()| stream.socket.set_write_timeout(Some(TIMEOUT)))
+        .and_then(|()| stream.write_all(request.as_bytes()))
+        .and_then(|()| stream.take(RESPONSE_BYTES_MAX).read_to_end(&mut response))
+        .and_then(|_| parse(&response))
+        .map_err(|source| Error::Lost {
+            address: address(),
+            source: Arc::new(source),
+        })?
+}
+
+/// The outer error is a response that ends too early. The word of a refusal is the registry's error code.
+fn parse<T: DeserializeOwned>(response: &[u8]) -> std::io::Result<Result<T, Error>> {
+    let body = memmem::find(response, b"\r\n\r\n").and_then(|end| response.get(end..));
+    let value = match serde_json::from_slice::<Value>(body.unwrap_or_default()) {
+        Err(error) if error.is_eof() => return Err(error.into()),
+        result => result.unwrap_or_default(),
+    };
+    if let (Some(code), Some(message)) = (value.get("error_code"), value.get("message")) {
+        let (word, message) = (code.to_string(), message.as_str().unwrap_or_default());
+        let message = message.to_owned();
+        return Ok(Err(Error::Refused(Refusal { word, message })));
+    }
+    let result = serde_json::from_value(value).ok();
+    let result = result.filter(|_| response.starts_with(b"HTTP/1.1 200 "));
+    Ok(result
+        .ok_or_else(|| Error::Protocol("the broker has no schema registry; upgrade it".to_owned())))
+}
+
+/// Fetches and parses the schema at a path, with its references. The inner error says why this schema cannot be used.
+pub(super) fn load(
+    endpoint: &Endpoint,
+    path: &str,
+) -> Result<Result<(i32, Schema), String>, Error> {
+    let mut imports = Vec::new();
+    let root = match fetch(endpoint, path, &mut BTreeSet::new(), &mut imports) {
+        // It is missing or denied.
+        Err(Error::Refused(Refusal { word, message }))
+            if matches!(word.parse::<u32>(), Ok(40300..=40499)) =>
+        {
+            return Ok(Err(message));
+        }
+        result => result?,
+    };
+    let Some(language) = Language::from_name(&root.schema_type) else {
+        return Ok(Err(format!("the type {:?} is unknown", root.schema_type)));
+    };
+    let imports = imports.iter().map(|(name, text)| Import { name, text });
+    Ok(
+        Schema::load(language, &root.schema, &imports.collect::<Vec<_>>())
+            .map(|schema| (root.id, schema))
+            .map_err(|error| format!("schema {}: {error}", root.id)),
+    )
+}
+
+/// Adds the names and texts of its references to `imports`, dependencies first.
+fn fetch(
+    endpoint: &Endpoint,
+    path: &str,
+    names: &mut BTreeSet<String>,
+    imports: &mut Vec<(String, String)>,
+) -> Result<Registered, Error> {
+    let found: Registered = request(endpoint, path, None)?;
+    let context = found
+        .subject
+        .strip_prefix(":.")
+        .and_then(|rest| rest.split_once(':'));
+    let context = escaped(context.map_or("", |(context, _)| context));
+    for to in &found.references {
+        if names.len() <= IMPORTS_MAX && names.insert(to.name.clone()) {
+            let (subject, version) = (escaped(&to.subject), to.version);
+            let path =
+                format!("/contexts/.{context}/subjects/{subject}/versions/{version}?deleted=true");
+            let text = fetch(endpoint, &path, names, imports)?.schema;
+            imports.push((to.name.clone(), text));
+        }
+    }
+    Ok(found)
+}
