@@ -547,6 +547,52 @@ test('a lookup counts batches as batches', async () => {
   await page.getByRole('list', { name: 'Steps of the lookup' }).getByText(/\d batches skipped/).waitFor();
 });
 
+/** Registers two versions of `orders-value`, with the ids 1 and 2. */
+async function registerOrders() {
+  await broker.kill();
+  await broker.restart('--http-writes');
+  const fields = [{ name: 'n', type: 'long' }, { name: 'note', type: 'string', default: EVIL }];
+  for (const count of [1, 2]) {
+    const schema = JSON.stringify({ type: 'record', name: 'Order', fields: fields.slice(0, count) });
+    broker.bash(`echo '${schema}' >order.avsc; mini-broker schemas register orders-value order.avsc -b 127.0.0.1:${broker.port}`);
+  }
+}
+
+test('records are decoded, and link to the versions of their subject', async () => {
+  await registerOrders();
+  broker.bash(`echo '{"n":9007199254740993}' | mini-broker produce orders --schema orders-value -b 127.0.0.1:${broker.port}`);
+  await broker.produce('orders', 'cut', Buffer.from([0, 0, 0, 0, 1, 255]));
+  const { guid } = await (await fetch(`http://127.0.0.1:${broker.port}/schemas/ids/1`)).json();
+  await broker.produce('orders', Buffer.from([0, 0, 0, 0, 1, 6]), Buffer.from([4]), [['__value_schema_id', Buffer.from(`01${guid.replaceAll('-', '')}`, 'hex')]]);
+  await open('#/topic/orders/records');
+  await page.getByRole('row', { name: '{"n":3} {"n":2}' }).waitFor();
+  const record = page.getByRole('article');
+  await page.getByRole('button', { name: '0 / 1' }).click();
+  await record.getByText(/Not decoded: .*ends too early/).waitFor();
+  await record.getByText('00 00 00 00 01 ff').waitFor();
+  await page.getByRole('button', { name: '0 / 0' }).click();
+  await record.getByText('9007199254740993').waitFor();
+  await record.getByRole('link', { name: 'orders-value, version 2' }).click();
+  await page.getByText('"note"').waitFor();
+  await page.getByRole('link', { name: '1', exact: true }).click();
+  await page.getByText('"note"').waitFor({ state: 'detached' });
+  await page.getByText('BACKWARD').waitFor();
+  await page.getByRole('link', { name: 'Schemas' }).click();
+  await page.getByRole('row', { name: 'orders-value 2 2 AVRO' }).waitFor();
+});
+
+test('a search covers decoded records, plain ones, and the end of long ones', async () => {
+  await registerOrders();
+  for (const topic of ['orders', 'copy']) {
+    await broker.produce(topic, 'plain', '"n":777,');
+    await broker.produce(topic, 'long', `${'x'.repeat(70000)}"n":777,`);
+    broker.bash(`seq -f '{"n":%g}' 1200 | mini-broker produce ${topic} --schema orders-value -b 127.0.0.1:${broker.port}`);
+    await open(`#/topic/${topic}/records?${new URLSearchParams({ search: '"n":777,' })}`);
+    await page.getByRole('heading', { name: topic }).waitFor();
+    await page.getByText(/3 found in 1,202 records.*to the end/).waitFor();
+  }
+});
+
 test('the broker view lists the settings', async () => {
   await open('#/broker');
   await page.getByRole('row', { name: 'num.partitions 1 default' }).waitFor();

@@ -21,14 +21,13 @@ const PATIENCE = 15000;
 
 const path = (parts) => parts.map((part) => encode(String(part))).join('/');
 
-/** `get(['topics', name], { limit: 5 }, signal)`; parameters that are null are left out. */
-export async function get(parts, parameters = {}, /** @type {AbortSignal=} */ signal = undefined) {
-  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value != null && value !== ''));
-  const patience = AbortSignal.timeout(PATIENCE + (parameters.wait ?? 0));
+/** A request that changes nothing. */
+async function look(/** @type {string} */ url, /** @type {AbortSignal | undefined} */ signal, wait = 0, options = {}) {
+  const patience = AbortSignal.timeout(PATIENCE + wait);
   let response;
   let body;
   try {
-    response = await fetch(`/api/${path(parts)}?${query}`, { signal: signal ? AbortSignal.any([signal, patience]) : patience, cache: 'no-store' });
+    response = await fetch(url, { ...options, signal: signal ? AbortSignal.any([signal, patience]) : patience, cache: 'no-store' });
     body = await response.json();
   } catch (error) {
     if (signal?.aborted) throw error;
@@ -36,9 +35,19 @@ export async function get(parts, parameters = {}, /** @type {AbortSignal=} */ si
     throw new Offline('The broker is not responding.');
   }
   link.connected(true);
-  if (!response.ok) throw new Refusal(response.status, body.error);
+  if (!response.ok) throw new Refusal(response.status, body.error ?? body);
   return body;
 }
+
+/** `get(['topics', name], { limit: 5 }, signal)`; parameters that are null are left out. */
+export function get(parts, parameters = {}, /** @type {AbortSignal=} */ signal = undefined) {
+  const query = new URLSearchParams(Object.entries(parameters).filter(([, value]) => value != null && value !== ''));
+  return look(`/api/${path(parts)}?${query}`, signal, parameters.wait ?? 0);
+}
+
+/** Reads from the schema registry. */
+export const registry = (/** @type {string} */ url, /** @type {AbortSignal} */ signal, /** @type {object=} */ body = undefined) => look(`/${url}`, signal, 0,
+  body && { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: JSON.stringify(body) });
 
 /** A request that changes something. It is never repeated or given up, because it may have taken effect. */
 export async function send(/** @type {string} */ method, /** @type {string[]} */ parts, /** @type {object=} */ body = undefined) {
@@ -83,6 +92,20 @@ export async function insist(parts, parameters, signal) {
     } finally {
       document.removeEventListener('visibilitychange', hide);
     }
+    await seen(signal);
+    signal.throwIfAborted();
+  }
+}
+
+/** Repeats `task` while the broker is away. */
+export async function persist(/** @type {() => Promise<any>} */ task, /** @type {AbortSignal} */ signal) {
+  for (;;) {
+    try {
+      return await task();
+    } catch (error) {
+      if (!(error instanceof Offline)) throw error;
+    }
+    await sleep(1000);
     await seen(signal);
     signal.throwIfAborted();
   }

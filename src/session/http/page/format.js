@@ -96,6 +96,7 @@ export function decode(part) {
 export const groupLabel = (/** @type {string} */ name) => name || '(empty name)';
 
 export const toTopic = (name) => `#/topic/${encode(name)}`;
+export const toSubject = (/** @type {string} */ name, version = 0) => `#/schemas/${encode(name)}${version ? `?version=${version}` : ''}`;
 export const toGroup = (name) => `#/group/${encode(name)}`;
 
 /** One word for a POSIX shell. Unseen characters become escapes, as bash, zsh and ksh read them. */

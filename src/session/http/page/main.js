@@ -9,6 +9,7 @@ import { decode } from './format.js';
 import { group, groups } from './groups.js';
 import { partition } from './partition.js';
 import { records } from './records.js';
+import { subject, subjects } from './schemas.js';
 import { topic } from './topic.js';
 import { topics } from './topics.js';
 import { transactions } from './transactions.js';
@@ -29,7 +30,7 @@ const nowhere = () => main.append(h('h1', {}, 'No such page'), h('p', {}, h('a',
 
 /** The view for a path, by its first part and its length. */
 function choose(parts) {
-  const views = { '/0': topics, 'access/1': access, 'broker/1': brokerView, 'clients/1': clients, 'groups/1': groups, 'transactions/1': transactions, 'group/1': group, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
+  const views = { '/0': topics, 'access/1': access, 'broker/1': brokerView, 'clients/1': clients, 'groups/1': groups, 'schemas/1': subjects, 'schemas/2': subject, 'transactions/1': transactions, 'group/1': group, 'group/2': group, 'topic/2': topic, 'topic/3': parts[2] === 'records' ? records : partition };
   return views[`${parts[0] ?? ''}/${parts.length}`] ?? nowhere;
 }
 

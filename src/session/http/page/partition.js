@@ -1,6 +1,7 @@
 // A partition's files, and how an offset is found in them.
 
-import { Refusal, get, insist, poll } from './api.js';
+import { Refusal, get, insist, persist, poll } from './api.js';
+import { decodeAll } from './decode.js';
 import { facts, h, heading, miniBroker, notice, search, shown } from './dom.js';
 import { drawing, passedOver } from './drawing.js';
 import { count, fromNow, many, offsetForm, size, time, toTopic } from './format.js';
@@ -97,6 +98,7 @@ export function partition({ main, parts: [, topic, number], query, signal }) {
       answer.replaceChildren(steps(found, isExample), record);
       if (!found.record) return;
       const { records } = await insist(['topics', topic, 'records'], { partition: number, from: found.record.offset, max: 1 }, mine);
+      await persist(() => decodeAll(topic, records, mine), mine);
       record.replaceWith(records.length ? card(topic, records[0]) : h('p.notice', {}, 'Consumers skip this record. mini-broker verify lists all damage.'));
     } catch (error) {
       if (!mine.aborted && !(error instanceof Refusal)) throw error;

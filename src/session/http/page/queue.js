@@ -1,6 +1,7 @@
 // What only a queue has: its settings and its dead letters.
 
 import { get, getGroup, poll, Refusal, send } from './api.js';
+import { decodeAll } from './decode.js';
 import { h, miniBroker, notice, put, renew, shown } from './dom.js';
 import { count, many, time, toTopic } from './format.js';
 import { change, grid } from './forms.js';
@@ -89,6 +90,7 @@ export function queueSections(/** @type {string} */ queue, /** @type {AbortSigna
       if (error instanceof Refusal && /** @type {Refusal & {code: string}} */ (error).code === 'UNKNOWN_TOPIC') return [];
       throw error;
     });
+    await decodeAll(topic, found, signal);
     renew(letters, found, () => letterTable(topic, found));
   });
   return [h('h2', {}, 'Dead letters'), says, where, letters, form, h('h2', {}, 'Settings'), configs];

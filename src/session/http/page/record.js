@@ -1,8 +1,9 @@
 // One record, with its bytes as what they are.
 
 import { download } from './api.js';
+import { decoded } from './decode.js';
 import { copyButton, facts, h, isTls, miniBroker, netcat, shown } from './dom.js';
-import { fromBase64, hex, layout, many, shell, size, time, toTopic, utc } from './format.js';
+import { fromBase64, hex, layout, many, shell, size, time, toSubject, toTopic, utc } from './format.js';
 
 /** Bytes of a key, a value or a header that are shown as hex. */
 const HEX = 4096;
@@ -19,6 +20,8 @@ function kind(record, part) {
 
 /** A key or value in one line. */
 export function preview(record, part) {
+  const json = decoded(record, part)?.json;
+  if (json) return shown(json, { most: 400 });
   const what = kind(record, part);
   if (what === 'text') return shown(record[part], { most: 400 });
   if (what !== 'bytes') return tag(what);
@@ -27,7 +30,7 @@ export function preview(record, part) {
   return h('span.hex', {}, Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join(' '), base64.length > 128 && ' …');
 }
 
-function laidOut(text) {
+export function laidOut(text) {
   const tokens = text.length <= 65536 && layout(text);
   if (!tokens || tokens.length > 20000) return h('pre.value', { tabindex: 0 }, shown(text, { lines: true }));
   return h('pre.value', { tabindex: 0 }, ...tokens.map(([name, token]) => (/^(mark|space)$/.test(name) ? token : h(`span.json-${name}`, {}, shown(token)))));
@@ -48,6 +51,16 @@ function whole(record, part, href) {
   return h('p', {}, tag(words[what]));
 }
 
+/** A key or value as its schema decodes it, or else as it is. */
+function readable(/** @type {object} */ record, /** @type {string} */ part, /** @type {string} */ href) {
+  const { json, error, schema } = decoded(record, part) ?? {};
+  return [
+    schema && h('p.quiet', {}, `${schema.schemaType}, id ${schema.id}: `, h('a', { href: toSubject(schema.subject, schema.version) }, shown(schema.subject), `, version ${schema.version}`)),
+    error && h('p.quiet', {}, 'Not decoded: ', shown(error)),
+    json ? laidOut(json) : whole(record, part, href),
+  ].flat();
+}
+
 /** A header is `[name, value]`, or `[name, null, base64]`. */
 function headers({ headers: list = [], headers_bytes: length }, href) {
   if (length) return [h('h3', {}, 'Headers'), h('p.quiet', {}, `${size(length)}, too long to be shown. `, h('a', { href, download: '' }, 'Download all headers'))];
@@ -64,13 +77,14 @@ function headers({ headers: list = [], headers_bytes: length }, href) {
   return [h('h3', {}, many(list.length, 'header')), h('dl.headers', {}, ...rows), isCut && h('p.quiet', {}, h('a', { href, download: '' }, 'Download all headers'))];
 }
 
-function commands(topic, { partition, offset }) {
+function commands(topic, record) {
+  const { partition, offset } = record;
   const { hostname, port } = location;
   const place = `${topic}/${partition}`;
   return {
     nc: `printf 'READ ${place} ${offset} max=1 as=json\\nQUIT\\n' | ${netcat()}`,
     kcat: shell(['kcat', ...(isTls ? ['-F', 'client.conf'] : ['-b', `${hostname}:${port || 80}`]), '-C', '-t', topic, '-p', String(partition), '-o', String(offset), '-c', '1']),
-    'mini-broker': miniBroker(['consume', '--from', String(offset), '--count', '1'], [place]),
+    'mini-broker': miniBroker(['consume', '--from', String(offset), '--count', '1', ...(decoded(record, 'value') ? ['--decode'] : [])], [place]),
   };
 }
 
@@ -84,8 +98,8 @@ export function card(topic, record) {
       ['Offset', h('a', { href: `${toTopic(topic)}/${partition}?offset=${offset}`, title: 'See how it is found' }, `${partition} / ${offset}`)],
       ['Time', h('time', { title: utc(timestamp) }, timestamp < 0 ? 'none' : time(timestamp))],
     ]),
-    h('h3', {}, 'Key'), whole(record, 'key', at('key')),
-    h('h3', {}, 'Value'), whole(record, 'value', at('value')),
+    h('h3', {}, 'Key'), readable(record, 'key', at('key')),
+    h('h3', {}, 'Value'), readable(record, 'value', at('value')),
     headers(record, at('headers')),
     h('div.tools', {}, h('span', {}, 'Copy as'), ...Object.entries(lines).map(([name, line]) => copyButton(() => line, name)),
       copyButton(() => JSON.stringify(record), 'JSON')),

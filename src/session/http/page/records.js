@@ -1,6 +1,7 @@
 // Records of a topic: read, searched, or followed as they come.
 
-import { Refusal, insist, seen, sleep } from './api.js';
+import { Refusal, insist, persist, registry, seen, sleep } from './api.js';
+import { contains, decodeAll, decoded, hasSchemas } from './decode.js';
 import { field, h, heading, notice, put, search, shown } from './dom.js';
 import { count, many, offsetForm, size, time, toTopic } from './format.js';
 import { list } from './list.js';
@@ -10,6 +11,7 @@ import { produceForm } from './topic_forms.js';
 
 /** Records for one request, and for a page of what was asked. */
 const BATCH = 200;
+const SEARCH_BATCH = 1000;
 /** A page left open keeps no more records, and no more text, than this. */
 const KEPT = 2000;
 const KEPT_LETTERS = 16e6;
@@ -18,7 +20,7 @@ const BREATH = 250;
 /** How often a tail looks for added partitions, in ms. */
 const REFRESH = 5000;
 
-const letters = ({ key, key_base64: keyBytes, value, value_base64: valueBytes, headers = [] }) => [key, keyBytes, value, valueBytes, ...headers.flat()]
+const letters = (record) => ['key', 'value'].flatMap((part) => [record[part], record[`${part}_base64`], decoded(record, part)?.json]).concat(record.headers?.flat())
   .reduce((sum, text) => sum + (text?.length ?? 0), 200);
 
 const isToday = (ms) => new Date(ms).toDateString() === new Date().toDateString();
@@ -170,7 +172,28 @@ export function records({ main, parts: [, topic], query, signal }) {
     const answer = await insist(['topics', topic, 'records'], { ...parameters, isolation: state.query.isolation }, mine);
     if (state.query.isolation) for (const record of answer.records) record.uncommitted = true;
     if (answer.lost) says.say(answer.lost.map((lost) => `Offsets ${count(lost.from)} to ${count(lost.to - 1)} of partition ${lost.partition} are damaged or already deleted.`).join(' '));
+    await persist(() => decodeAll(topic, answer.records, mine), mine);
     return answer;
+  }
+
+  /** Whether the topic has a subject, or its newest records have schemas. */
+  async function usesSchemas(/** @type {AbortSignal} */ mine) {
+    if (!await hasSchemas(mine)) return false;
+    const names = await registry(`subjects?subjectPrefix=${topic}-`, mine);
+    if (names.includes(`${topic}-key`) || names.includes(`${topic}-value`)) return true;
+    const newest = await read({ from: '-5', partition: state.query.partition }, mine);
+    return newest.records.some((/** @type {object} */ record) => decoded(record, 'key')?.json ?? decoded(record, 'value')?.json);
+  }
+
+  /** The broker searches bytes, so a search in decoded records reads them all. Only the broker has the whole of a long one. */
+  async function searchDecoded(/** @type {{ search: string }} */ parameters, /** @type {AbortSignal} */ mine) {
+    const answer = await read({ ...parameters, search: null, max: SEARCH_BATCH }, mine);
+    const found = [];
+    for (const record of answer.records) {
+      const alone = { partition: record.partition, from: record.offset, to: record.offset + 1, search: parameters.search };
+      if (contains(record, parameters.search) || (record.cut && (await read(alone, mine)).records.length > 0)) found.push(record);
+    }
+    return { ...answer, records: found };
   }
 
   /** Reads from `cursor` on: a page, all that a search covers, or without end. Without a cursor it reads backwards from the newest record. */
@@ -189,6 +212,7 @@ export function records({ main, parts: [, topic], query, signal }) {
         return;
       }
       const partitions = await ends(mine);
+      const next = asked.search && await persist(() => usesSchemas(mine), mine) ? searchDecoded : read;
       let refreshed = Date.now();
       if (cursor === null) {
         state.newest ??= Object.assign(new Newest(partitions), { end: partitions.map((each) => `${each.partition}:${each.latest}`).join() });
@@ -202,7 +226,7 @@ export function records({ main, parts: [, topic], query, signal }) {
       while (cursor !== null && !mine.aborted) {
         // Who follows sees the newest: after some full answers in a row, the tail jumps to the end.
         const jumps = asked.follow && !asked.search && behind > 3;
-        const answer = await read({
+        const answer = await next({
           from: jumps ? '-50' : cursor, partition: asked.partition, search: asked.search, max: BATCH, wait: asked.follow && isEnd ? REFRESH : null,
         }, mine);
         if (jumps) state.skipped += total(answer.next) - total(cursor) - answer.covered.records;

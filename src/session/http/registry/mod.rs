@@ -5,6 +5,7 @@
 
 mod call;
 mod changes;
+mod decode;
 mod reads;
 mod register;
 mod state;
@@ -91,6 +92,8 @@ fn route<F: Fs>(call: &mut Call<'_, F>) -> Handled {
         (Get, ["contexts"]) => call.list_contexts(),
         // Confluent's serializers ask before their first record, and then fall back to the topic's name.
         (Get, ["associations", "resources", _, ..]) => Ok(Reply::Body(b"[]".to_vec())),
+        (Post, ["schemas", "ids", id, "decode"]) => call.by_id(id, &["decode"]),
+        (Post, ["schemas", "guids", guid, "decode"]) => call.by_guid(guid, &["decode"]),
         (Post, ["subjects", name]) => call.look_up(name),
         (Post, ["subjects", name, "versions"]) => call.register(name),
         (Post, ["compatibility", "subjects", name, "versions", which @ ..]) if which.len() < 2 => {

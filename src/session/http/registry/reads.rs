@@ -14,6 +14,7 @@ use crate::schema::{Guid, Language};
 use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
 use super::state::Version;
 use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
+use super::tasks::Work;
 
 /// Begins a `subjectPrefix` that applies in all contexts.
 const ALL_CONTEXTS: &str = ":*:";
@@ -43,6 +44,9 @@ impl<'a, F: Fs> Call<'a, F> {
 
     /// `rest` is the end of the path.
     pub(super) fn show(&mut self, version: &Version, rest: &[&str]) -> Handled {
+        if rest == ["decode"] {
+            return self.decode(version);
+        }
         let text = self.text(version)?;
         if rest == ["schema"] {
             return Ok(Reply::Body(text.as_bytes().to_vec()));
@@ -56,6 +60,37 @@ impl<'a, F: Fs> Call<'a, F> {
             }
         });
         Ok(Reply::Body(body))
+    }
+
+    fn decode(&mut self, version: &Version) -> Handled {
+        let source = self.source(&version.subject, &version.content)?;
+        self.check_references(version, &mut BTreeSet::new())?;
+        let items = self.body(Code::BadRequest)?;
+        let outcome = self.run(Work::Decode(source, items))?;
+        let mut body = Vec::new();
+        json::object(&mut body, |object| {
+            object
+                .text("subject", &version.subject)
+                .number("version", version.number)
+                .number("id", version.id)
+                .text("schemaType", &version.content.schema_type)
+                .value("results", |out| out.extend_from_slice(&outcome.decoded));
+        });
+        Ok(Reply::Body(body))
+    }
+
+    /// Decoded records reveal the fields of referenced schemas. This visits the same ones as [`Self::source`], which limits their number.
+    fn check_references(&self, of: &Version, names: &mut BTreeSet<String>) -> Result<(), Stop> {
+        for to in &of.content.references {
+            let subject = qualify(of.context(), &to.subject);
+            if names.insert(to.name.clone())
+                && let Some(target) = self.state.version(&subject, to.version)
+            {
+                self.caller.check(Describe, resource(&subject))?;
+                self.check_references(target, names)?;
+            }
+        }
+        Ok(())
     }
 
     /// A hidden schema looks like a missing one; only the log has the refusal.
@@ -132,7 +167,7 @@ impl<'a, F: Fs> Call<'a, F> {
         };
         let version = users().find(|user| self.sees(&user.subject));
         let version = version.ok_or_else(|| self.not_found(text, users().next()))?;
-        if rest.is_empty() {
+        if rest != ["ids"] {
             return self.show(version, rest);
         }
         let ids = users()

@@ -14,6 +14,8 @@ use crate::fs::Fs;
 use crate::fs::task::Task;
 use crate::schema::{self, Direction, Import, Language, Schema};
 
+use super::decode::{self, Encoded};
+
 /// Different pieces of work that may wait.
 pub(super) const QUEUE_MAX: usize = 256;
 
@@ -68,6 +70,7 @@ pub(super) struct Printed {
 pub(super) enum Work {
     PrintNew(Source),
     PrintStored(Vec<Source>),
+    Decode(Source, Vec<Encoded>),
     Compare {
         new: Source,
         /// With their version numbers.
@@ -82,6 +85,8 @@ pub(super) struct Outcome {
     pub(super) printed: Vec<Result<Printed, schema::Error>>,
     /// The conflicts with the first version that has any.
     pub(super) problems: Vec<String>,
+    /// A JSON array.
+    pub(super) decoded: Vec<u8>,
 }
 
 impl Work {
@@ -92,6 +97,9 @@ impl Work {
             Self::PrintStored(all) => outcome
                 .printed
                 .extend(all.iter().map(|one| one.print(false))),
+            Self::Decode(source, items) => {
+                outcome.decoded = decode::results(&source.parse(false), items)
+            }
             Self::Compare {
                 new,
                 old,

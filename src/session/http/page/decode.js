@@ -1,0 +1,87 @@
+// Keys and values that name a schema. The broker decodes them; what it returns is kept beside the record.
+
+import { Refusal, registry } from './api.js';
+import { fromBase64 } from './format.js';
+
+/** @typedef {{ json?: string, error?: string, schema?: { subject: string, version: number, id: number, schemaType: string } }} Decoded */
+/** @typedef {Record<string, any>} LogRecord */
+/** @typedef {{ record: LogRecord, part: string, bytes: string, header: string | null }} Item */
+
+/** Keys and values in one request, and their Base64. */
+const ITEMS_MAX = 256;
+const LETTERS_MAX = 900000;
+
+/** @type {WeakMap<LogRecord, Record<string, Decoded>>} */
+const results = new WeakMap();
+
+export const decoded = (/** @type {LogRecord} */ record, /** @type {string} */ part) => results.get(record)?.[part];
+
+const keep = (/** @type {Item} */ { record, part }, /** @type {Decoded} */ result) => results.set(record, { ...results.get(record), [part]: result });
+
+const toBinary = (/** @type {string} */ text) => Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('');
+
+/** The broker sends bytes as text where they are UTF-8. */
+const asBase64 = (/** @type {string?} */ text, /** @type {string=} */ base64) => base64 ?? (text == null ? null : btoa(toBinary(text)));
+
+/** The registry's path for the schema that a prefix names, or null. */
+function pathOf(/** @type {string} */ base64) {
+  const [magic, ...rest] = fromBase64(base64.slice(0, 24));
+  if (magic === 0 && rest.length >= 4) return `ids/${rest.slice(0, 4).reduce((id, byte) => (id << 8) | byte)}`;
+  if (magic !== 1 || rest.length < 16) return null;
+  const digits = rest.map((byte) => byte.toString(16).padStart(2, '0')).join('');
+  return `guids/${digits.replace(/(.{8})(.{4})(.{4})(.{4})(.{12}).*/, '$1-$2-$3-$4-$5')}`;
+}
+
+/** The keys and values that name a schema, by the path that decodes them. */
+function framed(/** @type {string} */ topic, /** @type {LogRecord[]} */ records) {
+  /** @type {Map<string, Item[]>} */
+  const groups = new Map();
+  for (const record of records) {
+    for (const part of ['key', 'value']) {
+      const named = record.headers?.findLast((/** @type {string[]} */ [name]) => name === `__${part}_schema_id`);
+      const header = named ? asBase64(named[1], named[2]) : null;
+      const isPlain = header === null && record[part]?.charCodeAt(0) > 1;
+      const bytes = isPlain ? null : asBase64(record[part], record[`${part}_base64`]);
+      const path = bytes !== null && pathOf(header ?? bytes);
+      if (!path) continue;
+      const item = { record, part, bytes, header };
+      const url = `schemas/${path}/decode?subject=${topic}-${part}`;
+      if (record[`${part}_bytes`]) keep(item, { error: 'it is longer than 64 KiB; use mini-broker consume --decode' });
+      else groups.set(url, [...groups.get(url) ?? [], item]);
+    }
+  }
+  return groups;
+}
+
+/** Whether this user sees any subject. */
+export const hasSchemas = async (/** @type {AbortSignal} */ signal) => (await registry('subjects?deleted=true&limit=1', signal)).length > 0;
+
+/** Sets what `decoded` returns for these records. */
+export async function decodeAll(/** @type {string} */ topic, /** @type {LogRecord[]} */ records, /** @type {AbortSignal} */ signal) {
+  const groups = framed(topic, records);
+  // Other binary data can look like a prefix, with another id in each record.
+  const isUsed = groups.size > 0 && await hasSchemas(signal);
+  for (const [url, items] of groups) {
+    try {
+      while (isUsed && items.length > 0) {
+        let room = LETTERS_MAX;
+        const fits = (/** @type {Item} */ { bytes, header }) => (room -= bytes.length + (header?.length ?? 0)) > 0;
+        const body = items.slice(0, ITEMS_MAX).filter(fits).map(({ bytes, header }) => ({ bytes, header }));
+        const { results: done, ...schema } = await registry(url, signal, body);
+        items.splice(0, done.length).forEach((item, i) => keep(item, { ...done[i], schema }));
+      }
+      for (const item of items) keep(item, { error: 'the registry has no schema that you may describe' });
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error;
+      for (const item of items) keep(item, { error: error.message });
+    }
+  }
+}
+
+/** Whether a record has the text in its decoded JSON, or in its bytes as the broker's search would find it. */
+export function contains(/** @type {LogRecord} */ record, /** @type {string} */ text) {
+  const binary = toBinary(text);
+  const has = (/** @type {string?=} */ plain, /** @type {string=} */ base64 = undefined) => (base64 == null ? plain?.includes(text) : atob(base64).includes(binary));
+  return ['key', 'value'].some((part) => has(decoded(record, part)?.json) || has(record[part], record[`${part}_base64`]))
+    || record.headers?.some((/** @type {string[]} */ [name, value, base64]) => has(name) || has(value, base64));
+}
