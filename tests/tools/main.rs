@@ -14,6 +14,7 @@ mod configuration;
 mod dump;
 mod import;
 mod run;
+mod schemas;
 mod setup;
 mod shell;
 mod upkeep;

@@ -1,0 +1,201 @@
+//! `schemas`, `produce --schema`, `consume --decode`, and the page's request that decodes.
+
+use std::process::Command;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use crate::harness::{BINARY, Server};
+
+const FILES: [(&str, &str); 6] = [
+    (
+        "order.avsc",
+        r#"{"type":"record","name":"Order","fields":[{"name":"n","type":"long"}]}"#,
+    ),
+    (
+        "wider.avsc",
+        r#"{"type":"record","name":"Order","fields":[{"name":"extra","type":"int"}]}"#,
+    ),
+    ("list.avsc", r#"{"type":"array","items":"Order"}"#),
+    ("key.json", r#"{"type":"object","properties":{}}"#),
+    (
+        "money.proto",
+        r#"syntax = "proto3"; message Money { int32 cents = 1; }"#,
+    ),
+    (
+        "bill.proto",
+        r#"syntax = "proto3"; import "a/money.proto"; message First {} message Bill { Money sum = 1; }"#,
+    ),
+];
+
+fn start(flags: &[&str]) -> (tempfile::TempDir, Server) {
+    let dir = tempfile::tempdir().unwrap();
+    for (name, text) in FILES {
+        std::fs::write(dir.path().join(name), text).unwrap();
+    }
+    let server = Server::start(&dir.path().join("data"), flags);
+    (dir, server)
+}
+
+/// Each line is `SHELL => OUTPUT`, with spaces for tabs and line ends, `exit N` after a failure, and `...` for any text.
+#[track_caller]
+fn transcript(server: &Server, lines: &str) {
+    for line in lines.trim().lines() {
+        let (script, expected) = line.trim().split_once(" =>").unwrap();
+        let script = format!("exec 2>&1; mb() {{ \"$0\" \"$@\"; }}; {script} || echo exit $?");
+        let output = Command::new("sh")
+            .args(["-c", &script, BINARY])
+            .current_dir(server.data_dir.parent().unwrap())
+            .env("MINI_BROKER_CONNECT", server.address.to_string())
+            .env("PORT", server.address.port().to_string())
+            .output();
+        let found = String::from_utf8_lossy(&output.unwrap().stdout).replace(['\t', '\n'], " ");
+        let (found, expected) = (
+            format!("<{}>", found.trim()),
+            format!("<{}>", expected.trim()),
+        );
+        let rest = expected
+            .split("...")
+            .try_fold(&*found, |rest, part| Some(rest.split_once(part)?.1));
+        assert_eq!(rest, Some(""), "{line}\nprinted {found}");
+    }
+}
+
+#[test]
+fn schemas_are_registered_checked_listed_and_shown() {
+    let (_dir, server) = start(&["--http-writes"]);
+    transcript(
+        &server,
+        r#"mb schemas list =>
+        mb schemas check t-value order.avsc =>
+        mb schemas register t-value order.avsc => 1
+        mb schemas register t-value order.avsc => 1
+        mb schemas check t-value wider.avsc => ...incompatible: version 1: ...extra...exit 1
+        mb schemas register t-value wider.avsc => ...incompatible...extra...exit 1
+        mb schemas check t-value key.json --type avro => ...object...exit 1
+        mb schemas register 't-value ?/%' key.json => 2
+        mb schemas list => t-value 1 1 AVRO t-value ?/% 1 2 JSON
+        mb schemas list t-value --json => {"subject":"t-value","version":1,"id":1,"type":"AVRO"}
+        mb schemas list t => ...subject 't' not found...exit 1
+        mb schemas show t-value => {"type":"record","name":"Order",...}
+        mb schemas show --id 2 => {"type":"object","properties":{}}
+        mb schemas show t-value 2 => ...the latest is 1 exit 1
+        mb schemas check t-value missing => ...cannot read missing...exit 1
+        mb schemas check t-value /dev/zero => ...exceeds the limit...exit 1"#,
+    );
+    let (_dir, server) = start(&[]);
+    transcript(
+        &server,
+        "mb schemas register s order.avsc => ...--http-writes exit 1",
+    );
+    let (_dir, server) = start(&["--page", "off"]);
+    transcript(
+        &server,
+        r"printf '\0\0\0\0\1\2' | mb produce t; mb consume t --decode => ...--page off exit 1",
+    );
+}
+
+#[test]
+fn json_lines_are_encoded_and_decoded_in_each_language() {
+    let (_dir, server) = start(&["--http-writes"]);
+    transcript(
+        &server,
+        r#"mb schemas register t-value order.avsc; mb schemas register t-key key.json => 1 2
+        printf '{"k": 1}|{"n": 9007199254740993}\n\n' | mb produce t -K '|' --schema t-value --key-schema t-key =>
+        echo '{"key":"plain","value":null}' | mb produce t --json --schema t-value =>
+        mb consume t --decode --format '%k=%s;' => {"k":1}={"n":9007199254740993};plain=;
+        mb consume t --decode --json => {...,"key":{"k":1},"key_schema_id":2,"value":{"n":9007199254740993},"value_schema_id":1} {...,"key":"plain","value":null}
+        mb consume t --json --count 1 => {...,"value_base64":"AAAAAAGCgICAgICAIA=="}
+        printf '{"n":1}\n\n{"n":"x"}\n{"n":3}\n' | mb produce u --schema t-value => ...line 3: the value does not fit schema 1...exit 1
+        mb consume u --decode --group g; mb consume u --decode --queue q --from earliest => {"n":1} {"n":1}
+        echo 1 | mb produce u --schema missing => ...subject 'missing' not found exit 1
+        mb schemas register :.c:money money.proto => 1
+        mb schemas register :.c:p-value bill.proto --reference a/money.proto=money => 2
+        echo '{"sum":{"cents":5}}' | mb produce p --schema :.c:p-value --message Bill =>
+        mb consume p --decode => {"sum":{"cents":5}}"#,
+    );
+}
+
+#[test]
+fn a_record_that_does_not_decode_is_printed_with_the_reason() {
+    let (_dir, server) = start(&["--http-writes"]);
+    transcript(
+        &server,
+        r#"mb schemas register t-value order.avsc => 1
+        printf 'text\n\0\0\0\0\11x\n\0\0\0\0\1\377\n' | mb produce t =>
+        printf %s '{"value":"\u0004","headers":[["__value_schema_id",null,"AAAAAAE="]]}' | mb produce t --json =>
+        mb consume t --decode --count 1 => mini-broker: t/0 offset 0: the value is not decoded: it has no schema id text
+        mb consume t --decode --json --from 1 --count 1 => {...,"value":"\u0000\u0000\u0000\u0000\tx","value_error":"schema '9' not found"}
+        mb consume t --decode --json --from 2 --count 1 => {...,"value_base64":"AAAAAAH/","value_error":"schema 1: ...ends too early"}
+        mb consume t --decode --from 3 => {"n":2}"#,
+    );
+}
+
+#[test]
+fn the_commands_log_in_over_tls_and_obey_the_acls() {
+    let (_dir, server) = start(&["--http-writes", "--plaintext", "none"]);
+    transcript(
+        &server,
+        r#"mb secure --data-dir data --port $PORT => ...
+        mb users add shop --write t --read t --out shop --data-dir data => ...
+        mb schemas list => ...TLS_REQUIRED...tls://...exit 1
+        MINI_BROKER_CA=shop/ca.pem "$0" schemas list -b tls://127.0.0.1:$PORT => ...MINI_BROKER_USER...exit 1
+        mb schemas register secret key.json -b file:admin/java.properties => 1
+        mb schemas register t-value order.avsc -b file:shop/client.conf => 2
+        mb schemas register secret key.json -b file:shop/client.conf => ...write on topic secret...exit 1
+        mb schemas list -b file:shop/client.conf => t-value 1 2 AVRO
+        echo '{"n":1}' | mb produce t --schema t-value -b file:shop/client.conf =>
+        echo '{}' | mb produce t --schema secret -b file:admin/client.conf =>
+        mb consume t --decode --json -b file:shop/client.conf => {...,"value":{"n":1},...,"value_error":"schema '1' not found in the subjects that this user may describe"}"#,
+    );
+}
+
+fn decode(server: &Server, id: u8, items: &[&[u8]]) -> Value {
+    let item =
+        |bytes: &&[u8]| json!({"bytes": STANDARD.encode([&[0, 0, 0, 0, id][..], *bytes].concat())});
+    let body = items.iter().map(item).collect::<Value>().to_string();
+    let mut client = server.client();
+    client.send(format!(
+        "POST /schemas/ids/{id}/decode HTTP/1.0\r\nAuthorization: Basic {}\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        STANDARD.encode("shop:password"),
+        body.len()
+    ));
+    serde_json::from_str(client.rest().split_once("\r\n\r\n").unwrap().1).unwrap()
+}
+
+#[test]
+fn the_broker_decodes_within_limits_and_only_with_visible_schemas() {
+    let (_dir, server) = start(&["--http-writes"]);
+    transcript(
+        &server,
+        r#"mb schemas register secret order.avsc => 1
+        mb schemas register t-key list.avsc --reference Order=secret@1 => 2
+        echo '{"type":"array","items":"null"}' >nulls; mb schemas register t-value nulls => 3
+        for user in 'root --admin' 'shop --read t'; do echo password | mb users add $user --password-stdin --data-dir data; done => ..."#,
+    );
+    assert_eq!(decode(&server, 1, &[&[2]])["error_code"], 40403);
+    assert_eq!(decode(&server, 2, &[&[0]])["error_code"], 40301);
+
+    // One null, a truncated record, and a billion nulls.
+    let response = decode(
+        &server,
+        3,
+        &[&[2, 0], &[2], &[0x80, 0x80, 0x80, 0x80, 8, 0]],
+    );
+    assert_eq!(response["subject"], "t-value");
+    let results = &response["results"];
+    assert_eq!(results[0], json!({"json": "[null]"}));
+    assert!(results[1]["error"].as_str().unwrap().contains("too early"));
+    assert!(results[2]["error"].as_str().unwrap().contains("more than"));
+
+    let count = |items: &[&[u8]]| {
+        decode(&server, 3, items)["results"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    assert_eq!(count(&[&[0][..]; 257]), 256);
+    // Each has 49,152 nulls, or 240 KiB.
+    assert_eq!(count(&[&[0x80, 0x80, 6, 0][..]; 9]), 5);
+}
