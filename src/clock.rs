@@ -15,6 +15,11 @@ const QUIET: Duration = Duration::from_mins(1);
 pub trait Clock: Debug {
     /// What they show.
     fn now(&self) -> Now;
+
+    /// The monotonic one alone.
+    fn mono(&self) -> Duration {
+        self.now().mono
+    }
 }
 
 /// The system's clocks.
@@ -47,9 +52,25 @@ impl Clock for SystemClock {
         };
         Now {
             wall_ms,
-            mono: self.start.elapsed(),
+            mono: self.mono(),
         }
     }
+
+    fn mono(&self) -> Duration {
+        self.start.elapsed()
+    }
+}
+
+/// The first of some deadlines. Every turn asks for dozens, and unlike `flatten().min()` this loop is unrolled.
+#[inline]
+pub(crate) fn earliest<const N: usize>(deadlines: &[Option<Duration>; N]) -> Option<Duration> {
+    let mut first = None;
+    for &deadline in deadlines {
+        if deadline.is_some_and(|at| first.is_none_or(|first| at < first)) {
+            first = deadline;
+        }
+    }
+    first
 }
 
 /// Keeps a warning from filling the log: at the edge of a limit, or on a full disk, each client and each request would make another.

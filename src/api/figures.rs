@@ -108,10 +108,16 @@ pub struct Histogram {
 impl Histogram {
     /// Takes note of `times` things that each took so long.
     pub fn note(&mut self, took: Duration, times: u64) {
-        let bucket = BUCKETS.partition_point(|bound| *bound < took);
+        // Nearly all are in the first buckets.
+        let bucket = BUCKETS.iter().take_while(|bound| **bound < took).count();
         *self.counts.get_mut(bucket).unwrap_or(&mut self.longer) += times;
         let times = u32::try_from(times).unwrap_or(u32::MAX);
-        self.sum = self.sum.saturating_add(took.saturating_mul(times));
+        let total = if times == 1 {
+            took
+        } else {
+            took.saturating_mul(times)
+        };
+        self.sum = self.sum.saturating_add(total);
     }
 
     /// Each bound, with how often it took no longer.

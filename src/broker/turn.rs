@@ -7,7 +7,7 @@ use crate::broker::groups::ConsumeId;
 use crate::broker::read::reader::Reader;
 use crate::broker::read::waiters::{Parked, Wait};
 use crate::broker::{Broker, Resumed};
-use crate::clock::Clock;
+use crate::clock::{Clock, earliest};
 use crate::fs::Fs;
 
 /// Deletions of committed offsets that one flush writes at most, so that the turn stays short.
@@ -22,7 +22,9 @@ impl<F: Fs> Broker<F> {
 
     /// [`Broker::flush`] that writes so many forgotten commits.
     pub(super) fn flush_with(&mut self, most_forgotten: usize, clock: &dyn Clock) {
-        self.coordinator().rebalance_grown();
+        if !self.store.grown.is_empty() {
+            self.coordinator().rebalance_grown();
+        }
         self.coordinator().resume_coordinators(clock);
         let has_shares = self.coordinator().write_shares(clock);
         self.coordinator().write_metadata(clock);
@@ -30,7 +32,9 @@ impl<F: Fs> Broker<F> {
         let commits = self.coordinator().write_commits(most_forgotten, clock);
         self.store.flush_logs(clock);
         self.coordinator().confirm_metadata();
-        self.coordinator().decide_commits(commits);
+        if !commits.is_empty() {
+            self.coordinator().decide_commits(commits);
+        }
         self.coordinator().settle_transactions(transactions, clock);
         if has_shares {
             self.coordinator().decide_shares(clock);
@@ -55,7 +59,13 @@ impl<F: Fs> Broker<F> {
     /// for each such change, in slices: the caller goes on with the next turn where a budget ends.
     pub fn next_ready(&mut self, now: Now) -> Option<ConnectionId> {
         // What came since the turn began is not read yet, and may be a heartbeat.
-        self.coordinator().expire_members(now);
+        if self
+            .groups
+            .membership_deadline()
+            .is_some_and(|due| due <= now.mono)
+        {
+            self.coordinator().expire_members(now);
+        }
         let connection = self.store.waiters.next_ready(now.mono)?;
         if self.groups.has_members() {
             self.coordinator().check_ack_wait(connection, now);
@@ -65,6 +75,9 @@ impl<F: Fs> Broker<F> {
 
     /// Passes the answers to joins and syncs to the sessions that wait for them.
     pub(crate) fn wake_members(&mut self) {
+        if !self.groups.classic.has_answers() {
+            return;
+        }
         for (connection, answer) in self.coordinator().take_member_answers() {
             self.store.waiters.answer_member(connection, answer);
         }
@@ -144,7 +157,7 @@ impl<F: Fs> Broker<F> {
             || !store.making.is_empty()
             || self.groups.classic.has_answers();
         let paused = store.backup.paused_until();
-        [
+        earliest(&[
             is_urgent.then_some(Duration::ZERO),
             store.durability.next_deadline(),
             store.has_too_many_producers().then_some(Duration::ZERO),
@@ -160,10 +173,7 @@ impl<F: Fs> Broker<F> {
             paused.or(store.cleaner.next_deadline()),
             self.state_deadline(),
             self.groups.membership_deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        ])
     }
 
     /// The peer's machine has taken the records of such a CONSUME below `next_offset`, which commits them.

@@ -198,7 +198,11 @@ impl<F: Fs, T: Transport> Table<F, T> {
 
     /// Removes the connection at that place from the input queue, and returns its slot.
     pub(super) fn take_ready(&mut self, place: usize) -> Option<usize> {
-        let slot = self.ready.remove(place)?;
+        let slot = if place == 0 {
+            self.ready.pop_front()
+        } else {
+            self.ready.remove(place)
+        }?;
         self.slots.get_mut(slot)?.is_queued = false;
         Some(slot)
     }

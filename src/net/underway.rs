@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use crate::api::{ConnectionId, Now};
 use crate::broker::Broker;
+use crate::clock::earliest;
 use crate::fs::Fs;
 
 use super::connection::{Connection, Stage};
@@ -62,8 +63,8 @@ impl Underway {
 
     /// When a connection is looked at next, by the monotonic clock.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
-        let fronts = [self.lingering.front(), self.sending.front()];
-        fronts.into_iter().flatten().map(|(at, _)| *at).min()
+        let front = |queue: &VecDeque<(Duration, _)>| queue.front().map(|(at, _)| *at);
+        earliest(&[front(&self.lingering), front(&self.sending)])
     }
 
     /// How long a turn may wait at most: no event tells that a peer's machine took something.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::api::{ApiError, GroupKind, GroupState, GroupSummary, quoted};
 use crate::broker::groups::view::GroupView;
 use crate::broker::groups::{Groups, check_name};
+use crate::clock::earliest;
 
 impl Groups {
     /// The kind of a group's members; `None` if it has none.
@@ -121,16 +122,14 @@ impl Groups {
     }
 
     /// When a Kafka client times out next, or a membership change is to be written.
+    #[inline]
     pub(in crate::broker) fn membership_deadline(&self) -> Option<Duration> {
         let is_urgent = !self.classic.changes.0.is_empty();
-        [
+        earliest(&[
             is_urgent.then_some(Duration::ZERO),
             self.classic.next_deadline(),
             self.heartbeat.next_deadline(),
-        ]
-        .into_iter()
-        .flatten()
-        .min()
+        ])
     }
 
     /// A group of any kind; its state is `Dead` if it does not exist.

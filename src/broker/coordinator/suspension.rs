@@ -12,7 +12,7 @@ use crate::api::{ApiError, ErrorCode, Now};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::write::state_log::StateLog;
 use crate::broker::{Broker, errors};
-use crate::clock::Clock;
+use crate::clock::{Clock, earliest};
 use crate::fs::Fs;
 use crate::storage::{Error, FsyncPolicy};
 
@@ -97,7 +97,7 @@ impl<F: Fs> Broker<F> {
             self.groups.shares.next_deadline(),
             self.groups.expiry_due(),
         ];
-        timers.into_iter().flatten().min()
+        earliest(&timers)
     }
 }
 

@@ -11,8 +11,8 @@ use crate::api::share::REPLAY_GROUP_SUFFIX;
 impl Groups {
     /// When [`Groups::expire`] wants to be called.
     pub(in crate::broker) fn expiry_due(&self) -> Option<Duration> {
-        let mut kafka_groups = self.classic.ids_from("").chain(self.heartbeat.ids_from(""));
-        (!self.is_empty() || kafka_groups.next().is_some()).then_some(self.next_expiry)
+        (!self.is_empty() || !self.classic.is_empty() || !self.heartbeat.is_empty())
+            .then_some(self.next_expiry)
     }
 
     /// Takes note of when each group with committed offsets had members last ([`Committed::note_members`]).

@@ -106,7 +106,9 @@ impl Backlog {
     }
 
     pub(in crate::broker) fn clear(&mut self) {
-        *self = Self::default();
+        if !self.is_empty() {
+            *self = Self::default();
+        }
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::api::{ConnectionId, Now, RequestError};
 use crate::auth::Policy;
 use crate::auth::quota::Meters;
+use crate::clock::earliest;
 use crate::fs::Fs;
 
 use super::Broker;
@@ -145,7 +146,7 @@ impl<F: Fs> Broker<F> {
             security.passwords.next_deadline(),
             security.logins.next_deadline(),
         ];
-        deadlines.into_iter().flatten().min()
+        earliest(&deadlines)
     }
 }
 

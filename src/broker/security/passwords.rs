@@ -122,7 +122,7 @@ impl Passwords {
                 return Some(attempt);
             }
         }
-        if self.running.is_some() {
+        if self.running.is_some() || self.queues.is_empty() {
             return None;
         }
         let mut attempt = self.dequeue()?;

@@ -132,6 +132,9 @@ impl<F: Fs> Store<F> {
     /// Whether background work is creating or removing files of the topic.
     #[inline]
     pub(in crate::broker) fn has_file_work(&self, topic: &[u8]) -> bool {
+        if self.making.is_empty() && self.removals.topics.is_empty() {
+            return false;
+        }
         let created = self.making.iter().map(|making| making.file.name.as_str());
         let deleted = self
             .removals

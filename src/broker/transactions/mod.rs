@@ -21,7 +21,7 @@ use crate::api::{
     ApiError, ConnectionId, Now, PartitionKey, RequestError, TxnDescription, TxnError, TxnMetrics,
     TxnState, quoted,
 };
-use crate::clock::Warnings;
+use crate::clock::{Warnings, earliest};
 use crate::record::TxnOutcome;
 
 use limits::id_memory;
@@ -274,18 +274,14 @@ impl Transactions {
     }
 
     /// When the next flush has something to do; zero for at once.
+    #[inline]
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
-        if self.unsettled.values().any(Unsettled::is_due) {
+        if !self.unsettled.is_empty() && self.unsettled.values().any(Unsettled::is_due) {
             return Some(Duration::ZERO);
         }
         let retry =
             (!self.unsettled.is_empty() || !self.tombstones.is_empty()).then_some(self.retry_at);
-        self.deadlines
-            .first()
-            .map(|(due, _)| *due)
-            .into_iter()
-            .chain(retry)
-            .min()
+        earliest(&[self.deadlines.first().map(|(due, _)| *due), retry])
     }
 
     /// Aborts the transactions that timed out and removes expired ids.

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, PartitionKey};
+use crate::clock::earliest;
 
 use super::sync_rounds::SyncRounds;
 
@@ -66,6 +67,7 @@ impl Durability {
     }
 
     /// When a flush or a tick has something to write or to sync: zero for at once.
+    #[inline]
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
         if !self.dirty.is_empty() || self.rounds.is_wanted() {
             return Some(Duration::ZERO);
@@ -77,6 +79,6 @@ impl Durability {
             self.journal_due,
             self.sealed_due(),
         ];
-        times.into_iter().flatten().min()
+        earliest(&times)
     }
 }

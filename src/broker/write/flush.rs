@@ -61,7 +61,7 @@ impl<F: Fs> Store<F> {
         if self.must_sync(key) {
             self.sync(key, clock);
         } else {
-            self.schedule_sync(key, clock.now().mono);
+            self.schedule_sync(key, clock);
         }
         self.publish(key);
         let Some(partition) = self.partitions.get_mut(key) else {
@@ -87,8 +87,10 @@ impl<F: Fs> Store<F> {
         partition.traffic.add_in(records, bytes);
         self.stats.traffic.add_in(records, bytes);
         self.stats.errors += u64::try_from(partition.turn_end - good_end).unwrap_or(0);
+        if partition.log.has_background() {
+            self.schedule_background(key, clock.mono());
+        }
         self.partitions.decide(key, verdict);
-        self.schedule_background(key, clock.now().mono);
     }
 
     /// Whether this flush syncs the partition.
@@ -112,7 +114,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Schedules the sync of a partition that has unsynced records, unless one is scheduled.
-    pub(in crate::broker) fn schedule_sync(&mut self, key: PartitionKey, mono: Duration) {
+    fn schedule_sync(&mut self, key: PartitionKey, clock: &dyn Clock) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
@@ -128,7 +130,7 @@ impl<F: Fs> Store<F> {
             .get(partition.topic)
             .and_then(|topic| topic.flush.after);
         if let Some(after) = every.into_iter().chain(own).min() {
-            let due = mono.saturating_add(after);
+            let due = clock.mono().saturating_add(after);
             partition.sync_due = Some(due);
             self.durability.due.insert((due, key));
         }
@@ -155,9 +157,9 @@ impl<F: Fs> Store<F> {
             return;
         }
         let durable = partition.log.durable_offset();
-        let started = clock.now().mono;
+        let started = clock.mono();
         let result = partition.log.sync();
-        let took = clock.now().mono.saturating_sub(started);
+        let took = clock.mono().saturating_sub(started);
         let is_moved = partition.log.durable_offset() > durable;
         if let Err(error) = result {
             self.fail_sync(key, &error);

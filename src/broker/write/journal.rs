@@ -102,12 +102,11 @@ impl<F: Fs> Store<F> {
         if written.is_empty() {
             return;
         }
-        let started = clock.now().mono;
+        let started = clock.mono();
         if let Err(error) = journal.commit() {
             return self.suspend_journal(&error, started);
         }
-        self.stats
-            .note_sync(clock.now().mono.saturating_sub(started));
+        self.stats.note_sync(clock.mono().saturating_sub(started));
         let due = self
             .durability
             .journal_due

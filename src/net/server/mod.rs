@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use crate::api::{ConnectionId, Now};
 use crate::broker::Broker;
-use crate::clock::{Clock, Warnings};
+use crate::clock::{Clock, Warnings, earliest};
 use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
@@ -170,7 +170,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.check_stalls();
         self.close();
         self.grant_memory();
-        self.turn_end = self.clock.now().mono;
+        self.turn_end = self.clock.mono();
         let took = self.turn_end.saturating_sub(self.now.mono);
         self.broker.note_turn(took);
     }
@@ -191,10 +191,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             self.stop_deadline(),
             self.stall_check,
         ];
-        let nearest = deadlines.into_iter().flatten().min();
-        let wait = nearest.map(|at| at.saturating_sub(self.turn_end));
-        let pause = self.underway.pause(self.stopping.is_some());
-        wait.into_iter().chain(pause).min()
+        let wait = earliest(&deadlines).map(|at| at.saturating_sub(self.turn_end));
+        earliest(&[wait, self.underway.pause(self.stopping.is_some())])
     }
 
     /// Records an event of the connection in `slot`, for the next turn.
@@ -251,7 +249,9 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn input(&mut self) {
         self.tls.check_expiry(&mut self.broker, self.now);
         self.tls.begin_turn(&mut self.table, self.now.mono);
-        self.refused.end(&mut self.table, self.now);
+        if self.refused.next_deadline().is_some() {
+            self.refused.end(&mut self.table, self.now);
+        }
         self.broker.set_connections(self.table.served() as u64);
         self.underway
             .commit(&mut self.table, &mut self.broker, self.now);

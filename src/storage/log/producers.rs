@@ -274,7 +274,9 @@ impl Producers {
     /// Everything noted so far is in the files of the log.
     #[inline]
     pub(in crate::storage) fn confirm(&mut self) {
-        self.before.clear();
+        if !self.before.is_empty() {
+            self.before.clear();
+        }
         self.transactions.confirm();
     }
 

@@ -6,7 +6,6 @@
 #![forbid(unsafe_code)]
 
 use std::io;
-use std::iter;
 use std::path::Path;
 
 use crate::fs::Fs;
@@ -58,9 +57,9 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// One failed: the partition is read-only, as after any failed sync.
     pub fn note_rest(&mut self) -> Result<(), Error> {
-        let sealed = self.unsynced.segments.iter().map(|segment| &segment.log);
-        let mut logs = iter::once(&self.active.log).chain(sealed);
-        let closed = logs.try_for_each(SegmentFile::tell_failure);
+        let mut sealed = self.unsynced.segments.iter().map(|segment| &segment.log);
+        let closed = self.active.log.tell_failure();
+        let closed = closed.and_then(|()| sealed.try_for_each(SegmentFile::tell_failure));
         self.synced(closed)
     }
 

@@ -255,6 +255,10 @@ impl Classic {
         self.groups.get(group).map(Group::describe)
     }
 
+    pub(in crate::broker) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
     /// The ids of the groups from `first` on.
     pub(in crate::broker) fn ids_from<'a>(
         &'a self,

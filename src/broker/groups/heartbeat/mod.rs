@@ -210,6 +210,10 @@ impl HeartbeatGroups {
         self.member_count(name) > 0
     }
 
+    pub(in crate::broker) fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
     /// The ids of the groups from `first` on.
     pub(in crate::broker) fn ids_from<'a>(
         &'a self,
