@@ -6,8 +6,9 @@ use crate::api::{
     ApiError, AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, Run,
     Target, counted, quoted,
 };
+use crate::auth::INTERNAL_TOPICS;
+use crate::broker::errors;
 use crate::broker::store::Store;
-use crate::broker::{errors, is_internal};
 use crate::format::batch::{BatchHead, BatchRecords, Refusal, admit, admit_with};
 use crate::format::{Layout, Reason};
 use crate::fs::Fs;
@@ -48,7 +49,7 @@ impl<F: Fs> Store<F> {
         knows_zstd: bool,
         has_transactional_id: bool,
     ) -> Result<((PartitionKey, u32), BatchHead), BatchRefusal> {
-        if std::str::from_utf8(target.topic).is_ok_and(is_internal) {
+        if INTERNAL_TOPICS.map(str::as_bytes).contains(&target.topic) {
             let words = "only the broker writes to internal topics";
             return Err(ApiError::new(ErrorCode::InvalidTopic, words).into());
         }
@@ -95,10 +96,14 @@ impl<F: Fs> Store<F> {
             })?;
         let must_upgrade = self.must_upgrade(target, key, batch, now)?;
         self.begin_append(now)?;
-        let (id, topic) = self.find_topic(target.topic)?;
+        let id = self
+            .partitions
+            .get(key)
+            .ok_or_else(errors::topic_is_gone)?
+            .topic;
         if must_upgrade {
             self.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)?;
-        } else if topic.is_doubtful {
+        } else if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
             self.restore_topic(id)?;
         }
         self.add_append(key)?;

@@ -298,7 +298,7 @@ impl<'a> Fields<'a> {
     #[inline(always)]
     fn take(rest: &mut &'a [u8]) -> Option<Self> {
         let from_here = *rest;
-        let len = usize::try_from(varint::take_int(rest)?).ok()?;
+        let len = varint::take_len(rest)??;
         let (record, behind) = rest.split_at_checked(len)?;
         *rest = behind;
         // The attributes have no meaning so far.
@@ -307,10 +307,12 @@ impl<'a> Fields<'a> {
         let offset_delta = varint::take_int(&mut fields)?;
         let key = take_field(&mut fields)?;
         let value = take_field(&mut fields)?;
-        let header_count = usize::try_from(varint::take_int(&mut fields)?).ok()?;
-        if header_count > fields.len() / HEADER_BYTES_MIN
-            || (header_count == 0 && !fields.is_empty())
-        {
+        let header_count = varint::take_len(&mut fields)??;
+        let fits = match header_count {
+            0 => fields.is_empty(),
+            count => count <= fields.len() / HEADER_BYTES_MIN,
+        };
+        if !fits {
             return None;
         }
         Some(Self {
@@ -356,11 +358,10 @@ fn lossy_len(name: &[u8]) -> usize {
 #[expect(clippy::option_option, reason = "null is a value")]
 #[inline]
 pub(super) fn take_field<'a>(fields: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
-    let len = varint::take_int(fields)?;
-    if len == -1 {
+    let Some(len) = varint::take_len(fields)? else {
         return Some(None);
-    }
-    let (field, rest) = fields.split_at_checked(usize::try_from(len).ok()?)?;
+    };
+    let (field, rest) = fields.split_at_checked(len)?;
     *fields = rest;
     Some(Some(field))
 }
@@ -398,12 +399,13 @@ impl<'a> Checker<'a> {
         plain: &[u8],
         mut visit: impl FnMut(i64, bool),
     ) -> Result<usize, Reason> {
-        let (head, mut rest, mut len) = (self.head, plain, 0);
+        let (head, mut unchecked) = (self.head, plain);
         while self.left > 0
+            && let mut rest = unchecked
             && let Some(record) = Fields::take(&mut rest)
         {
             let delta = i64::from(record.offset_delta);
-            if !(self.next..=i64::from(head.last_offset_delta)).contains(&delta) {
+            if delta < self.next || record.offset_delta > head.last_offset_delta {
                 return Err(Reason::Offset(head.base_offset.wrapping_add(delta)));
             }
             visit(
@@ -415,9 +417,9 @@ impl<'a> Checker<'a> {
                 self.header_bytes = self.header_bytes.saturating_add(header_bytes);
             }
             (self.left, self.next) = (self.left - 1, delta + 1);
-            len += record.bytes.len();
+            unchecked = rest;
         }
-        Ok(len)
+        Ok(plain.len() - unchecked.len())
     }
 
     /// Checks the last piece. Returns how many bytes the headers of all records take in the scratch buffer.

@@ -94,7 +94,7 @@ fn shorten(record: &mut Vec<u8>) -> Result<(), Reason> {
         varint::take_int(&mut rest)?;
         take_field(&mut rest)?;
         let start = record.len() - rest.len();
-        let value_len = usize::try_from(varint::take_int(&mut rest)?).ok()?;
+        let value_len = varint::take_len(&mut rest)??;
         Some((start..record.len() - rest.len(), value_len))
     };
     if let Some((field, value_len)) = find_value() {

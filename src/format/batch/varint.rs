@@ -8,24 +8,30 @@ pub(super) const BYTES_MAX: usize = 10;
 /// Takes a number of up to 64 bits off the front; `None` where the bytes end first or hold more than 64 bits.
 #[inline]
 pub(super) fn take_long(bytes: &mut &[u8]) -> Option<i64> {
-    let (&first, rest) = bytes.split_first()?;
-    if first < 0x80 {
-        *bytes = rest;
-        return Some(unfold(u64::from(first)));
-    }
-    if let Some((&second, rest)) = rest.split_first()
-        && second < 0x80
-    {
-        *bytes = rest;
-        return Some(unfold(u64::from(first & 0x7f) | u64::from(second) << 7));
-    }
-    let (number, rest) = split_many(bytes)?;
+    take_folded(bytes, split_many).map(unfold)
+}
+
+/// Takes a number as it is stored, with its sign in the lowest bit. `split` gets those of more than two bytes.
+#[expect(
+    clippy::inline_always,
+    reason = "validation calls it six times a record"
+)]
+#[inline(always)]
+fn take_folded(bytes: &mut &[u8], split: fn(&[u8]) -> Option<(u64, &[u8])>) -> Option<u64> {
+    let (folded, rest) = match *bytes {
+        [first @ ..0x80, rest @ ..] => (u64::from(*first), rest),
+        [first, second @ ..0x80, rest @ ..] => {
+            (u64::from(first & 0x7f) | u64::from(*second) << 7, rest)
+        }
+        longer => split(longer)?,
+    };
     *bytes = rest;
-    Some(number)
+    Some(folded)
 }
 
 /// Takes the slice by value, so that callers can keep theirs in registers.
-fn split_many(mut rest: &[u8]) -> Option<(i64, &[u8])> {
+#[cold]
+fn split_many(mut rest: &[u8]) -> Option<(u64, &[u8])> {
     let mut folded = 0u64;
     for shift in (0..64).step_by(7) {
         let (&byte, tail) = rest.split_first()?;
@@ -37,18 +43,32 @@ fn split_many(mut rest: &[u8]) -> Option<(i64, &[u8])> {
         }
         folded |= bits << shift;
         if byte < 0x80 {
-            return Some((unfold(folded), rest));
+            return Some((folded, rest));
         }
     }
     None
 }
 
-/// As [`take_long`], for a number that must fit 32 bits, in the five bytes that Java reads at most.
+/// As [`split_many`], for a number that must fit 32 bits, in the five bytes that Java reads at most.
+#[cold]
+fn split_int(bytes: &[u8]) -> Option<(u64, &[u8])> {
+    split_many(bytes).filter(|(folded, rest)| folded >> 32 == 0 && bytes.len() - rest.len() <= 5)
+}
+
+/// As [`take_long`], for a number of 32 bits.
 #[inline]
 pub(super) fn take_int(bytes: &mut &[u8]) -> Option<i32> {
-    let before = bytes.len();
-    let number = i32::try_from(take_long(bytes)?).ok()?;
-    (before - bytes.len() <= 5).then_some(number)
+    i32::try_from(unfold(take_folded(bytes, split_int)?)).ok()
+}
+
+/// As [`take_int`], for a length; `Some(None)` for -1, and `None` below that.
+#[expect(clippy::option_option, reason = "null is a value")]
+#[inline]
+pub(super) fn take_len(bytes: &mut &[u8]) -> Option<Option<usize>> {
+    match take_folded(bytes, split_int)? {
+        folded if folded & 1 == 0 => usize::try_from(folded >> 1).ok().map(Some),
+        folded => (folded == 1).then_some(None),
+    }
 }
 
 /// Bytes that the number takes.

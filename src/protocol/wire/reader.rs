@@ -296,6 +296,7 @@ impl Decode<'_> for Uuid {
 }
 
 impl<'a> DecodeNullable<'a> for &'a str {
+    #[inline]
     fn decode_nullable(reader: &mut Reader<'a>) -> Result<Option<Self>, Fault> {
         let Some(length) = reader.length(true)? else {
             return Ok(None);
