@@ -3,13 +3,24 @@
 //! `smallvec` is invariant in its element's lifetime, which messages that borrow from their frame cannot be.
 
 use std::ops::{Deref, DerefMut};
-use std::{fmt, iter, option, slice, vec};
+use std::{fmt, iter, mem, option, slice, vec};
 
 #[derive(Clone, Eq)]
 pub(crate) enum SmallList<T> {
     One(T),
     /// Any number of elements.
     Heap(Vec<T>),
+}
+
+impl<T> SmallList<T> {
+    #[inline]
+    pub(crate) fn push(&mut self, element: T) {
+        match self {
+            Self::Heap(elements) if elements.is_empty() => *self = Self::One(element),
+            Self::Heap(elements) => elements.push(element),
+            Self::One(_) => *self = mem::take(self).into_iter().chain([element]).collect(),
+        }
+    }
 }
 
 impl<T> Default for SmallList<T> {

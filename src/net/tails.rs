@@ -103,6 +103,10 @@ impl Tails {
                         pending.push_back(id);
                     }
                     connection.queue_if_limited(memory);
+                    connection
+                        .session
+                        .outbox()
+                        .release(&mut shared.spare_buffers);
                 }
                 connection.account.end_grant();
                 underway.note_owed(connection, now.mono);

@@ -29,8 +29,10 @@ const SPARE_BYTES_MAX: usize = 256 * 1024;
 /// A drained outbox keeps room for so many cuts.
 const IDLE_CUTS_MAX: usize = 8;
 
-/// How many buffers are kept for the next peers.
+/// How many buffers are kept for the next peers, and how many if they are small: a turn may respond to hundreds.
 const SPARES_MAX: usize = 16;
+const SMALL_SPARES_MAX: usize = 256;
+const SMALL_SPARE_BYTES: usize = 1024;
 
 /// How far a range that is not in memory is asked for at once. The system's own read-ahead is off for such files: the loop would sleep on the
 /// pages that it has under way.
@@ -241,7 +243,12 @@ impl Outbox {
         if self.cuts.capacity() > IDLE_CUTS_MAX {
             self.cuts = VecDeque::new();
         }
-        if spares.len() < SPARES_MAX && (1..=SPARE_BYTES_MAX).contains(&spare.capacity()) {
+        let bytes_max = match spares.len() {
+            ..SPARES_MAX => SPARE_BYTES_MAX,
+            SPARES_MAX..SMALL_SPARES_MAX => SMALL_SPARE_BYTES,
+            _ => 0,
+        };
+        if (1..=bytes_max).contains(&spare.capacity()) {
             spare.clear();
             spares.push(spare);
         }

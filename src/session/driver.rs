@@ -292,6 +292,7 @@ impl<F: Fs> Session<F> {
         turn: &mut Turn<'_, F>,
         handler: impl FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
     ) -> usize {
+        self.outbox.adopt(&mut turn.shared.spare_buffers);
         let (start, backlog) = (self.outbox.tail_mut().len(), self.outbox.len());
         let mut context = Context {
             unflushed_room: self.unflushed_room(),

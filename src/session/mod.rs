@@ -52,6 +52,8 @@ pub(crate) struct Shared {
     clients: Option<Vec<u8>>,
     #[cfg(feature = "schemas")]
     registry: http::registry::Registry,
+    /// The memory of drained outboxes.
+    pub(crate) spare_buffers: Vec<Vec<u8>>,
 }
 
 impl Shared {
@@ -65,6 +67,7 @@ impl Shared {
             clients: None,
             #[cfg(feature = "schemas")]
             registry: http::registry::Registry::default(),
+            spare_buffers: Vec::new(),
         }
     }
 }

@@ -22,6 +22,9 @@ use super::{Error, FsyncPolicy};
 
 /// Empty write buffers that are kept for later appends, at the most.
 const SPARE_BUFFERS_MAX: usize = 8;
+/// The same for buffers that have not grown beyond [`NEW_BUFFER_BYTES`]: a turn may append to hundreds of partitions.
+const SMALL_SPARE_BUFFERS_MAX: usize = 256;
+const NEW_BUFFER_BYTES: usize = 1024;
 /// Larger buffers (after a large batch) are freed.
 const SPARE_BUFFER_BYTES_MAX: usize = 1024 * 1024;
 
@@ -255,12 +258,14 @@ impl<F: Fs> LogContext<F> {
         self.buffers
             .borrow_mut()
             .pop()
-            .unwrap_or_else(|| Vec::with_capacity(1024))
+            .unwrap_or_else(|| Vec::with_capacity(NEW_BUFFER_BYTES))
     }
 
     pub(super) fn give_buffer(&self, buffer: Vec<u8>) {
         let mut buffers = self.buffers.borrow_mut();
-        if buffers.len() < SPARE_BUFFERS_MAX && buffer.capacity() <= SPARE_BUFFER_BYTES_MAX {
+        if buffers.len() < SPARE_BUFFERS_MAX && buffer.capacity() <= SPARE_BUFFER_BYTES_MAX
+            || buffers.len() < SMALL_SPARE_BUFFERS_MAX && buffer.capacity() <= NEW_BUFFER_BYTES
+        {
             buffers.push(buffer);
         }
     }

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use crate::api::{AppendedBatch, FetchPart, Payload, RequestError, Run, Target};
+use crate::api::{AppendedBatch, FetchPart, Payload, RequestError, Run, SmallList, Target};
 use crate::auth::Operation::{Create, Describe, IdempotentWrite, Read, Write};
 use crate::auth::Resource::{Cluster, Topic, TransactionalId};
 use crate::broker::{Broker, FetchOptions, ProduceOptions, SlotResults};
@@ -121,12 +121,12 @@ impl<F: Fs> Caller<'_, F> {
     /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.
     pub(crate) fn start_fetch(
         &mut self,
-        mut changes: Vec<(usize, Option<FetchPart>)>,
+        mut changes: SmallList<(usize, Option<FetchPart>)>,
         options: FetchOptions,
         client_id: &str,
     ) -> Option<SlotResults> {
         let mut allowed: Option<Rc<str>> = None;
-        for (_, change) in &mut changes {
+        for (_, change) in &mut *changes {
             let Some(part) = change else { continue };
             if allowed
                 .as_ref()

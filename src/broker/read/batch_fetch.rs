@@ -3,6 +3,7 @@
 //! A partition has a slot, chosen by the caller. Within a fetch session the slots outlive the request, and idle partitions are not visited.
 
 use std::collections::HashMap;
+use std::hash::{BuildHasherDefault, Hasher};
 
 use slab::Slab;
 
@@ -17,6 +18,28 @@ const BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// A fetch with so few partitions is kept even at the limit.
 const SLOTS_ALWAYS_KEPT: usize = 8;
+
+pub(super) type ByConnection<T> = HashMap<ConnectionId, T, BuildHasherDefault<IdHasher>>;
+
+/// The broker chooses the ids of connections, so their hash needs no secret key.
+#[derive(Debug, Default)]
+pub(super) struct IdHasher(u64);
+
+impl Hasher for IdHasher {
+    fn write(&mut self, bytes: &[u8]) {
+        for &byte in bytes {
+            self.write_u64(byte.into());
+        }
+    }
+
+    fn write_u64(&mut self, id: u64) {
+        self.0 = (self.0 ^ id).wrapping_mul(0x9E37_79B9_7F4A_7C15);
+    }
+
+    fn finish(&self) -> u64 {
+        self.0
+    }
+}
 
 /// How a fetch reads.
 #[derive(Debug, Clone, Copy)]
@@ -86,7 +109,7 @@ impl BatchFetch {
 /// All waiting fetches and fetch sessions.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Fetches {
-    by_connection: HashMap<ConnectionId, BatchFetch>,
+    by_connection: ByConnection<Box<BatchFetch>>,
     /// Connection and slot of each watcher, indexed by partition key.
     watchers: Vec<Slab<(ConnectionId, usize)>>,
     /// The slots of all fetches in `by_connection`.
@@ -104,13 +127,13 @@ impl Fetches {
     }
 
     /// Takes a fetch out to work on it. [`Self::keep`] or [`Self::discard`] must follow.
-    pub(super) fn take(&mut self, connection: ConnectionId) -> Option<BatchFetch> {
+    pub(super) fn take(&mut self, connection: ConnectionId) -> Option<Box<BatchFetch>> {
         let fetch = self.by_connection.remove(&connection)?;
         self.slots -= fetch.slots.len();
         Some(fetch)
     }
 
-    pub(super) fn keep(&mut self, fetch: BatchFetch) {
+    pub(super) fn keep(&mut self, fetch: Box<BatchFetch>) {
         self.slots += fetch.slots.len();
         self.by_connection.insert(fetch.connection, fetch);
     }
@@ -124,7 +147,7 @@ impl Fetches {
     /// Ends the connection's fetch session, if it has one.
     pub(in crate::broker) fn close(&mut self, connection: ConnectionId) {
         if let Some(fetch) = self.take(connection) {
-            self.discard(fetch);
+            self.discard(*fetch);
         }
     }
 

@@ -5,14 +5,15 @@
 use std::rc::Rc;
 
 use crate::api::{
-    ApiError, ConnectionId, FetchPart, FetchSize, FetchedPart, Now, PartitionKey, Piece, Target,
+    ApiError, ConnectionId, FetchPart, FetchSize, FetchedPart, Now, PartitionKey, Piece, SmallList,
+    Target,
 };
 use crate::broker::registry::TopicId;
 use crate::broker::store::Store;
 use crate::format::batch::HEAD_BYTES;
 use crate::fs::Fs;
 use crate::record::Isolation;
-use crate::storage::{Aborted, BatchLimits, Batches};
+use crate::storage::{Aborted, BatchLimits};
 use crate::work::{self, Budget};
 
 use super::batch_fetch::{BatchFetch, FetchOptions, Slot};
@@ -23,7 +24,7 @@ use super::waiters::Wait;
 type Fetched = Vec<Result<FetchedPart, ApiError>>;
 
 /// The results of the slots that may have changed since the last response.
-pub(crate) type SlotResults = Vec<(usize, Result<PartitionData, ApiError>)>;
+pub(crate) type SlotResults = SmallList<(usize, Result<PartitionData, ApiError>)>;
 
 /// The most bytes of records that one response holds in memory: converted, cached or copied ones. Clients fetch the rest next time.
 const MEMORY_BYTES_MAX: u64 = 2 * 1024 * 1024;
@@ -34,7 +35,12 @@ const COPY_BYTES_MAX: u64 = 8 * 1024;
 /// One partition of a response.
 #[derive(Debug, Default)]
 pub(crate) struct PartitionData {
-    pub(crate) fetched: FetchedPart,
+    pub(crate) piece: Option<Piece>,
+    /// How many offsets it spans.
+    records: u64,
+    has_more: bool,
+    pub(crate) high_watermark: i64,
+    pub(crate) log_start: i64,
     pub(crate) last_stable_offset: i64,
     pub(crate) aborted: Vec<Aborted>,
 }
@@ -90,7 +96,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn start_fetch(
         &mut self,
         reader: Reader<'_>,
-        changes: Vec<(usize, Option<FetchPart>)>,
+        changes: SmallList<(usize, Option<FetchPart>)>,
         mut options: FetchOptions,
         now: Now,
     ) -> Option<SlotResults> {
@@ -98,8 +104,9 @@ impl<F: Fs> Store<F> {
         options.size.max_bytes = options.size.max_bytes.min(self.settings.max_fetch_bytes);
         let fetches = &mut self.waiters.fetches;
         let session = fetches.take(reader.connection);
-        let mut fetch =
-            session.unwrap_or_else(|| BatchFetch::new(reader.connection, options, changes.len()));
+        let mut fetch = session.unwrap_or_else(|| {
+            Box::new(BatchFetch::new(reader.connection, options, changes.len()))
+        });
         if std::mem::replace(&mut fetch.options, options).isolation != options.isolation {
             (0..fetch.slots.len()).for_each(|index| fetch.mark_changed(index));
         }
@@ -137,7 +144,7 @@ impl<F: Fs> Store<F> {
     fn try_batches(
         &mut self,
         reader: Reader<'_>,
-        mut fetch: BatchFetch,
+        mut fetch: Box<BatchFetch>,
         is_over: bool,
         now: Now,
     ) -> Option<SlotResults> {
@@ -157,7 +164,7 @@ impl<F: Fs> Store<F> {
             prepare_next_request(&mut fetch, &results);
             self.waiters.fetches.keep(fetch);
         } else {
-            self.waiters.fetches.discard(fetch);
+            self.waiters.fetches.discard(*fetch);
         }
         Some(results)
     }
@@ -247,8 +254,8 @@ impl<F: Fs> Store<F> {
         let (found, _) = log
             .read_batches_isolated(options.isolation, from, limits)
             .ok()?;
-        let mut gained = found.bytes();
-        if before > 0 && matches!(found.pieces.first(), Some(Piece::Bytes(_))) {
+        let mut gained = found.piece.as_ref().map_or(0, Piece::len);
+        if before > 0 && matches!(found.piece, Some(Piece::Bytes(_))) {
             // Converted records share one batch header in the response.
             gained = gained.saturating_sub(HEAD_BYTES as u64);
         }
@@ -275,7 +282,7 @@ impl<F: Fs> Store<F> {
                 .pending
                 .sort_unstable_by_key(|index| index.wrapping_sub(first));
         }
-        let mut results = Vec::with_capacity(fetch.pending.len());
+        let mut results = SmallList::default();
         for &index in &fetch.pending {
             let Some(slot) = fetch.slots.get_mut(index) else {
                 continue;
@@ -306,35 +313,31 @@ impl<F: Fs> Store<F> {
         self.check_range(key, offset)?;
         let log = &mut self.written(key)?.log;
         let mut data = PartitionData {
-            fetched: FetchedPart {
-                has_more: offset < log.read_end(isolation),
-                high_watermark: log.high_watermark(),
-                log_start: log.log_start_offset(),
-                ..FetchedPart::default()
-            },
+            has_more: offset < log.read_end(isolation),
+            high_watermark: log.high_watermark(),
+            log_start: log.log_start_offset(),
             last_stable_offset: log.read_end(Isolation::Committed),
-            aborted: Vec::new(),
+            ..PartitionData::default()
         };
-        let Some(limits) = room.limits(max_bytes).filter(|_| data.fetched.has_more) else {
+        let Some(limits) = room.limits(max_bytes).filter(|_| data.has_more) else {
             return Ok(data);
         };
-        let (mut found, aborted) = match log.read_batches_isolated(isolation, offset, limits) {
+        let (found, aborted) = match log.read_batches_isolated(isolation, offset, limits) {
             Ok(found) => found,
             // The partition is healthy; a later fetch gets its records.
             Err(error) if error.is_out_of_descriptors() => return Ok(data),
             Err(error) => return Err(self.explain_error(key, &error)),
         };
-        let is_converted = matches!(found.pieces.first(), Some(Piece::Bytes(_)));
-        if found.pieces.is_empty() || is_converted && !reader.admits(found.bytes()) {
+        let is_admitted =
+            |piece: &Piece| matches!(piece, Piece::File(_)) || reader.admits(piece.len());
+        let Some(mut piece) = found.piece.filter(is_admitted) else {
             return Ok(data);
-        }
-        room.add(&mut found);
+        };
+        room.add(&mut piece);
         if found.records > 0 {
-            self.count_out(key, found.records, found.bytes());
+            self.count_out(key, found.records, piece.len());
         }
-        data.fetched.pieces = found.pieces;
-        data.fetched.records = found.records;
-        data.fetched.has_more = found.has_more;
+        (data.piece, data.records, data.has_more) = (Some(piece), found.records, found.has_more);
         data.aborted = aborted;
         Ok(data)
     }
@@ -352,41 +355,37 @@ impl Room {
         })
     }
 
-    /// Subtracts the batches, and replaces small file ranges with copies.
-    pub(in crate::broker) fn add(&mut self, batches: &mut Batches) {
-        for piece in &mut batches.pieces {
-            let len = piece.len();
-            self.is_empty = false;
-            self.bytes = self.bytes.saturating_sub(len);
-            if let Piece::File(range) = piece
-                && range.file.as_slice(range.position, len).is_none()
-            {
-                let size = usize::try_from(len)
-                    .ok()
-                    .filter(|_| len <= COPY_BYTES_MAX.min(self.memory));
-                let copy = size.and_then(|size| {
-                    let mut bytes = vec![0; size];
-                    (range.file.read_at(&mut bytes, range.position).ok()? == size).then_some(bytes)
-                });
-                let Some(bytes) = copy else {
-                    self.files = self.files.saturating_sub(1);
-                    continue;
-                };
-                *piece = Piece::Bytes(bytes);
-            }
-            self.memory = self.memory.saturating_sub(len);
+    /// Subtracts a piece, and replaces a small file range with a copy.
+    pub(in crate::broker) fn add(&mut self, piece: &mut Piece) {
+        let len = piece.len();
+        self.is_empty = false;
+        self.bytes = self.bytes.saturating_sub(len);
+        if let Piece::File(range) = piece
+            && range.file.as_slice(range.position, len).is_none()
+        {
+            let size = usize::try_from(len)
+                .ok()
+                .filter(|_| len <= COPY_BYTES_MAX.min(self.memory));
+            let copy = size.and_then(|size| {
+                let mut bytes = vec![0; size];
+                (range.file.read_at(&mut bytes, range.position).ok()? == size).then_some(bytes)
+            });
+            let Some(bytes) = copy else {
+                self.files = self.files.saturating_sub(1);
+                return;
+            };
+            *piece = Piece::Bytes(bytes);
         }
+        self.memory = self.memory.saturating_sub(len);
     }
 }
 
 /// Whether there are records, but no descriptor or memory to return any.
 fn is_withheld(results: &SlotResults) -> bool {
-    let mut parts = results
-        .iter()
-        .map(|(_, result)| result.as_ref().map(|data| &data.fetched));
+    let mut parts = results.iter().map(|(_, result)| result.as_ref());
     parts
         .clone()
-        .all(|part| part.is_ok_and(|part| part.pieces.is_empty()))
+        .all(|part| part.is_ok_and(|part| part.piece.is_none()))
         && parts.any(|part| part.is_ok_and(|part| part.has_more))
 }
 
@@ -402,8 +401,8 @@ fn prepare_next_request(fetch: &mut BatchFetch, results: &SlotResults) {
     (fetch.bytes, fetch.is_ready) = (0, false);
     for served in [false, true] {
         for (index, result) in results {
-            let part = result.as_ref().ok().map(|data| &data.fetched);
-            let has_records = part.is_some_and(|part| !part.pieces.is_empty());
+            let part = result.as_ref().ok();
+            let has_records = part.is_some_and(|part| part.piece.is_some());
             if has_records == served && (has_records || part.is_none_or(|part| part.has_more)) {
                 fetch.mark_changed(*index);
             }
@@ -414,6 +413,14 @@ fn prepare_next_request(fetch: &mut BatchFetch, results: &SlotResults) {
 fn without_slots(results: SlotResults) -> Fetched {
     results
         .into_iter()
-        .map(|(_, result)| result.map(|data| data.fetched))
+        .map(|(_, result)| {
+            result.map(|data| FetchedPart {
+                pieces: data.piece.into_iter().collect(),
+                records: data.records,
+                has_more: data.has_more,
+                high_watermark: data.high_watermark,
+                log_start: data.log_start,
+            })
+        })
         .collect()
 }

@@ -8,14 +8,14 @@
 
 mod queued;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
 use crate::api::{ApiError, ConnectionId, CrcMode, ErrorCode, MemberAnswer, PartitionKey, Portion};
 use crate::storage::ReadLimits;
 
-use super::batch_fetch::Fetches;
+use super::batch_fetch::{ByConnection, Fetches};
 use super::tail::{Position, Tail};
 
 /// What a connection waits for.
@@ -102,7 +102,7 @@ const FOLLOWED_MAX: usize = 1_000_000;
 /// All connections that wait.
 #[derive(Debug, Default)]
 pub(in crate::broker) struct Waiters {
-    connections: HashMap<ConnectionId, Waiter>,
+    connections: ByConnection<Waiter>,
     /// The partitions of those that wait for batches.
     pub(in crate::broker) fetches: Fetches,
     /// Who waits for a partition, and its place where that is a tail.
@@ -141,9 +141,9 @@ impl Waiters {
             ended: None,
             is_ready: false,
         };
-        let keys = waiter.keys().into_iter();
-        self.by_partition
-            .extend(keys.map(|(key, place)| ((key, connection), place)));
+        for (key, place) in waiter.keys() {
+            self.by_partition.insert((key, connection), place);
+        }
         self.deadlines
             .extend(deadline.map(|deadline| (deadline, connection)));
         self.connections.insert(connection, waiter);

@@ -101,8 +101,6 @@ pub(crate) struct Server<F: Fs, T> {
     cold: Vec<ConnectionId>,
     cold_retry: Duration,
     underway: Underway,
-    /// Buffers for the outboxes of those that are owed something.
-    spares: Vec<Vec<u8>>,
 }
 
 impl<F: Fs, T: Transport> Server<F, T> {
@@ -131,7 +129,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
             cold: Vec::new(),
             cold_retry: Duration::ZERO,
             underway: Underway::new(),
-            spares: Vec::new(),
         };
         server.buffer.budget = limits.read_budget;
         server.set_max_memory(MAX_MEMORY_BYTES.default);
@@ -293,7 +290,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
             work: Budget::new(self.phase_work.div_ceil(2)),
             shared: &mut self.shared,
         };
-        connection.session.outbox().adopt(&mut self.spares);
         self.tls
             .input(connection, &mut self.buffer, memory, &mut turn);
         connection.is_heavy = Some(light.is_spent());
@@ -321,7 +317,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
             );
         }
         if !connection.session.awaits_flush() {
-            connection.session.outbox().release(&mut self.spares);
+            connection
+                .session
+                .outbox()
+                .release(&mut self.shared.spare_buffers);
         }
         self.table.attend(slot);
     }
@@ -406,7 +405,10 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         match progress {
             Progress::Drained => {
-                connection.session.outbox().release(&mut self.spares);
+                connection
+                    .session
+                    .outbox()
+                    .release(&mut self.shared.spare_buffers);
                 if connection.session.is_closing() && connection.stage == Stage::Serving {
                     self.end(slot);
                     return;

@@ -29,6 +29,7 @@ pub use errors::ErrorCode;
 pub use reader::Fault;
 pub use refusal::Refusal;
 
+use crate::api::SmallList;
 use messages::cluster::ApiVersionsResponse;
 use reader::{Decode, Reader};
 use writer::{Encode, Writer};
@@ -151,6 +152,15 @@ pub fn subscribed_topics(metadata: &[u8]) -> Result<Vec<&str>, Fault> {
 /// Appends a response as a whole frame, its size in front. For Fetch, returns where the caller inserts the bytes of the records:
 /// one position in `out` for each partition, in their order; the size counts them already.
 pub fn encode<R: Response>(response: &R, call: Call, out: &mut Vec<u8>) -> Vec<usize> {
+    encode_frame(response, call, out).to_vec()
+}
+
+/// As [`encode`], without an allocation for one position.
+pub(crate) fn encode_frame<R: Response>(
+    response: &R,
+    call: Call,
+    out: &mut Vec<u8>,
+) -> SmallList<usize> {
     write_frame(call.version, out, |writer| {
         call.correlation_id.encode(writer);
         writer.flexible = call.version >= R::FLEXIBLE_FROM;
@@ -185,7 +195,11 @@ pub(crate) fn encode_list<R: Response>(
 }
 
 /// Appends the size of what `write` writes, then those bytes. Returns the positions of spliced records.
-fn write_frame(version: i16, out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>)) -> Vec<usize> {
+fn write_frame(
+    version: i16,
+    out: &mut Vec<u8>,
+    write: impl FnOnce(&mut Writer<'_>),
+) -> SmallList<usize> {
     let start = out.len();
     out.extend_from_slice(&[0; 4]);
     let mut writer = Writer::new(out, version, false);

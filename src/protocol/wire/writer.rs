@@ -14,7 +14,7 @@ pub struct Writer<'o> {
     /// Whether lengths are short and structures end with tagged fields.
     pub(super) flexible: bool,
     /// Where the caller inserts the records of each partition.
-    pub(super) inserts: Vec<usize>,
+    pub(super) inserts: SmallList<usize>,
     /// Bytes of all those records.
     pub(super) inserted: usize,
 }
@@ -25,7 +25,7 @@ impl<'o> Writer<'o> {
             out,
             version,
             flexible,
-            inserts: Vec::new(),
+            inserts: SmallList::default(),
             inserted: 0,
         }
     }

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{FetchSize, Piece, RequestError};
+use crate::api::{FetchSize, Piece, RequestError, SmallList};
 use crate::session::request::{Event, Pending};
 
 use crate::broker::{Caller, FetchOptions, PartitionData, SlotResults};
@@ -12,7 +12,7 @@ use crate::outbox::Outbox;
 use crate::protocol::wire::messages::produce_fetch::{
     AbortedTransaction, FetchPartitionResult, FetchRequest, FetchResponse, FetchTopicResult,
 };
-use crate::protocol::wire::{self, Call, ErrorCode, Records};
+use crate::protocol::wire::{self, ErrorCode, Records};
 use crate::record::Isolation;
 
 use super::errors::code_of_word;
@@ -26,11 +26,11 @@ const TOPIC_IDS_FROM: i16 = 13;
 /// No topic has a longer name, and no session stores one.
 const NAME_BYTES_MAX: usize = 249;
 
-/// An upper estimate of a partition's bytes in a response, without records.
-const PARTITION_BYTES: usize = 48;
+/// So much memory of a response's frame is kept for the next one.
+const KEPT_FRAME_BYTES: usize = 64 * 1024;
 
 type PartitionResult = Result<PartitionData, ErrorCode>;
-type Results = Vec<(usize, PartitionResult)>;
+type Results = SmallList<(usize, PartitionResult)>;
 
 pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_, F>) -> Step<F> {
     let mut session = match take_session(request, context) {
@@ -164,7 +164,7 @@ impl FetchSession {
             context.caller.close_fetch_session();
         }
         let results = self.select(results, &context.caller);
-        self.write(results, context.call, context.out);
+        self.write(results, context);
         context.client.fetch_session = Some(self).filter(|session| session.is_kept);
         Step::Done
     }
@@ -180,27 +180,26 @@ impl FetchSession {
                 return None;
             }
             let data = result.as_ref().ok();
-            let offsets = data.map(|data| {
-                [
-                    data.fetched.high_watermark,
-                    data.last_stable_offset,
-                    data.fetched.log_start,
-                ]
-            });
+            let offsets =
+                data.map(|data| [data.high_watermark, data.last_stable_offset, data.log_start]);
             let is_known = std::mem::replace(&mut entry.reported, offsets) == offsets;
-            let is_idle = is_known && data.is_some_and(|data| data.fetched.pieces.is_empty());
+            let is_idle = is_known && data.is_some_and(|data| data.piece.is_none());
             (!is_idle).then(|| (slot, result.map_err(|error| code_of_word(error.code))))
         });
         let mut selected: Results = selected.collect();
         if !self.refused.is_empty() {
-            selected.extend(self.refused.iter().map(|(&slot, &code)| (slot, Err(code))));
+            let refused = self.refused.iter().map(|(&slot, &code)| (slot, Err(code)));
+            selected = selected.into_iter().chain(refused).collect();
             selected.sort_by_key(|(slot, _)| slot.wrapping_sub(self.first_slot));
         }
         selected
     }
 
     /// The partitions of the response, each with its result unless it is idle.
-    fn listed<'a>(&'a self, results: &'a Results) -> Vec<(&'a Entry, Option<&'a PartitionResult>)> {
+    fn listed<'a>(
+        &'a self,
+        results: &'a Results,
+    ) -> SmallList<(&'a Entry, Option<&'a PartitionResult>)> {
         let entries = &self.entries;
         let mut results = results.iter().peekable();
         if self.id != 0 {
@@ -208,15 +207,14 @@ impl FetchSession {
                 .filter_map(|(slot, result)| Some((entries.get(*slot)?, Some(result))))
                 .collect();
         }
-        let mut listed = Vec::with_capacity(entries.len());
-        listed.extend(self.listed_slots().filter_map(|slot| {
+        let listed = self.listed_slots().filter_map(|slot| {
             let result = results.next_if(|(next, _)| *next == slot);
             Some((entries.get(slot)?, result.map(|(_, result)| result)))
-        }));
-        listed
+        });
+        listed.collect()
     }
 
-    fn write(&self, results: Results, call: Call, out: &mut Outbox) {
+    fn write<F: Fs>(&self, results: Results, context: &mut Context<'_, F>) {
         let listed = self.listed(&results);
         let responses = listed
             .chunk_by(|(a, _), (b, _)| {
@@ -239,14 +237,16 @@ impl FetchSession {
             responses: responses.collect(),
             ..FetchResponse::default()
         };
-        let mut frame = Vec::with_capacity((listed.len() + 2) * PARTITION_BYTES);
-        let mut places = wire::encode(&response, call, &mut frame);
-        let mut has_result = listed.iter().map(|(_, result)| result.is_some());
-        places.retain(|_| has_result.next() == Some(true));
-        let pieces = results
-            .into_iter()
-            .map(|(_, result)| result.map(|data| data.fetched.pieces).unwrap_or_default());
-        write_spliced(&frame, places.into_iter().zip(pieces), out);
+        let frame = &mut context.shared.kafka.fetch_frame;
+        let places = wire::encode_frame(&response, context.call, frame);
+        let places = places.iter().zip(&listed);
+        let places: SmallList<usize> = places
+            .filter_map(|(place, (_, result))| result.map(|_| *place))
+            .collect();
+        let pieces = results.into_iter().map(|(_, result)| result.ok()?.piece);
+        write_spliced(frame, places.iter().copied().zip(pieces), context.out);
+        frame.clear();
+        frame.shrink_to(KEPT_FRAME_BYTES);
     }
 
     #[inline]
@@ -256,9 +256,9 @@ impl FetchSession {
         result: Option<&PartitionResult>,
     ) -> FetchPartitionResult<'static> {
         let partition_index = entry.part.partition.cast_signed();
-        let (pieces, aborted) = match result {
+        let (piece, aborted) = match result {
             None => Default::default(),
-            Some(Ok(data)) => (data.fetched.pieces.as_slice(), data.aborted.as_slice()),
+            Some(Ok(data)) => (data.piece.as_ref(), data.aborted.as_slice()),
             Some(&Err(error_code)) => {
                 return FetchPartitionResult {
                     partition_index,
@@ -268,7 +268,7 @@ impl FetchSession {
                 };
             }
         };
-        let bytes: u64 = pieces.iter().map(Piece::len).sum();
+        let bytes = piece.map_or(0, Piece::len);
         let aborted = aborted.iter().map(|aborted| AbortedTransaction {
             producer_id: aborted.producer_id,
             first_offset: aborted.first_offset,
@@ -291,7 +291,7 @@ impl FetchSession {
 /// Writes a frame with batches inserted at these positions.
 pub(super) fn write_spliced(
     frame: &[u8],
-    batches: impl Iterator<Item = (usize, Vec<Piece>)>,
+    batches: impl Iterator<Item = (usize, impl IntoIterator<Item = Piece>)>,
     out: &mut Outbox,
 ) {
     let mut from = 0;

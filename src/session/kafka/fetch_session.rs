@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use slab::Slab;
 
-use crate::api::FetchPart;
+use crate::api::{FetchPart, SmallList};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -109,7 +109,7 @@ impl FetchSession {
         &mut self,
         request: &FetchRequest<'_>,
         caller: &Caller<'_, F>,
-        changed: &mut Vec<usize>,
+        changed: &mut SmallList<usize>,
     ) {
         let mut topics = TopicCheck::default();
         for (slot, (_, partition)) in self.listed_slots().zip(partitions(request)) {
@@ -136,16 +136,23 @@ impl FetchSession {
         &mut self,
         request: &FetchRequest<'_>,
         caller: &Caller<'_, F>,
-    ) -> Vec<(usize, Option<FetchPart>)> {
-        let mut changed: Vec<usize> = std::mem::take(&mut self.refused).into_keys().collect();
+    ) -> SmallList<(usize, Option<FetchPart>)> {
+        let mut changed = SmallList::default();
+        while let Some((slot, _)) = self.refused.pop_first() {
+            changed.push(slot);
+        }
         let is_repeated = self.id == 0 && !self.entries.is_empty();
         if is_repeated {
             self.repeat(request, caller, &mut changed);
         }
         for topic in request.topics.iter().filter(|_| !is_repeated) {
-            let name: Rc<str> = topic.topic.into();
-            changed.extend(topic.partitions.iter().map(|partition| {
-                self.insert(Entry {
+            // Most sessions have one topic.
+            let name = match self.entries.get(0).map(|entry| &entry.part.topic) {
+                Some(name) if **name == *topic.topic => Rc::clone(name),
+                _ => topic.topic.into(),
+            };
+            for partition in &topic.partitions {
+                changed.push(self.insert(Entry {
                     part: FetchPart {
                         topic: Rc::clone(&name),
                         partition: partition.partition.cast_unsigned(),
@@ -155,8 +162,8 @@ impl FetchSession {
                     topic_id: topic.topic_id,
                     leader_epoch: partition.current_leader_epoch,
                     reported: None,
-                })
-            }));
+                }));
+            }
         }
         for topic in request
             .forgotten_topics_data
@@ -183,10 +190,7 @@ impl FetchSession {
             }
             checked.is_ok().then(|| entry.part.clone())
         };
-        changed
-            .into_iter()
-            .map(|slot| (slot, admit(slot)))
-            .collect()
+        changed.iter().map(|&slot| (slot, admit(slot))).collect()
     }
 
     fn insert(&mut self, entry: Entry) -> usize {

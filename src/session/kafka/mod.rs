@@ -68,6 +68,8 @@ pub(crate) struct Shared {
     named: HashSet<String>,
     last_fetch_session: i32,
     topic_names: topic_ids::Names,
+    /// The memory of a Fetch response without its records.
+    fetch_frame: Vec<u8>,
     #[expect(clippy::vec_box, reason = "a pending request is a box")]
     spare_produces: Vec<Box<produce::Producing>>,
     /// The largest request that fits the memory budget.
@@ -154,7 +156,7 @@ pub(super) struct Client {
 impl<F: Fs> Context<'_, F> {
     /// Writes the response.
     fn answer<R: Response>(&mut self, response: &R) -> Step<F> {
-        wire::encode(response, self.call, self.out.tail_mut());
+        wire::encode_frame(response, self.call, self.out.tail_mut());
         Step::Done
     }
 

@@ -39,6 +39,14 @@ impl Batches {
     }
 }
 
+/// [`Batches`] without the allocation: one read gives at most one piece.
+#[derive(Debug, Default)]
+pub(crate) struct BatchRun {
+    pub(crate) piece: Option<Piece>,
+    pub(crate) records: u64,
+    pub(crate) has_more: bool,
+}
+
 /// How much a reader takes as batches.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchLimits {
@@ -58,9 +66,12 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// As [`Log::read`].
     pub fn read_batches(&mut self, offset: i64, limits: BatchLimits) -> Result<Batches, Error> {
-        Ok(self
-            .read_batches_isolated(Isolation::Uncommitted, offset, limits)?
-            .0)
+        let (run, _) = self.read_batches_isolated(Isolation::Uncommitted, offset, limits)?;
+        Ok(Batches {
+            pieces: run.piece.into_iter().collect(),
+            records: run.records,
+            has_more: run.has_more,
+        })
     }
 
     /// [`Log::read_batches`] at an isolation level. A committed read also lists the aborted transactions among the batches, for the client to drop.
@@ -69,7 +80,7 @@ impl<F: Fs> Log<F> {
         isolation: Isolation,
         offset: i64,
         limits: BatchLimits,
-    ) -> Result<(Batches, Vec<Aborted>), Error> {
+    ) -> Result<(BatchRun, Vec<Aborted>), Error> {
         let end = self.read_end(isolation);
         let Some((batches, next_offset)) = self.stored_batches(offset..end, limits)? else {
             return Ok((
@@ -90,7 +101,7 @@ impl<F: Fs> Log<F> {
         isolation: Isolation,
         offset: i64,
         limits: BatchLimits,
-    ) -> Result<Batches, Error> {
+    ) -> Result<BatchRun, Error> {
         let end = self.read_end(isolation);
         let BatchLimits {
             max_bytes,
@@ -99,7 +110,7 @@ impl<F: Fs> Log<F> {
         } = limits;
 
         if made_bytes == 0 && !has_to {
-            return Ok(Batches::default());
+            return Ok(BatchRun::default());
         }
         let mut records = Records::new();
         let max_bytes = max_bytes.min(made_bytes);
@@ -117,21 +128,21 @@ impl<F: Fs> Log<F> {
         let (bytes, next_offset) =
             convert(&records, &self.epochs, self.config.timestamp_type, most);
         if !has_to && bytes.len() as u64 > max_bytes {
-            return Ok(Batches::default());
+            return Ok(BatchRun::default());
         }
-        Ok(Batches {
-            pieces: vec![Piece::Bytes(bytes)],
+        Ok(BatchRun {
+            piece: Some(Piece::Bytes(bytes)),
             records: next_offset.abs_diff(first_offset),
             has_more: next_offset < end,
         })
     }
 
     /// What a reader gets where no record lies from that offset on.
-    fn nothing_from(&self, offset: i64, end: i64) -> Batches {
+    fn nothing_from(&self, offset: i64, end: i64) -> BatchRun {
         let mut batch = without_records(offset, end);
         set_place(&mut batch, offset, self.epochs.epoch_at(end - 1));
-        Batches {
-            pieces: vec![Piece::Bytes(batch)],
+        BatchRun {
+            piece: Some(Piece::Bytes(batch)),
             records: 0,
             has_more: false,
         }
@@ -149,10 +160,10 @@ impl<F: Fs> Log<F> {
             made_bytes,
             has_to,
         }: BatchLimits,
-    ) -> Result<Option<(Batches, i64)>, Error> {
+    ) -> Result<Option<(BatchRun, i64)>, Error> {
         self.check_range(offset)?;
         if offset >= stop {
-            return Ok(Some((Batches::default(), offset)));
+            return Ok(Some((BatchRun::default(), offset)));
         }
         let located = self.locate(offset, self.as_stored())?;
         let Some((base, found)) = located.filter(|(_, found)| found.head.first_offset < stop)
@@ -172,12 +183,12 @@ impl<F: Fs> Log<F> {
             return Ok(None);
         };
         if !has_to && u64::from(found.head.length) > max_bytes {
-            return Ok(Some((Batches::default(), offset)));
+            return Ok(Some((BatchRun::default(), offset)));
         }
         let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
         let range = self.range_for_reader((base, file), found.position..end, made_bytes);
-        let batches = Batches {
-            pieces: vec![Piece::File(range)],
+        let batches = BatchRun {
+            piece: Some(Piece::File(range)),
             records: next_offset.abs_diff(found.head.first_offset),
             has_more: next_offset < stop,
         };

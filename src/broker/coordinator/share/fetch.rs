@@ -14,7 +14,7 @@ use crate::broker::read::reader::Reader;
 use crate::broker::read::waiters::Wait;
 use crate::fs::Fs;
 use crate::record::Isolation;
-use crate::storage::{Batches, Error, Selection, Wanted};
+use crate::storage::{Error, Selection, Wanted};
 
 struct FetchResponse<'a> {
     reader: Reader<'a>,
@@ -195,16 +195,15 @@ impl<F: Fs> Response<F> for FetchResponse<'_> {
             return Ok((0, start));
         }
         let (acquired, batches_end) = self.partitions.entry(id).or_default();
-        let mut batches = Batches::default();
-        if let Some((piece, end)) = selection.batches {
-            batches.pieces.push(piece);
-            *batches_end = end;
+        let mut bytes = 0;
+        if let Some((mut piece, end)) = selection.batches {
+            self.room.add(&mut piece);
+            (bytes, *batches_end) = (piece.len(), end);
+            acquired.pieces.push(piece);
         }
-        self.room.add(&mut batches);
         coordinator
             .store
-            .count_out(id.key, selection.records, batches.bytes());
-        acquired.pieces.extend(batches.pieces);
+            .count_out(id.key, selection.records, bytes);
         coordinator.groups.shares.advance(id, start..selection.next);
         for offsets in selection.offsets {
             coordinator

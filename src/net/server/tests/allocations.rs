@@ -69,3 +69,21 @@ fn a_produce_allocates_nothing_by_topic_name_or_id() {
         assert_eq!(count, 0, "version {version}");
     }
 }
+
+#[test]
+fn a_waiting_fetch_allocates_nothing_with_or_without_a_session() {
+    let produce = produce(1, 50);
+    for (version, has_session) in [(11, false), (16, false), (12, true), (17, true)] {
+        let (mut rig, _directory) = start();
+        let topic_id = rig.server.broker.topic_uuid(b"t").unwrap();
+        let fetch = |round: usize| {
+            let round = i32::try_from(round).unwrap();
+            let epoch = if has_session { round } else { -1 };
+            let mut request = fetch::request(epoch, &[(0, round.into())]);
+            (request.max_wait_ms, request.topics[0].topic_id) = (60_000, topic_id);
+            encoded(&request, version)
+        };
+        let count = allocations(&mut rig, &[&fetch, &|_| produce.clone()]);
+        assert_eq!(count, 0, "version {version}");
+    }
+}

@@ -8,7 +8,7 @@ use crate::protocol::wire::messages::produce_fetch::{
 };
 
 /// A request of the broker's first session, with partitions of topic `t` and their offsets.
-fn request(session_epoch: i32, offsets: &[(i32, i64)]) -> FetchRequest<'static> {
+pub(super) fn request(session_epoch: i32, offsets: &[(i32, i64)]) -> FetchRequest<'static> {
     let partitions = offsets
         .iter()
         .map(|&(partition, fetch_offset)| FetchPartition {
