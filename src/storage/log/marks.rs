@@ -27,6 +27,8 @@ pub(in crate::storage) struct Marks {
     /// Where the durable records begin that only the journal has on disk.
     journaled_from: Option<Mark>,
     published: Mark,
+    /// Where the records begin that were published last.
+    newest: Mark,
 }
 
 impl Marks {
@@ -39,6 +41,7 @@ impl Marks {
             durable: end,
             journaled_from: None,
             published: end,
+            newest: end,
         }
     }
 
@@ -66,6 +69,11 @@ impl Marks {
     /// The end of what readers may see.
     pub(in crate::storage) fn published(&self) -> Mark {
         self.published
+    }
+
+    /// Where a reader continues that has waited at the end.
+    pub(in crate::storage) fn newest(&self) -> Mark {
+        self.newest
     }
 
     /// Whether everything written is durable.
@@ -143,6 +151,9 @@ impl Marks {
             FsyncPolicy::Always => self.durable,
             FsyncPolicy::EveryMs(_) | FsyncPolicy::Never => self.written,
         };
+        if end.offset > self.published.offset {
+            self.newest = self.published;
+        }
         if end.offset >= self.published.offset {
             self.published = end;
         }

@@ -5,6 +5,7 @@
 use crate::fs::Fs;
 
 use crate::storage::log::Log;
+use crate::storage::log::marks::Mark;
 use crate::storage::segment::lookup::{Found, Located, Look, Trail};
 use crate::storage::{Damage, Error};
 
@@ -33,6 +34,27 @@ impl<F: Fs> Log<F> {
         asked: i64,
         look: Look,
     ) -> Result<Option<(i64, Found)>, Error> {
+        // Compaction can rewrite any other segment.
+        let Mark {
+            offset,
+            base,
+            position,
+        } = self.marks.newest();
+        if offset == asked
+            && base == self.active.base
+            && let Some(Located::Found(found)) = self.with_view(base, |view, window| {
+                view.scan(
+                    window,
+                    (position, asked),
+                    asked,
+                    look,
+                    &mut Trail::default(),
+                )
+            })?
+            && found.head.first_offset == asked
+        {
+            return Ok(Some((base, found)));
+        }
         let mut offset = asked;
         let mut base = self.floor_base(offset);
         loop {

@@ -137,7 +137,7 @@ impl<F: Fs> View<'_, F> {
     }
 
     /// The fast way; `None` where something is odd.
-    fn scan(
+    pub(in crate::storage) fn scan(
         &self,
         window: &mut Window<'_>,
         (start, mut at_least): (u64, i64),
