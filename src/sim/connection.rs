@@ -187,9 +187,21 @@ impl Connection {
         path: &str,
         headers: &str,
     ) -> Result<serde_json::Value> {
+        self.http("GET", path, headers, "").await
+    }
+
+    /// The same with any method and a body, whose length `headers` must state.
+    pub(super) async fn http(
+        &mut self,
+        method: &str,
+        path: &str,
+        headers: &str,
+        body: &str,
+    ) -> Result<serde_json::Value> {
         self.send_line(&format!(
-            "GET {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r"
+            "{method} {path} HTTP/1.1\r\nHost: localhost\r\n{headers}\r"
         ));
+        self.send(body.as_bytes());
         let header = self
             .read(|input| memchr::memmem::find(input, b"\r\n\r\n").map(|at| at + 4))
             .await?;

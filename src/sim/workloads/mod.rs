@@ -4,6 +4,8 @@ mod counter;
 mod defaults;
 mod membership;
 mod queue;
+#[cfg(feature = "schemas")]
+mod schemas;
 mod security;
 mod topics;
 mod transactions;
@@ -18,4 +20,6 @@ pub(super) fn start(sim: &Sim) {
     queue::start(sim);
     topics::start(sim);
     transactions::start(sim);
+    #[cfg(feature = "schemas")]
+    schemas::start(sim);
 }
