@@ -1,0 +1,70 @@
+"""The checks of tests/containers/run, which provides the engine and the image."""
+
+import contextlib
+import pathlib
+import shutil
+import subprocess
+import sys
+
+from confluent_kafka import Consumer, Producer, TopicPartition
+
+HERE = pathlib.Path(__file__).parent
+TOOLS = pathlib.Path(sys.argv[1])
+
+
+def read(address, topic, partition, count):
+    consumer = Consumer({"bootstrap.servers": address, "group.id": "check"})
+    with contextlib.closing(consumer):
+        consumer.assign([TopicPartition(topic, partition, 0)])
+        return [message.value() for message in consumer.consume(count, timeout=60)]
+
+
+def exchange_a_record(address):
+    producer = Producer({"bootstrap.servers": address})
+    producer.produce("greetings", b"hello", partition=0)
+    assert producer.flush(60) == 0, address
+    assert read(address, "greetings", 0, 1) == [b"hello"]
+
+
+def with_program(*command):
+    """The program prints the address of its container, and stops that when stdin ends."""
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as program:
+        exchange_a_record(next(line.split()[1] for line in program.stdout if line.startswith("bootstrap ")))
+        program.communicate()
+    assert program.returncode == 0
+
+
+def compose():
+    for file in sorted(HERE.glob("compose/*.yml")):
+        command = [next(TOOLS.glob("compose/**/docker-compose")), "--progress", "quiet", "--project-name", file.stem, "--file", file]
+        # The second round has new containers and the first one's volume.
+        for count in (1, 2):
+            subprocess.run([*command, "up", "--detach", "--pull", "never"], check=True, timeout=300)
+            assert read("127.0.0.1:19092", "orders", 2, count) == [b"from the app"] * count, file
+            subprocess.run([*command, "down"], check=True, timeout=300)
+        print(f"{file.name}: ok", flush=True)
+
+
+def python():
+    from testcontainers.kafka import KafkaContainer
+
+    for container in (KafkaContainer("mini-broker:8.0.0"), KafkaContainer("mini-broker:8.0.0").with_kraft()):
+        with container:
+            exchange_a_record(container.get_bootstrap_server())
+
+
+def node():
+    with_program("node", shutil.copy(HERE / "node/main.mjs", TOOLS / "node"))
+
+
+def java():
+    with_program("java", "-XX:TieredStopAtLevel=1", "-cp", f"{TOOLS}/java/*", HERE / "java/Main.java")
+
+
+def go():
+    with_program(TOOLS / "go/main")
+
+
+for name in sys.argv[2:]:
+    {check.__name__: check for check in (compose, python, node, java, go)}[name]()
+    print(f"{name}: ok", flush=True)
