@@ -67,16 +67,15 @@ fn a_read_between_append_and_flush_costs_no_extra_sync() {
 }
 
 #[test]
-fn only_repeated_flushes_of_several_partitions_create_a_journal() {
+fn the_journal_is_created_after_64_synced_appends() {
     let mut rig = Rig::new(FsyncPolicy::Always);
     rig.create("a", 3, &[]);
-    for _ in 0..31 {
+    for _ in 0..63 {
         rig.put("a/0", "x");
-        put_all(&mut rig, "x");
     }
     rig.later(INTERVAL);
     assert!(!has_journal(&rig));
-    put_all(&mut rig, "x");
+    rig.put("a/0", "x");
     rig.later(INTERVAL);
     assert!(has_journal(&rig));
 }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::api::PartitionKey;
+use crate::api::{PartitionKey, SmallList};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::task::Task;
@@ -13,7 +13,8 @@ use crate::storage::data_dir::FORMAT_3;
 use crate::storage::journal::{self, Contents, Journal};
 use crate::storage::{Error, FsyncPolicy, SyncTarget};
 
-/// The journal is created once it would have saved this many syncs.
+/// The journal is created after so many appends were synced in their segments. It pays for a single partition too: a sync of a growing
+/// file also writes the file system's metadata.
 const SYNCS_BEFORE: usize = 64;
 
 /// The longest time until a journaled record's segment is synced.
@@ -34,7 +35,7 @@ struct Checkpoint {
 
 #[derive(Debug)]
 enum State<F: Fs> {
-    /// No files; counts the syncs that they would have saved.
+    /// No files; counts the synced appends.
     Absent(usize),
     Creating(Task<io::Result<()>>),
     Open(Journal<F>),
@@ -88,14 +89,16 @@ impl<F: Fs> Store<F> {
             return;
         }
         if let State::Absent(syncs) = &mut self.journal.state {
-            *syncs = syncs.saturating_add(dirty.len().saturating_sub(1));
+            *syncs = syncs.saturating_add(dirty.len());
             if *syncs >= self.journal.syncs_before {
                 self.durability.journal_due = Some(self.journal.not_before);
             }
             return;
         }
-        let mut written = dirty.to_vec();
-        written.retain(|&key| self.write_journaled(key).unwrap_or(false));
+        let written = dirty
+            .iter()
+            .filter(|&&key| self.write_journaled(key).unwrap_or(false));
+        let written: SmallList<_> = written.copied().collect();
         let State::Open(journal) = &mut self.journal.state else {
             return;
         };
@@ -114,7 +117,7 @@ impl<F: Fs> Store<F> {
         if journal.is_nearly_full() {
             *due = Duration::ZERO;
         }
-        for key in written {
+        for &key in &written {
             if let Some(partition) = self.partitions.get_mut(key) {
                 partition.log.note_journaled();
             }

@@ -107,6 +107,7 @@ fn startup_after_a_kill_reads_no_more_for_ten_times_the_synced_batches() {
     ] {
         let sim = Sim::new(0);
         sim.settings.borrow_mut().fsync = fsync;
+        sim.settings.borrow_mut().min_free_bytes = 0;
         sim.configure("segment.index.bytes", "10000");
         run(&sim, async move |sim| {
             let mut admin = sim.connect("admin").await;
@@ -116,6 +117,8 @@ fn startup_after_a_kill_reads_no_more_for_ten_times_the_synced_batches() {
             let mut read = Vec::new();
             for records in [4, 36] {
                 let mut client = sim.connect("producer").await;
+                // No room for a journal, which startup reads whole and which delays the recovery point.
+                sim.disk.borrow().files.set_capacity(Some(48 << 20));
                 for number in 0..4 * records {
                     let value = "x".repeat(5000);
                     client.must(&format!("PUT a/{} {value}", number % 4)).await;
