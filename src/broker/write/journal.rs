@@ -1,14 +1,13 @@
 //! Decides when the journal is created, written, checkpointed and removed. Appends that it does not take are synced in their segments.
 
 use std::io;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::api::{PartitionKey, SmallList};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::task::Task;
-use crate::fs::{File, Fs, OpenMode};
+use crate::fs::{Fs, OpenMode};
 use crate::storage::data_dir::FORMAT_3;
 use crate::storage::journal::{self, Contents, Journal};
 use crate::storage::{Error, FsyncPolicy, SyncTarget};
@@ -19,6 +18,9 @@ const SYNCS_BEFORE: usize = 64;
 
 /// The longest time until a journaled record's segment is synced.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A checkpoint writes a segment in pieces of this fraction of a journal file, 256 KiB, so that a commit queues after one of them at most.
+const CHECKPOINT_PIECES: usize = 32;
 
 /// The interval at which background tasks are polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -189,6 +191,7 @@ impl<F: Fs> Store<F> {
         let State::Open(journal) = &mut self.journal.state else {
             return Ok(());
         };
+        let piece = (self.journal.file_bytes / CHECKPOINT_PIECES) as u64;
         let checkpoint = self.journal.checkpoint.get_or_insert_with(|| {
             journal.switch();
             let keys = self
@@ -196,13 +199,13 @@ impl<F: Fs> Store<F> {
                 .keys_of(|partition| partition.log.needs_journal());
             let targets = keys.into_iter().filter_map(|key| {
                 let (path, target) = self.partitions.get(key)?.log.sync_target();
-                Some((path, (key, target)))
+                Some(((path, target), (key, target)))
             });
-            let (paths, targets): (Vec<PathBuf>, _) = targets.unzip();
+            let (files, targets): (Vec<_>, _) = targets.unzip();
             let task = self.fs.spawn(move |fs| {
-                paths
+                files
                     .iter()
-                    .map(|path| fs.open(path, OpenMode::Read)?.sync_data())
+                    .map(|(path, target)| target.sync(&fs.open(path, OpenMode::Read)?, piece))
                     .collect()
             });
             Checkpoint { targets, task }

@@ -16,7 +16,21 @@ use super::marks::Mark;
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SyncTarget {
     log: u64,
+    /// The position of the first unsynced byte.
+    start: u64,
     end: Mark,
+}
+
+impl SyncTarget {
+    /// Syncs the segment, with at most `piece` of its journaled bytes in the disk's queue at a time.
+    pub(crate) fn sync(&self, file: &impl File, piece: u64) -> io::Result<()> {
+        let mut position = self.start;
+        while position + piece < self.end.position {
+            file.finish_writeback(position, piece)?;
+            position += piece;
+        }
+        file.sync_data()
+    }
 }
 
 impl<F: Fs> Log<F> {
@@ -106,6 +120,7 @@ impl<F: Fs> Log<F> {
     pub(crate) fn sync_target(&self) -> (PathBuf, SyncTarget) {
         let target = SyncTarget {
             log: self.id,
+            start: self.marks.synced().position,
             end: self.marks.durable(),
         };
         (segment_file(&self.dir, self.active.base, "log"), target)
