@@ -98,6 +98,7 @@ impl Machine {
         sim.trace(format_args!("START"));
         sim.starts.update(|starts| starts + 1);
         sim.wall_clock_error.set(0);
+        sim.suspended_since.set(None);
         sim.up.set(true);
         let files = sim.disk.borrow().files.clone();
         let misses_file = sim.disk.borrow().hidden_file.is_some();
@@ -183,6 +184,9 @@ impl Machine {
             sim.suspended_steps.borrow_mut().insert(sim.step());
         }
         server.turn(now);
+        let since = sim.suspended_since.get().unwrap_or(sim.step());
+        sim.suspended_since
+            .set(server.broker.is_suspended().then_some(since));
         sim.sometimes("wait for memory", server.has_memory_waiters());
         let timeout = server
             .timeout()

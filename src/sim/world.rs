@@ -57,6 +57,8 @@ pub(super) struct World {
     pub(super) step_times: RefCell<Vec<i64>>,
     /// The steps in which the broker may have reloaded its queues, which ends their locks.
     pub(super) suspended_steps: RefCell<BTreeSet<Step>>,
+    /// The step since which every turn has ended with suspended coordinators.
+    pub(super) suspended_since: Cell<Option<Step>>,
     pub(super) next_wakeup: Cell<i64>,
     pub(super) wall_clock_error: Cell<i64>,
     pub(super) starts: Cell<u32>,
@@ -111,6 +113,7 @@ impl Sim {
             report: RefCell::default(),
             step_times: RefCell::new(vec![0]),
             suspended_steps: RefCell::default(),
+            suspended_since: Cell::default(),
             next_wakeup: Cell::default(),
             wall_clock_error: Cell::default(),
             starts: Cell::default(),

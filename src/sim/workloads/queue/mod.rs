@@ -181,6 +181,12 @@ impl Queue {
             (1..=self.delivery_limit).contains(&count),
             "{sim:?}: delivery {count} of {job}"
         );
+        assert!(
+            sim.suspended_since
+                .get()
+                .is_none_or(|since| since >= requested),
+            "{sim:?}: {job} used up a delivery while no result could be stored"
+        );
         sim.sometimes("redelivered job", count > 1);
         let lease_end = sim.time_of(requested) + LOCK_MS;
         deliveries.push(Delivery {
