@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{ApiError, Target};
+use crate::api::{ApiError, PartitionKey, Target};
+use crate::broker::partition::Partition;
 use crate::broker::store::Store;
 use crate::fs::{Fs, may_be_transient};
 use crate::storage::Error;
@@ -43,13 +44,28 @@ impl<F: Fs> Store<F> {
             histories.append(&mut stored.histories);
         }
         let checkpoints = &self.context.checkpoints;
-        checkpoints.set_leader_epochs(&LeaderEpochs { current, histories });
+        checkpoints.update_leader_epochs(|epochs| *epochs = LeaderEpochs { current, histories });
         if !checkpoints.is_read_only()
             && let Err(error) = checkpoints.store_leader_epochs()
         {
             log::error!("appends are refused until the leader epoch can be stored: {error}");
         }
         Ok(())
+    }
+
+    /// Begins the current epoch in a log that was offline at startup.
+    pub(super) fn join_leader_epoch(&mut self, key: PartitionKey) {
+        if let Some(Partition {
+            log, topic, number, ..
+        }) = self.partitions.get_mut(key)
+            && let Some(topic) = self.topics.get(*topic)
+        {
+            self.context.checkpoints.update_leader_epochs(|epochs| {
+                log.epochs.begin(epochs.current, log.log_end_offset());
+                let history = log.epochs.clone();
+                epochs.histories.insert((topic.uuid, *number), history);
+            });
+        }
     }
 
     /// The leader epoch of all partitions.

@@ -263,14 +263,20 @@ impl<F: Fs> Store<F> {
             match self.open_logs(name, number..number + 1, config, start, now) {
                 Ok(opened) => logs.extend(opened),
                 Err(error)
-                    if file.partitions == 1 || is_internal(name) || is_machine_wide(&error) =>
+                    if !error.is_disk_full()
+                        && (file.partitions == 1
+                            || is_internal(name)
+                            || is_machine_wide(&error)) =>
                 {
                     return Err(error);
                 }
                 Err(error) => {
-                    log::error!(
-                        "topic={name} partition={number} is offline: {error}; fix that and restart the broker"
-                    );
+                    let remedy = if error.is_disk_full() {
+                        "free some space"
+                    } else {
+                        "fix that and restart the broker"
+                    };
+                    log::error!("topic={name} partition={number} is offline: {error}; {remedy}");
                     let root = &self.settings.data_dir;
                     logs.push(Log::offline(
                         &self.context,
@@ -331,7 +337,7 @@ impl<F: Fs> Store<F> {
             if self
                 .partitions
                 .get(key)
-                .is_some_and(|found| found.log.has_failed())
+                .is_some_and(|found| found.log.has_failed() || found.log.is_full())
             {
                 self.fail_sync(key, &Error::ReadOnly);
             }

@@ -106,7 +106,11 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// `STORAGE`: the start could not read them.
     pub(in crate::broker) fn check_commits(&self) -> Result<(), ApiError> {
-        self.check_state(OFFSETS)
+        if self.durability.are_groups_unloaded {
+            self.check_state(OFFSETS)?;
+            self.check_state_logs()?;
+        }
+        Ok(())
     }
 
     /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and `Broker::end_turn`.

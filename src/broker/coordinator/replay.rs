@@ -24,7 +24,7 @@ pub(super) struct StoredOffsets {
     configs: BTreeMap<String, GroupOverrides>,
 }
 
-/// What only startup restores.
+/// What only the first load restores.
 #[derive(Debug, Default)]
 pub(super) struct StoredMembers {
     classic: classic::ReplayedGroups,

@@ -68,6 +68,7 @@ impl<F: Fs> Broker<F> {
                 }
             }
             None => {
+                self.store.durability.are_groups_unloaded = true;
                 self.store.durability.has_unstored_rewinds =
                     !is_clean && self.store.settings.fsync != FsyncPolicy::Always;
             }
@@ -104,7 +105,9 @@ impl<F: Fs> Broker<F> {
 impl<F: Fs> Coordinator<'_, F> {
     /// Takes a log offline that startup could not replay.
     fn if_readable<T>(&mut self, log: StateLog, replayed: Result<T, Error>) -> Option<T> {
-        if let Err(error) = &replayed {
+        if let Err(error) = &replayed
+            && self.store.check_state(log).is_ok()
+        {
             log::error!("{} could not be read: {error}", log.contents);
             self.store
                 .unserved
@@ -210,8 +213,9 @@ impl<F: Fs> Coordinator<'_, F> {
     /// Replaces the state in memory, unless a log cannot be read.
     fn reload(&mut self, now: Now) {
         match (self.replay_groups(), self.replay_transactions()) {
-            (Ok((offsets, _)), Ok(states)) => {
-                self.restore_offsets(offsets, None, now);
+            (Ok((offsets, members)), Ok(states)) => {
+                let is_first = std::mem::take(&mut self.store.durability.are_groups_unloaded);
+                self.restore_offsets(offsets, is_first.then_some(members), now);
                 self.restore_transactions(states, now);
             }
             (Err(error), _) => drop(

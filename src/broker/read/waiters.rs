@@ -372,6 +372,20 @@ impl Waiters {
         }
     }
 
+    /// Every tail that follows the partition ends with the error.
+    pub(in crate::broker) fn end_tails(&mut self, key: PartitionKey, error: &ApiError) {
+        let mut last = None;
+        while let Some((connection, _)) = self.waiter_after(key, last) {
+            last = Some(connection);
+            if self
+                .get(connection)
+                .is_some_and(|waiter| matches!(waiter.wait, Wait::Tail(_)))
+            {
+                self.end_one(connection, error.clone());
+            }
+        }
+    }
+
     /// One connection ends with the error, whatever it waits for.
     pub(in crate::broker) fn end_one(&mut self, connection: ConnectionId, error: ApiError) {
         self.set_deadline(connection, None);

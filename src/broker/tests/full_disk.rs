@@ -194,6 +194,7 @@ fn a_torn_end_is_put_aside_though_the_disk_is_full_at_a_sync_of_the_start() {
         let log = Path::new("/data/a-0/00000000000000000000.log");
         let file = rig.mem.open(log, OpenMode::Write).unwrap();
         file.write_all_at(b"torn", file.len().unwrap()).unwrap();
+        file.sync_data().unwrap();
         let fs = FaultFs::new(rig.mem.kill());
         fs.arm(Fault {
             at,
@@ -279,4 +280,110 @@ fn group_metadata_is_stored_in_order_whichever_operation_fails() {
             "at {at}: {stored:?}"
         );
     }
+}
+
+/// A start after `mem` has crashed, in which every sync finds the disk full.
+fn start_without_room(rig: &Rig, mem: MemFs) -> Rig {
+    let fs = FaultFs::new(mem);
+    fs.arm(Fault {
+        at: 0,
+        from_then_on: true,
+        kind: FaultKind::NoSpaceAtSync,
+        reads: false,
+    });
+    Rig::start_on(fs, rig.settings.clone(), 1_000_000).unwrap()
+}
+
+fn commit(rig: &mut Rig, offset: i64) {
+    let commit = Request::Commit {
+        group: b"g",
+        target: target_of("a/0"),
+        offset: OffsetSpec::Offset(offset),
+    };
+    assert!(matches!(rig.handle(ALICE, &commit), Outcome::Commit(Ok(_))));
+    rig.turn();
+}
+
+fn committed(rig: &Rig) -> Option<i64> {
+    let commit = rig.broker.committed_offset("g", "a", 0);
+    commit.map(|commit| commit.offset)
+}
+
+#[test]
+fn logs_that_a_full_disk_kept_offline_come_online_when_there_is_room() {
+    for partitions in [1, 2] {
+        let mut rig = Rig::new(FsyncPolicy::Always);
+        rig.create("a", partitions, &[]);
+        rig.put("a/0", "old");
+        commit(&mut rig, 1);
+        rig.put("a/0", "good");
+        let mut rig = start_without_room(&rig, rig.mem.kill());
+        for _ in 0..3 {
+            let error = rig.error(&read("a/0", OffsetSpec::Earliest, 0));
+            assert_eq!(error.code, ErrorCode::Storage);
+            assert!(rig.broker.is_suspended());
+            rig.later(RETRY);
+        }
+        rig.fs.disarm();
+        for _ in 0..30 {
+            rig.later(RETRY / 10);
+            // The offsets log is online before the reload.
+            assert_eq!(
+                rig.broker.store.check_commits().is_ok(),
+                committed(&rig).is_some()
+            );
+        }
+        assert_eq!(committed(&rig), Some(1));
+        assert_eq!(rig.put("a/0", "next"), (0, 2));
+        commit(&mut rig, 2);
+        assert!(matches!(rig.sync(), Response::Done));
+        assert_eq!(rig.stat("damaged_partitions"), 0);
+        assert_eq!(rig.crashed().values("a/0"), ["old", "good", "next"]);
+    }
+}
+
+#[test]
+fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    rig.create("a", 2, &[]);
+    rig.put("a/0", "good");
+    rig.put("a/0", "lost");
+    commit(&mut rig, 2);
+    let mut rig = rig.restarted();
+    let old_epoch = rig.broker.store.leader_epoch();
+    // Only this log has unsynced records, and a crash has taken the second.
+    let path = Path::new("/data/a-0/00000000000000000000.log");
+    let log = rig.mem.open(path, OpenMode::Write).unwrap();
+    log.set_len(log.len().unwrap() / 2).unwrap();
+    log.sync_data().unwrap();
+    let checkpoints = &rig.broker.store.context.checkpoints;
+    let points = "__consumer_offsets 0 99\na 0 0\na 1 0\n".replace(
+        "99",
+        &checkpoints
+            .recovery_point("__consumer_offsets", 0)
+            .unwrap()
+            .to_string(),
+    );
+    checkpoints
+        .replace_text(Path::new("/data/recovery-point"), &points)
+        .unwrap();
+    rig = start_without_room(&rig, rig.mem.kill());
+    assert_eq!(committed(&rig), Some(2));
+    let all = Request::Tail(TailFrom::All(b"a", OffsetSpec::Earliest));
+    assert!(matches!(rig.handle(BOB, &all), Outcome::Streaming(_)));
+    rig.fs.disarm();
+    rig.pass(RETRY);
+    rig.broker.tick(&rig.clock);
+    assert!(rig.append("a/0", None, "too early").is_err());
+    rig.ready();
+    assert!(matches!(rig.resume(BOB), Resumed::Ended(_)));
+    for _ in 0..2 {
+        rig.later(RETRY);
+    }
+    assert_eq!(rig.put("a/0", "next"), (0, 1));
+    rig.sync();
+    let mut rig = rig.crashed();
+    assert_eq!(committed(&rig), Some(1));
+    let end = rig.broker.store.end_of_epoch(target_of("a/0"), old_epoch);
+    assert_eq!(end.unwrap().unwrap().1, 1);
 }

@@ -125,8 +125,10 @@ impl<F: Fs> Store<F> {
                 .ok()
                 .and_then(|number| keys.get(number));
             let partition = key.and_then(|&key| partitions.get(key));
-            partition
-                .is_some_and(|p| p.failure.is_none() && (!p.log.is_read_only() || p.log.is_full()))
+            partition.is_some_and(|p| {
+                p.failure.is_none()
+                    && (!p.log.is_read_only() || p.log.is_full() && !p.log.is_offline())
+            })
         };
         let number = topic.sticky.choose(self.turn, count, is_open);
         topic

@@ -115,7 +115,12 @@ impl<F: Fs> Store<F> {
 
     /// Fails with `STORAGE` if startup could not open or replay the log.
     pub(in crate::broker) fn check_state(&self, log: StateLog) -> Result<(), ApiError> {
-        self.check_served(log.topic.as_bytes())
+        self.check_served(log.topic.as_bytes())?;
+        let partition = self
+            .state_partition(log)
+            .and_then(|key| self.partitions.get(key));
+        let online = partition.map_or(Ok(()), |partition| partition.log.check_online());
+        online.map_err(|error| errors::of_system(&error))
     }
 
     /// Passes every record to `apply`, oldest first. Corrupt ranges are logged and skipped.

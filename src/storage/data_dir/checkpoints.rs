@@ -51,10 +51,9 @@ pub struct Checkpoints<F: Fs> {
     durable_format: Cell<u32>,
     /// Whether the last write of the format failed, so that what the file shows may not be durable.
     is_format_doubtful: Cell<bool>,
-    /// The leader epoch of this start.
-    leader_epoch: Cell<i32>,
-    /// The text of `leader-epochs`, until it is on disk.
-    unstored_epochs: RefCell<Option<String>>,
+    /// The contents of `leader-epochs` for this start.
+    epochs: RefCell<LeaderEpochs>,
+    has_unstored_epochs: Cell<bool>,
 }
 
 impl<F: Fs> Checkpoints<F> {
@@ -72,8 +71,8 @@ impl<F: Fs> Checkpoints<F> {
             is_read_only: Cell::new(false),
             durable_format: Cell::new(0),
             is_format_doubtful: Cell::new(false),
-            leader_epoch: Cell::new(0),
-            unstored_epochs: RefCell::new(None),
+            epochs: RefCell::default(),
+            has_unstored_epochs: Cell::new(false),
         }
     }
 
@@ -353,13 +352,13 @@ impl<F: Fs> Checkpoints<F> {
 
     /// The leader epoch of this start; 0 where no broker has begun one.
     pub(crate) fn leader_epoch(&self) -> i32 {
-        self.leader_epoch.get()
+        self.epochs.borrow().current
     }
 
-    /// Takes the epochs of this start. No log is written until [`Self::store_leader_epochs`] succeeds.
-    pub(crate) fn set_leader_epochs(&self, epochs: &LeaderEpochs) {
-        self.leader_epoch.set(epochs.current);
-        self.unstored_epochs.replace(Some(epochs.text()));
+    /// Changes the epochs of this start. No log is written until [`Self::store_leader_epochs`] succeeds.
+    pub(crate) fn update_leader_epochs(&self, update: impl FnOnce(&mut LeaderEpochs)) {
+        update(&mut self.epochs.borrow_mut());
+        self.has_unstored_epochs.set(true);
     }
 
     /// Makes the epochs durable, unless they are. It leaves `spare` to the operations that free space.
@@ -367,11 +366,10 @@ impl<F: Fs> Checkpoints<F> {
     /// # Errors
     /// An I/O error; no record may be written then.
     pub(crate) fn store_leader_epochs(&self) -> Result<(), Error> {
-        let mut unstored = self.unstored_epochs.borrow_mut();
-        if let Some(text) = &*unstored {
+        if self.has_unstored_epochs.get() {
             self.raise_format(FORMAT_4, "leader epochs")?;
-            self.try_replace(&self.root.join(LEADER_EPOCHS), text)?;
-            *unstored = None;
+            self.try_replace(&self.root.join(LEADER_EPOCHS), &self.epochs.borrow().text())?;
+            self.has_unstored_epochs.set(false);
         }
         Ok(())
     }

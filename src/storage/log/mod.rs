@@ -442,7 +442,7 @@ impl<F: Fs> Log<F> {
 
     /// Whether damage was met in it, at the start or by a read.
     pub fn is_damaged(&self) -> bool {
-        self.health.is_damaged
+        self.health.is_damaged || self.health.offline_cause.is_some()
     }
 
     /// The first offset that readers may ask for.

@@ -69,6 +69,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// A placeholder for a partition that [`Log::open`] failed on with `cause`. It refuses reads and appends, and changes no file or checkpoint.
+    /// If the cause is a full disk, [`Log::reopen`] tries again.
     ///
     /// # Errors
     /// The data directory itself cannot be read.
@@ -89,7 +90,7 @@ impl<F: Fs> Log<F> {
         let last = opening.stand_in(end).map_err(Error::io("open", data_dir))?;
         let (mut log, _) = opening.finish(context, Listing::default(), last, end)?;
         log.earliest = start;
-        log.health.is_damaged = true;
+        log.health.is_full = cause.is_disk_full();
         log.health.offline_cause = Some(cause.to_string().into());
         Ok(log)
     }
@@ -120,7 +121,7 @@ impl<F: Fs> Log<F> {
     /// Lets a log take appends again in which a sync found the disk full ([`Log::is_full`]), if there is room now.
     ///
     /// The system may have dropped what it could not write, and a later sync would not tell. So records that were refused are cut off, and others are written anew.
-    /// Then the log is opened as after a crash, from what the disk has. Returns whether acknowledged records are lost.
+    /// Then the log is opened as after a crash, from what the disk has. Returns whether acknowledged records are lost. An offline log is only opened, as by a start.
     ///
     /// # Errors
     /// There is still no room; or another error, after which the log is read-only until a restart.
@@ -139,6 +140,9 @@ impl<F: Fs> Log<F> {
     }
 
     fn write_anew(&mut self) -> Result<(), Error> {
+        if self.is_offline() {
+            return Ok(());
+        }
         let (durable, active) = (self.marks.durable(), self.active.base);
         if self.context.fsync == FsyncPolicy::Always {
             let path = segment_file(&self.dir, active, "log");
@@ -172,14 +176,14 @@ impl<F: Fs> Log<F> {
     }
 
     fn open_anew(&mut self, now_ms: i64) -> Result<bool, Error> {
-        let end = self.marks.published().offset;
+        let end = (!self.is_offline()).then(|| self.marks.published().offset);
         // Index files may be cut, and nothing may be mapped over what goes.
         self.active.unmap_indexes();
         self.unsynced.give_up();
         self.context.handles.forget_log(self.id);
         let name = (self.topic.as_str(), self.partition);
         let opening = Opening::new(&self.context, name, self.dir.clone(), self.config, now_ms);
-        let (mut log, report) = opening.run(&self.context, false, Some(end))?;
+        let (mut log, report) = opening.run(&self.context, false, end)?;
         if log.health.is_read_only {
             return Err(log.refusal());
         }
@@ -191,9 +195,10 @@ impl<F: Fs> Log<F> {
             log.producers.await_refused(&self.producers, refused);
         }
         // SYNC fails from now on if records are lost, so the partition must not look healthy.
-        log.health.is_damaged |= self.health.is_damaged || report.damaged > 0;
+        let has_lost = end.is_some() && report.damaged > 0;
+        log.health.is_damaged |= self.health.is_damaged || has_lost;
         *self = log;
-        Ok(report.damaged > 0)
+        Ok(has_lost)
     }
 }
 
@@ -254,13 +259,9 @@ impl<'o, F: Fs> Opening<'o, F> {
         let floor = floor.max(reopened_at.unwrap_or(0));
         let last = self.open_segments(&listing, floor, is_clean)?;
         if let Some(error) = self.failed_sync.take() {
-            if reopened_at.is_some() {
+            // A power cut could still take records that readers would see.
+            if reopened_at.is_some() || self.next_offset(&last, floor) > self.recovery_point {
                 return Err(error);
-            }
-            if self.next_offset(&last, floor) > self.recovery_point {
-                // A power cut could still take records that readers would see. This concerns one partition, also on a full disk.
-                let cause = io::Error::other(error.to_string());
-                return Err(Error::io("recovery", &self.dir)(cause));
             }
             log::error!("{} refuses appends: {error}", self.label());
         }
