@@ -276,7 +276,9 @@ fn with_failing_index(kind: FaultKind, script: impl AsyncFn(&Sim, Burst) + Copy 
         let sim = Sim::new(0);
         sim.spawn("script", async move |sim| {
             let client = &mut sim.connect("script").await;
-            client.must("CREATE a index.interval.bytes=1").await;
+            client
+                .must("CREATE a index.interval.bytes=1 record.version=2")
+                .await;
             for _ in 0..3 {
                 client.must("PUT a value").await;
             }
@@ -305,7 +307,12 @@ fn no_index_gets_a_gap_when_startup_cannot_rebuild_it() {
             "",
         );
         sim.disk.borrow_mut().bursts.push_back(burst);
-        drop(sim.connect("script").await.command("PUT a value").await);
+        let client = &mut sim.connect("script").await;
+        for _ in 0..2 {
+            drop(client.command("PUT a value").await);
+            // The recovery point moves past the record.
+            sim.sleep(2000).await;
+        }
     });
 }
 
@@ -313,7 +320,7 @@ fn no_index_gets_a_gap_when_startup_cannot_rebuild_it() {
 fn an_index_that_can_be_neither_synced_nor_removed_is_rebuilt_at_its_first_use() {
     with_failing_index(FaultKind::Io, async |sim, burst| {
         let client = &mut sim.connect("script").await;
-        client.must("ALTER a record.version=3").await;
+        client.must("ALTER a segment.bytes=130").await;
         let burst = Burst {
             failures: 4,
             ..burst
