@@ -264,3 +264,19 @@ fn a_loss_that_an_older_release_marked_with_a_torn_file_stays_a_loss() {
         }
     }
 }
+
+#[test]
+fn a_gap_from_a_power_cut_does_not_become_damage_when_compaction_is_turned_off() {
+    let configs = [("segment.bytes", "4500"), ("cleanup.policy", "compact")];
+    let rig = filled(FsyncPolicy::Never, 1, &configs);
+    edit(&rig.mem, FIRST_LOG, |log| log.truncate(log.len() / 2));
+    edit(&rig.mem, RECOVERY_POINT, |text| *text = b"a 0 0\n".to_vec());
+    let mut rig = restart(rig.killed(), |mem| {
+        edit(mem, "/data/topics/a", |text| {
+            let changed = String::from_utf8_lossy(text).replace("=compact", "=delete");
+            *text = changed.into_bytes();
+        });
+    });
+    let response = rig.reply(&read("a/0", OffsetSpec::Offset(2), 0));
+    assert_eq!(values(&response).len(), 2);
+}

@@ -129,14 +129,17 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     fn note_short_segments(&mut self, cleaned: &mut Cleaned) {
-        let may_have_gaps = self.config.cleanup.compacts() || cleaned.is_there();
         for short in std::mem::take(&mut self.short) {
             let (good, length) = short.bytes;
-            if !short.is_certain && (may_have_gaps || cleaned.is_short(short.base)) {
+            if !short.is_certain && (cleaned.is_there() || cleaned.is_short(short.base)) {
                 continue;
             }
             let Range { start, end } = short.missing;
             cleaned.note_short(short.base, short.bytes, start.abs_diff(short.base));
+            // Compaction elsewhere may have made the gap. It is recorded all the same, because the cleanup policy can change.
+            if !short.is_certain && self.config.cleanup.compacts() {
+                continue;
+            }
             self.report.damaged += 1;
             self.report.torn_bytes += length - good;
             self.health.is_damaged |= !self.is_loss_allowed(false);
