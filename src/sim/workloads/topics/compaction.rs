@@ -7,6 +7,7 @@ use super::Topic;
 use super::history::RECORD_OVERHEAD;
 use crate::fs::Fs;
 use crate::sim::connection::{Connection, Result};
+use crate::sim::damage::list;
 
 /// Each record with this key and size fills a segment, so that the earlier ones can be compacted.
 const FILLER_KEY: &str = "filler";
@@ -15,6 +16,9 @@ const FILLER_BYTES: usize = 400;
 /// Rounds of about a second. A healthy partition needs three: to remove values, tombstones and files.
 const ROUNDS_MAX: usize = 12;
 
+/// One cleaner serves all partitions, and every file takes it some turns. So many files add a round.
+const FILES_PER_ROUND: usize = 100;
+
 /// Compacts the topic until each key has one record, no tombstone is left, and the files hold little else. The history is void afterwards.
 pub(super) async fn check_that_it_finishes(topic: &Topic) -> Result {
     let (sim, name) = (&topic.sim, topic.name);
@@ -22,6 +26,9 @@ pub(super) async fn check_that_it_finishes(topic: &Topic) -> Result {
     let settings = "cleanup.policy=compact segment.bytes=600 min.cleanable.dirty.ratio=0 delete.retention.ms=500";
     client.command(&format!("ALTER {name} {settings}")).await?;
     let mut partitions: Vec<_> = (0..topic.partitions.get()).collect();
+    let disk = sim.disk.borrow().files.clone();
+    let files = list(&disk, Path::new("/data")).flat_map(|dir| list(&disk, &dir));
+    let rounds_max = ROUNDS_MAX + files.count() / FILES_PER_ROUND;
     for round in 1.. {
         for partition in &partitions {
             let value = "x".repeat(FILLER_BYTES);
@@ -32,7 +39,7 @@ pub(super) async fn check_that_it_finishes(topic: &Topic) -> Result {
         sim.sleep(1200).await;
         for partition in std::mem::take(&mut partitions) {
             if let Some(what) = remaining_work(client, topic, partition).await? {
-                assert!(round < ROUNDS_MAX, "{sim:?}: {name}/{partition} {what}");
+                assert!(round < rounds_max, "{sim:?}: {name}/{partition} {what}");
                 partitions.push(partition);
             }
         }
