@@ -84,7 +84,7 @@ pub mod protocol;
 #[doc(hidden)]
 pub mod record;
 #[cfg(feature = "schemas")]
-#[allow(dead_code, unused_imports, reason = "the registry is its only user")]
+#[allow(dead_code, reason = "only the commands encode records")]
 mod schema;
 #[cfg(feature = "broker")]
 mod session;

@@ -344,9 +344,7 @@ impl<'t> Sink<'t> {
 
     fn send(&mut self, place: Place, message: &Message<'_>) -> Result<(), Failure> {
         let encode = |name: &str, encoder: Option<&Encoder>, json: Option<&[u8]>| {
-            let bytes = encoder
-                .zip(json)
-                .map(|(encoder, json)| encoder.encode(json));
+            let bytes = encoder.zip(json).map(|(with, json)| with.encode(json));
             let failure = |reason| Failure::Failed(format!("{place}: the {name} {reason}"));
             bytes.transpose().map_err(failure)
         };

@@ -18,7 +18,7 @@ use crate::schema::SCHEMA_BYTES_MAX;
 use super::failure::with_cli_advice;
 use super::online::{Connect, Rows, print_out};
 use super::{Failure, start_words};
-use registry::{Reference, Registered, escaped};
+use registry::{Registered, escaped};
 
 /// List, show, check or register schemas.
 #[derive(Debug, clap::Args)]
@@ -77,23 +77,24 @@ struct Candidate {
     language: Option<String>,
     /// A type, import or `$ref` that another subject defines, by default in its latest version; repeat for more
     #[arg(long, value_name = "NAME=SUBJECT[@VERSION]", value_parser = reference)]
-    reference: Vec<Reference>,
+    reference: Vec<Value>,
     #[command(flatten)]
     connect: Connect,
 }
 
-fn reference(text: &str) -> Result<Reference, &'static str> {
+#[derive(serde::Deserialize)]
+struct Verdict {
+    is_compatible: bool,
+    messages: Vec<String>,
+}
+
+fn reference(text: &str) -> Result<Value, &'static str> {
     let (name, target) = text.split_once('=').ok_or("use NAME=SUBJECT[@VERSION]")?;
     let (subject, version) = target
         .rsplit_once('@')
         .and_then(|(subject, version)| Some((subject, version.parse().ok()?)))
         .unwrap_or((target, -1));
-    let (name, subject) = (name.to_owned(), subject.to_owned());
-    Ok(Reference {
-        name,
-        subject,
-        version,
-    })
+    Ok(json!({"name": name, "subject": subject, "version": version}))
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -115,21 +116,14 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 Some(id) => format!("/schemas/ids/{id}"),
                 None => format!("/subjects/{subject}/versions/{}", escaped(version)),
             };
-            let found: Registered = request(connect, &path, None)?;
+            let found: Registered = call(connect, &path, None)?;
             print_out(format!("{}\n", found.schema.trim_end()).as_bytes())?;
         }
         Action::Check(candidate) => {
-            let verdict: Value = candidate.post("/compatibility")?;
-            let reasons = verdict
-                .get("messages")
-                .and_then(Value::as_array)
-                .into_iter();
-            let reasons: Vec<_> = reasons.flatten().filter_map(Value::as_str).collect();
-            if verdict.get("is_compatible") != Some(&Value::Bool(true)) {
-                let reasons = reasons.join("; ");
-                return Err(Failure::Failed(format!(
-                    "the schema is incompatible: {reasons}"
-                )));
+            let verdict: Verdict = candidate.post("/compatibility")?;
+            if !verdict.is_compatible {
+                let reasons = verdict.messages.join("; ");
+                return Err(Failure::Failed(format!("incompatible: {reasons}")));
             }
         }
         Action::Register(candidate) => {
@@ -140,13 +134,9 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn request<T: DeserializeOwned>(
-    connect: &Connect,
-    path: &str,
-    body: Option<&str>,
-) -> Result<T, Failure> {
-    connect.admin()?;
-    registry::request(&connect.endpoint()?, path, body).map_err(|error| match error {
+fn call<T: DeserializeOwned>(to: &Connect, path: &str, body: Option<&str>) -> Result<T, Failure> {
+    to.admin()?;
+    registry::request(&to.endpoint()?, path, body).map_err(|error| match error {
         Error::Refused(refusal) if refusal.message.contains("_REQUIRED: ") => {
             Failure::Failed(with_cli_advice(&refusal.message.replacen(':', "", 1)))
         }
@@ -158,7 +148,7 @@ fn request<T: DeserializeOwned>(
 fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), Failure> {
     let (prefix, only_latest) = (escaped(subject.unwrap_or(":*:")), subject.is_none());
     let path = format!("/schemas?subjectPrefix={prefix}&latestOnly={only_latest}");
-    let mut all: Vec<Registered> = request(connect, &path, None)?;
+    let mut all: Vec<Registered> = call(connect, &path, None)?;
     all.retain(|each| subject.is_none_or(|subject| each.subject == subject));
     if let Some(subject) = subject.filter(|_| all.is_empty()) {
         return Err(Failure::Failed(format!(
@@ -186,16 +176,11 @@ impl Candidate {
             .map_err(|error| Failure::Failed(format!("cannot read {name}: {error}")))?;
         let text = text.trim_start_matches('\u{feff}');
         let document: Value = serde_json::from_str(text).unwrap_or_default();
+        let has = |member: &str| document.get(member).is_some();
         let language = match &self.language {
             Some(language) => language.as_str(),
             None if self.file.extension().is_some_and(|end| end == "proto") => "protobuf",
-            None if document
-                .get("$schema")
-                .or(document.get("properties"))
-                .is_some() =>
-            {
-                "json"
-            }
+            None if has("$schema") || has("properties") => "json",
             None => "avro",
         };
         let body = json!({"schema": text, "schemaType": language.to_uppercase(), "references": self.reference});
@@ -205,10 +190,8 @@ impl Candidate {
                 "{name} exceeds the limit of {SCHEMA_BYTES_MAX} bytes; split the schema with references"
             )));
         }
-        let path = format!(
-            "{root}/subjects/{}/versions?verbose=true",
-            escaped(&self.subject)
-        );
-        request(&self.connect, &path, Some(&body))
+        let subject = escaped(&self.subject);
+        let path = format!("{root}/subjects/{subject}/versions?verbose=true");
+        call(&self.connect, &path, Some(&body))
     }
 }

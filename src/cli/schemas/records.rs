@@ -8,7 +8,7 @@ use crate::client::{Endpoint, Error, Fetched};
 use crate::json;
 use crate::schema::{Framed, KEY_HEADER, Schema, SchemaId, VALUE_HEADER};
 
-use super::registry::{escaped, load};
+use super::registry::{Loaded, escaped, load};
 
 /// Of one key or value, and of its JSON.
 const DECODED_BYTES_MAX: usize = 64 << 20;
@@ -20,24 +20,22 @@ const CACHED_MAX: usize = 1024;
 const RETRY: Duration = Duration::from_secs(5);
 
 /// The id of the schema and the JSON, or the reason for failure. `None` for null, and for a key without a schema id.
-pub(in crate::cli) type Decoded = Option<Result<(i32, String), String>>;
+pub(crate) type Decoded = Option<Result<(i32, String), String>>;
 
-type Cached = (Instant, Result<(i32, Schema), String>);
-
-pub(in crate::cli) struct Decoder {
+pub(crate) struct Decoder {
     endpoint: Endpoint,
     /// Keys and values have different subjects, which may be in different contexts.
-    schemas: HashMap<(&'static str, SchemaId), Cached>,
+    schemas: HashMap<(&'static str, SchemaId), (Instant, Loaded)>,
 }
 
 impl Decoder {
-    pub(in crate::cli) fn new(endpoint: Endpoint) -> Self {
+    pub(crate) fn new(endpoint: Endpoint) -> Self {
         let schemas = HashMap::new();
         Self { endpoint, schemas }
     }
 
     /// `part` is `key` or `value`.
-    pub(in crate::cli) fn decode(
+    pub(crate) fn decode(
         &mut self,
         record: &Fetched<'_>,
         part: &'static str,
@@ -53,7 +51,8 @@ impl Decoder {
             return Ok((!is_plain).then(|| Err("it has no schema id".to_owned())));
         };
         let key = (part, framed.id);
-        let is_fresh = |(since, schema): &Cached| schema.is_ok() || since.elapsed() < RETRY;
+        let is_fresh =
+            |(since, found): &(Instant, Loaded)| found.is_ok() || since.elapsed() < RETRY;
         if !self.schemas.get(&key).is_some_and(is_fresh) {
             let subject = escaped(record.topic);
             let path = match framed.id {
@@ -75,24 +74,19 @@ impl Decoder {
 }
 
 /// Appends the line of `--json`, in which a decoded key or value is JSON instead of a string.
-pub(in crate::cli) fn write_json(
-    record: &Fetched<'_>,
-    [key, value]: &[Decoded; 2],
-    out: &mut Vec<u8>,
-) {
+pub(crate) fn write_json(record: &Fetched<'_>, [key, value]: &[Decoded; 2], out: &mut Vec<u8>) {
     json::object(out, |object| {
         object
             .number("partition", record.partition)
             .number("offset", record.offset)
             .number("timestamp", record.timestamp);
         for (name, bytes, decoded) in [("key", record.key, key), ("value", record.value, value)] {
+            let error = format!("{name}_error");
             match decoded {
                 Some(Ok((id, json))) => object
                     .value(name, |out| out.extend_from_slice(json.as_bytes()))
                     .number(&format!("{name}_schema_id"), *id),
-                Some(Err(reason)) => object
-                    .bytes(name, bytes)
-                    .text(&format!("{name}_error"), reason),
+                Some(Err(why)) => object.bytes(name, bytes).text(&error, why),
                 None => object.bytes(name, bytes),
             };
         }
@@ -105,31 +99,28 @@ pub(in crate::cli) fn write_json(
 
 /// The latest schema of a subject.
 #[derive(Debug)]
-pub(in crate::cli) struct Encoder {
-    id: i32,
-    schema: Schema,
+pub(crate) struct Encoder {
+    /// With its id.
+    schema: (i32, Schema),
     message: Option<String>,
 }
 
 impl Encoder {
-    pub(in crate::cli) fn new(
+    pub(crate) fn new(
         endpoint: &Endpoint,
         subject: &str,
         message: Option<String>,
     ) -> Result<Self, Failure> {
         let path = format!("/subjects/{}/versions/latest", escaped(subject));
-        let (id, schema) = load(endpoint, &path)?.map_err(Failure::Failed)?;
-        Ok(Self {
-            id,
-            schema,
-            message,
-        })
+        let schema = load(endpoint, &path)?.map_err(Failure::Failed)?;
+        Ok(Self { schema, message })
     }
 
-    pub(in crate::cli) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
-        let refusal = |reason: String| format!("does not fit schema {}: {reason}", self.id);
+    pub(crate) fn encode(&self, json: &[u8]) -> Result<Vec<u8>, String> {
+        let (id, schema) = &self.schema;
+        let refusal = |reason: String| format!("does not fit schema {id}: {reason}");
         let json = str::from_utf8(json).map_err(|error| refusal(error.to_string()))?;
-        let bytes = self.schema.encode(self.id, json, self.message.as_deref());
+        let bytes = schema.encode(*id, json, self.message.as_deref());
         bytes.map_err(|error| refusal(error.to_string()))
     }
 }

@@ -8,8 +8,7 @@ use std::time::{Duration, Instant};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use memchr::memmem;
-use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::Value;
 
 use crate::client::endpoint::Stream;
@@ -21,11 +20,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// Above the listing of a full registry.
 const RESPONSE_BYTES_MAX: u64 = 256 << 20;
 
-#[derive(Debug, Clone, Deserialize, Serialize)]
-pub(super) struct Reference {
-    pub(super) name: String,
-    pub(super) subject: String,
-    pub(super) version: i32,
+#[derive(Debug, Deserialize)]
+struct Reference {
+    name: String,
+    subject: String,
+    version: i32,
 }
 
 /// One version of a subject.
@@ -64,18 +63,15 @@ pub(super) fn request<T: DeserializeOwned>(
             "the schema registry has no SCRAM; use TLS, or set sasl.mechanism=PLAIN to send the password itself".to_owned(),
         ));
     }
-    let login = endpoint
-        .login
-        .as_ref()
-        .map_or(String::new(), |(user, password)| {
-            let credentials = STANDARD.encode(format!("{user}:{password}"));
-            format!("Authorization: Basic {credentials}\r\n")
-        });
+    let login = endpoint.login.as_ref().map(|(user, password)| {
+        let credentials = STANDARD.encode(format!("{user}:{password}"));
+        format!("Authorization: Basic {credentials}\r\n")
+    });
+    let (login, length) = (login.unwrap_or_default(), body.map_or(0, str::len));
     let (method, body) = body.map_or(("GET", ""), |body| ("POST", body));
     // HTTP/1.0 has no chunks, and needs no Host, which the broker might not know as its name.
     let request = format!(
-        "{method} {path} HTTP/1.0\r\n{login}Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
-        body.len()
+        "{method} {path} HTTP/1.0\r\n{login}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n{body}"
     );
     let mut response = Vec::new();
     (stream.socket.set_read_timeout(Some(TIMEOUT)))
@@ -107,18 +103,16 @@ fn parse<T: DeserializeOwned>(response: &[u8]) -> std::io::Result<Result<T, Erro
         .ok_or_else(|| Error::Protocol("the broker has no schema registry; upgrade it".to_owned())))
 }
 
-/// Fetches and parses the schema at a path, with its references. The inner error says why this schema cannot be used.
-pub(super) fn load(
-    endpoint: &Endpoint,
-    path: &str,
-) -> Result<Result<(i32, Schema), String>, Error> {
+/// A schema with its id, or why it cannot be used.
+pub(super) type Loaded = Result<(i32, Schema), String>;
+
+/// Fetches and parses the schema at a path, with its references.
+pub(super) fn load(endpoint: &Endpoint, path: &str) -> Result<Loaded, Error> {
     let mut imports = Vec::new();
     let root = match fetch(endpoint, path, &mut BTreeSet::new(), &mut imports) {
         // It is missing or denied.
-        Err(Error::Refused(Refusal { word, message }))
-            if matches!(word.parse::<u32>(), Ok(40300..=40499)) =>
-        {
-            return Ok(Err(message));
+        Err(Error::Refused(refusal)) if matches!(refusal.word.parse(), Ok(40300_u32..40500)) => {
+            return Ok(Err(refusal.message));
         }
         result => result?,
     };
@@ -126,11 +120,9 @@ pub(super) fn load(
         return Ok(Err(format!("the type {:?} is unknown", root.schema_type)));
     };
     let imports = imports.iter().map(|(name, text)| Import { name, text });
-    Ok(
-        Schema::load(language, &root.schema, &imports.collect::<Vec<_>>())
-            .map(|schema| (root.id, schema))
-            .map_err(|error| format!("schema {}: {error}", root.id)),
-    )
+    let schema = Schema::load(language, &root.schema, &imports.collect::<Vec<_>>());
+    let schema = schema.map_err(|error| format!("schema {}: {error}", root.id));
+    Ok(schema.map(|schema| (root.id, schema)))
 }
 
 /// Adds the names and texts of its references to `imports`, dependencies first.
@@ -141,11 +133,8 @@ fn fetch(
     imports: &mut Vec<(String, String)>,
 ) -> Result<Registered, Error> {
     let found: Registered = request(endpoint, path, None)?;
-    let context = found
-        .subject
-        .strip_prefix(":.")
-        .and_then(|rest| rest.split_once(':'));
-    let context = escaped(context.map_or("", |(context, _)| context));
+    let qualified = found.subject.strip_prefix(":.").unwrap_or_default();
+    let context = escaped(qualified.split(':').next().unwrap_or_default());
     for to in &found.references {
         if names.len() <= IMPORTS_MAX && names.insert(to.name.clone()) {
             let (subject, version) = (escaped(&to.subject), to.version);

@@ -23,17 +23,12 @@ pub(super) struct Encoded {
 
 impl Encoded {
     fn decode(&self, schema: &Schema) -> Result<String, String> {
-        let binary = |text: &str| {
-            STANDARD
-                .decode(text)
-                .map_err(|error| format!("invalid Base64: {error}"))
-        };
+        let binary = |text: &str| STANDARD.decode(text).or(Err("invalid Base64"));
         let bytes = binary(&self.bytes)?;
         let header = self.header.as_deref().map(binary).transpose()?;
         let framed = Framed::of(&bytes, header.as_deref()).ok_or("it has no schema id")?;
-        schema
-            .decode(&framed, DECODED_BYTES_MAX)
-            .map_err(|error| error.to_string())
+        let json = schema.decode(&framed, DECODED_BYTES_MAX);
+        json.map_err(|error| error.to_string())
     }
 }
 
