@@ -58,7 +58,7 @@ pub(super) fn request<T: DeserializeOwned>(
             address: address(),
             source: Arc::new(source),
         })?;
-    if endpoint.scram.is_some() && !endpoint.is_tls && stream.is_remote() {
+    if endpoint.scram.is_some() && !endpoint.is_tls {
         return Err(Error::Usage(
             "the schema registry has no SCRAM; use TLS, or set sasl.mechanism=PLAIN to send the password itself".to_owned(),
         ));
