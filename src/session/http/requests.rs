@@ -151,15 +151,15 @@ impl Client {
         login: Result<(), RequestError>,
         shared: &Shared,
     ) -> Result<(), Fault> {
-        // No browser gets to a Unix socket, and no web page leaves the host out.
-        if let Some(host) = head.request.host.filter(|_| self.local.is_some()) {
-            shared.http.check(host, self.tls.as_deref())?;
-        }
         match path {
             // Its look-ups are POSTs too, so each handler checks `--http-writes`.
             #[cfg(feature = "schemas")]
             path if super::registry::owns(path) => {}
             path => writes::check_method(head.method, path, &shared.http)?,
+        }
+        // No browser gets to a Unix socket, and no web page leaves the host out.
+        if let Some(host) = head.request.host.filter(|_| self.local.is_some()) {
+            shared.http.check(host, self.tls.as_deref())?;
         }
         if head.method != Method::Get {
             check_sender(head)?;
