@@ -171,6 +171,18 @@ pub(crate) struct ShareCounters {
     pub(crate) lost: u64,
 }
 
+/// What happened to the records of one share group in an interval.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct JobCounts {
+    pub(crate) accepted: u64,
+    /// Deliveries that were released or rejected, or whose lock ended.
+    pub(crate) failed: u64,
+    /// Those of them whose lock timed out.
+    pub(crate) expired: u64,
+    /// Unfinished offsets that retention or TRIM removed.
+    pub(crate) deleted: u64,
+}
+
 /// A partition, by topic id and number.
 pub(crate) type PartitionId = ([u8; 16], u32);
 

@@ -139,7 +139,7 @@ fn rule_words(acl: &Acl) -> String {
 }
 
 /// A name in a suggested command. One that a shell or `acls` would read as anything else becomes a placeholder.
-fn shell_word(name: &[u8]) -> Cow<'_, str> {
+pub(crate) fn shell_word(name: &[u8]) -> Cow<'_, str> {
     let only = |others: &[u8]| {
         name.iter()
             .all(|byte| byte.is_ascii_alphanumeric() || others.contains(byte))

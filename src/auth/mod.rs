@@ -15,6 +15,8 @@ pub(crate) mod sasl;
 pub(crate) mod text;
 
 pub(crate) use acl::{ANONYMOUS, Acl, Peer, Permission, WILDCARD};
+#[cfg(feature = "broker")]
+pub(crate) use advice::shell_word;
 pub(crate) use credential::{Credential, Mechanism, random_text, secrets_equal};
 pub(crate) use policy::{Change, Policy, Principal};
 pub(crate) use rights::{

@@ -20,6 +20,7 @@ mod caller;
 mod compat;
 pub mod configs;
 mod coordinator;
+mod diagnosis;
 mod errors;
 mod groups;
 mod leader_epochs;
@@ -60,6 +61,7 @@ use store::Store;
 pub(crate) use caller::SchemaRecord;
 pub(crate) use caller::{Caller, ClientCertificate, Gate, Identity, NeedsTls};
 pub(crate) use coordinator::appends::ProduceOptions;
+pub(crate) use diagnosis::{Activity, Diagnosis};
 pub use groups::{ConsumeId, Ticket};
 pub(crate) use read::batch_fetch::FetchOptions;
 pub(crate) use read::batches::{PartitionData, SlotResults};
@@ -127,6 +129,7 @@ pub struct Broker<F: Fs> {
     transactions: transactions::Transactions,
     suspension: coordinator::suspension::Suspension,
     security: security::Security,
+    observations: diagnosis::Observations,
     /// The last field, because it holds the lock of the data directory.
     store: Store<F>,
 }

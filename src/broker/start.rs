@@ -150,6 +150,7 @@ impl<F: Fs> Broker<F> {
             transactions: Transactions::default(),
             suspension: Suspension::default(),
             security,
+            observations: super::diagnosis::Observations::default(),
             store,
         };
         broker.load_coordinators(is_clean, clock);

@@ -66,6 +66,7 @@ impl<F: Fs> Broker<F> {
         {
             self.coordinator().expire_members(now);
         }
+        self.note_member_events(now.mono);
         let connection = self.store.waiters.next_ready(now.mono)?;
         if self.groups.has_members() {
             self.coordinator().check_ack_wait(connection, now);
@@ -135,6 +136,7 @@ impl<F: Fs> Broker<F> {
         {
             self.coordinator().expire_groups(clock.now());
         }
+        self.sample_slice(started);
         self.store.upkeep(started, clock);
         self.coordinator().rebalance_grown();
     }
@@ -172,6 +174,7 @@ impl<F: Fs> Broker<F> {
             paused.or(Some(store.retention.next_deadline())),
             paused.or(store.cleaner.next_deadline()),
             self.state_deadline(),
+            self.observations.next_deadline(),
             self.groups.membership_deadline(),
         ])
     }

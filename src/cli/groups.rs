@@ -7,16 +7,17 @@ use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use clap::Subcommand;
+use serde_json::Value;
 
-use crate::api::{ErrorCode, OffsetSpec, TimeSpec, quoted};
+use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted, quoted};
 use crate::client::{Admin, Committed, Error, PartitionOffsets};
 
-use super::failure::failure;
-use super::online::{self, Cell, Connect, Rows};
+use super::failure::{Stop, failure};
+use super::online::{self, Cell, Connect, Rows, write_out};
 use super::target::{no_partition, parse_target, skip_offline};
 use super::{Failure, say, start_words};
 
-/// List, describe or reset consumer groups.
+/// List, describe, explain or reset consumer groups.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = EXAMPLES)]
 pub struct Args {
@@ -28,6 +29,7 @@ const EXAMPLES: &str = "\
 Examples:
   mini-broker groups list --long
   mini-broker groups describe billing
+  mini-broker groups explain billing
   mini-broker groups reset billing --topic orders --to-earliest --dry-run
   mini-broker groups reset billing --topic orders --to-time 2026-01-31T00:00:00Z
   mini-broker groups reset billing --all-topics --shift-by -100
@@ -54,6 +56,16 @@ enum Action {
         #[arg(long, value_parser = online::topic)]
         topic: Option<String>,
         /// Print JSON, one object per line
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        connect: Connect,
+    },
+    /// Say why a group is stuck or behind, with the evidence and the next step
+    Explain {
+        /// Name of the group
+        group: String,
+        /// Print one JSON object
         #[arg(long)]
         json: bool,
         #[command(flatten)]
@@ -174,6 +186,11 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             json,
             connect,
         } => describe(&mut connect.admin()?, group, topic.as_deref(), *json)?,
+        Action::Explain {
+            group,
+            json,
+            connect,
+        } => explain(&mut connect.admin()?, group, *json)?,
         Action::Reset(reset) => reset.run()?,
         Action::Delete(delete) => delete.run()?,
     }
@@ -247,6 +264,31 @@ fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Commit
     Ok(used)
 }
 
+/// The offsets that open transactions hold back, for each partition that has any.
+fn held_back<'a>(
+    admin: &mut Admin,
+    topics: impl Iterator<Item = &'a String>,
+) -> Result<BTreeMap<(&'a String, u32), u64>, Error> {
+    let mut held = BTreeMap::new();
+    for topic in topics {
+        // In this order, a record that arrives in between does not count.
+        let ends = admin.offsets_with(topic, " isolation=uncommitted");
+        let (ends, stable) = match ends.and_then(|ends| Ok((ends, admin.offsets(topic)?))) {
+            // The topic is gone, or the broker has no transactions.
+            Err(Error::Refused(_)) => continue,
+            result => result?,
+        };
+        let pairs = ends
+            .iter()
+            .zip(&stable)
+            .filter(|(end, stable)| end.latest > stable.latest);
+        held.extend(
+            pairs.map(|(end, stable)| ((topic, end.partition), end.latest.abs_diff(stable.latest))),
+        );
+    }
+    Ok(held)
+}
+
 fn describe(
     admin: &mut Admin,
     group: &str,
@@ -269,9 +311,12 @@ fn describe(
         .iter()
         .map(|row| ((&row.topic, row.partition), row))
         .collect();
+    let held = held_back(admin, topics.iter().map(|(name, _)| name))?;
+    // Scripts rely on the number of tab-separated fields.
+    let shows_held = !held.is_empty() && (is_json || std::io::stdout().is_terminal());
     let mut rows = Rows::new(is_json);
-    for (name, partitions) in topics {
-        for row in &partitions {
+    for (name, partitions) in &topics {
+        for row in partitions {
             let mut cells = vec![
                 ("topic", name.as_str().into()),
                 ("partition", row.partition.into()),
@@ -280,7 +325,11 @@ fn describe(
                 ("lag", row.lag.into()),
                 ("owner", Cell::of(row.owner.as_deref())),
             ];
-            if let Some(jobs) = queue.get(&(&name, row.partition)) {
+            if shows_held {
+                let held = held.get(&(name, row.partition)).copied().unwrap_or(0);
+                cells.insert(5, ("held", held.into()));
+            }
+            if let Some(jobs) = queue.get(&(name, row.partition)) {
                 cells.extend([
                     ("ready", jobs.ready.into()),
                     ("locked", jobs.locked.into()),
@@ -291,7 +340,46 @@ fn describe(
             rows.row(&cells);
         }
     }
+    if !held.is_empty() && !shows_held {
+        let held = counted(held.values().sum::<u64>(), "more record");
+        say(&format!(
+            "behind open transactions, and not in the lag: {held}; see `mini-broker groups explain`"
+        ));
+    }
     rows.print()
+}
+
+fn explain(admin: &mut Admin, group: &str, is_json: bool) -> Result<(), Failure> {
+    let mut out = admin.diagnose(Some(group))?.concat();
+    if !is_json {
+        let found: Value =
+            serde_json::from_slice(&out).map_err(|error| Error::Protocol(error.to_string()))?;
+        let text = |key| found.get(key).and_then(Value::as_str);
+        let evidence = found
+            .get("evidence")
+            .and_then(Value::as_array)
+            .into_iter()
+            .flatten();
+        let step = [text("advice"), text("command")]
+            .into_iter()
+            .flatten()
+            .collect::<Vec<_>>()
+            .join(" ");
+        let lines = text("summary")
+            .into_iter()
+            .chain(evidence.filter_map(Value::as_str));
+        out = lines
+            .chain([&*step])
+            .collect::<Vec<_>>()
+            .join("\n")
+            .trim_end()
+            .into();
+    }
+    out.push(b'\n');
+    match write_out(&out) {
+        Err(Stop::Failed(failure)) => Err(failure),
+        Ok(()) | Err(Stop::Quiet) => Ok(()),
+    }
 }
 
 /// One partition of a reset.

@@ -46,7 +46,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         .collect();
     let topics = admin.topics().map_err(failure)?;
     let mut problems = problems(&mut admin, &stats, &topics).map_err(failure)?;
-    let warning = check_certificate(&stats, &mut problems);
+    let mut warnings: Vec<_> = check_certificate(&stats, &mut problems)
+        .into_iter()
+        .collect();
+    warnings.extend(group_warnings(&mut admin)?);
     let mut out = Vec::new();
     if args.json {
         json::object(&mut out, |status| {
@@ -55,7 +58,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 json::list(&problems, out, |text, out| json::string(text, out));
             });
             status.value("warnings", |out| {
-                json::list(warning.as_slice(), out, |text, out| json::string(text, out));
+                json::list(&warnings, out, |text, out| json::string(text, out));
             });
             status.value("stats", |out| {
                 json::object(out, |all| {
@@ -67,12 +70,10 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         });
         out.push(b'\n');
     } else {
-        out = summary(&stats, &topics, &problems).into_bytes();
-        out.extend(
-            warning
-                .iter()
-                .flat_map(|text| format!("warning   {text}\n").into_bytes()),
-        );
+        let mut text = summary(&stats, &topics, &problems);
+        list("problem", &problems, &mut text);
+        list("warning", &warnings, &mut text);
+        out = text.into_bytes();
     }
     match write_out(&out) {
         Err(Stop::Failed(failure)) => Err(failure),
@@ -148,6 +149,20 @@ fn problems(
     Ok(problems)
 }
 
+/// A stuck group is only a warning, because the broker itself is healthy.
+fn group_warnings(admin: &mut Admin) -> Result<Vec<String>, Error> {
+    let found = match admin.diagnose(None) {
+        Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => Vec::new(),
+        result => result?,
+    };
+    let warning = |line: &Vec<u8>| {
+        let diagnosis: serde_json::Value = serde_json::from_slice(line).ok()?;
+        let summary = diagnosis.get("summary")?.as_str()?.strip_suffix('.')?;
+        Some(format!("group {summary}; see `mini-broker groups explain`"))
+    };
+    Ok(found.iter().filter_map(warning).collect())
+}
+
 /// An expired certificate is a problem. Returns the warning for one that expires soon.
 fn check_certificate(stats: &Stats<'_>, problems: &mut Vec<String>) -> Option<String> {
     let expiry_ms = stats.get("certificate_expiry_ms").filter(|ms| **ms > 0)?;
@@ -172,7 +187,7 @@ fn summary(stats: &Stats<'_>, topics: &[TopicInfo], problems: &[String]) -> Stri
     let stored = stats.get("stored_bytes").copied();
     // Older brokers have no total.
     let stored = HumanBytes(stored.unwrap_or_else(|| topics.iter().map(|topic| topic.bytes).sum()));
-    let mut text = format!(
+    format!(
         "status    {}\n\
          uptime    {}\n\
          topics    {}, {}\n\
@@ -203,12 +218,14 @@ fn summary(stats: &Stats<'_>, topics: &[TopicInfo], problems: &[String]) -> Stri
         count("fsyncs_total", "call"),
         Duration::from_micros(stat("fsync_max_us")),
         count("errors_total", "response")
-    );
-    for problem in problems.iter().take(PROBLEMS_SHOWN) {
-        let _ = writeln!(text, "problem   {problem}");
+    )
+}
+
+fn list(label: &str, lines: &[String], text: &mut String) {
+    for line in lines.iter().take(PROBLEMS_SHOWN) {
+        let _ = writeln!(text, "{label}   {line}");
     }
-    if let more @ 1.. = problems.len().saturating_sub(PROBLEMS_SHOWN) {
-        let _ = writeln!(text, "problem   {more} more; --json lists all");
+    if let more @ 1.. = lines.len().saturating_sub(PROBLEMS_SHOWN) {
+        let _ = writeln!(text, "{label}   {more} more; --json lists all");
     }
-    text
 }

@@ -231,7 +231,15 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_TOPIC`, or the broker cannot be reached.
     pub fn offsets(&mut self, topic: &str) -> Result<Vec<PartitionOffsets>, Error> {
-        let line = format!("OFFSETS {}", topic_word(topic)?) + self.endpoint.isolation_option();
+        self.offsets_with(topic, self.endpoint.isolation_option())
+    }
+
+    pub(crate) fn offsets_with(
+        &mut self,
+        topic: &str,
+        options: &str,
+    ) -> Result<Vec<PartitionOffsets>, Error> {
+        let line = format!("OFFSETS {}{options}", topic_word(topic)?);
         self.with(|connection| {
             connection.list(&line, |fields| {
                 let [partition, earliest, latest] = fields else {
@@ -434,6 +442,21 @@ impl Admin {
         let line = String::from_utf8_lossy(&line);
         let kinds = line.rsplit(' ').next().unwrap_or_default().split(',');
         Ok(kinds.filter(|&kind| kind != "-").map(Into::into).collect())
+    }
+
+    /// The diagnosis of a group, or those of all groups with a problem, as lines of JSON.
+    #[cfg(feature = "cli")]
+    pub(crate) fn diagnose(&mut self, group: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
+        let line = group.map_or_else(
+            || b"DIAGNOSE".to_vec(),
+            |group| group_line("DIAGNOSE", group, ""),
+        );
+        self.with(|connection| {
+            let [count] = numbers(&connection.ask(line)?)?;
+            (0..count)
+                .map(|_| Ok(connection.line()?.to_vec()))
+                .collect()
+        })
     }
 
     /// Deletes a group that nobody consumes in, with all that it committed.

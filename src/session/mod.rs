@@ -6,6 +6,7 @@
 #![forbid(unsafe_code)]
 
 mod clients;
+mod diagnosis;
 mod driver;
 pub(crate) mod http;
 pub(crate) mod input;

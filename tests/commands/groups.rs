@@ -477,3 +477,53 @@ fn describe_shows_the_topics_that_the_lag_of_the_list_counts() {
             .ends_with("\t-\n")
     );
 }
+
+#[test]
+fn explain_names_the_cause_and_the_next_step() {
+    let broker = filled();
+    run(&broker, &["shell", "COMMIT g t/0 2", "COMMIT g t/1 5"]).good();
+    let text = run(&broker, &["groups", "explain", "g"]).good();
+    let lines: Vec<_> = text.lines().collect();
+    assert_eq!(lines[0], "g has no consumer for the records that wait.");
+    assert!(lines[1].starts_with("t/0: 3 records wait"), "{text}");
+    assert!(text.ends_with(": mini-broker groups delete g\n"), "{text}");
+    let json = run(&broker, &["groups", "explain", "g", "--json"]).good();
+    assert!(json.starts_with(r#"{"group":"g","cause":"no_members","#));
+    let unknown = run(&broker, &["groups", "explain", "other"]);
+    assert!(unknown.code == 1 && unknown.err.contains("no group other"));
+}
+
+#[test]
+fn status_warns_of_a_stuck_group_and_stays_healthy() {
+    let dir = tempfile::tempdir().unwrap();
+    let start = || Broker::builder().directory(dir.path()).start().unwrap();
+    run(
+        &start(),
+        &["shell", "PUT t x", "COMMIT g t 0", "COMMIT done t 1"],
+    )
+    .good();
+    // After a restart, nothing suggests that a consumer is about to return.
+    let text = run(&start(), &["status"]).good();
+    let warnings: Vec<_> = text
+        .lines()
+        .filter(|line| line.starts_with("warning"))
+        .collect();
+    let expected = "warning   group g has no consumer for the records that wait; see `mini-broker groups explain`";
+    assert_eq!(warnings, [expected]);
+}
+
+#[test]
+fn describe_shows_the_records_behind_an_open_transaction() {
+    use std::io::{BufRead, BufReader, Write};
+
+    let broker = filled();
+    let mut open = std::net::TcpStream::connect(broker.addr()).unwrap();
+    open.write_all(b"COMMIT g t/0 5\nTXN BEGIN timeout=max\nPUT t/0 x\nPUT t/0 y\n")
+        .unwrap();
+    assert_eq!(BufReader::new(&open).lines().take(4).count(), 4);
+    let rows = run(&broker, &["groups", "describe", "g"]);
+    assert!(rows.text().starts_with("t\t0\t5\t5\t0\t-\n"), "{rows:?}");
+    assert!(rows.err.contains("2 more records"), "{rows:?}");
+    let json = run(&broker, &["groups", "describe", "g", "--json"]).good();
+    assert!(json.contains(r#""lag":0,"held":2,"#), "{json}");
+}

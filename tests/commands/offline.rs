@@ -191,3 +191,28 @@ fn trim_and_reset_change_the_other_partitions_and_fail() {
         assert!(result.err.contains("t/0 is offline"), "{result:?}");
     }
 }
+
+#[test]
+fn explain_names_an_offline_partition_or_topic() {
+    let (dir, broker) = degraded();
+    let broker = toggle(broker, dir.path());
+    run(
+        &broker,
+        &[
+            "shell",
+            "COMMIT part t/0 1",
+            "COMMIT whole solo 1",
+            "TAKE queue solo",
+        ],
+    )
+    .good();
+    let broker = toggle(broker, dir.path());
+    for (group, name) in [
+        ("part", "t/0"),
+        ("whole", "solo"),
+        ("queue", "A topic of the queue"),
+    ] {
+        let text = run(&broker, &["groups", "explain", group]).good();
+        assert!(text.contains(&format!("\n{name} is offline.\n")), "{text}");
+    }
+}

@@ -11,6 +11,7 @@ use crate::api::{
 use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use crate::auth::Principal;
 use crate::auth::Resource::{Group, Topic};
+use crate::broker::Activity;
 use crate::broker::configs::Setting;
 use crate::broker::groups::check_name;
 use crate::fs::Fs;
@@ -21,6 +22,12 @@ impl<F: Fs> Caller<'_, F> {
         request: Heartbeat<'_>,
     ) -> Result<HeartbeatReply, RequestError> {
         let (now, group) = (self.now(), Group(request.group.as_bytes()));
+        let topics = request
+            .topics
+            .unwrap_or_default()
+            .iter()
+            .map(|topic| topic.as_bytes());
+        self.observe(group.name(), Activity::Membership, topics);
         let broker = self.view(Read, group)?;
         for topic in request.topics.unwrap_or_default() {
             self.check(Describe, Topic(topic.as_bytes()))?;

@@ -12,7 +12,7 @@ use crate::auth::Operation::{Delete, Describe, Read};
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::read::waiters::Wait;
-use crate::broker::{Broker, Ticket, TopicLags};
+use crate::broker::{Activity, Broker, Ticket, TopicLags};
 use crate::fs::Fs;
 
 use super::Caller;
@@ -20,6 +20,15 @@ use super::Caller;
 impl<F: Fs> Caller<'_, F> {
     /// Authorizes a request of a group member. While the stored groups are unreadable, members must retry and keep their ids.
     fn coordinator(&mut self, group: &str) -> Result<Coordinator<'_, F>, RequestError> {
+        self.coordinator_for(group, Activity::Membership)
+    }
+
+    fn coordinator_for(
+        &mut self,
+        group: &str,
+        activity: Activity,
+    ) -> Result<Coordinator<'_, F>, RequestError> {
+        self.observe(group.as_bytes(), activity, []);
         let broker = self.authorize(Read, Group(group.as_bytes()))?;
         broker.store.check_commits().map_err(|error| {
             RequestError::new(Code::Heartbeat(HeartbeatFault::Unavailable), error.message)
@@ -95,7 +104,12 @@ impl<F: Fs> Caller<'_, F> {
         partitions: impl Iterator<Item = (&'p str, u32)>,
     ) -> Result<(), RequestError> {
         let now = self.now();
-        let mut coordinator = self.coordinator(membership.group)?;
+        let activity = if membership.member.is_empty() {
+            Activity::OwnCommit
+        } else {
+            Activity::MemberCommit
+        };
+        let mut coordinator = self.coordinator_for(membership.group, activity)?;
         match coordinator.check_commit(membership, now) {
             Err(GroupFault::IllegalGeneration)
                 if coordinator.has_held_all(membership, partitions) =>
@@ -258,7 +272,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// The broker, for what listings show of a group.
-    fn view_listed(&self, group: &[u8]) -> Result<&Broker<F>, RequestError> {
+    pub(super) fn view_listed(&self, group: &[u8]) -> Result<&Broker<F>, RequestError> {
         self.if_visible(Group(group))
             .map_or_else(|| self.view(Describe, Group(group)), Ok)
     }

@@ -32,6 +32,8 @@ pub(crate) struct Identity {
     peer: Box<str>,
     /// `None` on a Unix socket.
     pub(super) address: Option<IpAddr>,
+    /// A hash of Kafka's client id.
+    pub(super) client_id: Option<i32>,
     pub(crate) principal: Principal,
     /// The principal without a login: anonymous, or the user of the client certificate.
     pub(crate) initial: Principal,
@@ -53,6 +55,7 @@ impl Identity {
             connection,
             peer,
             address,
+            client_id: None,
             principal: Principal::Anonymous,
             initial: Principal::Anonymous,
             is_control: false,
@@ -84,6 +87,10 @@ impl Identity {
         };
         self.certificate_problem =
             Some(format!("presented the certificate {description}, {problem}").into());
+    }
+
+    pub(crate) fn set_client_id(&mut self, id: &str) {
+        self.client_id = Some(crate::murmur2::murmur2(id.as_bytes()));
     }
 
     pub(crate) fn connection(&self) -> ConnectionId {

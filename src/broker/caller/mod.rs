@@ -6,6 +6,7 @@
 mod browse;
 mod configs;
 mod consumer_groups;
+mod diagnosis;
 mod gate;
 mod groups;
 mod identity;

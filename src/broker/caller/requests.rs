@@ -9,7 +9,7 @@ use crate::auth::Operation::{
 };
 use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::read::waiters::Wait;
-use crate::broker::{Broker, ConsumeId, Outcome, Resumed};
+use crate::broker::{Activity, Broker, ConsumeId, Outcome, Resumed};
 use crate::fs::Fs;
 use crate::work::Budget;
 
@@ -161,12 +161,14 @@ impl<F: Fs> Caller<'_, F> {
             Request::Tail(TailFrom::All(topic, _)) => self.authorize(Read, Topic(topic)),
             Request::Consume(consume) => {
                 let (connection, peer) = (self.connection(), self.identity().peer().to_owned());
+                self.observe(consume.group, Activity::Membership, [consume.topic]);
                 self.authorize_both(Read, consume.group, consume.topic)?;
                 let broker = self.authorize(Read, Topic(consume.topic))?;
                 broker.introduce(connection, &peer);
                 Ok(broker)
             }
             Request::Commit { group, target, .. } => {
+                self.observe(group, Activity::OwnCommit, [target.topic]);
                 self.authorize_both(Read, group, target.topic)?;
                 self.authorize_change(Read, Topic(target.topic))
             }

@@ -150,11 +150,21 @@ impl<F: Fs> Caller<'_, F> {
     #[inline]
     pub(crate) fn charge(&mut self, direction: Direction, client_id: &str, bytes: u64) -> Duration {
         let (connection, now) = (self.connection(), self.now().mono);
-        self.quota(direction, client_id)
-            .map_or(Duration::ZERO, |quota| {
-                let meters = &mut self.own_state().security.meters;
-                meters.record(quota, connection, bytes, now)
-            })
+        let Some(quota) = self.quota(direction, client_id) else {
+            return Duration::ZERO;
+        };
+        let debt = self
+            .own_state()
+            .security
+            .meters
+            .record(quota, connection, bytes, now);
+        if direction == Direction::Consume && !debt.is_zero() {
+            let client = self.client_key();
+            self.own_state()
+                .observations
+                .note_throttle(client, now.saturating_add(debt));
+        }
+        debt
     }
 
     /// Wakes the paused session after that time.

@@ -13,7 +13,7 @@ use crate::api::{Code, ErrorCode, GroupFault, RequestError, Target, quoted};
 use crate::auth::Operation::{Create, Delete, Read, Write};
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::groups::share::PendingTake;
-use crate::broker::{Broker, Ticket};
+use crate::broker::{Activity, Broker, Ticket};
 use crate::fs::Fs;
 
 /// The result for each part of a request.
@@ -26,6 +26,7 @@ impl<F: Fs> Caller<'_, F> {
         group: &str,
         topic: &[u8],
     ) -> Result<&mut Broker<F>, RequestError> {
+        self.observe(group.as_bytes(), Activity::Acquire, [topic]);
         self.authorize_both(Read, group.as_bytes(), topic)?;
         if let Some(dead_letters) = self.general().groups.configs.dead_letter_topic(group) {
             self.check(Write, Topic(dead_letters.as_bytes()))?;

@@ -10,8 +10,8 @@ use crate::api::{
 };
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
-use crate::broker::Broker;
 use crate::broker::registry::check_own_name;
+use crate::broker::{Activity, Broker};
 use crate::fs::Fs;
 use crate::record::{PlainRecord, ProducerEpoch, TxnOutcome};
 
@@ -29,10 +29,13 @@ impl<F: Fs> Caller<'_, F> {
         timeout_ms: i32,
         own: Option<ProducerEpoch>,
     ) -> Result<ProducerEpoch, RequestError> {
-        let now = self.now();
-        self.authorize_txn(id)?
+        let (address, now) = (self.identity().address, self.now());
+        let broker = self.authorize_txn(id)?;
+        let producer = broker
             .coordinator()
-            .init_transactional(id, timeout_ms, own, now)
+            .init_transactional(id, timeout_ms, own, now)?;
+        broker.transactions.note_address(id, address);
+        Ok(producer)
     }
 
     /// Whether a partition may be added to a transaction.
@@ -93,6 +96,7 @@ impl<F: Fs> Caller<'_, F> {
             .coordinator()
             .check_txn_group(sender, group, now)?;
         if membership.generation < 0 && membership.member.is_empty() {
+            self.observe(group, Activity::OwnCommit, []);
             return Ok(());
         }
         self.check_commit(membership, partitions)
@@ -139,13 +143,18 @@ impl<F: Fs> Caller<'_, F> {
         timeout_ms: Option<i64>,
     ) -> Result<bool, RequestError> {
         let (connection, now) = (self.connection(), self.now());
+        let address = self.identity().address;
         let broker = match id {
             Some(id) => self.authorize_txn(id)?,
             None => self.own_state(),
         };
-        broker
+        let has_begun = broker
             .coordinator()
-            .begin_transaction(connection, id, timeout_ms, now)
+            .begin_transaction(connection, id, timeout_ms, now)?;
+        if let Ok((id, _)) = broker.transactions.of_connection(connection) {
+            broker.transactions.note_address(&id, address);
+        }
+        Ok(has_begun)
     }
 
     pub(crate) fn append_in_transaction<'p>(
@@ -170,6 +179,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<(), RequestError> {
         let (connection, now) = (self.connection(), self.now());
         let group = &group_name(group)?;
+        self.observe(group, Activity::OwnCommit, [target.topic]);
         self.authorize(Read, Group(group))?;
         self.authorize_change(Read, Topic(target.topic))?
             .coordinator()

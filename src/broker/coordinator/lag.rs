@@ -206,21 +206,24 @@ impl<F: Fs> Broker<F> {
         let group = std::str::from_utf8(group).ok()?;
         let id = *self.groups.shares.in_topic(group, topic).get(&partition)?;
         let log = &self.store.partitions.get(id.key)?.log;
-        // The lag ends where the group's workers stop reading.
+        let isolation = self.share_isolation(group);
+        self.groups
+            .shares
+            .progress(id, log.log_start_offset()..log.read_end(isolation))
+    }
+
+    /// The lag of a share group ends where its workers stop reading.
+    pub(in crate::broker) fn share_isolation(&self, group: &str) -> Isolation {
         let default =
             if self.groups.shares.is_taken(group) && !self.groups.heartbeat.has_members(group) {
                 Isolation::Committed
             } else {
                 Isolation::Uncommitted
             };
-        let isolation = self
-            .groups
+        self.groups
             .configs
             .share(group)
             .isolation
-            .unwrap_or(default);
-        self.groups
-            .shares
-            .progress(id, log.log_start_offset()..log.read_end(isolation))
+            .unwrap_or(default)
     }
 }

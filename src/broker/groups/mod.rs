@@ -14,7 +14,7 @@ pub(super) mod classic;
 pub(super) mod committed;
 pub(super) mod configs;
 pub(super) mod deletions;
-mod events;
+pub(super) mod events;
 mod expiry;
 pub(super) mod heartbeat;
 mod line;
@@ -167,6 +167,8 @@ pub(super) struct Groups {
     /// Group metadata that is not stored yet.
     pub(super) backlog: metadata::Backlog,
     pub(super) deletions: deletions::Deletions,
+    /// Of the members of CONSUME.
+    events: events::Events,
     /// Members that can go on from the next turn on.
     opening: Vec<ConnectionId>,
     /// When the next pass over unused groups begins, by the monotonic clock.
@@ -193,6 +195,7 @@ impl Groups {
             configs: configs::GroupConfigs::default(),
             backlog: metadata::Backlog::default(),
             deletions: deletions::Deletions::default(),
+            events: events::Events::default(),
             opening: Vec::new(),
             next_expiry: started.saturating_add(EXPIRY_INTERVAL),
             wall_ms: i64::MIN,
@@ -291,6 +294,13 @@ impl Groups {
     /// Members that can go on in the turn that begins.
     pub(super) fn take_opening(&mut self) -> Vec<ConnectionId> {
         std::mem::take(&mut self.opening)
+    }
+
+    /// The members of all kinds that have joined or left since the last call.
+    pub(super) fn take_events(&mut self) -> Vec<events::MemberEvent> {
+        self.events.append(&mut self.classic.events);
+        self.events.append(self.heartbeat.events());
+        self.events.take()
     }
 
     /// Whether a turn should come at once.

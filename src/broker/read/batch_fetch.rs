@@ -4,6 +4,7 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasherDefault, Hasher};
+use std::time::Duration;
 
 use slab::Slab;
 
@@ -50,12 +51,26 @@ pub(crate) struct FetchOptions {
     pub(crate) is_session: bool,
     /// If set, slots are read in cyclic order from this one. Otherwise those that waited longest come first.
     pub(crate) first_slot: Option<usize>,
+    /// Links the fetch to the groups that the same client uses.
+    pub(crate) client: u64,
+}
+
+/// A connection's last fetch of one partition.
+#[derive(Debug)]
+pub(in crate::broker) struct PartitionFetch {
+    pub(in crate::broker) client: u64,
+    pub(in crate::broker) at: Duration,
+    pub(in crate::broker) isolation: Isolation,
+    pub(in crate::broker) first_offset: i64,
+    pub(in crate::broker) offset: i64,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Slot {
     /// `None` if the slot is free.
     pub(super) part: Option<FetchPart>,
+    /// The offset of the first request for this partition.
+    first_offset: i64,
     /// The partition that reports its changes to this slot, and the index among its watchers.
     watch: Option<(PartitionKey, usize)>,
     /// The bytes counted towards `min_bytes`, and the offset after them.
@@ -69,6 +84,8 @@ pub(super) struct Slot {
 pub(super) struct BatchFetch {
     pub(super) connection: ConnectionId,
     pub(super) options: FetchOptions,
+    /// When the last request came.
+    pub(super) requested: Duration,
     pub(super) slots: Vec<Slot>,
     /// The slots that the next response must look at, in order.
     pub(super) pending: Vec<usize>,
@@ -85,6 +102,7 @@ impl BatchFetch {
         Self {
             connection,
             options,
+            requested: Duration::ZERO,
             slots: Vec::with_capacity(slots),
             pending: Vec::with_capacity(slots),
             changed: Vec::with_capacity(slots),
@@ -158,6 +176,9 @@ impl Fetches {
         }
         if let Some(slot) = fetch.slots.get_mut(index) {
             self.unwatch(slot);
+            if let (None, Some(part)) = (&slot.part, &part) {
+                slot.first_offset = part.offset;
+            }
             slot.part = part;
         }
         fetch.mark_changed(index);
@@ -194,6 +215,26 @@ impl Fetches {
                 *watchers = Slab::new();
             }
         }
+    }
+
+    /// The fetches that include a partition.
+    pub(in crate::broker) fn of_partition(
+        &self,
+        key: PartitionKey,
+    ) -> impl Iterator<Item = PartitionFetch> {
+        let watchers = self.watchers.get(key.0 as usize).into_iter().flatten();
+        watchers.filter_map(|(_, (connection, index))| {
+            crate::work::charge(crate::work::ITEM);
+            let fetch = self.by_connection.get(connection)?;
+            let slot = fetch.slots.get(*index)?;
+            Some(PartitionFetch {
+                client: fetch.options.client,
+                at: fetch.requested,
+                isolation: fetch.options.isolation,
+                first_offset: slot.first_offset,
+                offset: slot.part.as_ref()?.offset,
+            })
+        })
     }
 
     pub(super) fn is_watched(&self, key: PartitionKey) -> bool {

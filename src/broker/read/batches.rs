@@ -76,6 +76,7 @@ impl<F: Fs> Store<F> {
             isolation: Isolation::Uncommitted,
             is_session: false,
             first_slot: None,
+            client: 0,
         };
         let changes = parts.into_iter().map(Some).enumerate().collect();
         self.start_fetch(Reader::new(connection), changes, options, now)
@@ -110,6 +111,7 @@ impl<F: Fs> Store<F> {
         if std::mem::replace(&mut fetch.options, options).isolation != options.isolation {
             (0..fetch.slots.len()).for_each(|index| fetch.mark_changed(index));
         }
+        fetch.requested = now.mono;
         for (index, part) in changes {
             fetches.set(&mut fetch, index, part);
         }

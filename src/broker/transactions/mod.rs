@@ -124,6 +124,12 @@ impl Transactions {
         self.by_id.get(id).map(|txn| &**txn)
     }
 
+    pub(in crate::broker) fn note_address(&mut self, id: &str, address: Option<std::net::IpAddr>) {
+        if let Some(txn) = self.by_id.get_mut(id) {
+            txn.address = address;
+        }
+    }
+
     /// Adds an id, or replaces one without an open transaction. `updated_ms` is the time of its last change.
     pub(in crate::broker) fn insert(
         &mut self,

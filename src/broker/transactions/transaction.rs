@@ -78,6 +78,8 @@ pub(in crate::broker) struct Transaction {
     pub(in crate::broker) is_transient: bool,
     /// The connection that owns a transient transaction; otherwise the newest one that added to it.
     pub(super) connection: Option<ConnectionId>,
+    /// Of the producer. It is not stored.
+    pub(in crate::broker) address: Option<std::net::IpAddr>,
     /// The stored record may still be a decision for the current epoch, which a start would apply to new batches.
     pub(in crate::broker) has_stale_decision: bool,
     /// When the transaction times out or the idle id expires, by the monotonic clock.
@@ -99,6 +101,7 @@ impl Transaction {
             decision: None,
             is_transient: false,
             connection: None,
+            address: None,
             has_stale_decision: false,
             deadline: Duration::ZERO,
             size: Size::default(),

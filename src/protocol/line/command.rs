@@ -23,6 +23,8 @@ pub(crate) enum LineRequest<'a> {
     },
     /// LAG with a group.
     GroupLag(Cow<'a, [u8]>),
+    /// Of one group, or of all that have a problem.
+    Diagnose(Option<Cow<'a, [u8]>>),
     Take(TakeRequest<'a>),
     /// ACCEPT, RELEASE, REJECT or RENEW.
     Acknowledge(Vec<Receipt>, Ack<'a>),

@@ -9,6 +9,7 @@ use crate::api::{GroupMember, Now, ResourceType, Target};
 use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::json;
+use crate::session::diagnosis;
 
 use super::budget::{Budget, FILE_LOOKS};
 use super::fault::{Fault, end_listing};
@@ -69,11 +70,8 @@ fn write_group<F: Fs>(
         let (Some(overview), Ok(summary)) = (&overview, caller.group_summary(group)) else {
             return;
         };
-        let lags = overview
-            .topics
-            .iter()
-            .map(|topic| caller.lag_in(group, topic, lags));
-        let lag: u64 = lags.sum();
+        let topics = overview.topics.iter();
+        let lag: u64 = topics.map(|topic| caller.lag_in(group, topic, lags)).sum();
         object
             .some_text("protocol", overview.protocol.as_deref())
             .text("state", summary.state_name())
@@ -83,6 +81,12 @@ fn write_group<F: Fs>(
             })
             .number("lag", lag)
             .text("type", summary.kind.name());
+        if let Ok(diagnosis) = caller.diagnose(group, lags) {
+            object
+                .number("held", diagnosis.held)
+                .text("cause", diagnosis.cause.words().0)
+                .flag("problem", diagnosis.is_problem);
+        }
     });
 }
 
@@ -91,6 +95,7 @@ impl GroupPage {
         let overview = caller.group_overview(group)?;
         let members = caller.group_members(group)?;
         let summary = caller.group_summary(group)?;
+        let found = caller.diagnose(group, &mut TopicLags::default())?;
         let mut owners = HashMap::new();
         for (at, member) in members.iter().enumerate() {
             for (topic, number) in &member.partitions {
@@ -105,6 +110,9 @@ impl GroupPage {
                 .some_text("protocol", overview.protocol.as_deref())
                 .some_text("assignor", overview.assignor.as_deref())
                 .text("type", summary.kind.name())
+                .value("diagnosis", |out| {
+                    json::object(out, |all| diagnosis::write(group, &found, all))
+                })
                 .value("members", |out| json::list(&members, out, write_member));
         });
         Ok(Self {
@@ -185,6 +193,7 @@ impl GroupPage {
                     object.number(state, count);
                 }
             }
+            object.number("held", caller.held_back(topic, number));
         });
     }
 }

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashSet};
 
 use crate::api::{Request as Ask, Response as Answer};
 use crate::auth::{Operation, Resource};
+use crate::broker::Activity;
 use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::{
@@ -84,6 +85,11 @@ pub(super) fn find_coordinator<F: Fs>(
             TRANSACTION => check(Resource::TransactionalId(key.as_bytes())),
             _ => Err(ErrorCode::INVALID_REQUEST),
         };
+        if request.key_type == 0 && found.is_err() {
+            context
+                .caller
+                .observe(key.as_bytes(), Activity::Membership, []);
+        }
         let (node_id, host, port) = if found.is_ok() {
             (NODE_ID, host, port)
         } else {
@@ -98,10 +104,10 @@ pub(super) fn find_coordinator<F: Fs>(
             error_message: None,
         }
     });
-    let version = context.call.version;
+    let coordinators = coordinators.collect();
     context.answer(&FindCoordinatorResponse::of(
-        coordinators.collect(),
-        version,
+        coordinators,
+        context.call.version,
     ))
 }
 

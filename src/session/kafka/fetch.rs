@@ -58,6 +58,7 @@ pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_,
         isolation: session.isolation,
         is_session: session.is_kept,
         first_slot: (session.id == 0).then_some(session.first_slot),
+        client: context.caller.client_key(),
     };
     let client_id = &context.client.quota_id;
     let results = context.caller.start_fetch(changes, options, client_id);

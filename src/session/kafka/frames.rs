@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::api::{RequestError, counted, quoted};
-use crate::auth::quota::metered_id;
+use crate::auth::quota::{Direction, metered_id};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::{self, Call, Refusal, Request};
@@ -70,6 +70,10 @@ impl Protocol for Client {
             Err(refusal) => return Some(other(Frame::Refused(refusal), size)),
         };
         let profile = apis::profile(&request);
+        if profile.quota != Some(Direction::Produce) {
+            let client_id = metered_id(header.client_id.unwrap_or_default());
+            caller.identity_mut().set_client_id(client_id);
+        }
         if profile.quota.is_some() || self.quota_id.is_empty() {
             metered_id(header.client_id.unwrap_or_default()).clone_into(&mut self.quota_id);
         }

@@ -1,11 +1,13 @@
-//! GROUPS and LAG.
+//! GROUPS, LAG and DIAGNOSE.
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use crate::api::RequestError;
-use crate::broker::TopicLags;
+use crate::api::{GroupSummary, RequestError};
+use crate::broker::{Caller, Diagnosis, TopicLags};
 use crate::fs::Fs;
+use crate::json;
 use crate::protocol::line::table::lag::write_group;
+use crate::session::diagnosis;
 use crate::session::listing::Listing;
 
 use super::{Context, Step};
@@ -28,6 +30,53 @@ pub(super) fn group_lag<F: Fs>(
 }
 
 pub(super) fn list_groups<F: Fs>(with_lag: bool, context: &mut Context<'_, F>) -> Step<F> {
+    list(context, move |caller, (id, group), lags, out| {
+        let topics: Vec<_> = caller.topics_of_group(id).collect();
+        let lag = with_lag.then(|| {
+            topics
+                .iter()
+                .map(|topic| caller.lag_in(id, topic, lags))
+                .sum()
+        });
+        write_group(id, &group, topics.len(), lag, out);
+    })
+}
+
+pub(super) fn diagnose<F: Fs>(
+    group: &[u8],
+    context: &mut Context<'_, F>,
+) -> Result<Step<F>, RequestError> {
+    let diagnosis = context.caller.diagnose(group, &mut TopicLags::default())?;
+    context.write_line("OK 1");
+    write_diagnosis(group, &diagnosis, context.out.tail_mut());
+    Ok(Step::Done)
+}
+
+pub(super) fn list_problems<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+    list(context, |caller, (id, _), lags, out| {
+        if let Ok(
+            diagnosis @ Diagnosis {
+                is_problem: true, ..
+            },
+        ) = caller.diagnose(id, lags)
+        {
+            write_diagnosis(id, &diagnosis, out);
+        }
+    })
+}
+
+fn write_diagnosis(group: &[u8], found: &Diagnosis, out: &mut Vec<u8>) {
+    json::object(out, |object| {
+        diagnosis::write(group, found, object.bytes("group", Some(group)))
+    });
+    out.push(b'\n');
+}
+
+/// Responds with the lines that `write` makes of the groups.
+fn list<F: Fs>(
+    context: &mut Context<'_, F>,
+    write: impl Fn(&Caller<'_, F>, (&[u8], GroupSummary<'_>), &mut TopicLags, &mut Vec<u8>) + 'static,
+) -> Step<F> {
     let mut listing = Listing::default();
     context.in_slices(move |context| {
         let caller = &context.caller;
@@ -36,16 +85,7 @@ pub(super) fn list_groups<F: Fs>(with_lag: bool, context: &mut Context<'_, F>) -
             caller.groups_from(&first),
             || caller.group_count(),
             context.work,
-            |id, group, out| {
-                let topics: Vec<_> = caller.topics_of_group(id).collect();
-                let lag = with_lag.then(|| {
-                    topics
-                        .iter()
-                        .map(|topic| caller.lag_in(id, topic, &mut lags))
-                        .sum()
-                });
-                write_group(id, &group, topics.len(), lag, out);
-            },
+            |id, group, out| write(caller, (id, group), &mut lags, out),
         );
         if !is_done {
             return Continue(listing.bytes());

@@ -124,6 +124,7 @@ impl Client {
             )
             | LineRequest::Groups { .. }
             | LineRequest::GroupLag(_)
+            | LineRequest::Diagnose(_)
             | LineRequest::Queue(..)
             | LineRequest::Security("")
             | LineRequest::Txn(TxnRequest::List) => other(Growth::Contents),
@@ -265,6 +266,8 @@ fn execute<F: Fs>(
         LineRequest::Stop => Ok(context.respond(&Response::Done)),
         LineRequest::Groups { with_lag } => Ok(lag::list_groups(*with_lag, context)),
         LineRequest::GroupLag(group) => lag::group_lag(group, context),
+        LineRequest::Diagnose(Some(group)) => lag::diagnose(group, context),
+        LineRequest::Diagnose(None) => Ok(lag::list_problems(context)),
         LineRequest::Take(request) => queue::take(request, context),
         LineRequest::Acknowledge(receipts, ack) => Ok(queue::acknowledge(receipts, *ack, context)),
         LineRequest::Queue(name, changes) => queue::configure(name, changes, context),

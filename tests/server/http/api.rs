@@ -518,8 +518,10 @@ fn groups_show_who_has_what_and_how_far_it_is() {
     assert_eq!(
         groups["groups"],
         value!([
-            {"group": "b%2Fc", "protocol": "line", "state": "stable", "members": 1, "topics": ["t"], "lag": 2, "type": "line"},
-            {"group": "idle", "protocol": null, "state": "empty", "members": 0, "topics": ["t"], "lag": 1, "type": "simple"},
+            {"group": "b%2Fc", "protocol": "line", "state": "stable", "members": 1, "topics": ["t"], "lag": 2, "type": "line",
+                "held": 0, "cause": "catching_up", "problem": false},
+            {"group": "idle", "protocol": null, "state": "empty", "members": 0, "topics": ["t"], "lag": 1, "type": "simple",
+                "held": 0, "cause": "no_members", "problem": false},
         ])
     );
     let group = json(server.address, "/api/groups/b%252Fc");
@@ -530,8 +532,8 @@ fn groups_show_who_has_what_and_how_far_it_is() {
     assert_eq!(
         group["partitions"],
         value!([
-            {"topic": "t", "partition": 0, "committed": null, "latest": 2, "lag": 2, "lag_ms": 5000, "owner": name},
-            {"topic": "t", "partition": 1, "committed": null, "latest": 0, "lag": 0, "lag_ms": null, "owner": name},
+            {"topic": "t", "partition": 0, "committed": null, "latest": 2, "lag": 2, "lag_ms": 5000, "owner": name, "held": 0},
+            {"topic": "t", "partition": 1, "committed": null, "latest": 0, "lag": 0, "lag_ms": null, "owner": name, "held": 0},
         ])
     );
     let (status, code, _) = refusal(server.address, "/api/groups/nobody");

@@ -249,6 +249,8 @@ fn a_scrape_counts_the_records_of_every_queue_by_state() {
         scrape.count(r#"mini_broker_group_info{group="q0",type="share",state="empty"}"#),
         1
     );
+    let problem = r#"mini_broker_group_problem{group="q19",cause="catching_up"}"#;
+    assert_eq!(scrape.count(problem), 0);
     for (queue, partition) in (0..600).map(|index| (index / 30, index % 30)) {
         let labels = format!(r#"group="q{queue}",topic="orders",partition="{partition}""#);
         let of = |state| {

@@ -127,6 +127,10 @@ impl<F: Fs> Coordinator<'_, F> {
         {
             let (start, end) = (candidate.offsets.start, candidate.offsets.end);
             if start < log_start {
+                let deleted = log_start.min(end).abs_diff(start);
+                self.groups
+                    .shares
+                    .count_jobs(id, |jobs| jobs.deleted += deleted);
                 self.skip_lost(id, start..log_start.min(end), "deleted");
                 continue;
             }

@@ -44,6 +44,8 @@ pub(super) struct Group {
     /// The memory of `owners`.
     pub(super) owners_bytes: usize,
     pub(super) stored: Stored,
+    /// Until [`super::Classic`] collects them.
+    pub(super) events: events::Events,
 }
 
 impl Group {
@@ -65,6 +67,7 @@ impl Group {
             owners: BTreeMap::new(),
             owners_bytes: 0,
             stored: Stored::default(),
+            events: events::Events::default(),
         }
     }
 
@@ -126,7 +129,8 @@ impl Group {
         let Some(member) = self.members.take(id) else {
             return;
         };
-        events::left(self.name.as_bytes(), id, reason);
+        self.events
+            .left(self.name.as_bytes(), id, &member.host, reason);
         refuse(id, member.parked, GroupFault::UnknownMember, answers);
     }
 
@@ -145,11 +149,11 @@ impl Group {
             return false;
         };
         if member.is_new || member.is_joining() && member.instance.is_none() {
-            self.members.take(id);
-            events::left(
-                self.name.as_bytes(),
+            // Its request needs no response.
+            self.remove(
                 id,
                 "it disconnected or lost its permission while it was joining",
+                &mut Vec::new(),
             );
             return true;
         }
@@ -202,9 +206,11 @@ impl Group {
         // One with an instance name keeps its place until its session is over.
         let is_late = |member: &Member| !member.is_joining() && member.instance.is_none();
         for id in self.members.ids(is_late) {
-            self.members.take(&id);
-            let reason = "it did not rejoin within the rebalance timeout";
-            events::left(self.name.as_bytes(), &id, reason);
+            self.remove(
+                &id,
+                "it did not rejoin within the rebalance timeout",
+                answers,
+            );
         }
         if self.members.is_empty() {
             self.state = GroupState::Empty;

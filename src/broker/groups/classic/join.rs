@@ -10,7 +10,7 @@ use crate::api::{ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined
 use super::group::{Group, refuse};
 use super::members::{Member, Parked};
 use super::{Classic, MEMBERS_MAX, SESSION_MAX, SESSION_MIN};
-use crate::broker::groups::{NAME_BYTES_MAX, events};
+use crate::broker::groups::NAME_BYTES_MAX;
 
 /// How the join of a member is to go on.
 enum Next {
@@ -167,7 +167,7 @@ impl Group {
         };
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
-        events::joined(self.name.as_bytes(), id, join.host);
+        self.events.joined(self.name.as_bytes(), id, join.host);
         if self.state != GroupState::Joining {
             self.begin_joining("a member joined", mono, answers);
         }
@@ -213,14 +213,16 @@ impl Group {
         let names = member.protocols.iter().map(|(name, _)| &**name);
         let votes_as_before = names.eq(join.protocols.iter().map(|(name, _)| *name));
         self.rename_owner(&member.assignment, before, id);
+        let host = Rc::clone(&member.host);
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
-        events::left(
+        self.events.left(
             self.name.as_bytes(),
             before,
+            &host,
             "a new member has its instance id",
         );
-        events::joined(self.name.as_bytes(), id, join.host);
+        self.events.joined(self.name.as_bytes(), id, join.host);
         let was_leader = self.leader == *before;
         if was_leader {
             self.leader = Rc::clone(id);

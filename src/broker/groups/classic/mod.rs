@@ -31,6 +31,7 @@ use crate::api::{
     ConnectionId, GroupDescription, GroupFault, GroupState, MemberAnswer, Membership,
 };
 
+use super::events::Events;
 use super::metadata::Changes;
 use group::Group;
 
@@ -61,6 +62,7 @@ pub(in crate::broker) struct Classic {
     /// Memory of all groups.
     bytes: usize,
     pub(in crate::broker) changes: Changes,
+    pub(super) events: Events,
     /// `group.initial.rebalance.delay.ms`.
     pub(in crate::broker) initial_delay: Duration,
 }
@@ -78,6 +80,7 @@ impl Classic {
             members: 0,
             bytes: 0,
             changes: Changes::default(),
+            events: Events::default(),
             initial_delay: Duration::ZERO,
         }
     }
@@ -237,6 +240,7 @@ impl Classic {
             return;
         };
         group.scheduled = due;
+        self.events.append(&mut group.events);
         // An id that was given out costs as much as a member.
         let count = group.members.len() + group.members.pending_count();
         self.members += count;

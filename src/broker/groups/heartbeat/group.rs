@@ -171,7 +171,9 @@ impl Group {
                 ..Member::default()
             },
         );
-        events::joined(self.name.as_bytes(), request.member, request.host);
+        shared
+            .events
+            .joined(self.name.as_bytes(), request.member, request.host);
         if inherited.is_none() {
             self.raise_epoch("a member joined");
         }
@@ -219,7 +221,12 @@ impl Group {
         let Some(member) = self.take(key, shared) else {
             return;
         };
-        events::left(self.name.as_bytes(), &member.id, reason);
+        shared.events.left(
+            self.name.as_bytes(),
+            &member.id,
+            &member.profile.host,
+            reason,
+        );
         self.ownership.leave(key);
         self.raise_epoch("a member left");
         if self.members.is_empty() {
@@ -236,12 +243,13 @@ impl Group {
     }
 
     /// A static member leaves. Its assignment waits for a successor until the session times out.
-    pub(super) fn suspend(&mut self, key: MemberKey) {
+    pub(super) fn suspend(&mut self, key: MemberKey, shared: &mut Shared) {
         self.confirm_revocation(key, Some(&PartitionSet::new()));
         if let Some(member) = self.members.get_mut(&key) {
-            events::left(
+            shared.events.left(
                 self.name.as_bytes(),
                 &member.id,
+                &member.profile.host,
                 "it is static, and keeps its partitions for the session timeout",
             );
             member.epoch = Heartbeat::LEAVE_STATIC;

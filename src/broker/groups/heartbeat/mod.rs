@@ -44,10 +44,15 @@ struct Shared {
     /// When each member times out.
     deadlines: BTreeSet<(Duration, Rc<str>, MemberKey)>,
     changes: Changes,
+    events: events::Events,
     bytes: usize,
 }
 
 impl HeartbeatGroups {
+    pub(super) fn events(&mut self) -> &mut events::Events {
+        &mut self.shared.events
+    }
+
     /// Handles a heartbeat that passed [`validate`] and has a member id.
     pub(in crate::broker) fn heartbeat(
         &mut self,
@@ -85,7 +90,7 @@ impl HeartbeatGroups {
                 }
                 group.remove(key, "it sent its last heartbeat", shared, mono);
             }
-            Heartbeat::LEAVE_STATIC => group.suspend(key),
+            Heartbeat::LEAVE_STATIC => group.suspend(key, shared),
             _ => {
                 let is_resubscribed = group.update(key, request);
                 if is_resubscribed || has_room || group.resolved.is_none() {

@@ -66,7 +66,8 @@ impl Groups {
             consume,
             std::rc::Rc::clone(&self.runs),
         );
-        events::joined(&subscription.group, &member.name, member.host());
+        self.events
+            .joined(&subscription.group, &member.name, member.host());
         self.members.insert(connection, member);
     }
 
@@ -93,7 +94,8 @@ impl Groups {
             Leave::Gone => "its connection closed",
             Leave::TimedOut => "it sent no ACK within ack_wait",
         };
-        events::left(&subscription.group, &member.name, reason);
+        self.events
+            .left(&subscription.group, &member.name, member.host(), reason);
         // Its start was decided when it came, and may not be committed: the disk was full, say.
         let has_start = member.from == StartAt::Latest;
         for held in &member.held {

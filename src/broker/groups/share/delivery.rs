@@ -225,6 +225,11 @@ impl Shares {
                 ),
                 None => self.counters.accepted += span.len(),
             }
+            self.count_jobs(id, |jobs| match ack {
+                Ack::Accept => jobs.accepted += span.len(),
+                Ack::Release { .. } | Ack::Reject { .. } => jobs.failed += span.len(),
+                Ack::Postpone { .. } | Ack::Renew { .. } => {}
+            });
             if !matches!(ack, Ack::Renew { .. }) {
                 self.note_offsets(id, &span.offsets);
                 self.note_change(id);
@@ -246,7 +251,9 @@ impl Shares {
             && due <= mono
             && !budget.is_spent()
         {
-            self.counters.expired += self.make_available(place, configs);
+            let expired = self.make_available(place, configs);
+            self.counters.expired += expired;
+            self.count_jobs(place.0, |jobs| jobs.expired += expired);
         }
     }
 
@@ -259,6 +266,7 @@ impl Shares {
         if let (State::Locked(_), Some(partition)) = (&span.state, self.get(id)) {
             state = exhausted(&span, &configs.share(&partition.group)).unwrap_or(state);
             unlocked = span.len();
+            self.count_jobs(id, |jobs| jobs.failed += unlocked);
             self.note_offsets(id, &span.offsets);
             self.dirty.insert(id);
         }

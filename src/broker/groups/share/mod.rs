@@ -16,7 +16,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::topic_index::TopicIndex;
-use crate::api::share::{ShareCounters, ShareProgress};
+use crate::api::share::{JobCounts, ShareCounters, ShareProgress};
 use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
 use crate::storage::data_dir::TopicUuid;
 use spans::{ShareId, Spans};
@@ -59,6 +59,7 @@ struct ShareGroup {
     waiting: BTreeSet<ConnectionId>,
     /// Whether TAKE has read it since startup.
     is_taken: bool,
+    jobs: JobCounts,
 }
 
 /// A TAKE in progress.
@@ -120,6 +121,43 @@ impl Shares {
 
     pub(in crate::broker) fn contains(&self, group: &str) -> bool {
         self.groups.contains_key(group)
+    }
+
+    /// Updates the counts of a partition's group.
+    pub(in crate::broker) fn count_jobs(
+        &mut self,
+        id: ShareId,
+        count: impl FnOnce(&mut JobCounts),
+    ) {
+        let partition = self.partitions.get(&id);
+        if let Some(group) = partition.and_then(|partition| self.groups.get_mut(&partition.group)) {
+            count(&mut group.jobs);
+        }
+    }
+
+    /// Whether the group has stored partitions whose topic could not be opened.
+    pub(in crate::broker) fn has_unloaded(&self, group: &[u8]) -> bool {
+        let group = str::from_utf8(group)
+            .ok()
+            .and_then(|name| self.groups.get(name));
+        group.is_some_and(|group| !group.unloaded.is_empty())
+    }
+
+    /// The counts since [`Self::reset_job_counts`].
+    pub(in crate::broker) fn job_counts(&self, group: &[u8]) -> JobCounts {
+        let group = str::from_utf8(group)
+            .ok()
+            .and_then(|name| self.groups.get(name));
+        group.map(|group| group.jobs).unwrap_or_default()
+    }
+
+    pub(in crate::broker) fn reset_job_counts(&mut self, group: &[u8]) {
+        if let Some(group) = str::from_utf8(group)
+            .ok()
+            .and_then(|name| self.groups.get_mut(name))
+        {
+            group.jobs = JobCounts::default();
+        }
     }
 
     pub(in crate::broker) fn note_take(&mut self, group: &str) {
@@ -283,7 +321,7 @@ impl Shares {
     }
 
     /// The offset below which all records are finished.
-    fn start(&self, id: ShareId) -> Option<i64> {
+    pub(in crate::broker) fn start(&self, id: ShareId) -> Option<i64> {
         let first = self.spans.of(id).next();
         Some(first.map_or(self.get(id)?.next, |span| span.offsets.start))
     }

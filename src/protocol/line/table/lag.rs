@@ -13,6 +13,14 @@ pub(super) fn lag(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     alone(args, request(LineRequest::GroupLag(group)))
 }
 
+pub(super) fn diagnose(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    if args.is_empty() {
+        return Ok(request(LineRequest::Diagnose(None)));
+    }
+    let group = group_name(args.required("the group")?)?;
+    alone(args, request(LineRequest::Diagnose(Some(group))))
+}
+
 /// Writes a line of LAG, or without `lag` of GROUPS.
 pub(crate) fn write_group(
     id: &[u8],

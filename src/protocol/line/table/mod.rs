@@ -519,6 +519,17 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         ],
         syntax: Syntax::Line(parse::epoch),
     },
+    VerbSpec {
+        name: "DIAGNOSE",
+        usage: "DIAGNOSE [<group>]",
+        reply: "OK <n>, then n lines of JSON",
+        shape: Shape::Lines,
+        options: &[],
+        about: &[
+            "Explains why a group is stuck or behind. Without a group, it explains all that have a problem.",
+        ],
+        syntax: Syntax::Line(lag::diagnose),
+    },
 ];
 
 /// The row of a verb, whatever its case.

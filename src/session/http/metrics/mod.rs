@@ -13,14 +13,15 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use crate::api::{Asked, Request as Ask, ResourceType, Response, Times};
-use crate::broker::Caller;
+use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::protocol::prometheus::{Kind, histogram, metric, number, seconds};
+use crate::work::{self, Budget};
 
 use super::Context;
 use names::{
-    COMMITS, FSYNCS, GROUP_INFO, MEMBERS, Metric, OMITTED, PARTITIONS, QUEUE_RECORDS, REQUESTS,
-    STATS, TURNS,
+    COMMITS, FSYNCS, GROUP_INFO, GROUP_PROBLEM, MEMBERS, Metric, OMITTED, PARTITIONS,
+    QUEUE_RECORDS, REQUESTS, STATS, TURNS,
 };
 
 /// Partitions that have series of their own, at most.
@@ -48,6 +49,7 @@ enum Listed {
     Commits(usize),
     Members,
     GroupInfo,
+    Problems,
     Queues,
 }
 
@@ -60,7 +62,8 @@ impl Listed {
             Self::Commits(at) if at + 1 < COMMITS.len() => Some(Self::Commits(at + 1)),
             Self::Commits(_) => Some(Self::Members),
             Self::Members => Some(Self::GroupInfo),
-            Self::GroupInfo => Some(Self::Queues),
+            Self::GroupInfo => Some(Self::Problems),
+            Self::Problems => Some(Self::Queues),
             Self::Queues => None,
         }
     }
@@ -120,19 +123,20 @@ impl Scrape {
     /// Appends the next piece. Returns whether that was the last.
     pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
         out.append(&mut self.begun);
-        let mut room = SERIES_PER_PIECE;
+        let (mut room, mut lags) = (SERIES_PER_PIECE, TopicLags::default());
+        let budget = Budget::new(work::PHASE / 4);
         while let Some(listed) = self.listed {
-            if room == 0 {
+            if room == 0 || budget.is_spent() {
                 return false;
             }
             let max = match listed {
                 Listed::Partitions(_) => self.limits.partitions,
-                Listed::Commits(_) | Listed::Members | Listed::GroupInfo | Listed::Queues => {
-                    self.limits.commits
-                }
+                _ => self.limits.commits,
             };
-            let wanted = room.min(max - self.place.count);
-            let written = self.place.write(listed, wanted, caller, out);
+            // A diagnosis visits all partitions of its group.
+            let step = if listed == Listed::Problems { 1 } else { room };
+            let wanted = step.min(max - self.place.count);
+            let written = self.place.write(listed, wanted, caller, &mut lags, out);
             self.place.count += written;
             room -= written;
             if written < wanted || self.place.count == max {
@@ -151,6 +155,7 @@ impl Place {
         listed: Listed,
         wanted: usize,
         caller: &Caller<'_, F>,
+        lags: &mut TopicLags,
         out: &mut Vec<u8>,
     ) -> usize {
         match listed {
@@ -162,8 +167,9 @@ impl Place {
                 let metric = COMMITS.get(at);
                 metric.map_or(0, |metric| self.commits(metric, wanted, caller, out))
             }
-            Listed::Members => self.groups(&MEMBERS, wanted, caller, out),
-            Listed::GroupInfo => self.groups(&GROUP_INFO, wanted, caller, out),
+            Listed::Members => self.groups(&MEMBERS, wanted, caller, lags, out),
+            Listed::GroupInfo => self.groups(&GROUP_INFO, wanted, caller, lags, out),
+            Listed::Problems => self.groups(&GROUP_PROBLEM, wanted, caller, lags, out),
             Listed::Queues => self.queues(wanted, caller, out),
         }
     }
@@ -266,6 +272,7 @@ impl Place {
         metric: &Metric<()>,
         wanted: usize,
         caller: &Caller<'_, F>,
+        lags: &mut TopicLags,
         out: &mut Vec<u8>,
     ) -> usize {
         self.begin(metric, out);
@@ -274,6 +281,13 @@ impl Place {
         for (group, summary) in caller.groups_from(&from).take(wanted) {
             if metric.name == MEMBERS.name {
                 number(metric.name, &[("group", group)], summary.members, out);
+            } else if metric.name == GROUP_PROBLEM.name {
+                let diagnosis = caller.diagnose(group, lags).unwrap_or_default();
+                let labels = [
+                    ("group", group),
+                    ("cause", diagnosis.cause.words().0.as_bytes()),
+                ];
+                number(metric.name, &labels, u8::from(diagnosis.is_problem), out);
             } else {
                 let labels = [
                     ("group", group),

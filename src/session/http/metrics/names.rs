@@ -357,6 +357,13 @@ pub(super) const GROUP_INFO: Metric<()> = gauge(
     "Always 1; the labels hold the group's type and state.",
 );
 
+/// Labelled with `group` and `cause`.
+pub(super) const GROUP_PROBLEM: Metric<()> = gauge(
+    (),
+    "mini_broker_group_problem",
+    "1 if the group needs attention, otherwise 0; the label holds the cause that `groups explain` names.",
+);
+
 /// Labelled with `group`, `topic`, `partition` and `state`.
 pub(super) const QUEUE_RECORDS: Metric<()> = gauge(
     (),

@@ -1,6 +1,7 @@
 //! Users, ACLs and quotas. These clients need a protected broker, so they have runs of their own.
 
 mod changes;
+mod diagnosis;
 mod kafka_admin;
 mod logins;
 mod quotas;

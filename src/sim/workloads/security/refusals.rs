@@ -54,7 +54,7 @@ const ANY_USER: &str = "any user";
 #[rustfmt::skip]
 const REQUESTS: &[(&str, &[&str])] = &[
     (PUBLIC, &["PING", "VERSION", "HELP", "QUIT", "AUTH ann open sesame", "SCRAM SCRAM-SHA-256 n,,n=ann,r=x", "/health"]),
-    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "WHOAMI", "SYNC", "EPOCH", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
+    (ANY_USER, &["TOPICS", "GROUPS", "LAG", "DIAGNOSE", "WHOAMI", "SYNC", "EPOCH", "STOP", "ACK 0 0", "TXN LIST", "TXN COMMIT", "TXN BEGIN\nTXN COMMIT", "TXN BEGIN\nTXN ABORT", "TXN BEGIN"]),
     // Unknown receipts name no resource. Real ones are tested in revocation.rs.
     (ANY_USER, &["ACCEPT 0000000000000000", "RELEASE 0000000000000000", "REJECT 0000000000000000", "RENEW 0000000000000000"]),
     (ANY_USER, &["/", "/page/main.js", "/api/broker", "/api/topics", "/api/groups", "/api/transactions", "/none"]),
@@ -75,7 +75,7 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ("alter on topic", &["PARTITIONS named 2"]),
     ("alter-configs on topic", &["ALTER named retention.ms=1"]),
     ("read on group", &["CONSUME named named", "TAKE named named", "COMMIT named named 0"]),
-    ("describe on group", &["COMMITTED named named", "LAG named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
+    ("describe on group", &["COMMITTED named named", "LAG named", "DIAGNOSE named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
     ("delete on group", &["FORGET named"]),
     ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
     ("describe on cluster", &["STATS", "SECURITY", "/metrics"]),

@@ -1,0 +1,462 @@
+//! The diagnosis: a function of facts, evidence and the time.
+
+use std::time::Duration;
+
+use super::evidence::{Evidence, PATIENCE, RECENT, is_within};
+use super::facts::{Facts, Partition, distance};
+use super::report::{Cause, Diagnosis};
+use crate::api::{GroupKind, counted, quoted};
+use crate::auth::shell_word;
+
+/// Records that have waited this long are late for a reason. Healthy transactions and rebalances are shorter.
+const LATE: Duration = Duration::from_secs(15);
+/// How long a rebalance loop or a loss is reported after its last sign.
+const AFTERMATH: Duration = Duration::from_mins(1);
+/// Generations of members that make a loop.
+const LOOP_MIN: u32 = 3;
+/// A smaller lag shows no trend.
+const TREND_LAG_MIN: u64 = 10;
+const DEPARTURES_SHOWN: usize = 3;
+
+struct Case<'a> {
+    facts: &'a Facts<'a>,
+    evidence: &'a Evidence,
+    now: Duration,
+    is_reading: bool,
+    unread: u64,
+}
+
+/// The first cause that applies: faults that the broker knows, then those that it infers from a stall, then the trend.
+pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) -> Diagnosis {
+    let partitions = facts.partitions.iter();
+    let case = Case {
+        facts,
+        evidence,
+        now,
+        is_reading: evidence.is_reading(facts, now),
+        unread: partitions
+            .clone()
+            .map(|partition| evidence.unread(partition))
+            .sum(),
+    };
+    let causes = [
+        Case::offline,
+        Case::not_authorized,
+        Case::records_deleted,
+        Case::jobs_failing,
+        Case::rebalance_loop,
+        Case::open_transaction,
+        Case::throttled,
+        Case::no_members,
+        Case::stalled,
+    ];
+    let found = causes.iter().find_map(|cause| cause(&case));
+    let mut diagnosis = found.unwrap_or_else(|| case.trend());
+    diagnosis.held = partitions.map(|partition| partition.held).sum();
+    if diagnosis.held > 0 && diagnosis.cause != Cause::OpenTransaction {
+        let held = counted(diagnosis.held, "more record");
+        diagnosis
+            .evidence
+            .push(format!("Behind open transactions: {held}."));
+    }
+    diagnosis.evidence.extend(case.activity());
+    diagnosis
+}
+
+fn span(time: Duration) -> String {
+    match time.as_secs() {
+        seconds @ ..120 => format!("{seconds} s"),
+        seconds @ ..7200 => format!("{} min", seconds / 60),
+        seconds => format!("{} h", seconds / 3600),
+    }
+}
+
+fn waiting(partition: &Partition<'_>, records: u64) -> String {
+    let verb = if records == 1 { "waits" } else { "wait" };
+    let Partition { topic, number, .. } = partition;
+    format!("{topic}/{number}: {} {verb}", counted(records, "record"))
+}
+
+fn problem(cause: Cause, evidence: String, advice: &str) -> Diagnosis {
+    Diagnosis {
+        cause,
+        is_problem: true,
+        evidence: vec![evidence],
+        advice: Some(advice.to_owned()),
+        ..Diagnosis::default()
+    }
+}
+
+impl Diagnosis {
+    fn at(mut self, partition: &Partition<'_>, offset: i64) -> Self {
+        self.place = Some((partition.topic.to_owned(), partition.number, offset));
+        self
+    }
+
+    fn with_command(mut self, command: String) -> Self {
+        self.command = Some(command);
+        self
+    }
+}
+
+impl Case<'_> {
+    fn ago(&self, at: Duration) -> String {
+        format!("{} ago", span(self.now.saturating_sub(at)))
+    }
+
+    fn activity(&self) -> Option<String> {
+        let (fetch, commit) = (
+            self.evidence.last_fetch(self.facts),
+            self.evidence.last_commit,
+        );
+        let last = [("fetch", fetch), ("commit", commit)].into_iter();
+        let last = last.filter_map(|(what, at)| Some(format!("Last {what}: {}.", self.ago(at?))));
+        last.reduce(|fetch, commit| format!("{fetch} {commit}"))
+    }
+
+    /// The latest departures within this time, with their reasons.
+    fn departures(&self, within: Duration) -> Vec<String> {
+        let changes = self.evidence.changes.iter().rev();
+        let recent = changes.filter(|change| is_within(Some(change.at), within, self.now));
+        let lines = recent.filter_map(|change| {
+            let (event, ago) = (&change.event, self.ago(change.at));
+            let reason = event.left_because.as_ref()?;
+            Some(format!(
+                "{} of {} left {ago}: {reason}.",
+                event.member, event.host
+            ))
+        });
+        lines.take(DEPARTURES_SHOWN).collect()
+    }
+
+    fn longest_stall(&self) -> Duration {
+        let partitions = self.facts.partitions.iter();
+        let stalls = partitions.map(|partition| self.evidence.stall(partition, self.now));
+        stalls.max().unwrap_or_default()
+    }
+
+    fn offline(&self) -> Option<Diagnosis> {
+        let advice = "Fix the cause in the broker's log, and restart the broker.";
+        let offline = |name: &str| {
+            problem(
+                Cause::PartitionOffline,
+                format!("{name} is offline."),
+                advice,
+            )
+        };
+        let mut partitions = self.facts.partitions.iter();
+        let Some(partition) = partitions.find(|partition| partition.is_offline) else {
+            return self.facts.unserved.map(offline);
+        };
+        let name = format!("{}/{}", partition.topic, partition.number);
+        Some(offline(&name).at(partition, partition.next))
+    }
+
+    fn not_authorized(&self) -> Option<Diagnosis> {
+        let (evidence, advice) = self.facts.refusal.as_ref()?;
+        Some(problem(Cause::NotAuthorized, evidence.clone(), advice))
+    }
+
+    fn records_deleted(&self) -> Option<Diagnosis> {
+        let advice = "Raise the topic's retention, or let the consumers keep up.";
+        if let Some(partition) = self
+            .facts
+            .partitions
+            .iter()
+            .find(|partition| partition.deleted() > 0)
+        {
+            let Partition {
+                topic,
+                number,
+                earliest,
+                ..
+            } = partition;
+            let count = counted(partition.deleted(), "offset");
+            let evidence = format!(
+                "{topic}/{number} now begins at offset {earliest}, {count} after the group's position."
+            );
+            return Some(problem(Cause::RecordsDeleted, evidence, advice).at(partition, *earliest));
+        }
+        let (at, count) = self.evidence.deleted.filter(|_| !self.facts.is_filtered)?;
+        let evidence = format!(
+            "Retention or a trim took {} before the group, {}.",
+            counted(count, "offset"),
+            self.ago(at)
+        );
+        is_within(Some(at), AFTERMATH, self.now)
+            .then(|| problem(Cause::RecordsDeleted, evidence, advice))
+    }
+
+    fn jobs_failing(&self) -> Option<Diagnosis> {
+        let jobs = self.evidence.jobs(self.facts);
+        let queued = self
+            .facts
+            .partitions
+            .iter()
+            .filter_map(|partition| partition.jobs);
+        let uncopied: u64 = queued.map(|jobs| jobs.failed).sum();
+        if jobs.failed > jobs.accepted.max(1) && !self.facts.is_filtered {
+            let evidence = format!(
+                "In the last minute, {} deliveries failed, {} of them by an expired lock, and {} succeeded.",
+                jobs.failed, jobs.expired, jobs.accepted
+            );
+            let advice = "See the workers' logs and the dead letters. Workers that need longer than a lock must renew it.";
+            return Some(problem(Cause::JobsFailing, evidence, advice));
+        }
+        (uncopied > 0 && self.longest_stall() >= LATE).then(|| {
+            let evidence = format!(
+                "{} cannot be copied to the dead-letter topic.",
+                counted(uncopied, "failed job")
+            );
+            problem(
+                Cause::JobsFailing,
+                evidence,
+                "The broker's log has the reason.",
+            )
+        })
+    }
+
+    fn rebalance_loop(&self) -> Option<Diagnosis> {
+        let (facts, stall, (run, last)) = (self.facts, self.longest_stall(), self.evidence.churn);
+        // Members of other kinds come and go without stopping the rest.
+        let rebalances = matches!(facts.kind, GroupKind::Classic | GroupKind::Consumer);
+        let is_harmful = stall >= LATE || rebalances && (facts.members > 0 || self.unread > 0);
+        let evidence = if run >= LOOP_MIN
+            && is_harmful
+            && is_within(Some(last), AFTERMATH, self.now)
+        {
+            format!("Members have left and been replaced {run} times in a row.")
+        } else if facts.is_rebalancing
+            && stall.min(self.evidence.reading_for(self.now)) >= self.evidence.patience(false)
+        {
+            format!(
+                "The group is waiting for a member to rejoin or give up partitions, and has made no progress for {}.",
+                span(stall)
+            )
+        } else {
+            return None;
+        };
+        let advice = "See the members' logs: one crashes, or takes longer than max.poll.interval.ms between polls.";
+        let mut diagnosis = problem(Cause::RebalanceLoop, evidence, advice);
+        diagnosis.evidence.extend(self.departures(Duration::MAX));
+        Some(diagnosis)
+    }
+
+    fn open_transaction(&self) -> Option<Diagnosis> {
+        let transaction = self
+            .facts
+            .transaction
+            .as_ref()
+            .filter(|open| open.age >= LATE)?;
+        let mut partitions = self.facts.partitions.iter();
+        let partition =
+            partitions.find(|partition| partition.blocked_by() == Some(transaction.producer_id))?;
+        let name = match &transaction.owner {
+            Some((id, Some(host))) => {
+                format!("Transaction \"{}\" of {host}", quoted(id.as_bytes()))
+            }
+            Some((id, None)) => format!("Transaction \"{}\"", quoted(id.as_bytes())),
+            None => "A transaction that you may not describe".to_owned(),
+        };
+        let evidence = format!(
+            "{} from offset {} on. {name} has been open for {}, and times out in {}.",
+            waiting(partition, partition.held),
+            partition.end,
+            span(transaction.age),
+            span(transaction.timeout.saturating_sub(transaction.age))
+        );
+        let mut diagnosis = problem(Cause::OpenTransaction, evidence, "Wait for it to end.")
+            .at(partition, partition.end);
+        if let Some((id, _)) = &transaction.owner {
+            diagnosis.advice = Some("To end it now:".to_owned());
+            diagnosis.command = Some(format!("transactions abort {}", shell_word(id.as_bytes())));
+            diagnosis.transaction = Some(id.clone());
+        }
+        Some(diagnosis)
+    }
+
+    fn throttled(&self) -> Option<Diagnosis> {
+        (self.facts.is_throttled && self.is_reading && self.unread > 0).then(|| {
+            let lag = counted(self.unread, "record");
+            let evidence =
+                format!("Its consumers have used up their consumer_byte_rate, with {lag} to go.");
+            problem(
+                Cause::Throttled,
+                evidence,
+                "Raise or remove the quota of their user or client id.",
+            )
+        })
+    }
+
+    fn no_members(&self) -> Option<Diagnosis> {
+        let (facts, evidence) = (self.facts, self.evidence);
+        let partitions = facts.partitions.iter();
+        let unread = partitions.filter(|partition| !self.is_reading || !partition.is_subscribed);
+        let most = unread.max_by_key(|partition| evidence.unread(partition));
+        let most = most.filter(|partition| evidence.unread(partition) > 0);
+        let lag: u64 = facts
+            .partitions
+            .iter()
+            .map(|partition| distance(partition.next, partition.end))
+            .sum();
+        let words = match most {
+            Some(partition) => format!(
+                "{}, and no member is assigned to it.",
+                waiting(partition, evidence.unread(partition))
+            ),
+            None if self.is_reading || facts.lag <= lag => return None,
+            None => format!(
+                "The group has no member, and a lag of {} in partitions in which it has never committed.",
+                counted(facts.lag - lag, "record")
+            ),
+        };
+        let advice = "Start a consumer. If nobody needs the group:";
+        let mut diagnosis = problem(Cause::NoMembers, words, advice)
+            .with_command(format!("groups delete {}", shell_word(facts.group)));
+        // A client without membership shows itself only by its commits, and need not read all partitions.
+        let grace = if evidence.own_commits > 0 {
+            evidence.patience(true)
+        } else {
+            RECENT
+        };
+        diagnosis.is_problem = match most {
+            Some(partition) if self.is_reading => evidence.stall(partition, self.now) >= RECENT,
+            None if facts.kind == GroupKind::Simple => false,
+            _ => {
+                evidence.client.is_none() || !is_within(Some(evidence.last_active), grace, self.now)
+            }
+        };
+        if self.is_reading {
+            (diagnosis.advice, diagnosis.command) =
+                (Some("Start a consumer of that topic.".to_owned()), None);
+        }
+        diagnosis
+            .evidence
+            .extend(self.departures(Duration::MAX).into_iter().take(1));
+        diagnosis.place =
+            most.map(|partition| (partition.topic.to_owned(), partition.number, partition.next));
+        Some(diagnosis)
+    }
+
+    /// Whether the consumers still get the records of a partition. True if the broker cannot know.
+    fn is_fetching(&self, partition: &Partition<'_>) -> bool {
+        let is_kafka = self
+            .evidence
+            .client
+            .as_ref()
+            .is_some_and(|client| client.is_kafka);
+        match partition.jobs {
+            Some(_) => is_within(self.evidence.last_acquire, PATIENCE, self.now),
+            None => {
+                !is_kafka
+                    || self.facts.members == 0
+                    || is_within(partition.fetch.map(|fetch| fetch.at), RECENT, self.now)
+            }
+        }
+    }
+
+    fn stalled(&self) -> Option<Diagnosis> {
+        let (evidence, partitions) = (self.evidence, self.facts.partitions.iter());
+        // A worker that holds a lock is busy. If it hangs, the lock expires.
+        if partitions
+            .clone()
+            .any(|partition| partition.jobs.is_some_and(|jobs| jobs.locked > 0))
+        {
+            return None;
+        }
+        let stall = |partition| {
+            evidence
+                .stall(partition, self.now)
+                .min(evidence.reading_for(self.now))
+        };
+        let stalled = partitions.filter(|&partition| {
+            let is_fetching = self.is_fetching(partition);
+            partition
+                .jobs
+                .is_none_or(|jobs| jobs.ready > 0 && !is_fetching)
+                && stall(partition) >= evidence.patience(is_fetching)
+        });
+        let partition = stalled.max_by_key(|&partition| stall(partition))?;
+        let (unread, time) = (evidence.unread(partition), stall(partition));
+        let offset = partition
+            .committed
+            .unwrap_or(partition.end.saturating_sub_unsigned(unread));
+        let words = format!(
+            "{} from offset {offset} on, without progress for {}.",
+            waiting(partition, unread),
+            span(time)
+        );
+        let mut diagnosis = if self.is_fetching(partition) {
+            let advice = "The consumer may hang or fail at that record, or commit rarely. To see the record:";
+            let target = format!("{}/{}", partition.topic, partition.number);
+            let command = format!(
+                "consume {} --from {offset} --count 1",
+                shell_word(target.as_bytes())
+            );
+            problem(Cause::NotCommitting, words, advice).with_command(command)
+        } else {
+            let advice = "The consumer hangs, or has paused the partition. Take a thread dump, then restart it.";
+            problem(Cause::NotFetching, words, advice)
+        };
+        diagnosis.evidence.extend(self.departures(time));
+        Some(diagnosis.at(partition, offset))
+    }
+
+    fn trend(&self) -> Diagnosis {
+        let lag = counted(self.unread, "record");
+        let trend = self
+            .evidence
+            .trend(self.now)
+            .filter(|_| !self.facts.is_filtered);
+        let healthy = |cause, evidence: String| Diagnosis {
+            cause,
+            evidence: vec![evidence],
+            ..Diagnosis::default()
+        };
+        let trend = match trend {
+            _ if self.unread == 0 && self.is_reading => {
+                return healthy(Cause::UpToDate, "No record waits.".to_owned());
+            }
+            _ if self.unread == 0 => {
+                return healthy(
+                    Cause::UpToDate,
+                    "No record waits, and the group has no member.".to_owned(),
+                );
+            }
+            Some(trend) if trend.consumed > 0 => trend,
+            _ => {
+                return healthy(
+                    Cause::CatchingUp,
+                    format!("{lag} to go. The rate is not known before further commits."),
+                );
+            }
+        };
+        let (produced, consumed) = (trend.produced, trend.consumed);
+        let rates =
+            format!("{lag} to go. Per minute, {produced} arrive and {consumed} are consumed.");
+        let mut diagnosis = if self.unread <= trend.usual_lag {
+            healthy(Cause::UpToDate, rates)
+        } else if trend.is_growing && self.unread > TREND_LAG_MIN {
+            problem(
+                Cause::FallingBehind,
+                rates,
+                "Make the consumers faster, or add some: up to one for each partition, and any number to a queue.",
+            )
+        } else {
+            let gain = consumed.checked_sub(produced);
+            let time_to_go = gain
+                .and_then(|gain| self.unread.saturating_mul(60).checked_div(gain))
+                .map(Duration::from_secs);
+            let words = time_to_go.map_or_else(
+                || "The lag is not shrinking yet.".to_owned(),
+                |time| format!("That takes about {}.", span(time)),
+            );
+            Diagnosis {
+                time_to_go,
+                ..healthy(Cause::CatchingUp, format!("{rates} {words}"))
+            }
+        };
+        diagnosis.rates = Some((produced, consumed));
+        diagnosis
+    }
+}

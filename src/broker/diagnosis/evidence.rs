@@ -1,0 +1,414 @@
+//! What the broker remembers of one active group. Requests note their time here, and a sample every few seconds adds the group's progress.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use super::facts::{Facts, Partition, distance};
+use crate::api::share::JobCounts;
+use crate::api::{GroupKind, PartitionKey};
+use crate::auth::{Operation, Principal};
+use crate::broker::groups::events::MemberEvent;
+
+pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
+/// How long records may wait for a consumer that is known to commit often.
+pub(super) const PATIENCE: Duration = Duration::from_secs(40);
+/// The same for any other consumer. It may commit once a minute.
+const FIRST_PATIENCE: Duration = Duration::from_secs(65);
+/// A consumer that has fetched within this time is still there.
+pub(super) const RECENT: Duration = Duration::from_secs(30);
+/// A member that ends later than this after its predecessor is not part of a loop.
+const LOOP_PERIOD_MAX: Duration = Duration::from_mins(2);
+
+const SAMPLES_MAX: usize = 9;
+/// A minute of samples.
+const JOB_SAMPLES_MAX: usize = 12;
+const CHANGES_MAX: usize = 32;
+const CLIENTS_MAX: usize = 64;
+/// Partitions whose wait is timed. Beyond that, those that make progress take turns.
+pub(super) const WAITS_MAX: usize = 1024;
+
+/// The kind of a consumer's request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Activity {
+    /// It looks for the group, joins it or sends a heartbeat.
+    Membership,
+    MemberCommit,
+    /// A commit of a client that chooses its partitions itself.
+    OwnCommit,
+    /// TAKE or `ShareFetch`. A Fetch names no group.
+    Acquire,
+}
+
+/// The sender of a request, for permission checks.
+#[derive(Debug, Clone)]
+pub(in crate::broker) struct Client {
+    /// A hash of user, address and client id, which all connections of a consumer share.
+    pub(in crate::broker) key: u64,
+    pub(in crate::broker) principal: Principal,
+    pub(in crate::broker) address: Option<IpAddr>,
+    pub(in crate::broker) is_kafka: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Refusal {
+    pub(super) at: Duration,
+    pub(super) client: Client,
+    pub(super) operation: Operation,
+    /// `None` for the group itself.
+    pub(super) topic: Option<Box<[u8]>>,
+}
+
+/// A member joined or left.
+#[derive(Debug)]
+pub(super) struct Change {
+    pub(super) at: Duration,
+    pub(super) event: MemberEvent,
+    /// [`Evidence::turnovers`] at that time.
+    turnovers: u64,
+}
+
+/// A position that has lag and has not moved.
+#[derive(Debug, Clone, Copy)]
+struct Wait {
+    position: i64,
+    since: Duration,
+    /// The group need not read below this offset: it began there, or only markers and aborted records precede it.
+    start: Option<i64>,
+    /// Whether a record was found after the position.
+    is_confirmed: bool,
+}
+
+/// The sums of all positions and of all lags.
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    at: Duration,
+    consumed: i128,
+    lag: i128,
+}
+
+/// Rates in records per minute.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Trend {
+    pub(super) produced: u64,
+    pub(super) consumed: u64,
+    /// Whether the lag grew steadily, as opposed to in one burst.
+    pub(super) is_growing: bool,
+    /// The lag that the interval between commits explains.
+    pub(super) usual_lag: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Evidence {
+    /// Whether a refused request created it.
+    pub(super) began_refused: bool,
+    /// The last request, or sample that found a consumer.
+    pub(super) last_active: Duration,
+    pub(super) last_commit: Option<Duration>,
+    pub(super) last_acquire: Option<Duration>,
+    /// Commits without membership, since the group last had a member. Those within a second count as one.
+    pub(super) own_commits: u32,
+    /// The sender of the last request that was allowed.
+    pub(super) client: Option<Client>,
+    clients: Vec<u64>,
+    pub(super) refusal: Option<Refusal>,
+    /// When a sample last found deleted records that were not consumed, and how many.
+    pub(super) deleted: Option<(Duration, u64)>,
+    pub(super) changes: VecDeque<Change>,
+    /// How often a member left that had joined after the previous such departure. A rolling restart counts once.
+    turnovers: u64,
+    /// The length of the current run of turnovers, and the time of the last.
+    pub(super) churn: (u32, Duration),
+    /// Since when the group has consumers without interruption.
+    reading_since: Option<Duration>,
+    waits: BTreeMap<PartitionKey, Wait>,
+    /// The longest recent wait that ended with progress, and when it did.
+    longest_wait: (Duration, Duration),
+    last_progress: Option<Duration>,
+    /// How often progress followed progress quickly.
+    quick_commits: u32,
+    /// Taken after progress or without lag, so that rare commits do not distort the rates.
+    samples: VecDeque<Sample>,
+    sampled_partitions: usize,
+    jobs: VecDeque<JobCounts>,
+}
+
+fn push_bounded<T>(list: &mut VecDeque<T>, item: T, max: usize) {
+    if list.len() == max {
+        list.pop_front();
+    }
+    list.push_back(item);
+}
+
+/// Whether something happened at most `span` ago.
+pub(super) fn is_within(at: Option<Duration>, span: Duration, now: Duration) -> bool {
+    at.is_some_and(|at| now.saturating_sub(at) <= span)
+}
+
+impl Evidence {
+    pub(super) fn new(began_refused: bool) -> Self {
+        Self {
+            began_refused,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn note_request(&mut self, client: Client, activity: Activity, now: Duration) {
+        match activity {
+            Activity::Membership | Activity::MemberCommit => self.own_commits = 0,
+            Activity::OwnCommit => {
+                let is_new = !is_within(self.last_commit, Duration::from_secs(1), now);
+                self.own_commits = self.own_commits.saturating_add(is_new.into());
+            }
+            Activity::Acquire => self.last_acquire = Some(now),
+        }
+        if matches!(activity, Activity::MemberCommit | Activity::OwnCommit) {
+            self.last_commit = Some(now);
+        }
+        if !self.has_client(client.key) {
+            self.clients.push(client.key);
+        }
+        (self.client, self.last_active) = (Some(client), now);
+    }
+
+    /// In a group with very many clients, any client may be one of them.
+    pub(super) fn has_client(&self, key: u64) -> bool {
+        self.clients.len() == CLIENTS_MAX || self.clients.contains(&key)
+    }
+
+    pub(super) fn clients(&self) -> &[u64] {
+        &self.clients
+    }
+
+    pub(super) fn note_change(&mut self, event: MemberEvent, now: Duration) {
+        if event.left_because.is_some() {
+            let joined = self
+                .changes
+                .iter()
+                .rfind(|old| old.event.member == event.member);
+            let (run, last) = self.churn;
+            let run = if now.saturating_sub(last) > LOOP_PERIOD_MAX {
+                0
+            } else {
+                run
+            };
+            if run == 0 || joined.is_some_and(|joined| joined.turnovers == self.turnovers) {
+                (self.churn, self.turnovers) = ((run + 1, now), self.turnovers + 1);
+            }
+        }
+        let change = Change {
+            at: now,
+            event,
+            turnovers: self.turnovers,
+        };
+        push_bounded(&mut self.changes, change, CHANGES_MAX);
+        self.last_active = now;
+    }
+
+    pub(super) fn last_fetch(&self, facts: &Facts<'_>) -> Option<Duration> {
+        let fetches = facts
+            .partitions
+            .iter()
+            .filter_map(|partition| partition.fetch);
+        fetches.map(|fetch| fetch.at).chain(self.last_acquire).max()
+    }
+
+    /// Whether the group has a consumer: a member, a worker, or a client that only commits.
+    pub(super) fn is_reading(&self, facts: &Facts<'_>, now: Duration) -> bool {
+        let is_fetching = is_within(self.last_fetch(facts), RECENT, now);
+        let mut jobs = facts
+            .partitions
+            .iter()
+            .filter_map(|partition| partition.jobs);
+        facts.members > 0
+            || is_fetching && (self.own_commits > 0 || facts.kind == GroupKind::Share)
+            || jobs.any(|jobs| jobs.locked > 0)
+            || self.own_commits > 1 && is_within(self.last_commit, self.patience(true), now)
+    }
+
+    /// How long records may wait for progress. A consumer that still fetches may just commit rarely.
+    pub(super) fn patience(&self, is_fetching: bool) -> Duration {
+        let least = if is_fetching && self.quick_commits < 2 {
+            FIRST_PATIENCE
+        } else {
+            PATIENCE
+        };
+        least.max(self.longest_wait.0 * 3 / 2 + SAMPLE_INTERVAL)
+    }
+
+    fn wait(&self, partition: &Partition<'_>) -> Option<&Wait> {
+        self.waits
+            .get(&partition.key)
+            .filter(|wait| wait.position == partition.next)
+    }
+
+    /// See [`Wait::start`].
+    fn start(&self, partition: &Partition<'_>) -> Option<i64> {
+        let fetch = partition.fetch.filter(|_| partition.committed.is_none());
+        let known = self.wait(partition).and_then(|wait| wait.start);
+        known.or(fetch.map(|fetch| fetch.first_offset))
+    }
+
+    /// The lag, without the offsets that no consumer of the group will commit.
+    pub(super) fn unread(&self, partition: &Partition<'_>) -> u64 {
+        let start = self.start(partition).unwrap_or(partition.next);
+        distance(start.max(partition.next), partition.end)
+    }
+
+    /// For how long records have waited without progress.
+    pub(super) fn stall(&self, partition: &Partition<'_>, now: Duration) -> Duration {
+        let wait = self.wait(partition).filter(|_| self.unread(partition) > 0);
+        wait.map_or(Duration::ZERO, |wait| now.saturating_sub(wait.since))
+    }
+
+    pub(super) fn reading_for(&self, now: Duration) -> Duration {
+        now.saturating_sub(self.reading_since.unwrap_or(now))
+    }
+
+    /// What happened to jobs in the last minute.
+    pub(super) fn jobs(&self, facts: &Facts<'_>) -> JobCounts {
+        self.jobs.iter().fold(facts.jobs, |sum, jobs| JobCounts {
+            accepted: sum.accepted + jobs.accepted,
+            failed: sum.failed + jobs.failed,
+            expired: sum.expired + jobs.expired,
+            deleted: sum.deleted + jobs.deleted,
+        })
+    }
+
+    /// Takes a sample. Returns the stalled positions that need a look at the log, for [`Self::note_first_record`].
+    pub(super) fn sample(&mut self, facts: &Facts<'_>, now: Duration) -> Vec<(PartitionKey, i64)> {
+        let is_reading = self.is_reading(facts, now);
+        if is_reading != self.reading_since.is_some() {
+            self.reading_since = is_reading.then_some(now);
+            self.samples.clear();
+        }
+        if is_reading {
+            self.last_active = now;
+        }
+        let (mut waits, mut unconfirmed) = (BTreeMap::new(), Vec::new());
+        let mut sample = Sample {
+            at: now,
+            consumed: 0,
+            lag: 0,
+        };
+        let (mut longest, mut room) = (Duration::ZERO, WAITS_MAX - self.waits.len());
+        for partition in &facts.partitions {
+            let (unread, kept) = (self.unread(partition), self.wait(partition).copied());
+            sample.consumed += i128::from(partition.end) - i128::from(unread);
+            sample.lag += i128::from(unread);
+            let ended = self.waits.get(&partition.key).filter(|_| kept.is_none());
+            longest = longest.max(now.saturating_sub(ended.map_or(now, |wait| wait.since)));
+            let has_turn = room > 0 && (ended.is_none() || self.waits.len() < WAITS_MAX);
+            if partition.next < partition.end && (kept.is_some() || has_turn) {
+                room -= usize::from(kept.is_none());
+                let waiting = kept.filter(|_| unread > 0);
+                if waiting.is_some_and(|wait| !wait.is_confirmed) && partition.jobs.is_none() {
+                    unconfirmed
+                        .push((partition.key, partition.end.saturating_sub_unsigned(unread)));
+                }
+                let new = Wait {
+                    position: partition.next,
+                    since: now,
+                    start: None,
+                    is_confirmed: false,
+                };
+                let start = self.start(partition);
+                waits.insert(
+                    partition.key,
+                    Wait {
+                        start,
+                        ..waiting.unwrap_or(new)
+                    },
+                );
+            }
+            room += usize::from(ended.is_some());
+        }
+        self.waits = waits;
+        self.note_progress(
+            sample,
+            longest.min(self.reading_for(now)),
+            facts.partitions.len(),
+        );
+        let deleted =
+            facts.jobs.deleted + facts.partitions.iter().map(Partition::deleted).sum::<u64>();
+        if deleted > 0 && is_reading {
+            self.deleted = Some((now, deleted));
+        }
+        if facts.kind == GroupKind::Share {
+            push_bounded(&mut self.jobs, facts.jobs, JOB_SAMPLES_MAX);
+        }
+        unconfirmed
+    }
+
+    fn note_progress(&mut self, sample: Sample, waited: Duration, partitions: usize) {
+        let (now, before) = (sample.at, self.samples.back().map(|last| last.consumed));
+        let is_same = std::mem::replace(&mut self.sampled_partitions, partitions) == partitions;
+        if !is_same || before > Some(sample.consumed) {
+            self.samples.clear();
+        } else if before.is_some_and(|before| before < sample.consumed) {
+            let is_quick = is_within(self.last_progress.replace(now), PATIENCE / 2, now);
+            self.quick_commits = self.quick_commits.saturating_add(is_quick.into());
+            self.last_commit = self
+                .last_commit
+                .max(Some(now.saturating_sub(SAMPLE_INTERVAL)));
+            let (longest, at) = self.longest_wait;
+            if waited >= longest || now.saturating_sub(at) > longest * 3 {
+                self.longest_wait = (waited, now);
+            }
+        } else if before.is_some() && sample.lag > 0 {
+            return;
+        }
+        push_bounded(&mut self.samples, sample, SAMPLES_MAX);
+    }
+
+    /// The log has no record for consumers from offset `from` up to `first`.
+    pub(super) fn note_first_record(&mut self, key: PartitionKey, from: i64, first: i64) {
+        if let Some(wait) = self.waits.get_mut(&key) {
+            wait.is_confirmed = first == from;
+            wait.start = wait.start.max(Some(first).filter(|_| first > from));
+        }
+    }
+
+    pub(super) fn trend(&self, now: Duration) -> Option<Trend> {
+        let (first, last) = (self.samples.front()?, self.samples.back()?);
+        // The lowest lag of each third of the samples must rise. Between bursts, it returns to the same level.
+        let count = self.samples.len();
+        let [early, middle, late] = [0, 1, 2].map(|third| {
+            let samples = self
+                .samples
+                .range(third * count / 3..(third + 1) * count / 3);
+            samples.map(|sample| sample.lag).min().unwrap_or(0)
+        });
+        let is_growing =
+            count >= 6 && (middle - early).min(late - middle) > (late - early).max(0) / 4;
+        // After a burst, only the time since its peak says how fast the lag shrinks.
+        let peak = self
+            .samples
+            .iter()
+            .rev()
+            .skip(1)
+            .max_by_key(|sample| sample.lag)?;
+        let from = if is_growing { first } else { peak };
+        let over = |span: Duration, records: i128| {
+            let records = u128::try_from(records).unwrap_or(0) * span.as_millis();
+            let millis = last.at.saturating_sub(from.at).as_millis().max(1);
+            u64::try_from(records / millis).unwrap_or(u64::MAX)
+        };
+        let consumed = last.consumed - from.consumed;
+        let produced = consumed + last.lag - from.lag;
+        let delay = self.longest_wait.0.max(2 * SAMPLE_INTERVAL) + now.saturating_sub(last.at);
+        Some(Trend {
+            produced: over(Duration::from_mins(1), produced),
+            consumed: over(Duration::from_mins(1), consumed),
+            is_growing,
+            usual_lag: over(
+                delay,
+                if is_growing {
+                    produced
+                } else {
+                    produced.min(consumed)
+                },
+            ),
+        })
+    }
+}

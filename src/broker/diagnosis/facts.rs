@@ -1,0 +1,96 @@
+//! The state of a group at one moment, as far as the caller may see it.
+
+use std::time::Duration;
+
+use crate::api::share::{JobCounts, ShareProgress};
+use crate::api::{GroupKind, PartitionKey};
+
+#[derive(Debug)]
+pub(super) struct Facts<'a> {
+    pub(super) group: &'a [u8],
+    pub(super) kind: GroupKind,
+    pub(super) members: usize,
+    pub(super) is_rebalancing: bool,
+    /// As in all listings. It includes partitions that are not in `partitions`.
+    pub(super) lag: u64,
+    /// Those that the members subscribe to. Without members, those with a committed offset.
+    pub(super) partitions: Vec<Partition<'a>>,
+    /// A topic of the group that could not be opened at all.
+    pub(super) unserved: Option<&'a str>,
+    /// Whether topics of the group are hidden. Figures that cover the whole group are then omitted.
+    pub(super) is_filtered: bool,
+    pub(super) is_throttled: bool,
+    /// A missing permission of the group's consumers: what they lack, and how to grant it.
+    pub(super) refusal: Option<(String, String)>,
+    /// The oldest transaction that the group has read up to.
+    pub(super) transaction: Option<Transaction>,
+    /// Since the last sample.
+    pub(super) jobs: JobCounts,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Partition<'a> {
+    pub(super) key: PartitionKey,
+    pub(super) topic: &'a str,
+    pub(super) number: u32,
+    pub(super) committed: Option<i64>,
+    pub(super) earliest: i64,
+    /// The group's position and the end that it can read, as in its lag.
+    pub(super) next: i64,
+    pub(super) end: i64,
+    /// The offsets after `end` that an open transaction holds back.
+    pub(super) held: u64,
+    /// The producer of that transaction, unless the group reads uncommitted records.
+    pub(super) held_by: Option<i64>,
+    pub(super) is_offline: bool,
+    /// False in a topic whose last CONSUME has ended.
+    pub(super) is_subscribed: bool,
+    pub(super) fetch: Option<Fetch>,
+    pub(super) jobs: Option<ShareProgress>,
+}
+
+/// The latest fetch of a partition by a client of the group.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Fetch {
+    pub(super) at: Duration,
+    /// Where the client began, and where it is now.
+    pub(super) first_offset: i64,
+    pub(super) offset: i64,
+}
+
+#[derive(Debug)]
+pub(super) struct Transaction {
+    /// The id and the host of its producer; `None` if they are hidden.
+    pub(super) owner: Option<(String, Option<String>)>,
+    pub(super) producer_id: i64,
+    pub(super) age: Duration,
+    pub(super) timeout: Duration,
+}
+
+impl Partition<'_> {
+    /// The producer of the open transaction at which the group has arrived.
+    pub(super) fn blocked_by(&self) -> Option<i64> {
+        // A marker can lie between the last record that was committed and the transaction.
+        let position = self
+            .fetch
+            .map_or(self.next + 1, |fetch| fetch.offset.max(self.next));
+        self.held_by.filter(|_| position >= self.end)
+    }
+
+    /// The offsets that were deleted before the group committed them.
+    pub(super) fn deleted(&self) -> u64 {
+        let committed = self.committed.unwrap_or(self.earliest);
+        // The last offset of a log is often a marker, which some clients never commit.
+        let is_marker = self.earliest == self.end && committed == self.end - 1;
+        if is_marker {
+            0
+        } else {
+            distance(committed, self.earliest)
+        }
+    }
+}
+
+/// The offsets from `from` up to `to`; 0 if there are none.
+pub(super) fn distance(from: i64, to: i64) -> u64 {
+    u64::try_from(to.saturating_sub(from)).unwrap_or(0)
+}

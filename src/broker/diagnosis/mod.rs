@@ -1,0 +1,180 @@
+//! Why a group is stuck, or is not.
+//!
+//! `observe` reads the `facts` of a group from the broker. `evidence` is the bounded history of an active group, in memory only. `causes` makes a
+//! diagnosis of both and the time, without the broker.
+
+#![forbid(unsafe_code)]
+
+mod causes;
+mod evidence;
+mod facts;
+mod observe;
+mod report;
+#[cfg(test)]
+#[expect(
+    clippy::unwrap_used,
+    clippy::indexing_slicing,
+    reason = "a test may panic"
+)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+use std::rc::Rc;
+use std::time::Duration;
+
+use crate::api::{CrcMode, GroupState, PartitionKey};
+use crate::auth::Operation;
+use crate::broker::Broker;
+use crate::fs::Fs;
+use crate::record::{Isolation, Records};
+use crate::work::{self, Budget};
+
+pub(crate) use evidence::Activity;
+pub(super) use evidence::Client;
+use evidence::{Evidence, Refusal, SAMPLE_INTERVAL, is_within};
+pub(crate) use report::Diagnosis;
+
+/// Active groups with evidence. Further ones are diagnosed from their facts alone.
+const GROUPS_MAX: usize = 10_000;
+/// The part of them that refused clients may add.
+const REFUSED_GROUPS_MAX: usize = 1000;
+const THROTTLED_MAX: usize = 4096;
+/// How long evidence outlives the last consumer or refusal.
+const RETENTION: Duration = Duration::from_mins(30);
+
+/// The evidence of all groups.
+#[derive(Debug, Default)]
+pub(super) struct Observations {
+    groups: BTreeMap<Rc<[u8]>, Box<Evidence>>,
+    /// When the quota of a client next allows a read, by [`Client::key`].
+    throttled: BTreeMap<u64, Duration>,
+    refused_groups: usize,
+    sample_due: Duration,
+    /// The last group of a pass that is in progress.
+    sampled: Option<Rc<[u8]>>,
+}
+
+impl Observations {
+    /// Notes a consumer's request. `refused` is a permission that it lacks, on a topic or else on the group.
+    pub(super) fn note_request(
+        &mut self,
+        group: &[u8],
+        client: Client,
+        activity: Activity,
+        refused: Option<(Operation, Option<Box<[u8]>>)>,
+        now: Duration,
+    ) {
+        let is_outsider = matches!(refused, Some((_, None)));
+        if !self.groups.contains_key(group) {
+            if self.groups.len() >= GROUPS_MAX
+                || is_outsider && self.refused_groups >= REFUSED_GROUPS_MAX
+            {
+                return;
+            }
+            if self.groups.is_empty() {
+                self.sample_due = now + SAMPLE_INTERVAL;
+            }
+            self.refused_groups += usize::from(is_outsider);
+            self.groups
+                .insert(group.into(), Box::new(Evidence::new(is_outsider)));
+        }
+        let Some(evidence) = self.groups.get_mut(group) else {
+            return;
+        };
+        if let Some((operation, topic)) = refused {
+            let client = client.clone();
+            evidence.refusal = Some(Refusal {
+                at: now,
+                client,
+                operation,
+                topic,
+            });
+        }
+        if !is_outsider {
+            evidence.note_request(client, activity, now);
+        }
+    }
+
+    pub(super) fn note_throttle(&mut self, client: u64, until: Duration) {
+        if self.throttled.len() >= THROTTLED_MAX {
+            self.throttled.clear();
+        }
+        self.throttled.insert(client, until);
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
+        (!self.groups.is_empty()).then_some(self.sample_due)
+    }
+}
+
+impl<F: Fs> Broker<F> {
+    /// Adds the members that have joined or left to the evidence.
+    pub(super) fn note_member_events(&mut self, now: Duration) {
+        for event in self.groups.take_events() {
+            if let Some(evidence) = self.observations.groups.get_mut(&*event.group) {
+                evidence.note_change(event, now);
+            }
+        }
+    }
+
+    /// Samples the next groups, if a pass is due.
+    pub(super) fn sample_slice(&mut self, now: Duration) {
+        let budget = Budget::new(work::PHASE / 4);
+        while self.observations.sample_due <= now && !budget.is_spent() {
+            let Observations {
+                groups,
+                sampled,
+                sample_due,
+                ..
+            } = &mut self.observations;
+            let after = sampled.take().map_or(Bound::Unbounded, Bound::Excluded);
+            let next = groups.range((after, Bound::Unbounded)).next();
+            *sampled = next.map(|(group, _)| Rc::clone(group));
+            let Some((group, mut evidence)) = sampled
+                .as_ref()
+                .and_then(|group| groups.remove_entry(group))
+            else {
+                *sample_due = now + SAMPLE_INTERVAL;
+                return;
+            };
+            self.sample(&group, &mut evidence, now);
+            let exists = self.groups.group_summary(&group).state != GroupState::Dead;
+            let refused_at = evidence.refusal.as_ref().map(|refusal| refusal.at);
+            if exists && is_within(Some(evidence.last_active), RETENTION, now)
+                || is_within(refused_at, RETENTION, now)
+            {
+                self.observations.groups.insert(group, evidence);
+            } else {
+                self.observations.refused_groups -= usize::from(evidence.began_refused);
+            }
+        }
+    }
+
+    fn sample(&mut self, group: &[u8], evidence: &mut Evidence, now: Duration) {
+        work::charge(work::CALL);
+        let facts = self.facts(group, evidence, &|_| true);
+        let stalled = evidence.sample(&facts, now);
+        self.groups.shares.reset_job_counts(group);
+        let budget = Budget::new(work::PHASE / 4);
+        for (key, from) in stalled.into_iter().take_while(|_| !budget.is_spent()) {
+            evidence.note_first_record(key, from, self.first_record(key, from).unwrap_or(from));
+        }
+    }
+
+    /// `from` if a consumer finds a record from there on. Otherwise the offset up to which there is none.
+    fn first_record(&mut self, key: PartitionKey, from: i64) -> Option<i64> {
+        work::charge(work::FILE);
+        let (log, mut records) = (&mut self.store.written(key).ok()?.log, Records::new());
+        let read = log.read_isolated(
+            Isolation::Committed,
+            from,
+            (1, 1),
+            CrcMode::Skip,
+            &mut records,
+        );
+        read.ok()
+            .filter(|_| records.is_empty())
+            .map(|read| read.next_offset)
+    }
+}

@@ -1,0 +1,463 @@
+//! Each cause and each healthy pattern, second by second on a manual clock.
+
+use std::time::Duration;
+
+use super::causes::diagnose;
+use super::evidence::{Activity, Client, Evidence, WAITS_MAX};
+use super::facts::{Facts, Fetch, Partition, Transaction};
+use super::report::{Cause, Diagnosis};
+use crate::api::share::{JobCounts, ShareProgress};
+use crate::api::{GroupKind, PartitionKey};
+use crate::auth::Principal;
+use crate::broker::groups::events::MemberEvent;
+
+/// A group with one member, which has committed offset 0 of its partitions.
+struct Group {
+    facts: Facts<'static>,
+    evidence: Evidence,
+    second: u64,
+    is_fetching: bool,
+}
+
+impl Group {
+    fn new(kind: GroupKind, partitions: u32) -> Self {
+        let partition = |number| Partition {
+            key: PartitionKey(number),
+            topic: "t",
+            number,
+            committed: Some(0),
+            earliest: 0,
+            next: 0,
+            end: 0,
+            held: 0,
+            held_by: None,
+            is_offline: false,
+            is_subscribed: true,
+            fetch: None,
+            jobs: (kind == GroupKind::Share).then(ShareProgress::default),
+        };
+        let facts = Facts {
+            group: b"g",
+            kind,
+            members: usize::from(kind != GroupKind::Simple),
+            is_rebalancing: false,
+            lag: 0,
+            partitions: (0..partitions).map(partition).collect(),
+            unserved: None,
+            is_filtered: false,
+            is_throttled: false,
+            refusal: None,
+            transaction: None,
+            jobs: JobCounts::default(),
+        };
+        let mut group = Self {
+            facts,
+            evidence: Evidence::default(),
+            second: 0,
+            is_fetching: true,
+        };
+        group.request(Activity::Membership);
+        group
+    }
+
+    fn classic() -> Self {
+        Self::new(GroupKind::Classic, 1)
+    }
+
+    fn now(&self) -> Duration {
+        Duration::from_secs(1000 + self.second)
+    }
+
+    fn request(&mut self, activity: Activity) {
+        let client = Client {
+            key: 1,
+            principal: Principal::Anonymous,
+            address: None,
+            is_kafka: true,
+        };
+        self.evidence.note_request(client, activity, self.now());
+    }
+
+    fn first(&mut self) -> &mut Partition<'static> {
+        &mut self.facts.partitions[0]
+    }
+
+    fn produce(&mut self, records: i64) {
+        self.facts
+            .partitions
+            .iter_mut()
+            .for_each(|partition| partition.end += records);
+    }
+
+    /// Commits up to so many further records of a partition.
+    fn commit(&mut self, partition: usize, records: i64) {
+        let partition = &mut self.facts.partitions[partition];
+        partition.next = partition.end.min(partition.next.saturating_add(records));
+        partition.committed = Some(partition.next);
+        self.request(if self.facts.members == 0 {
+            Activity::OwnCommit
+        } else {
+            Activity::MemberCommit
+        });
+    }
+
+    fn commit_every(&mut self, seconds: u64) {
+        if self.second.is_multiple_of(seconds) {
+            self.commit(0, i64::MAX);
+        }
+    }
+
+    fn change(&mut self, member: u64, left_because: Option<&str>) {
+        let event = MemberEvent {
+            group: self.facts.group.into(),
+            member: format!("m{member}"),
+            host: "10.0.0.5".into(),
+            left_because: left_because.map(Into::into),
+        };
+        self.evidence.note_change(event, self.now());
+    }
+
+    /// The diagnosis after each of so many seconds.
+    fn run(&mut self, seconds: u64, mut step: impl FnMut(&mut Self)) -> Vec<Diagnosis> {
+        let second = |_| {
+            self.second += 1;
+            step(self);
+            let now = self.now();
+            for partition in self
+                .facts
+                .partitions
+                .iter_mut()
+                .filter(|_| self.is_fetching)
+            {
+                let first_offset = partition
+                    .fetch
+                    .map_or(partition.next, |fetch| fetch.first_offset);
+                partition.fetch = Some(Fetch {
+                    at: now,
+                    first_offset,
+                    offset: partition.end,
+                });
+            }
+            if self.second.is_multiple_of(5) {
+                self.evidence.sample(&self.facts, now);
+                self.facts.jobs = JobCounts::default();
+            }
+            diagnose(&self.facts, &self.evidence, now)
+        };
+        (0..seconds).map(second).collect()
+    }
+
+    fn stays_healthy(&mut self, seconds: u64, step: impl FnMut(&mut Self)) -> Diagnosis {
+        let mut all = self.run(seconds, step);
+        for (second, found) in all.iter().enumerate() {
+            let is_healthy = matches!(found.cause, Cause::UpToDate | Cause::CatchingUp);
+            assert!(
+                is_healthy && !found.is_problem,
+                "after {second} s: {found:?}"
+            );
+        }
+        all.pop().unwrap()
+    }
+
+    /// Expects the cause within a minute, and for the minute after.
+    fn is_named(&mut self, cause: Cause, step: impl FnMut(&mut Self)) -> Diagnosis {
+        let mut all = self.run(120, step);
+        for (second, found) in all.iter().enumerate().skip(59) {
+            assert!(
+                found.cause == cause && found.is_problem,
+                "after {second} s: {found:?}"
+            );
+        }
+        all.pop().unwrap()
+    }
+
+    /// Half a minute of traffic with a commit each second.
+    fn warmed_up(mut self) -> Self {
+        self.stays_healthy(30, |group| {
+            group.produce(10);
+            group.commit_every(1);
+        });
+        self
+    }
+}
+
+#[test]
+fn an_idle_topic_and_a_burst_after_it_are_healthy() {
+    let mut group = Group::classic().warmed_up();
+    assert_eq!(group.stays_healthy(3600, |_| {}).cause, Cause::UpToDate);
+    group.produce(10_000);
+    let found = group.stays_healthy(40, |group| group.commit(0, 100));
+    assert_eq!(found.cause, Cause::CatchingUp);
+    assert_eq!(found.time_to_go, Some(Duration::from_mins(1)));
+    assert_eq!(
+        group.stays_healthy(60, |group| group.commit(0, 100)).cause,
+        Cause::UpToDate
+    );
+}
+
+#[test]
+fn repeated_bursts_are_healthy() {
+    for period in [7, 20, 45, 90] {
+        Group::classic().stays_healthy(900, |group| {
+            if group.second.is_multiple_of(period) {
+                group.produce(80 * period.cast_signed());
+            }
+            group.commit(0, 100);
+        });
+    }
+}
+
+#[test]
+fn commits_up_to_a_minute_apart_are_healthy_at_any_traffic() {
+    for (commit, arrival) in [1, 3, 5, 7, 30, 60]
+        .into_iter()
+        .flat_map(|commit| [1, 13, 47, 200].map(|arrival| (commit, arrival)))
+    {
+        Group::classic().stays_healthy(3600, |group| {
+            if group.second.is_multiple_of(arrival) {
+                group.produce(50);
+            }
+            group.commit_every(commit);
+        });
+    }
+}
+
+#[test]
+fn members_that_commit_once_a_minute_in_turn_are_healthy() {
+    let found = Group::new(GroupKind::Consumer, 12).stays_healthy(600, |group| {
+        group.produce(10);
+        if group.second.is_multiple_of(5) {
+            group.commit(usize::try_from(group.second / 5 % 12).unwrap(), i64::MAX);
+        }
+    });
+    assert_eq!(found.cause, Cause::UpToDate);
+}
+
+#[test]
+fn a_longer_interval_between_commits_is_learned() {
+    let mut group = Group::classic();
+    let step = |group: &mut Group| {
+        group.produce(10);
+        group.commit_every(300);
+    };
+    assert_eq!(group.run(301, step)[100].cause, Cause::NotCommitting);
+    group.stays_healthy(1800, step);
+}
+
+#[test]
+fn a_consumer_without_membership_is_healthy_until_it_ends() {
+    for is_fetching in [true, false] {
+        let mut group = Group::new(GroupKind::Simple, 1);
+        group.is_fetching = is_fetching;
+        group.commit(0, 0);
+        let step = |group: &mut Group| {
+            group.produce(10);
+            group.commit_every(5);
+        };
+        assert!(group.run(10, step).iter().all(|found| !found.is_problem));
+        group.stays_healthy(300, step);
+        group.is_fetching = false;
+        let all = group.run(120, |group| group.produce(10));
+        assert_eq!(all[59].cause, Cause::NoMembers);
+        assert!(all[119].is_problem);
+    }
+}
+
+#[test]
+fn a_rolling_restart_is_healthy() {
+    let mut group = Group::classic();
+    (0..10).for_each(|member| group.change(member, None));
+    group.stays_healthy(120, |group| {
+        group.produce(10);
+        group.facts.is_rebalancing = group.second < 40 && group.second % 4 < 2;
+        match (group.second / 4, group.second % 4) {
+            (member @ ..10, 0) => group.change(member, Some("it sent LeaveGroup")),
+            (member @ ..10, 1) => group.change(member + 10, None),
+            _ => group.commit(0, i64::MAX),
+        }
+    });
+}
+
+#[test]
+fn offsets_that_no_consumer_commits_are_no_stall() {
+    // It began at the end, and has had nothing to commit.
+    let mut group = Group::classic();
+    let fetch = Fetch {
+        at: group.now(),
+        first_offset: 500,
+        offset: 500,
+    };
+    (group.first().committed, group.first().fetch) = (None, Some(fetch));
+    group.produce(500);
+    assert_eq!(group.stays_healthy(300, |_| {}).cause, Cause::UpToDate);
+
+    // The last offset is a marker.
+    let mut group = Group::classic();
+    group.produce(1);
+    group.stays_healthy(9, |_| {});
+    assert_eq!(
+        group.evidence.sample(&group.facts, group.now()),
+        [(PartitionKey(0), 0)]
+    );
+    group.evidence.note_first_record(PartitionKey(0), 0, 1);
+    assert_eq!(group.stays_healthy(300, |_| {}).cause, Cause::UpToDate);
+    group.first().earliest = 1;
+    group.first().next = 1;
+    group.stays_healthy(60, |_| {});
+}
+
+#[test]
+fn a_slow_consumer_falls_behind_with_both_rates() {
+    let found = Group::classic()
+        .warmed_up()
+        .is_named(Cause::FallingBehind, |group| {
+            group.produce(100);
+            group.commit(0, 60);
+        });
+    assert_eq!(found.rates, Some((6000, 3600)));
+}
+
+#[test]
+fn a_group_without_members_is_a_problem_only_after_a_while() {
+    let mut group = Group::classic().warmed_up();
+    (group.facts.members, group.is_fetching) = (0, false);
+    assert_eq!(group.stays_healthy(1, |_| {}).cause, Cause::UpToDate);
+    let found = &group.run(1, |group| group.produce(1))[0];
+    assert!(found.cause == Cause::NoMembers && !found.is_problem);
+    group.is_named(Cause::NoMembers, |_| {});
+    // The time without a member does not count against the next one.
+    (group.facts.members, group.is_fetching) = (1, true);
+    group.stays_healthy(30, |_| {});
+}
+
+#[test]
+fn a_stall_is_named_by_whether_fetches_continue() {
+    for (is_fetching, cause) in [(true, Cause::NotCommitting), (false, Cause::NotFetching)] {
+        let mut group = Group::classic().warmed_up();
+        group.is_fetching = is_fetching;
+        let found = group.is_named(cause, |group| group.produce(1));
+        assert_eq!(found.place, Some(("t".to_owned(), 0, 300)));
+        assert_eq!(
+            group.stays_healthy(1, |group| group.commit_every(1)).cause,
+            Cause::UpToDate
+        );
+    }
+}
+
+#[test]
+fn one_stalled_partition_is_found_among_more_busy_ones_than_are_timed() {
+    let count = 2 * WAITS_MAX + 10;
+    let mut group = Group::new(GroupKind::Classic, u32::try_from(count).unwrap());
+    let found = group.is_named(Cause::NotCommitting, |group| {
+        (0..count - 1).for_each(|partition| group.commit(partition, 1));
+        group.produce(1);
+    });
+    assert_eq!(found.place.unwrap().1 as usize, count - 1);
+}
+
+#[test]
+fn a_crash_loop_names_who_left_and_why() {
+    let mut group = Group::classic();
+    let found = group.is_named(Cause::RebalanceLoop, |group| match group.second % 10 {
+        1 => group.change(group.second / 10, None),
+        9 => group.change(group.second / 10, Some("its session timed out")),
+        _ => {}
+    });
+    assert_eq!(
+        found.evidence[1],
+        "m11 of 10.0.0.5 left 1 s ago: its session timed out."
+    );
+    assert_eq!(group.run(61, |_| {})[60].cause, Cause::UpToDate);
+}
+
+#[test]
+fn a_rebalance_that_does_not_end_is_named() {
+    let mut group = Group::classic();
+    (group.facts.is_rebalancing, group.is_fetching) = (true, false);
+    group.is_named(Cause::RebalanceLoop, |group| group.produce(1));
+}
+
+#[test]
+fn only_a_long_transaction_blocks() {
+    let mut group = Group::classic();
+    (group.first().held, group.first().held_by) = (500, Some(7));
+    let open = |group: &mut Group| {
+        group.facts.transaction = Some(Transaction {
+            owner: Some(("export-7".to_owned(), Some("10.0.0.5".to_owned()))),
+            producer_id: 7,
+            age: Duration::from_secs(group.second),
+            timeout: Duration::from_mins(15),
+        });
+    };
+    assert_eq!(group.stays_healthy(10, open).held, 500);
+    let found = group.is_named(Cause::OpenTransaction, open);
+    let expected = "t/0: 500 records wait from offset 0 on. Transaction \"export-7\" of 10.0.0.5 has been open for 2 min, and times out in 12 min.";
+    assert_eq!(found.evidence[0], expected);
+    assert_eq!(found.command.unwrap(), "transactions abort export-7");
+}
+
+#[test]
+fn faults_that_the_broker_knows_come_before_the_stall_that_they_cause() {
+    let faults: [(Cause, fn(&mut Group)); 4] = [
+        (Cause::PartitionOffline, |group| {
+            group.first().is_offline = true
+        }),
+        (Cause::NotAuthorized, |group| {
+            group.facts.refusal = Some(Default::default())
+        }),
+        (Cause::Throttled, |group| group.facts.is_throttled = true),
+        (Cause::RecordsDeleted, |group| {
+            (group.first().earliest, group.first().next) = (5, 5)
+        }),
+    ];
+    for (cause, fault) in faults {
+        let mut group = Group::classic();
+        group.produce(100);
+        group.is_named(cause, fault);
+    }
+}
+
+#[test]
+fn a_loss_is_reported_for_a_minute_after_the_group_has_moved_on() {
+    let mut group = Group::classic();
+    group.produce(100);
+    group.run(5, |group| {
+        (group.first().earliest, group.first().next) = (50, 50)
+    });
+    let all = group.run(61, |group| group.commit_every(1));
+    assert_eq!(
+        [all[59].cause, all[60].cause],
+        [Cause::RecordsDeleted, Cause::UpToDate]
+    );
+}
+
+#[test]
+fn a_queue_is_judged_by_its_jobs() {
+    let queue = |jobs| {
+        let mut group = Group::new(GroupKind::Share, 1);
+        group.produce(10);
+        (group.first().jobs, group.is_fetching) = (Some(jobs), false);
+        group
+    };
+    let none = ShareProgress::default();
+    let ready = ShareProgress { ready: 10, ..none };
+    queue(ShareProgress {
+        ready: 9,
+        locked: 1,
+        ..none
+    })
+    .stays_healthy(600, |_| {});
+    queue(ShareProgress {
+        delayed: 10,
+        ..none
+    })
+    .stays_healthy(600, |_| {});
+    queue(ready).is_named(Cause::NotFetching, |_| {});
+    queue(ShareProgress { failed: 10, ..none }).is_named(Cause::JobsFailing, |_| {});
+    queue(ready).is_named(Cause::JobsFailing, |group| group.facts.jobs.failed += 1);
+    queue(ready).stays_healthy(600, |group| {
+        group.request(Activity::Acquire);
+        group.facts.jobs.failed += 1;
+        group.facts.jobs.accepted += 9;
+    });
+}

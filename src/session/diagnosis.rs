@@ -1,0 +1,36 @@
+//! The JSON of a group's diagnosis, for DIAGNOSE and HTTP alike.
+
+use crate::api::quoted;
+use crate::broker::Diagnosis;
+use crate::json::{self, Object};
+
+pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>) {
+    let (cause, summary) = diagnosis.cause.words();
+    let (place, rates) = (diagnosis.place.as_ref(), diagnosis.rates);
+    let command = diagnosis
+        .command
+        .as_ref()
+        .map(|words| format!("mini-broker {words}"));
+    object
+        .text("cause", cause)
+        .flag("problem", diagnosis.is_problem)
+        .text("summary", &format!("{} {summary}.", quoted(group)))
+        .value("evidence", |out| {
+            json::list(&diagnosis.evidence, out, |line, out| {
+                json::string(line, out)
+            });
+        })
+        .some_text("advice", diagnosis.advice.as_deref())
+        .some_text("command", command.as_deref())
+        .some_text("topic", place.map(|place| &*place.0))
+        .some_number("partition", place.map(|place| place.1))
+        .some_number("offset", place.map(|place| place.2))
+        .number("held", diagnosis.held)
+        .some_text("transaction", diagnosis.transaction.as_deref())
+        .some_number("produced_per_minute", rates.map(|rates| rates.0))
+        .some_number("consumed_per_minute", rates.map(|rates| rates.1))
+        .some_number(
+            "time_to_go_ms",
+            diagnosis.time_to_go.map(|time| time.as_millis()),
+        );
+}

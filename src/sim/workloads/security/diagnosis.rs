@@ -1,0 +1,119 @@
+//! Diagnoses of text clients in simulated time, and what they show to whom.
+
+use serde_json::Value;
+
+use super::scenario;
+use crate::sim::connection::Connection;
+
+async fn diagnose(client: &mut Connection, group: &str) -> Value {
+    let lines = client.listing(&format!("DIAGNOSE {group}")).await.unwrap();
+    serde_json::from_str(&lines[0]).unwrap()
+}
+
+#[test]
+fn a_diagnosis_names_only_what_the_user_may_describe() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann describe group literal g * acl allow User:ann describe topic literal t *").await;
+        for line in [
+            "PUT t 1",
+            "PUT secret 1",
+            "PUT secret 2",
+            "COMMIT g t 1",
+            "COMMIT g secret 0",
+        ] {
+            root.must(line).await;
+        }
+        let mut ann = sim.text_user("ann").await;
+        assert_eq!(diagnose(&mut root, "g").await["topic"], "secret");
+        assert_eq!(diagnose(&mut ann, "g").await["cause"], "up_to_date");
+
+        root.must("TXN BEGIN id=secret timeout=600000").await;
+        root.must("PUT t 2").await;
+        sim.sleep(20_000).await;
+        let (all, part) = (
+            diagnose(&mut root, "g").await,
+            diagnose(&mut ann, "g").await,
+        );
+        assert_eq!(all["command"], "mini-broker transactions abort secret");
+        assert_eq!(part["cause"], "open_transaction");
+        assert!(!part.to_string().contains("secret"), "{part}");
+    });
+}
+
+#[test]
+fn a_refusal_is_the_cause_until_the_permission_is_granted() {
+    scenario(async |sim, mut root| {
+        root.must("PUT t 1").await;
+        let mut ann = sim.text_user("ann").await;
+        for missing in ["group literal g", "topic literal t"] {
+            ann.command("CONSUME g t").await.unwrap_err();
+            sim.sleep(10_000).await;
+            let found = diagnose(&mut root, "g").await;
+            assert_eq!(found["cause"], "not_authorized");
+            let kind = missing.split(' ').next().unwrap();
+            let command = format!("acls allow ann read --{kind}");
+            assert!(
+                found["advice"].as_str().unwrap().contains(&command),
+                "{found}"
+            );
+            root.must(&format!("SECURITY acl allow User:ann read {missing} *"))
+                .await;
+        }
+        assert!(
+            root.listing("DIAGNOSE g")
+                .await
+                .unwrap_err()
+                .has_code("UNKNOWN_GROUP")
+        );
+    });
+}
+
+#[test]
+fn a_consume_without_acks_is_named_unless_only_markers_are_left() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann read group literal * * acl allow User:ann read topic literal t *").await;
+        for line in [
+            "PUT t 1",
+            "TXN BEGIN",
+            "PUT t 2",
+            "TXN ABORT",
+            "COMMIT hung t 0",
+        ] {
+            root.must(line).await;
+        }
+        let mut hung = sim.text_user("ann").await;
+        hung.must("CONSUME hung t").await;
+        for _ in 0..20 {
+            root.must("COMMIT done t 1").await;
+            sim.sleep(4000).await;
+        }
+        assert_eq!(diagnose(&mut root, "done").await["cause"], "up_to_date");
+        let problems = root.listing("DIAGNOSE").await.unwrap();
+        let [problem] = &problems[..] else {
+            panic!("{problems:?}")
+        };
+        assert!(
+            problem.starts_with(r#"{"group":"hung","cause":"not_committing""#),
+            "{problem}"
+        );
+    });
+}
+
+#[test]
+fn the_jobs_of_a_worker_that_hangs_fail_by_their_locks() {
+    scenario(async |sim, mut root| {
+        root.must("PUT t 1").await;
+        for _ in 0..2 {
+            assert_eq!(root.listing("TAKE q t lock=20000").await.unwrap().len(), 1);
+            assert_eq!(diagnose(&mut root, "q").await["problem"], false);
+            sim.sleep(21_000).await;
+        }
+        let found = diagnose(&mut root, "q").await;
+        assert_eq!(found["cause"], "jobs_failing");
+        assert!(
+            found
+                .to_string()
+                .contains("2 deliveries failed, 2 of them by an expired lock")
+        );
+    });
+}
