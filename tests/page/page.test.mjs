@@ -184,6 +184,18 @@ test('groups whose names are special in a path open', async () => {
   await page.locator('.row', { hasText: '..' }).getByText(/^[\d.]+ (ms|s|min)$/).waitFor();
 });
 
+test('a group says why it is behind, and what to do', async () => {
+  await broker.say('PUT orders x', 'COMMIT billing orders 0');
+  await open('#/groups');
+  await page.locator('.row', { hasText: 'no members' }).getByRole('link', { name: 'billing' }).click();
+  const diagnosis = page.getByRole('region', { name: 'Diagnosis' });
+  await diagnosis.getByText('orders/0: 1 record waits').waitFor();
+  const command = await diagnosis.locator('.command code').textContent();
+  execFileSync('bash', ['-c', command.replace('mini-broker', '"$PROGRAM"')]);
+  await open('#/groups');
+  await page.getByText('No consumer group yet').waitFor();
+});
+
 test('a queue shows its records by state', async () => {
   const [receipt] = /^\w{16}/m.exec(await broker.say(...numbered('jobs', 0, 7), 'TAKE workers jobs max=3 lock=3600000'));
   await broker.say(`RELEASE ${receipt} delay=3600000`);

@@ -11,13 +11,17 @@ const PROTOCOLS = { line: 'line protocol', consumer: 'Kafka', share: 'work queue
 
 export const behind = (lag, ms) => (lag ? `${many(lag, 'record')}${ms ? `, ${span(ms)}` : ''}` : 'none');
 
+/** The lag, and beside it the records behind open transactions. */
+const withHeld = (words, held) => (held ? `${words} + ${count(held)} held` : words);
+
 export function groups({ main, signal }) {
   const says = notice();
   const find = search('Find a group', { oninput: show });
   const none = h('div', { hidden: true }, h('p', {}, 'No consumer group yet. A group begins with its first consumer:'), commandLine(miniBroker(['consume', 'orders', '--group', 'billing'])));
   const all = table(signal, 'Groups', 'group.typed', {
     Group: ({ group }) => groupLabel(group),
-    Lag: keyed(({ lag }) => lag, (lag) => behind(lag)),
+    Lag: keyed(({ lag }) => lag, (lag, { held }) => withHeld(behind(lag), held)),
+    Diagnosis: ({ cause = '', problem }) => `${problem ? '! ' : ''}${cause.replaceAll('_', ' ')}`,
     Members: keyed(({ members }) => members, count),
     Type: ({ type }) => type,
     State: ({ state }) => state,
@@ -42,9 +46,17 @@ export function groups({ main, signal }) {
 /** `orders 0, 1; payments 2` */
 const held = (partitions) => [...Map.groupBy(partitions, ([topic]) => topic)].map(([topic, own]) => `${topic} ${own.map(([, number]) => number).join(', ')}`).join('; ');
 
+/** What the broker makes of a group: the same as `groups explain`. */
+function explanation({ cause, problem, summary, evidence, advice, topic, partition, offset, transaction }) {
+  const record = cause === 'not_committing' && h('a', { href: `${toTopic(topic)}/${partition}?offset=${offset}` }, `${topic} / ${partition}, offset ${count(offset)}`);
+  const abort = transaction !== null && h('a', { href: `#/transactions?${new URLSearchParams({ id: transaction })}` }, 'open the transaction, or run');
+  return [h(`p.${problem ? 'bad' : 'good'}`, {}, h('strong', {}, shown(summary))), ...evidence.map((line) => h('p', {}, shown(line))), ...(advice ? [h('p', {}, shown(advice), ' ', record, abort)] : [])];
+}
+
 export function group({ main, parts: [, name = ''], signal }) {
   const says = notice();
   const figures = facts();
+  const [diagnosis, step] = [h('div'), h('div')];
   const members = table(signal, 'Members', 'member', {
     Member: ({ member }) => member,
     Client: ({ client }) => client ?? '',
@@ -54,7 +66,7 @@ export function group({ main, parts: [, name = ''], signal }) {
   const toOldest = (/** @type {{topic: string, partition: number, committed: ?number, lag: number}} */ { topic, partition, committed, lag }) => `${toTopic(topic)}/${partition}${committed !== null && lag ? `?offset=${committed}` : ''}`;
   const places = table(signal, 'Partitions of the group', 'lag', {
     Partition: ({ topic, partition }) => `${topic} / ${partition}`,
-    Lag: keyed(({ lag }) => lag, (lag, { lag_ms: ms }) => behind(lag, ms)),
+    Lag: keyed(({ lag }) => lag, (lag, { lag_ms: ms, held }) => withHeld(behind(lag, ms), held)),
     Committed: keyed(({ committed }) => committed, (committed) => (committed === null ? 'nothing' : count(committed))),
     End: keyed(({ latest }) => latest, count),
     Member: ({ owner }) => owner ?? 'none',
@@ -68,7 +80,8 @@ export function group({ main, parts: [, name = ''], signal }) {
   }, toOldest);
   jobs.element.hidden = true;
   const [queue, changes] = [h('div'), h('div.actions')];
-  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, figures, members.element, places.element, jobs.element, queue, changes);
+  main.append(h('div.title', {}, h('h1', {}, shown(groupLabel(name)))), says, h('section.diagnosis', { 'aria-label': 'Diagnosis' }, diagnosis, step),
+    figures, members.element, places.element, jobs.element, queue, changes);
 
   poll(signal, 2000, says, async () => {
     const now = await getGroup(name, signal);
@@ -76,7 +89,11 @@ export function group({ main, parts: [, name = ''], signal }) {
     const late = now.partitions.reduce((most, each) => Math.max(most, each.lag_ms ?? 0), 0);
     const isQueue = now.type === 'share';
     figures.show([['State', now.state], ['Type', now.type], ['Protocol', PROTOCOLS[now.protocol] ?? now.protocol ?? 'none'], now.assignor && ['Assignor', now.assignor],
-      ['Lag', many(lag, 'record')], [isQueue ? 'Oldest unfinished' : 'Oldest unread', lag ? span(late) : 'none']].filter(Boolean));
+      ['Lag', many(lag, 'record')], now.diagnosis.held > 0 && ['Held by transactions', many(now.diagnosis.held, 'record')],
+      [isQueue ? 'Oldest unfinished' : 'Oldest unread', lag ? span(late) : 'none']].filter(Boolean));
+    renew(diagnosis, now.diagnosis, explanation);
+    // The broker has quoted the command, and does not know the address at which the page reaches it.
+    renew(step, now.diagnosis.command, (command) => (command ? commandLine(command + miniBroker([]).replace('mini-broker', '')) : []));
     members.element.hidden = !now.members.length;
     members.show(now.members);
     places.element.hidden = isQueue;
