@@ -30,10 +30,10 @@ tests:
         values: 100x120
       - series: process_max_fds{job="mini-broker", instance="a"}
         values: 1024x120
-      - series: mini_broker_group_lag_records{job="mini-broker", instance="a", group="g", topic="t", partition="0"}
-        values: 0 5 3 0 8 2 0x120
-      - series: mini_broker_group_committed_offset{job="mini-broker", instance="a", group="g", topic="t", partition="0"}
-        values: 0+10x120
+      - series: mini_broker_group_problem{job="mini-broker", instance="a", group="g", cause="no_members"}
+        values: 0 1 1 0 1 0x120
+      - series: mini_broker_group_problem{job="mini-broker", instance="a", group="bursts", cause="falling_behind"}
+        values: 0x20 1x5 0x120
       - series: mini_broker_fsync_duration_seconds_bucket{job="mini-broker", instance="a", le="0.01"}
         values: 0+100x120
       - series: mini_broker_fsync_duration_seconds_bucket{job="mini-broker", instance="a", le="+Inf"}
@@ -71,14 +71,12 @@ tests:
         values: 1000x180
       - series: process_max_fds{job="mini-broker", instance="a"}
         values: 1024x180
-      - series: mini_broker_group_lag_records{job="mini-broker", instance="a", group="stuck", topic="t", partition="0"}
-        values: 5x180
-      - series: mini_broker_group_committed_offset{job="mini-broker", instance="a", group="stuck", topic="t", partition="0"}
-        values: 7x180
-      - series: mini_broker_group_lag_records{job="mini-broker", instance="a", group="slow", topic="t", partition="0"}
-        values: 1+10x180
-      - series: mini_broker_group_committed_offset{job="mini-broker", instance="a", group="slow", topic="t", partition="0"}
-        values: 0+5x180
+      - series: mini_broker_group_problem{job="mini-broker", instance="a", group="stuck", cause="not_committing"}
+        values: 1x180
+      - series: mini_broker_group_problem{job="mini-broker", instance="a", group="slow", cause="falling_behind"}
+        values: 1x180
+      - series: mini_broker_group_problem{job="mini-broker", instance="a", group="late", cause="records_deleted"}
+        values: 1x180
       - series: mini_broker_fsync_duration_seconds_bucket{job="mini-broker", instance="a", le="0.25"}
         values: 0+10x180
       - series: mini_broker_fsync_duration_seconds_bucket{job="mini-broker", instance="a", le="0.5"}
@@ -104,6 +102,8 @@ tests:
           - labels: '{alertname="MiniBrokerDown"}'
             value: 1
           - labels: '{alertname="MiniBrokerGroupFallsBehind"}'
+            value: 1
+          - labels: '{alertname="MiniBrokerGroupMissesRecords"}'
             value: 1
           - labels: '{alertname="MiniBrokerGroupStuck"}'
             value: 1

@@ -54,28 +54,32 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full within a day"
           description: "mini_broker_partition_size_bytes shows which topics grow. Shorten their retention, or add space."
 
+      # The cause may change while the group stays stuck, so it is not a label of the alert.
       - alert: MiniBrokerGroupStuck
-        expr: |
-          min_over_time(mini_broker_group_lag_records[15m]) > 0
-          and changes(mini_broker_group_committed_offset[15m]) == 0
+        expr: max without (cause) (mini_broker_group_problem{cause!~"falling_behind|throttled|records_deleted"}) == 1
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.group }} makes no progress in {{ $labels.topic }}/{{ $labels.partition }}"
-          description: "Records wait, and the group commits nothing. Restart its consumers; if nobody needs the group, delete it."
+          summary: "Group {{ $labels.group }} is stuck"
+          description: "`mini-broker groups explain` names the cause and the next step."
 
       - alert: MiniBrokerGroupFallsBehind
-        expr: |
-          min_over_time(mini_broker_group_lag_records[30m]) > 0
-          and deriv(mini_broker_group_lag_records[30m]) > 0
-          and changes(mini_broker_group_committed_offset[15m]) > 0
-        for: 30m
+        expr: sum without (cause) (sum_over_time(mini_broker_group_problem{cause=~"falling_behind|throttled"}[30m])) > sum without (cause) (count_over_time(mini_broker_group_problem[30m])) / 2
+        for: 15m
         labels:
           severity: warning
         annotations:
-          summary: "Group {{ $labels.group }} reads {{ $labels.topic }}/{{ $labels.partition }} slower than it is written"
-          description: "Add consumers, up to one for each partition."
+          summary: "Group {{ $labels.group }} reads slower than its topics are written"
+          description: "`mini-broker groups explain` shows both rates, or the quota that limits it."
+
+      - alert: MiniBrokerGroupMissesRecords
+        expr: mini_broker_group_problem{cause="records_deleted"} == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: "Records were deleted before group {{ $labels.group }} consumed them"
+          description: "Raise the topic's retention, or add consumers; if nobody needs the group, delete it."
 
       - alert: MiniBrokerGroupsUnwatched
         expr: mini_broker_metrics_omitted{series_of="commits"} > 0
