@@ -39,15 +39,15 @@ class Broker:
             raise AssertionError(f"the broker did not start: {ready!r}, see {self.log.name}")
         self.address = found.group(1)
 
-    def ask(self, line):
-        """Asks in the line protocol for something that is answered with OK, or with OK and a list; gives the list."""
+    def ask(self, line, login=None):
+        """Asks in the line protocol, in text or bytes, for something that is answered with OK, or with OK and a list; gives the list."""
         host, port = self.address.rsplit(":", 1)
-        with socket.create_connection((host, int(port)), 60) as connection, connection.makefile("rw") as lines:
-            lines.write(f"{line}\n")
-            lines.flush()
-            answer = lines.readline()
-            if not answer.startswith("OK"):
-                raise AssertionError(f"{line}: {answer}")
+        with socket.create_connection((host, int(port)), 60) as connection, connection.makefile() as lines:
+            for request in filter(None, [login, line]):
+                connection.sendall((request if isinstance(request, bytes) else request.encode()) + b"\n")
+                answer = lines.readline()
+                if not answer.startswith("OK"):
+                    raise AssertionError(f"{request}: {answer}")
             count = re.fullmatch(r"OK (\d+)\n", answer)
             return [lines.readline().rstrip("\n") for _ in range(int(count.group(1)) if count else 0)]
 

@@ -84,7 +84,7 @@ ALL = {
 }
 
 # What .ci/run has time for: librdkafka, Java, one client each of Go and Python.
-SHORT = ["kcat", "confluent", "java", "franz-go", "kafka-python", "transactions", "share-alone", "schemas-python"]
+SHORT = ["kcat", "confluent", "java", "franz-go", "kafka-python", "transactions", "share-alone", "schemas-python", "diagnosis"]
 
 
 def other_than(client):

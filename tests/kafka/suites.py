@@ -1,6 +1,7 @@
 """Test suites and programs of others."""
 
 import connect
+import diagnosis
 import differential
 import dumps
 import franz_go
@@ -56,6 +57,7 @@ ALL = {
     "share-together": Suite(share.together),
     "kill-librdkafka": Suite(kills.librdkafka),
     "kill-java": Suite(kills.java),
+    "diagnosis": Suite(diagnosis.run),
     "truncation": Suite(truncation.run),
     "transactions": Suite(transactions.librdkafka),
     "transactions-consumer": Suite(lambda: transactions.librdkafka("consumer")),

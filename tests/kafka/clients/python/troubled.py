@@ -1,0 +1,153 @@
+"""Consumers with and without faults, side by side until SIGTERM: ADDRESS PROTECTED_ADDRESS GROUP... See ../../diagnosis.py.
+
+A group reads the topic of its name, and behaves as the function of its name says. The suffix `-848` selects the consumer protocol.
+"""
+
+import contextlib
+import signal
+import sys
+import threading
+import time
+
+from confluent_kafka import AcknowledgeType, Consumer, KafkaException, Producer, ShareConsumer, TopicPartition
+
+address, protected, *groups = sys.argv[1:]
+stopping = threading.Event()
+signal.signal(signal.SIGTERM, lambda *_: stopping.set())
+
+
+def settings(group):
+    return {"bootstrap.servers": address, "group.id": group, "auto.offset.reset": "earliest", "auto.commit.interval.ms": 1000}
+
+
+def member(group, more=None):
+    protocol = {"group.protocol": "consumer"} if group.endswith("-848") else {"heartbeat.interval.ms": 500}
+    consumer = Consumer({**settings(group), **protocol, **(more or {})})
+    consumer.subscribe([group])
+    return consumer
+
+
+def work(consumer, seconds=float("inf"), pause=0):
+    """Polls for that long, with a pause after each record."""
+    end = time.monotonic() + seconds
+    while not stopping.is_set() and time.monotonic() < end:
+        if consumer.poll(0.2) and pause:
+            stopping.wait(pause)
+    return consumer
+
+
+def first_record(consumer):
+    while not stopping.is_set() and not consumer.poll(0.2):
+        pass
+    return consumer
+
+
+def steady(group):
+    work(member(group)).close()
+
+
+def idle(group):
+    work(member(group, {"auto.offset.reset": "latest"})).close()
+
+
+def minutely(group):
+    due = time.monotonic() + 60
+    consumer = member(group, {"enable.auto.commit": False})
+    while not stopping.is_set():
+        work(consumer, due - time.monotonic()).commit()
+        due += 60
+    consumer.close()
+
+
+def assigned(group):
+    consumer = Consumer(settings(group))
+    consumer.assign([TopicPartition(group, 0)])
+    work(consumer).close()
+
+
+def rolling(group):
+    def instance(lifetime):
+        work(member(group), lifetime).close()
+        steady(group)
+
+    side_by_side((instance, lifetime) for lifetime in (15, 25, 35))
+
+
+def markers(group):
+    producer = Producer({"bootstrap.servers": address, "transactional.id": group})
+    producer.init_transactions()
+    for end in (producer.commit_transaction, producer.abort_transaction):
+        producer.begin_transaction()
+        producer.produce(group, b"x")
+        producer.flush()
+        end()
+    steady(group)
+
+
+def slow(group):
+    work(member(group), pause=0.2).close()
+
+
+def gone(group):
+    first_record(member(group)).close()
+
+
+def paused(group):
+    consumer = work(first_record(member(group)), 15)
+    consumer.pause(consumer.assignment())
+    work(consumer).close()
+
+
+def hung(group):
+    consumer = work(first_record(member(group)), 15)
+    stopping.wait()
+    consumer.close()
+
+
+def crashing(group):
+    while not stopping.is_set():
+        first_record(member(group, {"enable.auto.commit": False})).close()
+        stopping.wait(1)
+
+
+def blocked(group):
+    producer = Producer({"bootstrap.servers": address, "transactional.id": "export-7", "transaction.timeout.ms": 600000})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce(group, b"open")
+    producer.flush()
+    steady(group)
+
+
+def refused(group):
+    login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "ann", "sasl.password": "open sesame"}
+    work(member(group, {"bootstrap.servers": protected, **login})).close()
+
+
+def throttled(group):
+    work(member(group, {"client.id": "limited", "max.partition.fetch.bytes": 2000})).close()
+
+
+def worker(group, outcome=AcknowledgeType.ACCEPT):
+    consumer = ShareConsumer({"bootstrap.servers": address, "group.id": group, "share.acknowledgement.mode": "explicit"})
+    consumer.subscribe([group])
+    while not stopping.is_set():
+        with contextlib.suppress(KafkaException):
+            for record in consumer.poll(0.2):
+                consumer.acknowledge(record, outcome)
+    consumer.close()
+
+
+def failing(group):
+    worker(group, AcknowledgeType.RELEASE)
+
+
+def side_by_side(calls):
+    threads = [threading.Thread(target=function, args=[argument]) for function, argument in calls]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+
+
+side_by_side((globals()[group.split("-")[0]], group) for group in groups)

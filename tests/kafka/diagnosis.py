@@ -1,0 +1,120 @@
+"""Stages each cause of `groups explain` with confluent-kafka, side by side with healthy consumers that must never be called stuck."""
+
+import glob
+import itertools
+import json
+import os
+import time
+
+import broker
+import installs
+from programs import Program
+
+# The first word of a group is its behaviour in clients/python/troubled.py.
+HEALTHY = ["idle", "steady-bursts", "minutely", "assigned", "rolling", "rolling-848", "markers", "worker"]
+EXPECTED = {
+    **dict.fromkeys(HEALTHY, "up_to_date"),
+    "slow-backlog": "catching_up",
+    "slow": "falling_behind",
+    "gone": "no_members",
+    "paused": "not_fetching",
+    "hung": "not_committing",
+    "hung-848": "not_committing",
+    "crashing": "rebalance_loop",
+    "crashing-848": "rebalance_loop",
+    "blocked": "open_transaction",
+    "refused-group": "not_authorized",
+    "refused-topic": "not_authorized",
+    "throttled": "throttled",
+    "steady-offline": "partition_offline",
+    "gone-trimmed": "records_deleted",
+    "failing": "jobs_failing",
+}
+QUIET = ["idle", "steady-bursts", "markers", "slow-backlog", "steady-offline", "refused-group", "refused-topic"]
+SPLIT = ["rolling", "rolling-848", "steady-offline"]
+# Longer than the broker waits for a commit.
+SECONDS = 80
+SECONDS_MAX = 240
+
+
+def send(server, topic, count, value="x"):
+    size = len(value) + 8
+    payload = (b"\xff\xff\xff\xff" + len(value).to_bytes(4, "big") + value.encode()) * count
+    server.ask(b"BATCH %s/0 %d %d\n%s" % (topic.encode(), count, size * count, payload))
+
+
+def prepare(server, protected):
+    for group in EXPECTED:
+        server.ask(f"CREATE {group} partitions={3 if group in SPLIT else 1}")
+    for topic, count in [("idle", 100), ("slow-backlog", 2000), ("steady-offline", 1), *[("throttled", 1000)] * 100]:
+        send(server, topic, count)
+    server.ask("SECURITY quota - name:limited consumer_byte_rate 2000")
+    server.kill()
+    [segment] = glob.glob(os.path.join(server.directory, "data", "steady-offline-0", "*.log"))
+    os.remove(segment)
+    os.mkdir(segment)
+    server.restart()
+
+    for topic in ("refused-group", "refused-topic"):
+        protected.ask(f"PUT {topic} x")
+    local = ["--data-dir", os.path.join(protected.directory, "data")]
+    protected.run("users", "add", "root", "--admin", "--password-stdin", *local, text="open sesame\n")
+    protected.run("users", "add", "ann", "--read", "refused-group", "--group", "refused-topic", "--password-stdin", *local, text="open sesame\n")
+    protected.run("acls", "allow", "ann", "describe", "--topic", "refused-topic", *local)
+
+
+def diagnose(server, group):
+    """`None` until the group exists."""
+    login = "AUTH root open sesame" if group.startswith("refused") else None
+    try:
+        return json.loads(server.ask(f"DIAGNOSE {group}", login)[0])
+    except AssertionError as error:
+        if "UNKNOWN_GROUP" not in str(error):
+            raise
+        return None
+
+
+def watch(server, protected, clients):
+    """Produces and diagnoses about once a second. Returns the first diagnosis of each group with the expected cause."""
+    found, begin = {}, time.monotonic()
+    for turn in itertools.count():
+        for topic in EXPECTED.keys() - QUIET:
+            send(server, topic, 20)
+        if turn % 20 == 10:
+            send(server, "steady-bursts", 2000)
+        for group, cause in EXPECTED.items():
+            diagnosis = diagnose(protected if group.startswith("refused") else server, group) or {"cause": None, "problem": False}
+            if group in [*HEALTHY, "slow-backlog"] and (diagnosis["problem"] or diagnosis["cause"] not in (None, "up_to_date", "catching_up")):
+                raise AssertionError(f"a healthy group is called stuck: {diagnosis}")
+            if group == "gone-trimmed" and diagnosis["cause"] == "no_members":
+                server.ask(f"TRIM {group} {turn * 20}")
+            is_complete = cause != "catching_up" or diagnosis.get("time_to_go_ms")
+            if diagnosis["cause"] == cause and is_complete and group not in found:
+                found[group] = diagnosis
+                print(f"  {time.monotonic() - begin:3.0f} s  {diagnosis['summary']}", flush=True)
+        if time.monotonic() - begin >= SECONDS and len(found) == len(EXPECTED):
+            return found
+        if clients.process.poll() is not None or time.monotonic() - begin > SECONDS_MAX:
+            break
+        time.sleep(1)
+    missing = {group: diagnose(protected if group.startswith("refused") else server, group) for group in EXPECTED if group not in found}
+    raise AssertionError(f"not named: {missing}; see {clients.log}")
+
+
+def run():
+    python = installs.python("confluent-kafka==2.16.2")
+    server, protected = broker.Broker(), broker.Broker()
+    with server as address, protected as protected_address:
+        prepare(server, protected)
+        command = [python, os.path.join(installs.HERE, "clients", "python", "troubled.py"), address, protected_address, *EXPECTED]
+        with Program("consumers", command, server.directory) as clients:
+            found = watch(server, protected, clients)
+            shown = {
+                "it sent LeaveGroup": found["crashing"]["evidence"],
+                'Transaction "export-7" of 127.0.0.1': server.run("groups", "explain", "blocked"),
+                "acls allow ann read --group refused-group": [found["refused-group"]["advice"]],
+                "acls allow ann read --topic refused-topic": [found["refused-topic"]["advice"]],
+                "mini-broker consume hung/0 --from": server.run("groups", "explain", "hung"),
+            }
+            if wrong := {words: lines for words, lines in shown.items() if not any(words in line for line in lines)}:
+                raise AssertionError(f"the evidence is incomplete: {wrong}")
