@@ -225,7 +225,7 @@ impl Case<'_> {
             && is_harmful
             && is_within(Some(last), AFTERMATH, self.now)
         {
-            format!("Members have left and been replaced {run} times in a row.")
+            format!("Members were replaced {} in a row.", counted(run, "time"))
         } else if facts.is_rebalancing
             && stall.min(self.evidence.reading_for(self.now)) >= self.evidence.patience(false)
         {
