@@ -20,6 +20,7 @@ mod caller;
 mod compat;
 pub mod configs;
 mod coordinator;
+mod deadlines;
 mod diagnosis;
 mod errors;
 mod groups;

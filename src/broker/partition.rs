@@ -6,7 +6,6 @@
 
 use std::collections::VecDeque;
 use std::path::Path;
-use std::time::Duration;
 
 use crate::api::{
     ApiError, ErrorCode, PartitionHealth, PartitionInfo, PartitionKey, Traffic, Verdict,
@@ -45,12 +44,8 @@ pub(super) struct Partition<F: Fs> {
     pub(super) failure: Option<Box<Failure>>,
     /// Of write failures.
     pub(super) warnings: Warnings,
-    /// When what is unsynced must be synced, by the monotonic clock; the same stands in the broker's ordered set.
-    pub(super) sync_due: Option<Duration>,
     /// Whether its durable end moved since the last checkpoint: it is then on that list.
     pub(super) is_moved: bool,
-    /// Whether the broker's list of background work has it.
-    pub(super) has_background: bool,
     /// Whether a sync of the data directory's file system is one of this partition, once that was asked.
     is_synced_with_all: Option<bool>,
 }
@@ -68,9 +63,7 @@ impl<F: Fs> Partition<F> {
             bytes_before: 0,
             failure: None,
             warnings: Warnings::default(),
-            sync_due: None,
             is_moved: false,
-            has_background: false,
             is_synced_with_all: None,
         }
     }

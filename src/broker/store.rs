@@ -21,8 +21,8 @@ use crate::broker::write::ownership::Ownership;
 use crate::broker::write::route::LastTarget;
 use crate::broker::write::space::Space;
 use crate::fs::Fs;
-use crate::storage::LogContext;
 use crate::storage::data_dir::DataDir;
+use crate::storage::{Log, LogContext};
 
 /// Topics, partitions, their durability, and the connections that wait for them. It never calls the coordinator.
 #[derive(Debug)]
@@ -79,6 +79,10 @@ impl<F: Fs> Store<F> {
     pub(super) fn counted<T, E>(&mut self, result: Result<T, E>) -> Result<T, E> {
         self.stats.errors += u64::from(result.is_err());
         result
+    }
+
+    pub(super) fn log(&self, key: PartitionKey) -> Option<&Log<F>> {
+        Some(&self.partitions.get(key)?.log)
     }
 
     /// Topic and number of a partition, for messages.

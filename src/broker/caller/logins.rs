@@ -173,7 +173,7 @@ impl<F: Fs> Caller<'_, F> {
         match logins.pending.get(&connection).map(|login| login.stage) {
             None => match logins.held_until(address, now) {
                 Some(until) => {
-                    broker.security.wake_at(connection, until);
+                    broker.security.pauses.set(connection, until);
                     self.defer_login(user, Stage::Held(until));
                     Poll::Pending
                 }
@@ -181,7 +181,7 @@ impl<F: Fs> Caller<'_, F> {
             },
             Some(Stage::Verifying) => Poll::Pending,
             Some(Stage::Held(until) | Stage::Failed(until)) if until > now => {
-                broker.security.wake_at(connection, until);
+                broker.security.pauses.set(connection, until);
                 Poll::Pending
             }
             Some(Stage::Held(_) | Stage::Verified) => {

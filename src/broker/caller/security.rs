@@ -170,7 +170,7 @@ impl<F: Fs> Caller<'_, F> {
     /// Wakes the paused session after that time.
     pub(crate) fn wake_after(&mut self, pause: Duration) {
         let (connection, until) = (self.connection(), self.now().mono.saturating_add(pause));
-        self.own_state().security.wake_at(connection, until);
+        self.own_state().security.pauses.set(connection, until);
     }
 }
 

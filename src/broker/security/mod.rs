@@ -5,13 +5,13 @@ pub(super) mod passwords;
 pub(crate) mod store;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, Now, RequestError};
 use crate::auth::Policy;
 use crate::auth::quota::Meters;
+use crate::broker::deadlines::Deadlines;
 use crate::clock::earliest;
 use crate::fs::Fs;
 
@@ -31,9 +31,8 @@ pub(super) struct Security {
     pub(super) logins: Logins,
     /// Whether the policy has changed since open connections were checked against it.
     is_changed: bool,
-    /// When paused connections continue, by connection and by time.
-    pauses: BTreeMap<ConnectionId, Duration>,
-    wakeups: BTreeSet<(Duration, ConnectionId)>,
+    /// When paused connections continue.
+    pub(super) pauses: Deadlines<ConnectionId>,
     /// The end of the current interval, and the refusals logged in it.
     logged: RefCell<(Duration, Vec<String>)>,
 }
@@ -44,13 +43,6 @@ impl Security {
             policy: store::load(fs, root)?,
             ..Self::default()
         })
-    }
-
-    pub(super) fn wake_at(&mut self, connection: ConnectionId, at: Duration) {
-        if let Some(before) = self.pauses.insert(connection, at) {
-            self.wakeups.remove(&(before, connection));
-        }
-        self.wakeups.insert((at, connection));
     }
 
     /// Records the failure of a pending login, and wakes its connection for the response.
@@ -64,7 +56,7 @@ impl Security {
             login.stage = Stage::Failed(started + FAILURE_DELAY);
             let (address, line) = (login.address, std::mem::take(&mut login.failure));
             self.logins.record_failure(address, &line, now);
-            self.wake_at(connection, started + FAILURE_DELAY);
+            self.pauses.set(connection, started + FAILURE_DELAY);
         }
     }
 
@@ -72,9 +64,7 @@ impl Security {
         self.passwords.forget(connection);
         self.logins.forget(connection);
         self.meters.forget(connection);
-        if let Some(at) = self.pauses.remove(&connection) {
-            self.wakeups.remove(&(at, connection));
-        }
+        self.pauses.remove(&connection);
     }
 
     pub(super) fn log_refusal(&self, now: Duration, line: impl FnOnce() -> String) {
@@ -106,7 +96,7 @@ impl<F: Fs> Broker<F> {
         self.security.passwords.prune(&policy);
         if policy.quotas() != self.security.policy.quotas() {
             for connection in self.security.meters.cancel_turns() {
-                self.security.wake_at(connection, Duration::ZERO);
+                self.security.pauses.set(connection, Duration::ZERO);
             }
         }
         self.security.policy = policy;
@@ -131,10 +121,7 @@ impl<F: Fs> Broker<F> {
                 return Some(attempt.connection);
             }
         }
-        security.wakeups.first().filter(|(at, _)| *at <= now.mono)?;
-        let (_, connection) = security.wakeups.pop_first()?;
-        security.pauses.remove(&connection);
-        Some(connection)
+        security.pauses.pop_due(now.mono)
     }
 
     /// When [`Self::next_unpaused`] or [`Self::take_policy_change`] may have a result.
@@ -142,7 +129,7 @@ impl<F: Fs> Broker<F> {
         let security = &self.security;
         let deadlines = [
             security.is_changed.then_some(Duration::ZERO),
-            security.wakeups.first().map(|(at, _)| *at),
+            security.pauses.next_deadline(),
             security.passwords.next_deadline(),
             security.logins.next_deadline(),
         ];

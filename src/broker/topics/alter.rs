@@ -138,12 +138,8 @@ impl<F: Fs> Store<F> {
             };
             partition.log.set_config(config);
             // Records were acknowledged under the old deadline, so it can only become earlier.
-            if let Some((old, new)) = partition.sync_due.zip(flush_due)
-                && new < old
-            {
-                partition.sync_due = Some(new);
-                self.durability.due.remove(&(old, key));
-                self.durability.due.insert((new, key));
+            if let Some((old, new)) = self.durability.due.get(&key).zip(flush_due) {
+                self.durability.due.set(key, old.min(new));
             }
         }
     }

@@ -355,9 +355,8 @@ impl<F: Fs> Store<F> {
     fn drop_partition(&mut self, key: PartitionKey, topic: &str) -> Option<Log<F>> {
         let partition = self.partitions.remove(key)?;
         self.cleaner.forget(key);
-        if let Some(due) = partition.sync_due {
-            self.durability.due.remove(&(due, key));
-        }
+        self.durability.due.remove(&key);
+        self.durability.sealed.remove(&key);
         // They were appended, and then deleted with all others: nothing is left to be synced for them.
         let verdict = match partition.failure {
             None => Verdict {

@@ -14,7 +14,7 @@ use crate::api::PartitionKey;
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
-use crate::storage::Error;
+use crate::storage::{Error, Log};
 
 use super::partition::Before;
 
@@ -42,8 +42,8 @@ impl<F: Fs> Store<F> {
     pub(super) fn sync_due(&mut self, started: Duration, clock: &dyn Clock) {
         for _ in 0..TICK_SYNCS {
             let now = clock.now().mono;
-            match self.durability.due.first() {
-                Some(&(due, key)) if due <= now && now.saturating_sub(started) < TICK_TIME => {
+            match self.durability.due.first_due(now) {
+                Some(&key) if now.saturating_sub(started) < TICK_TIME => {
                     self.sync(key, clock);
                     self.publish(key);
                 }
@@ -62,13 +62,10 @@ impl<F: Fs> Store<F> {
             self.checkpoint(started);
             self.plan_snapshots();
         }
-        if self
-            .durability
-            .sealed_due()
-            .is_some_and(|due| due <= started)
-            && let Some((due, key)) = self.durability.sealed.pop_first()
+        if self.durability.sealed_rest <= started
+            && let Some(&key) = self.durability.sealed.first_due(started)
         {
-            self.sync_sealed(key, due, started);
+            self.sync_sealed(key, started);
         }
         self.journal_slice(started);
         self.backup_slice(started);
@@ -123,31 +120,29 @@ impl<F: Fs> Store<F> {
 
     /// Puts a partition in line for `Broker::tick` whose log has rolled and left the sync for later.
     pub(super) fn schedule_background(&mut self, key: PartitionKey, mono: Duration) {
-        let Some(partition) = self.partitions.get_mut(key) else {
-            return;
-        };
-        if partition.log.has_background() && !partition.has_background {
-            partition.has_background = true;
+        if self.log(key).is_some_and(Log::has_background)
+            && self.durability.sealed.get(&key).is_none()
+        {
             let due = mono.saturating_add(SEALED_SYNC_DELAY);
-            self.durability.sealed.insert((due, key));
+            self.durability.sealed.set(key, due);
         }
     }
 
-    /// Has a sealed segment of a partition synced that was due at `due`.
-    fn sync_sealed(&mut self, key: PartitionKey, due: Duration, mono: Duration) {
+    /// Has a sealed segment of a partition synced that is due.
+    fn sync_sealed(&mut self, key: PartitionKey, mono: Duration) {
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };
         let durable = partition.log.durable_offset();
         let has_more = partition.log.background();
-        partition.has_background = has_more;
         if partition.log.is_syncing() {
             // The others wait for it: a thousand partitions that roll together are no reason for a thousand threads.
-            self.durability.sealed.insert((due, key));
             self.durability.sealed_rest = mono.saturating_add(DISK_POLL);
         } else if has_more {
             // Behind what was due before.
-            self.durability.sealed.insert((mono, key));
+            self.durability.sealed.set(key, mono);
+        } else {
+            self.durability.sealed.remove(&key);
         }
         if partition.log.durable_offset() > durable {
             self.stats.fsyncs += 1;

@@ -2,10 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, PartitionKey};
+use crate::broker::deadlines::Deadlines;
 use crate::clock::earliest;
 
 use super::sync_rounds::SyncRounds;
@@ -23,7 +23,7 @@ pub(in crate::broker) struct Durability {
     /// Partitions that this turn tried to append to, each once.
     pub(in crate::broker) dirty: Vec<PartitionKey>,
     /// When partitions with unsynced records are synced.
-    pub(in crate::broker) due: BTreeSet<(Duration, PartitionKey)>,
+    pub(in crate::broker) due: Deadlines<PartitionKey>,
     /// Whether an append of this turn has passed `check_appends`, which then holds for the others.
     pub(in crate::broker) has_checked_appends: bool,
     /// The first failure of a state log since the coordinators loaded their state.
@@ -44,7 +44,7 @@ pub(in crate::broker) struct Durability {
     /// When the journal has background work.
     pub(in crate::broker) journal_due: Option<Duration>,
     /// When to sync sealed segments that were not synced at the roll; each partition once.
-    pub(in crate::broker) sealed: BTreeSet<(Duration, PartitionKey)>,
+    pub(in crate::broker) sealed: Deadlines<PartitionKey>,
     /// No sealed segment is synced before this.
     pub(in crate::broker) sealed_rest: Duration,
 }
@@ -63,8 +63,8 @@ impl Durability {
     }
 
     /// When the next sealed segment is synced.
-    pub(in crate::broker) fn sealed_due(&self) -> Option<Duration> {
-        let due = self.sealed.first().map(|&(due, _)| due);
+    fn sealed_due(&self) -> Option<Duration> {
+        let due = self.sealed.next_deadline();
         due.map(|due| due.max(self.sealed_rest))
     }
 
@@ -74,9 +74,8 @@ impl Durability {
         if !self.dirty.is_empty() || self.rounds.is_wanted() {
             return Some(Duration::ZERO);
         }
-        let due = self.due.first().map(|&(due, _)| due);
         let times = [
-            due,
+            self.due.next_deadline(),
             self.checkpoint_due,
             self.journal_due,
             self.sealed_due(),

@@ -115,10 +115,10 @@ impl<F: Fs> Store<F> {
 
     /// Schedules the sync of a partition that has unsynced records, unless one is scheduled.
     fn schedule_sync(&mut self, key: PartitionKey, clock: &dyn Clock) {
-        let Some(partition) = self.partitions.get_mut(key) else {
+        let Some(partition) = self.partitions.get(key) else {
             return;
         };
-        if partition.sync_due.is_some() || !partition.log.is_dirty() {
+        if !partition.log.is_dirty() || self.durability.due.get(&key).is_some() {
             return;
         }
         let every = match self.settings.fsync {
@@ -130,9 +130,9 @@ impl<F: Fs> Store<F> {
             .get(partition.topic)
             .and_then(|topic| topic.flush.after);
         if let Some(after) = every.into_iter().chain(own).min() {
-            let due = clock.mono().saturating_add(after);
-            partition.sync_due = Some(due);
-            self.durability.due.insert((due, key));
+            self.durability
+                .due
+                .set(key, clock.mono().saturating_add(after));
         }
     }
 
@@ -147,9 +147,7 @@ impl<F: Fs> Store<F> {
             // It is opened anew when its time has come, and not for each append.
             return self.fail_sync(key, &Error::ReadOnly);
         }
-        if let Some(due) = partition.sync_due.take() {
-            self.durability.due.remove(&(due, key));
-        }
+        self.durability.due.remove(&key);
         if is_full {
             return self.reopen_log(key, clock.now());
         }

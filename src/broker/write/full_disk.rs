@@ -18,11 +18,8 @@ impl<F: Fs> Store<F> {
     /// Has the next tick after a pause try whether there is room.
     pub(super) fn schedule_reopening(&mut self, key: PartitionKey) {
         let due = self.last_heard.saturating_add(RETRY);
-        if let Some(partition) = self.partitions.get_mut(key)
-            && partition.sync_due.is_none()
-        {
-            partition.sync_due = Some(due);
-            self.durability.due.insert((due, key));
+        if self.partitions.get(key).is_some() && self.durability.due.get(&key).is_none() {
+            self.durability.due.set(key, due);
         }
     }
 

@@ -32,8 +32,6 @@ pub(super) struct Group {
     pub(super) joining_until: Option<Duration>,
     /// The first rebalance of an empty group waits for more members until then.
     pub(super) delayed_until: Option<Duration>,
-    /// What [`super::Classic`] has in its table of deadlines.
-    pub(super) scheduled: Option<Duration>,
     /// How many members [`super::Classic`] counted.
     pub(super) counted: usize,
     pub(super) counted_bytes: usize,
@@ -59,7 +57,6 @@ impl Group {
             members: Members::default(),
             joining_until: None,
             delayed_until: None,
-            scheduled: None,
             counted: 0,
             counted_bytes: 0,
             name: name.into(),

@@ -22,7 +22,7 @@ mod sync;
 #[cfg(test)]
 mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
@@ -30,6 +30,7 @@ use std::time::Duration;
 use crate::api::{
     ConnectionId, GroupDescription, GroupFault, GroupState, MemberAnswer, Membership,
 };
+use crate::broker::deadlines::Deadlines;
 
 use super::events::Events;
 use super::metadata::Changes;
@@ -44,11 +45,11 @@ const SESSION_MAX: Duration = Duration::from_mins(30);
 const MEMBERS_MAX: usize = 20_000;
 
 /// All groups of this kind. An empty one keeps its protocol type and generation.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::broker) struct Classic {
     groups: BTreeMap<Rc<str>, Group>,
     /// When each group is to be looked at next.
-    deadlines: BTreeSet<(Duration, Rc<str>)>,
+    deadlines: Deadlines<Rc<str>>,
     /// Answers to parked requests.
     answers: Vec<(ConnectionId, MemberAnswer)>,
     /// The group and member of each connection's parked request.
@@ -71,17 +72,8 @@ impl Classic {
     /// No groups yet.
     pub(in crate::broker) fn new(seed: i64) -> Self {
         Self {
-            groups: BTreeMap::new(),
-            deadlines: BTreeSet::new(),
-            answers: Vec::new(),
-            parked: BTreeMap::new(),
             seed,
-            ids: 0,
-            members: 0,
-            bytes: 0,
-            changes: Changes::default(),
-            events: Events::default(),
-            initial_delay: Duration::ZERO,
+            ..Self::default()
         }
     }
 
@@ -196,50 +188,35 @@ impl Classic {
 
     /// When [`Classic::expire`] wants to be called.
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
-        self.deadlines.first().map(|(due, _)| *due)
+        self.deadlines.next_deadline()
     }
 
     /// Takes out members that were not heard of, and goes on without those that did not join in time. Looks at one group a call; returns
     /// whether another is due.
     pub(in crate::broker) fn expire(&mut self, mono: Duration) -> bool {
-        if self.next_deadline().is_none_or(|due| due > mono) {
-            return false;
-        }
-        if let Some((_, name)) = self.deadlines.pop_first()
+        if let Some(name) = self.deadlines.pop_due(mono)
             && let Some(group) = self.groups.get_mut(&name)
         {
-            group.scheduled = None;
             let has_left = group.expire(mono, &mut self.answers);
             self.go_on(&name, has_left, mono);
         }
-        self.next_deadline().is_some_and(|due| due <= mono)
+        self.deadlines.first_due(mono).is_some()
     }
 
     /// The group in which [`Self::expire`] has work next.
     pub(in crate::broker) fn due_group(&self, mono: Duration) -> Option<&str> {
-        let (due, name) = self.deadlines.first()?;
-        (*due <= mono).then_some(name)
+        self.deadlines.first_due(mono).map(|name| &**name)
     }
 
     /// Notes when the group is to be looked at next, stores its changes, and drops one that nobody ever joined.
     fn schedule(&mut self, name: &str) {
-        let Some((name, group)) = self.groups.get_key_value(name) else {
+        let Some(group) = self.groups.get_mut(name) else {
             return;
         };
-        let name = Rc::clone(name);
-        let (before, due) = (group.scheduled, group.next_deadline());
-        if before != due {
-            if let Some(before) = before {
-                self.deadlines.remove(&(before, Rc::clone(&name)));
-            }
-            if let Some(due) = due {
-                self.deadlines.insert((due, Rc::clone(&name)));
-            }
+        match group.next_deadline() {
+            Some(due) => self.deadlines.set(Rc::clone(&group.name), due),
+            None => self.deadlines.remove(&group.name),
         }
-        let Some(group) = self.groups.get_mut(&name) else {
-            return;
-        };
-        group.scheduled = due;
         self.events.append(&mut group.events);
         // An id that was given out costs as much as a member.
         let count = group.members.len() + group.members.pending_count();
@@ -250,7 +227,7 @@ impl Classic {
         self.bytes -= std::mem::replace(&mut group.counted_bytes, bytes);
         group.store(&mut self.changes);
         if group.generation == 0 {
-            self.delete_empty(&name);
+            self.delete_empty(name);
         }
     }
 

@@ -26,8 +26,6 @@ pub(super) struct Member {
     pub(super) revoke_by: Option<Duration>,
     /// In a share group, its assigned topics with their partition counts.
     pub(super) shared_topics: Topics<TopicUuid>,
-    /// Its entry in [`Shared::deadlines`].
-    pub(super) deadline: Duration,
     /// Its part of [`Shared::bytes`].
     pub(super) bytes: usize,
     /// Whether its current assignment was sent.
@@ -201,9 +199,7 @@ impl Group {
         if let Some(instance) = &member.profile.instance {
             self.by_instance.remove(instance);
         }
-        shared
-            .deadlines
-            .remove(&(member.deadline, Rc::clone(&self.name), key));
+        shared.deadlines.remove(&(Rc::clone(&self.name), key));
         if !self.is_share {
             shared.changes.delete(&[MEMBER_TAG, &self.name, &member.id]);
         }
@@ -288,17 +284,10 @@ impl Group {
     }
 
     /// Extends the member's session, but not the time that it has for revoking.
-    pub(super) fn renew(&mut self, key: MemberKey, session_end: Duration, shared: &mut Shared) {
-        if let Some(member) = self.members.get_mut(&key) {
-            shared
-                .deadlines
-                .remove(&(member.deadline, Rc::clone(&self.name), key));
-            member.deadline = member
-                .revoke_by
-                .map_or(session_end, |due| due.min(session_end));
-            shared
-                .deadlines
-                .insert((member.deadline, Rc::clone(&self.name), key));
+    pub(super) fn renew(&self, key: MemberKey, session_end: Duration, shared: &mut Shared) {
+        if let Some(member) = self.members.get(&key) {
+            let due = member.revoke_by.unwrap_or(session_end).min(session_end);
+            shared.deadlines.set((Rc::clone(&self.name), key), due);
         }
     }
 }

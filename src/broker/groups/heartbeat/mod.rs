@@ -11,7 +11,7 @@ mod share;
 mod stored;
 mod topics;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,6 +22,7 @@ use super::{MEMBERSHIP_BYTES_MAX, events};
 use crate::api::{
     GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult,
 };
+use crate::broker::deadlines::Deadlines;
 use group::{Group, MemberKey};
 pub(in crate::broker) use request::validate;
 pub(in crate::broker) use stored::ReplayedGroups;
@@ -42,7 +43,7 @@ pub(in crate::broker) struct HeartbeatGroups {
 #[derive(Debug, Default)]
 struct Shared {
     /// When each member times out.
-    deadlines: BTreeSet<(Duration, Rc<str>, MemberKey)>,
+    deadlines: Deadlines<(Rc<str>, MemberKey)>,
     changes: Changes,
     events: events::Events,
     bytes: usize,
@@ -141,17 +142,12 @@ impl HeartbeatGroups {
         if !self.shared.changes.0.is_empty() {
             return Some(Duration::ZERO);
         }
-        self.shared.deadlines.first().map(|(due, ..)| *due)
+        self.shared.deadlines.next_deadline()
     }
 
     /// Removes one member that has timed out. Returns whether there was one.
     pub(in crate::broker) fn expire(&mut self, mono: Duration) -> bool {
-        let first = self
-            .shared
-            .deadlines
-            .first()
-            .filter(|(due, ..)| *due <= mono);
-        let Some((_, name, key)) = first.cloned() else {
+        let Some((name, key)) = self.shared.deadlines.pop_due(mono) else {
             return false;
         };
         if let Some(group) = self.groups.get_mut(&name) {
@@ -168,8 +164,8 @@ impl HeartbeatGroups {
 
     /// The group in which [`Self::expire`] has work next.
     pub(in crate::broker) fn due_group(&self, mono: Duration) -> Option<&str> {
-        let (due, name, _) = self.shared.deadlines.first()?;
-        (*due <= mono).then_some(name)
+        let (name, _) = self.shared.deadlines.first_due(mono)?;
+        Some(name)
     }
 
     /// An administrator removes a member, named by its id, its instance id or both.
