@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod defaults;
+mod group;
 mod table;
 mod value;
 
@@ -20,8 +21,10 @@ use crate::storage::data_dir::TopicFile;
 use crate::storage::{CleanupPolicy, LogConfig, TimestampType};
 
 pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
+pub(super) use group::{GroupDefaults, GroupOverrides, set_group_config};
 pub use table::Config;
 use table::{Entry, NO_CLEANUP, Scope, TABLE};
+pub(super) use value::OffsetReset;
 use value::Value;
 
 /// What ALTER says for a value that goes away.
@@ -98,13 +101,9 @@ impl Overrides {
         for (name, text) in configs {
             let (exact_name, exact_text) = in_milliseconds(name, text, place);
             let entry = find(exact_name, place)?;
-            let value = entry.parse(&exact_text).ok_or_else(|| {
-                refuse(format!(
-                    "{name}={} is not allowed; {name} takes {}",
-                    quoted(text.as_bytes()),
-                    entry.allowed()
-                ))
-            })?;
+            let value = entry
+                .parse(&exact_text)
+                .ok_or_else(|| not_allowed(entry, name, text))?;
             if entry.name == "remote.storage.enable" && value != Value::Number(0) {
                 return Err(refuse(format!(
                     "{name}=true is not supported: this broker has no tiered storage; omit it to keep all records on the local disk"
@@ -441,4 +440,11 @@ fn similar(name: &str, place: Scope) -> Option<&'static str> {
 
 fn refuse(message: String) -> ApiError {
     ApiError::new(ErrorCode::InvalidConfig, message)
+}
+
+fn not_allowed(entry: &Entry, name: &str, text: &str) -> ApiError {
+    let (text, allowed) = (quoted(text.as_bytes()), entry.allowed());
+    refuse(format!(
+        "{name}={text} is not allowed; {name} takes {allowed}"
+    ))
 }

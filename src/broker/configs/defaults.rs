@@ -178,27 +178,39 @@ impl Defaults {
     }
 
     fn describe(&self, entry: &Entry) -> Setting {
-        let name = entry.broker_name.unwrap_or(entry.name);
-        let built_in = Value::Number(entry.default);
         let values = [
             (self.broker.values.get(entry.name), Source::Node),
             (self.cluster.values.get(entry.name), Source::Cluster),
             (self.startup.values.get(entry.name), Source::Startup),
-            (Some(&built_in), Source::BuiltIn),
         ];
-        Setting {
+        Setting::new(entry, !entry.has_runtime_default(), values)
+    }
+}
+
+impl Setting {
+    /// With the values that are set, in their order of precedence.
+    pub(super) fn new<const N: usize>(
+        entry: &Entry,
+        is_read_only: bool,
+        values: [(Option<&Value>, Source); N],
+    ) -> Self {
+        let name = entry.broker_name.unwrap_or(entry.name);
+        let built_in = Value::Number(entry.default);
+        let values = values
+            .into_iter()
+            .chain([(Some(&built_in), Source::BuiltIn)]);
+        Self {
             name,
             kind: match entry.kind {
                 Kind::Number { max: i64::MAX, .. } => Type::Long,
                 Kind::Number { .. } => Type::Int,
                 Kind::Ratio => Type::Double,
                 Kind::Boolean => Type::Boolean,
-                Kind::Word(_) => Type::String,
+                Kind::Word(_) | Kind::Text { .. } => Type::String,
                 Kind::List(_) | Kind::Set(_) | Kind::Replicas => Type::List,
             },
-            is_read_only: !entry.has_runtime_default(),
+            is_read_only,
             values: values
-                .into_iter()
                 .filter_map(|(value, source)| Some((name, show(entry, value?), source)))
                 .collect(),
         }

@@ -2,9 +2,12 @@
 
 #![forbid(unsafe_code)]
 
+use crate::api::share::{DEAD_LETTER_TOPIC, LOCK_MS};
 use crate::api::units::{DURATIONS, SIZES, Units};
+use crate::broker::registry::check_own_name;
 use crate::record::PAYLOAD_BYTES_DEFAULT;
 
+use super::value::OffsetReset;
 use super::value::{Kind, Value};
 
 /// A config that this broker acts on, or that Kafka clients may set without effect.
@@ -128,6 +131,10 @@ const fn broker(name: &'static str, kind: Kind, default: i64) -> Entry {
     }
 }
 
+const fn group(name: &'static str, kind: Kind, default: i64) -> Entry {
+    topic(name, kind, default).on_broker(None)
+}
+
 /// Every setting with its kind and default, sorted by name within its scope.
 #[rustfmt::skip]
 pub(super) const TABLE: &[Entry] = &[
@@ -206,6 +213,36 @@ pub(super) const TABLE: &[Entry] = &[
     broker("sasl.enabled.mechanisms", Kind::Set(&["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512"]), 0b111),
     broker("transaction.max.timeout.ms", number(1, INT_MAX), 900_000),
     broker("transactional.id.expiration.ms", number(1, INT_MAX), 7 * DAY_MS),
+];
+
+const OFFSET_RESET: Kind = Kind::Text {
+    is_valid: |text| OffsetReset::parse(text).is_some(),
+    allowed: "earliest, latest or like by_duration:PT1H",
+    default: "latest",
+};
+const TOPIC_NAME: Kind = Kind::Text {
+    is_valid: |text| check_own_name(text.as_bytes()).is_ok(),
+    allowed: "the name of a topic that is not internal",
+    default: "",
+};
+
+/// The configs of a group. The broker's setting `group.X`, if there is one, replaces the default of `X`. The assignment intervals have no
+/// effect: assignments are never delayed.
+#[rustfmt::skip]
+pub(super) const GROUP_TABLE: &[Entry] = &[
+    group("consumer.assignment.interval.ms", number(0, 15_000), 1000),
+    group("consumer.heartbeat.interval.ms", number(100, 1_800_000), 500),
+    group("consumer.session.timeout.ms", number(1000, 1_800_000), 45_000),
+    group(DEAD_LETTER_TOPIC, TOPIC_NAME, 0),
+    group("share.assignment.interval.ms", number(0, 15_000), 1000),
+    group("share.auto.offset.reset", OFFSET_RESET, 0),
+    group("share.delivery.count.limit", number(1, 1000), 5),
+    group("share.heartbeat.interval.ms", number(100, 1_800_000), 500),
+    group("share.isolation.level", Kind::Word(&["read_committed", "read_uncommitted"]), 1),
+    group("share.partition.max.record.locks", number(1, 10_000), 2000),
+    group("share.record.lock.duration.ms", number(*LOCK_MS.start() as i64, *LOCK_MS.end() as i64), 30_000),
+    group("share.renew.acknowledge.enable", Kind::Boolean, 1),
+    group("share.session.timeout.ms", number(1000, 1_800_000), 45_000),
 ];
 
 /// 0.5, as a ratio is kept.

@@ -1,5 +1,7 @@
 //! The values of settings: parsing, in every spelling that Kafka accepts, and printing.
 
+use std::time::Duration;
+
 /// The longest list of replicas in bytes: the limit of a string in Kafka's protocol.
 const REPLICAS_BYTES_MAX: usize = i16::MAX as usize;
 
@@ -20,6 +22,12 @@ pub(super) enum Kind {
     Set(&'static [&'static str]),
     /// `*`, or a list of `<partition>:<broker>`.
     Replicas,
+    /// Text with a syntax of its own.
+    Text {
+        is_valid: fn(&str) -> bool,
+        allowed: &'static str,
+        default: &'static str,
+    },
 }
 
 /// A parsed value.
@@ -59,6 +67,7 @@ impl Kind {
             Self::Set(words) => text.split(',').try_fold(0, |bits: i64, item| {
                 Some(bits | 1 << index(words, item.trim())?)
             })?,
+            Self::Text { is_valid, .. } => return is_valid(text).then(|| Value::Text(text.into())),
             Self::Replicas => {
                 let list = normalized(text).filter(|list| list.len() <= REPLICAS_BYTES_MAX)?;
                 let is_replica = |item: &str| {
@@ -97,6 +106,7 @@ impl Kind {
             }
             // The default.
             Self::Replicas => String::new(),
+            Self::Text { default, .. } => default.to_owned(),
         }
     }
 
@@ -111,6 +121,7 @@ impl Kind {
             Self::Set(words) => format!("one or more of {}", words.join(",")),
             Self::Ratio => "a decimal from 0 to 1, as in 0.25".to_owned(),
             Self::Boolean => "false or true".to_owned(),
+            Self::Text { allowed, .. } => allowed.to_owned(),
             Self::Word(words) | Self::List(words) => {
                 let words = words.iter().map(|&word| {
                     if word.is_empty() {
@@ -141,4 +152,46 @@ fn normalized(list: &str) -> Option<String> {
 
 pub(super) fn is_digits(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+}
+
+/// Where a share group starts in a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::broker) enum OffsetReset {
+    Earliest,
+    Latest,
+    Ago(Duration),
+}
+
+impl OffsetReset {
+    pub(in crate::broker) fn parse(text: &str) -> Option<Self> {
+        match text {
+            "earliest" => Some(Self::Earliest),
+            "latest" => Some(Self::Latest),
+            _ => parse_iso_duration(text.strip_prefix("by_duration:")?).map(Self::Ago),
+        }
+    }
+}
+
+/// Parses ISO 8601's `PnDTnHnMn.nS`, of at most 64 bytes.
+fn parse_iso_duration(text: &str) -> Option<Duration> {
+    let text = (text.len() <= 64).then(|| text.to_ascii_uppercase())?;
+    let mut rest = text
+        .strip_prefix('P')
+        .filter(|_| !text.ends_with(['P', 'T']))?;
+    let mut seconds = 0.0;
+    for (unit, factor) in [('D', 86_400.0), ('H', 3600.0), ('M', 60.0), ('S', 1.0)] {
+        if unit == 'H' && !rest.is_empty() {
+            rest = rest.strip_prefix('T')?;
+        }
+        if let Some((number, after)) = rest.split_once(unit) {
+            let is_plain = number
+                .chars()
+                .all(|c| c.is_ascii_digit() || c == '.' && unit == 'S');
+            seconds += number.parse::<f64>().ok().filter(|_| is_plain)? * factor;
+            rest = after;
+        }
+    }
+    Duration::try_from_secs_f64(seconds)
+        .ok()
+        .filter(|_| rest.is_empty())
 }

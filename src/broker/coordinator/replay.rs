@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::offsets_topic::OFFSETS;
 use crate::api::Now;
+use crate::broker::configs::GroupOverrides;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Committed;
 use crate::broker::groups::committed::offset_record::{self, Place};
-use crate::broker::groups::configs::{self, GroupOverrides};
+use crate::broker::groups::configs;
 use crate::broker::groups::heartbeat;
 use crate::broker::groups::metadata::Key;
 use crate::broker::groups::share::snapshot;

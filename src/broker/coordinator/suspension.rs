@@ -9,6 +9,7 @@ use std::time::Duration;
 use super::offsets_topic::OFFSETS;
 use super::transactions::STATE;
 use crate::api::{ApiError, ErrorCode, Now};
+use crate::broker::configs::GroupDefaults;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::write::state_log::StateLog;
 use crate::broker::{Broker, errors};
@@ -35,21 +36,12 @@ impl<F: Fs> Broker<F> {
     /// Startup. Whatever is readable is served, even if the coordinators begin suspended.
     pub(in crate::broker) fn load_coordinators(&mut self, is_clean: bool, clock: &dyn Clock) {
         let now = clock.now();
-        let delay_ms = self
-            .store
-            .in_force(None)
-            .number("group.initial.rebalance.delay.ms");
+        let settings = self.store.in_force(None);
+        let delay_ms = settings.number("group.initial.rebalance.delay.ms");
         self.groups.classic.initial_delay = Duration::from_millis(delay_ms.unsigned_abs());
-        let settings = self.store.in_force(None).describe_all();
-        self.groups.configs.set_defaults(settings);
-        self.transactions.max_timeout_ms = self
-            .store
-            .in_force(None)
-            .number("transaction.max.timeout.ms");
-        self.transactions.expiration_ms = self
-            .store
-            .in_force(None)
-            .number("transactional.id.expiration.ms");
+        self.groups.configs.defaults = GroupDefaults::of(&self.store.defaults);
+        self.transactions.max_timeout_ms = settings.number("transaction.max.timeout.ms");
+        self.transactions.expiration_ms = settings.number("transactional.id.expiration.ms");
         let (groups, transactions) = (
             self.coordinator().replay_groups(),
             self.coordinator().replay_transactions(),

@@ -293,7 +293,7 @@ fn group_configs_are_checked_and_durable_under_any_fsync() {
             .alter_group_configs("g", &[(name, value)], None, false, rig.clock.now())
             .is_ok()
     };
-    assert!(alter(SESSION, "2000"));
+    assert!(alter(SESSION, "2s"));
     assert!(
         !alter(SESSION, "999")
             && !alter("other", "1")

@@ -9,11 +9,11 @@ use crate::api::{
     ShareFault, Target, TimeSpec, counted, quoted,
 };
 use crate::auth::{Operation, Principal, Resource};
+use crate::broker::configs::OffsetReset;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::errors;
 use crate::broker::groups::check_name;
-use crate::broker::groups::configs::OffsetReset;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::spans::ShareId;
 use crate::fs::Fs;
