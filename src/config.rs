@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use crate::api::units::{DURATIONS, SIZES};
 use crate::broker::Settings;
-use crate::broker::configs::{InForce, Overrides};
+use crate::broker::configs::Overrides;
 use crate::storage::FsyncPolicy;
 
 /// Where the broker listens where nothing is said.
@@ -215,16 +215,7 @@ pub fn parse_config(text: &str) -> Result<(String, String), String> {
 /// # Errors
 /// Words that name what does not go together.
 pub fn check_configs(configs: &[(String, String)], max_partitions: u32) -> Result<(), String> {
-    let configs = configs
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
-    let broker = Overrides::of_broker(configs).map_err(|error| error.message)?;
-    let in_force = InForce {
-        broker: &broker,
-        topic: None,
-    };
-    in_force.check().map_err(|error| error.message)?;
-    let partitions = in_force.partitions();
+    let partitions = Overrides::checked(configs)?.in_force().partitions();
     if partitions > max_partitions {
         return Err(format!(
             "num.partitions={partitions} is more than {}={max_partitions}, so no topic could be created; lower the one or raise the other",

@@ -116,6 +116,21 @@ impl Overrides {
         Ok(overrides)
     }
 
+    /// As [`Self::of_broker`], and checks that the values go together.
+    pub(crate) fn checked(configs: &[(String, String)]) -> Result<Self, String> {
+        let parsed = Self::of_broker(configs.iter().map(|(name, value)| (&**name, &**value)));
+        let checked = parsed.and_then(|broker| broker.in_force().check().map(|()| broker));
+        checked.map_err(|error| error.message)
+    }
+
+    /// What is in force if these are the broker's settings.
+    pub(crate) fn in_force(&self) -> InForce<'_> {
+        InForce {
+            broker: self,
+            topic: None,
+        }
+    }
+
     /// Takes in others, which take precedence.
     pub(super) fn add(&mut self, others: Self) {
         self.values.extend(others.values);

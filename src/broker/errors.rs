@@ -11,6 +11,7 @@ use crate::broker::is_internal;
 use crate::format::Layout;
 use crate::format::Reason;
 use crate::storage::Error;
+use crate::storage::data_dir::CreateError;
 
 /// What a peer is told of an engine's error in that partition.
 pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> ApiError {
@@ -155,6 +156,20 @@ pub(super) fn of_sync(error: &Error, topic: &str, number: u32) -> ApiError {
             "{topic}/{number} cannot be made durable: {error}; check the disk and restart the broker"
         ),
     )
+}
+
+/// Why a topic or its new partitions could not be created.
+pub(super) fn of_creation(topic: &str, error: &CreateError) -> ApiError {
+    match error {
+        CreateError::Twin(_) => ApiError::new(
+            ErrorCode::InvalidTopic,
+            format!("topic {topic} cannot be created: {error}"),
+        ),
+        CreateError::Stranger(_) | CreateError::Damaged(_) => {
+            ApiError::new(ErrorCode::Storage, error.to_string())
+        }
+        CreateError::Refused(error) | CreateError::Storage(error) => of_system(error),
+    }
 }
 
 /// No such topic.

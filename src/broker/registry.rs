@@ -100,6 +100,10 @@ impl Topics {
         self.by_name.get(name).copied()
     }
 
+    pub(super) fn named(&self, name: &[u8]) -> Option<&Topic> {
+        self.get(self.find(name)?)
+    }
+
     pub(super) fn find_uuid(&self, uuid: TopicUuid) -> Option<&Topic> {
         self.get(*self.by_uuid.get(&uuid)?)
     }

@@ -16,7 +16,7 @@ use crate::storage::data_dir::{DataDir, TopicFile, random_id};
 use crate::storage::journal::Replayed;
 use crate::storage::{Error, FsyncPolicy, Log, LogContext, StartFrom, sync_opened};
 
-use super::configs::{Config, Defaults, InForce, Overrides};
+use super::configs::{Config, Defaults, Overrides};
 use super::coordinator::suspension::Suspension;
 use super::groups::Groups;
 use super::groups::classic::Classic;
@@ -40,30 +40,6 @@ use super::{Broker, Settings, errors, is_internal};
 /// From this many partitions on, shutdown syncs the whole file system instead of each file.
 const SYNC_ALL_MIN: usize = 8;
 
-/// The checked values of `--config`.
-fn startup_configs(settings: &Settings) -> Result<Overrides, String> {
-    let configs = settings
-        .configs
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
-    let defaults = Overrides::of_broker(configs).map_err(|error| error.message)?;
-    let in_force = InForce {
-        broker: &defaults,
-        topic: None,
-    };
-    in_force.check().map_err(|error| error.message)?;
-    Ok(defaults)
-}
-
-/// The time until retention first runs.
-fn initial_delay(broker: &Overrides) -> Duration {
-    InForce {
-        broker,
-        topic: None,
-    }
-    .time(Config::InitialTaskDelayMs)
-}
-
 impl<F: Fs> Broker<F> {
     /// Locks the data directory and opens every partition in it. `bind` is called before anything is changed, and where the directory
     /// is not new once the lock is held: where it fails (the port is in use), the start changes nothing.
@@ -76,9 +52,9 @@ impl<F: Fs> Broker<F> {
         clock: &dyn Clock,
         bind: impl FnOnce() -> Result<(), String>,
     ) -> Result<Self, String> {
-        let startup = startup_configs(&settings)?;
+        let startup = Overrides::checked(&settings.configs)?;
         let started = clock.now();
-        let delay = initial_delay(&startup);
+        let delay = startup.in_force().time(Config::InitialTaskDelayMs);
         let words = |error: Error| error.to_string();
         let mut data_dir = claim(&fs, &settings.data_dir, bind)?;
         let defaults_by_source = Defaults::load(&fs, &settings.data_dir, startup)?;

@@ -10,6 +10,7 @@ use crate::api::{
 };
 use crate::auth::Operation::{Describe, Read, Write};
 use crate::auth::Resource::{Group, Topic, TransactionalId};
+use crate::broker::groups::committed::offset_record::Place;
 use crate::broker::registry::check_own_name;
 use crate::broker::{Activity, Broker};
 use crate::fs::Fs;
@@ -219,8 +220,14 @@ impl<F: Fs> Caller<'_, F> {
 /// Readers and administrators.
 impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_offset_staged(&self, group: &str, topic: &str, partition: u32) -> bool {
-        self.if_visible(Group(group.as_bytes()))
-            .is_some_and(|broker| broker.is_offset_staged(group.as_bytes(), topic, partition))
+        let group = group.as_bytes();
+        self.if_visible(Group(group)).is_some_and(|broker| {
+            broker.transactions.is_staged(Place {
+                group,
+                topic,
+                partition,
+            })
+        })
     }
 
     pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), RequestError> {

@@ -118,9 +118,8 @@ impl<F: Fs> Coordinator<'_, F> {
             joined?;
         } else if self
             .store
-            .partitions
-            .get(key)
-            .is_some_and(|found| found.log.open_transaction(producer.id).is_some())
+            .log(key)
+            .is_some_and(|log| log.open_transaction(producer.id).is_some())
         {
             return Err(TxnError::InvalidState
                 .with("the batch is not transactional, but its producer has an open transaction"));
@@ -166,9 +165,8 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let open = self
             .store
-            .partitions
-            .get(key)
-            .and_then(|found| found.log.open_transaction(head.producer_id))
+            .log(key)
+            .and_then(|log| log.open_transaction(head.producer_id))
             .map(|open| open.producer);
         if sender.is_v2 && open.is_none() {
             self.expect_batch(

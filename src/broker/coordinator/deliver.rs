@@ -63,11 +63,7 @@ impl<F: Fs> Coordinator<'_, F> {
     fn next_of(&self, reader: Reader<'_>, from: Option<usize>) -> Option<Next> {
         self.groups
             .next(reader.connection, self.store.turn, from, |held| {
-                let log = self
-                    .store
-                    .partitions
-                    .get(held.key)
-                    .map(|partition| &partition.log);
+                let log = self.store.log(held.key);
                 let end = log.map_or(i64::MIN, |log| log.read_end(reader.isolation));
                 !held.is_failed
                     && held.position.is_none_or(|position| position < end)

@@ -82,11 +82,8 @@ impl<F: Fs> Broker<F> {
     }
 
     fn lag_of(&self, place: Place<'_>, committed: i64) -> u64 {
-        let key = self
-            .store
-            .partition_keys(place.topic)
-            .get(place.partition as usize);
-        key.map_or(0, |&key| self.store.progress_in(key, Some(committed)).lag())
+        let key = self.store.partition_key(place.topic, place.partition);
+        key.map_or(0, |key| self.store.progress_in(key, Some(committed)).lag())
     }
 
     /// The sum of [`Self::lags_in`]. After the first group of a topic, it visits only the partitions with offsets.

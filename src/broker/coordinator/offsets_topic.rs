@@ -6,7 +6,7 @@ use crate::api::{ApiError, Now};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::Ticket;
 use crate::broker::groups::committed::Pending;
-use crate::broker::groups::committed::offset_record::{self, Place, TOPIC};
+use crate::broker::groups::committed::offset_record::{self, TOPIC};
 use crate::broker::store::Store;
 use crate::broker::write::state_log::StateLog;
 use crate::clock::Clock;
@@ -40,8 +40,12 @@ impl<F: Fs> Coordinator<'_, F> {
             drop(self.append_tombstone(&key, now));
         }
         for pending in &mut commits {
-            let end = pending.place().and_then(|place| self.log_end_of(place));
-            pending.commit.is_ahead = end.is_some_and(|end| pending.commit.offset > end);
+            let key = pending
+                .place()
+                .and_then(|at| self.store.partition_key(at.topic, at.partition));
+            let log = key.and_then(|key| self.store.log(key));
+            pending.commit.is_ahead =
+                log.is_some_and(|log| pending.commit.offset > log.log_end_offset());
             if let Some(key) = pending.place().map(offset_record::key) {
                 let value = offset_record::value(&pending.commit);
                 drop(
@@ -51,14 +55,6 @@ impl<F: Fs> Coordinator<'_, F> {
             }
         }
         commits
-    }
-
-    fn log_end_of(&self, place: Place<'_>) -> Option<i64> {
-        let key = self
-            .store
-            .partition_keys(place.topic)
-            .get(place.partition as usize)?;
-        Some(self.store.partitions.get(*key)?.log.log_end_offset())
     }
 
     pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Result<(), ApiError> {

@@ -177,18 +177,4 @@ impl<F: Fs> Broker<F> {
             });
         Ok(Response::Committed(rows.collect()))
     }
-
-    /// Whether a transaction may still change a group's offset.
-    pub(in crate::broker) fn is_offset_staged(
-        &self,
-        group: &[u8],
-        topic: &str,
-        partition: u32,
-    ) -> bool {
-        self.transactions.is_staged(Place {
-            group,
-            topic,
-            partition,
-        })
-    }
 }

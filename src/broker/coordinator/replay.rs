@@ -117,7 +117,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 // Nobody knows where it ends.
                 return Some(i64::MAX);
             }
-            let topic = topics.get(topics.find(topic.as_bytes())?)?;
+            let topic = topics.named(topic.as_bytes())?;
             let key = topic.partitions.get(usize::try_from(number).ok()?)?;
             let log = &partitions.get(*key)?.log;
             Some(if log.is_offline() {

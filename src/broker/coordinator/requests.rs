@@ -73,10 +73,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .groups
             .get(subscription)
             .map(|subscription| &subscription.topic);
-        let id = topic.and_then(|topic| self.store.topics.find(topic.as_bytes()));
-        let topic = id.and_then(|id| self.store.topics.get(id));
-        let keys = topic.map(|topic| topic.partitions.as_slice());
-        let keys = keys.unwrap_or_default();
+        let keys = topic.map_or(&[][..], |topic| self.store.partition_keys(topic));
         let changed = self
             .groups
             .rebalance(subscription, keys, reason, self.store.turn);
@@ -104,11 +101,7 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let isolation = member.isolation;
         for (number, key) in member.unbegun() {
-            let log = self
-                .store
-                .partitions
-                .get(key)
-                .map(|partition| &partition.log);
+            let log = self.store.log(key);
             if let Some(latest) = log.map(|log| log.read_end(isolation)) {
                 let first = self.groups.start_of(subscription, number, latest);
                 if self.groups.latest(subscription, number).is_none() {

@@ -142,7 +142,7 @@ pub(super) enum Leave {
 }
 
 /// All groups.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Groups {
     by_name: BTreeMap<Rc<[u8]>, Group>,
     subscriptions: Slab<Subscription>,
@@ -180,25 +180,10 @@ pub(super) struct Groups {
 impl Groups {
     pub(super) fn new(started: Duration, classic: classic::Classic) -> Self {
         Self {
-            by_name: BTreeMap::new(),
-            subscriptions: Slab::new(),
-            part_count: 0,
-            runs: Rc::default(),
-            members: HashMap::new(),
-            joined: 0,
-            underway: BTreeMap::new(),
-            names: HashMap::new(),
-            committed: Committed::default(),
             classic,
-            heartbeat: heartbeat::HeartbeatGroups::default(),
-            shares: share::Shares::default(),
-            configs: configs::GroupConfigs::default(),
-            backlog: metadata::Backlog::default(),
-            deletions: deletions::Deletions::default(),
-            events: events::Events::default(),
-            opening: Vec::new(),
             next_expiry: started.saturating_add(EXPIRY_INTERVAL),
             wall_ms: i64::MIN,
+            ..Self::default()
         }
     }
 

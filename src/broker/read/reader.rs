@@ -129,9 +129,8 @@ impl<F: Fs> Store<F> {
     ) -> bool {
         let isolation = reader.isolation;
         let has_more = self
-            .partitions
-            .get(key)
-            .is_some_and(|found| offset < found.log.read_end(isolation));
+            .log(key)
+            .is_some_and(|log| offset < log.read_end(isolation));
         if has_more {
             self.waiters.wake_one(reader.connection);
         }

@@ -5,13 +5,13 @@
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, CrcMode, ErrorCode, Now, OffsetSpec, PartitionKey, Portion, Response, TailEvent,
-    Target, TimeSpec,
+    ApiError, CrcMode, Now, OffsetSpec, PartitionKey, Portion, Response, TailEvent, Target,
+    TimeSpec,
 };
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
-use crate::storage::{Error, Fetched, ReadLimits};
+use crate::storage::{Error, Fetched, Log, ReadLimits};
 use crate::work::Budget;
 
 use super::reader::Reader;
@@ -49,12 +49,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
     ) -> Result<&mut Partition<F>, ApiError> {
         let error = match self.partitions.get_mut(key) {
-            None => {
-                return Err(ApiError::new(
-                    ErrorCode::UnknownTopic,
-                    "the topic was deleted",
-                ));
-            }
+            None => return Err(errors::topic_is_gone()),
             Some(partition) if partition.log.is_offline() => {
                 return Err(crate::broker::errors::of_system(&partition.log.refusal()));
             }
@@ -66,7 +61,7 @@ impl<F: Fs> Store<F> {
         }
         self.partitions
             .get_mut(key)
-            .ok_or_else(|| ApiError::new(ErrorCode::UnknownTopic, "the topic was deleted"))
+            .ok_or_else(errors::topic_is_gone)
     }
 
     /// The answer to an error of the engine. Damage is counted.
@@ -84,11 +79,8 @@ impl<F: Fs> Store<F> {
             self.stats.corrupt_records += 1;
         }
         // A broker that may not write does no background work.
-        let is_rebuilding = !self.ownership.is_refused()
-            && self
-                .partitions
-                .get(key)
-                .is_some_and(|found| found.log.is_rebuilding_txn_index());
+        let is_rebuilding =
+            !self.ownership.is_refused() && self.log(key).is_some_and(Log::is_rebuilding_txn_index);
         let is_transient =
             error.is_out_of_descriptors() || is_rebuilding && matches!(error, Error::Io { .. });
         let heard = self.last_heard;
@@ -133,6 +125,23 @@ impl<F: Fs> Store<F> {
         found.map_err(|error| self.explain_error(key, &error))
     }
 
+    /// The partition and offset that a request names. The offset may be out of range.
+    pub(super) fn position(
+        &mut self,
+        target: Target<'_>,
+        spec: OffsetSpec,
+        isolation: Isolation,
+        now: Now,
+    ) -> Result<Position, ApiError> {
+        let (key, number) = self.find_partition(target)?;
+        let offset = self.offset_of(key, spec, isolation, now)?;
+        Ok(Position {
+            key,
+            number,
+            offset,
+        })
+    }
+
     /// READ.
     pub(in crate::broker) fn read(
         &mut self,
@@ -142,12 +151,7 @@ impl<F: Fs> Store<F> {
         (max_records, crc): (u64, CrcMode),
         (wait, now): (Duration, Now),
     ) -> Result<Outcome, ApiError> {
-        let (key, number) = self.find_partition(target)?;
-        let at = Position {
-            key,
-            number,
-            offset: self.offset_of(key, from, reader.isolation, now)?,
-        };
+        let at = self.position(target, from, reader.isolation, now)?;
         let parked = Parked::Read {
             at,
             limits: ReadLimits::new(
@@ -169,12 +173,7 @@ impl<F: Fs> Store<F> {
         portion: Portion,
         (wait, now): (Duration, Now),
     ) -> Result<Outcome, ApiError> {
-        let (key, number) = self.find_partition(target)?;
-        let at = Position {
-            key,
-            number,
-            offset: self.offset_of(key, from, reader.isolation, now)?,
-        };
+        let at = self.position(target, from, reader.isolation, now)?;
         let portion = Portion {
             max_bytes: portion.max_bytes.min(self.settings.max_fetch_bytes),
             min_bytes: portion.min_bytes.max(1),
@@ -387,15 +386,11 @@ impl<F: Fs> Store<F> {
         time: TimeSpec,
         now: Now,
     ) -> Result<Response, ApiError> {
-        let isolation = reader.isolation;
-        let (key, _) = self.find_partition(target)?;
-        let found = self
-            .written(key)?
-            .log
-            .offset_at_time_isolated(isolation, timestamp_of(time, now));
-        found
-            .map(Response::At)
-            .map_err(|error| self.explain_error(key, &error))
+        let timestamp = timestamp_of(time, now);
+        self.ask_log(target, |log| {
+            log.offset_at_time_isolated(reader.isolation, timestamp)
+        })
+        .map(Response::At)
     }
 
     /// EXPLAIN.
@@ -405,15 +400,12 @@ impl<F: Fs> Store<F> {
         from: OffsetSpec,
         now: Now,
     ) -> Result<Response, ApiError> {
-        let (key, partition) = self.find_partition(target)?;
-        let offset = self.offset_of(key, from, Isolation::Uncommitted, now)?;
-        let found = self.written(key)?.log.explain(offset);
-        found
-            .map(|explanation| Response::Explained {
-                partition,
-                explanation: Box::new(explanation),
-            })
-            .map_err(|error| self.explain_error(key, &error))
+        let at = self.position(target, from, Isolation::Uncommitted, now)?;
+        let explanation = Box::new(self.ask_log(target, |log| log.explain(at.offset))?);
+        Ok(Response::Explained {
+            partition: at.number,
+            explanation,
+        })
     }
 
     /// See [`crate::storage::Log::preload_segments`].
@@ -435,11 +427,7 @@ impl<F: Fs> Store<F> {
 
     /// SEGMENTS.
     pub(in crate::broker) fn segments(&mut self, target: Target<'_>) -> Result<Response, ApiError> {
-        let (key, _) = self.find_partition(target)?;
-        let found = self.written(key)?.log.segments();
-        found
-            .map(Response::Segments)
-            .map_err(|error| self.explain_error(key, &error))
+        self.ask_log(target, Log::segments).map(Response::Segments)
     }
 }
 

@@ -33,15 +33,10 @@ impl<F: Fs> Store<F> {
         let is_of_all = matches!(from, TailFrom::All(..));
         let begin = match from {
             TailFrom::One(target, spec) => {
-                let (key, number) = self.find_partition(target)?;
-                let offset = self.offset_of(key, spec, isolation, now)?;
-                self.check_range(key, offset)?;
-                positions.push(Position {
-                    key,
-                    number,
-                    offset,
-                });
-                Some(offset)
+                let at = self.position(target, spec, isolation, now)?;
+                self.check_range(at.key, at.offset)?;
+                positions.push(at);
+                Some(at.offset)
             }
             TailFrom::All(topic, spec) => {
                 self.check_any_online(topic)?;

@@ -5,7 +5,7 @@
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, Response, Target, counted};
 use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3, TopicFile};
+use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3};
 use crate::storage::{Error, Log, StartFrom};
 
 use super::lifecycle::{Growth, topic_file};
@@ -35,7 +35,7 @@ impl<F: Fs> Store<F> {
         let old = topic_file((&topic.name, topic.uuid), count, &topic.overrides);
         let new = topic_file((&topic.name, topic.uuid), count, &overrides);
         if let Err(error) = self.data_dir.write_topic(&new) {
-            self.take_back_change(id, &old);
+            self.take_back_change(id);
             return Err(errors::of_system(&error));
         }
         if let Some(topic) = self.topics.get_mut(id) {
@@ -169,34 +169,39 @@ impl<F: Fs> Store<F> {
         }
         self.check_limits(&name, count, Growth::PartitionsFrom(from))?;
         let overrides = topic.overrides.clone();
-        let old = topic_file((&name, topic.uuid), from, &overrides);
-        let new = TopicFile {
-            partitions: count,
-            ..old.clone()
-        };
-        if !self.fits_turn(count - from) {
-            let is_new = match self.data_dir.begin_partitions(&new, from) {
-                Ok(is_new) => is_new,
-                Err(CreateError::Storage(error)) => {
-                    self.take_back_change(id, &old);
-                    return Err(errors::of_system(&error));
-                }
-                Err(error) => return Err(refused(error)),
-            };
-            return Ok(self.make_slowly(Some(connection), new, overrides, Some((id, old)), is_new));
-        }
-        let made = match self.data_dir.add_partitions(&new, from) {
-            Ok(()) => {
-                let config = self.in_force(Some(&overrides)).log_config();
-                let start = StartFrom { is_clean: true };
-                self.open_logs(&name, from..count, config, start, now)
-                    .map_err(|error| errors::of_system(&error))
+        let file = topic_file((&name, topic.uuid), count, &overrides);
+        let fits_turn = self.fits_turn(count - from);
+        let begun = self.data_dir.begin_partitions(&file, from);
+        let is_new = begun.map_err(|error| {
+            if matches!(error, CreateError::Storage(_)) {
+                self.take_back_change(id);
             }
-            Err(CreateError::Storage(error)) => Err(errors::of_system(&error)),
-            Err(error) => return Err(refused(error)),
-        };
-        let logs = made.inspect_err(|_| self.take_back_change(id, &old))?;
-        self.register_partitions(id, from, logs);
+            errors::of_creation(&name, &error)
+        })?;
+        if !fits_turn {
+            return Ok(self.make_slowly(
+                Some(connection),
+                file,
+                overrides,
+                Some((id, from)),
+                is_new,
+            ));
+        }
+        let config = self.in_force(Some(&overrides)).log_config();
+        let made = self.data_dir.make_partitions(&file, from..count, &is_new);
+        let logs = made
+            .and_then(|()| self.data_dir.sync_root())
+            .and_then(|()| {
+                self.open_logs(
+                    &name,
+                    from..count,
+                    config,
+                    StartFrom { is_clean: true },
+                    now,
+                )
+            });
+        let logs = logs.inspect_err(|_| self.take_back_change(id));
+        self.register_partitions(id, from, logs.map_err(|error| errors::of_system(&error))?);
         Ok(Outcome::Reply(Response::Done))
     }
 
@@ -239,22 +244,6 @@ impl<F: Fs> Store<F> {
         self.grown.push((name, from..count));
     }
 
-    /// A change failed, so the topic stays as it was, and its file must not come up otherwise at the next start.
-    pub(super) fn take_back_change(&mut self, id: TopicId, old: &TopicFile) {
-        let result = self.data_dir.write_topic(old);
-        if let Err(error) = &result {
-            log::error!(
-                "topic={} refuses appends until its file is restored: {error}",
-                old.name
-            );
-        }
-        // The next append looks at the topic again.
-        self.last = None;
-        if let Some(topic) = self.topics.get_mut(id) {
-            topic.is_doubtful |= result.is_err();
-        }
-    }
-
     /// Syncs the records that a trim will delete: the log start offset must not get ahead of the log on disk.
     pub(in crate::broker) fn sync_before_trim(
         &mut self,
@@ -279,7 +268,7 @@ impl<F: Fs> Store<F> {
         let starts = trims.iter().filter_map(|&(target, offset)| {
             let topic = check_own_name(target.topic).ok()?;
             let (key, number) = self.find_partition(target).ok()?;
-            let log = &self.partitions.get(key)?.log;
+            let log = self.log(key)?;
             let end = log.recovery_point().min(log.high_watermark());
             (log.log_start_offset() < offset && offset <= end).then_some((topic, number, offset))
         });
@@ -313,15 +302,5 @@ impl<F: Fs> Store<F> {
             log::info!("trimmed topic={topic} partition={partition} earliest={earliest}");
         }
         Ok(Response::Trimmed { earliest, latest })
-    }
-}
-
-/// Why a topic gets no more partitions, where nothing was changed.
-fn refused(error: CreateError) -> ApiError {
-    match error {
-        CreateError::Refused(error) | CreateError::Storage(error) => errors::of_system(&error),
-        CreateError::Stranger(_) | CreateError::Twin(_) | CreateError::Damaged(_) => {
-            ApiError::new(ErrorCode::Storage, error.to_string())
-        }
     }
 }

@@ -12,6 +12,7 @@ use crate::broker::configs::Overrides;
 use crate::broker::errors;
 use crate::broker::store::Store;
 use crate::fs::Fs;
+use crate::storage::Log;
 use crate::storage::data_dir::{TopicUuid, random_id};
 
 use super::check_own_name;
@@ -26,8 +27,7 @@ impl<F: Fs> Store<F> {
 
     /// What tells a topic from an earlier one of its name.
     pub(in crate::broker) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
-        let id = self.topics.find(topic)?;
-        Some(self.topics.get(id)?.uuid)
+        Some(self.topics.named(topic)?.uuid)
     }
 
     /// Every topic by what tells it from others.
@@ -66,13 +66,12 @@ impl<F: Fs> Store<F> {
 
     /// How many partitions a topic has; `None` where there is no such topic.
     pub(in crate::broker) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
-        let id = self.topics.find(topic)?;
-        Some(self.topics.get(id)?.partition_count())
+        Some(self.topics.named(topic)?.partition_count())
     }
 
     /// The numbers of a topic's partitions that could not be opened, ascending.
     pub(in crate::broker) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
-        let topic = self.topics.find(topic).and_then(|id| self.topics.get(id));
+        let topic = self.topics.named(topic);
         let all = topic
             .into_iter()
             .flat_map(|topic| self.partitions_of(topic));
@@ -82,9 +81,7 @@ impl<F: Fs> Store<F> {
     }
 
     pub(in crate::broker) fn is_offline(&self, key: PartitionKey) -> bool {
-        self.partitions
-            .get(key)
-            .is_some_and(|partition| partition.log.is_offline())
+        self.log(key).is_some_and(Log::is_offline)
     }
 
     /// Readers of a whole topic skip its offline partitions. This refuses them if there is no other.
@@ -176,11 +173,16 @@ impl<F: Fs> Store<F> {
 
     /// A topic's partitions; none if it does not exist.
     pub(in crate::broker) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
-        let topic = self
-            .topics
-            .find(topic.as_bytes())
-            .and_then(|id| self.topics.get(id));
+        let topic = self.topics.named(topic.as_bytes());
         topic.map_or(&[], |topic| &topic.partitions)
+    }
+
+    pub(in crate::broker) fn partition_key(
+        &self,
+        topic: &str,
+        number: u32,
+    ) -> Option<PartitionKey> {
+        self.partition_keys(topic).get(number as usize).copied()
     }
 
     pub(in crate::broker) fn progress_in(
@@ -188,7 +190,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
         committed: Option<i64>,
     ) -> GroupProgress {
-        let log = self.partitions.get(key).map(|partition| &partition.log);
+        let log = self.log(key);
         let (earliest, latest) = log.map_or((0, 0), |log| {
             (log.log_start_offset(), log.last_stable_offset())
         });
@@ -219,9 +221,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<i64>, ApiError> {
-        let (key, _) = self.find_partition(target)?;
-        let largest = self.written(key)?.log.largest_of_all();
-        largest.map_err(|error| self.explain_error(key, &error))
+        self.ask_log(target, Log::largest_of_all)
     }
 
     /// The producers that a partition knows, and those with an open transaction in it.

@@ -51,7 +51,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<Outcome, ApiError> {
         let file = new_topic_file(name, partitions, &overrides)?;
         let begun = self.data_dir.begin_topic(&file);
-        let is_new = begun.map_err(|error| self.refuse_creation(name, error))?;
+        let is_new = begun.map_err(|error| self.refuse_creation(name, &error))?;
         Ok(self.make_slowly(connection, file, overrides, None, is_new))
     }
 
@@ -71,20 +71,18 @@ impl<F: Fs> Store<F> {
             .map_err(|error| errors::of_system(&error))
     }
 
-    fn refuse_creation(&mut self, name: &str, error: CreateError) -> ApiError {
-        match error {
-            CreateError::Twin(_) => {
-                let words = format!("topic {name} cannot be created: {error}");
-                ApiError::new(ErrorCode::InvalidTopic, words)
-            }
-            CreateError::Stranger(_) | CreateError::Damaged(_) => {
-                ApiError::new(ErrorCode::Storage, error.to_string())
-            }
-            CreateError::Refused(error) => errors::of_system(&error),
-            CreateError::Storage(error) => {
-                self.removals.unfinished_creations.push(name.to_owned());
-                errors::of_system(&error)
-            }
+    fn refuse_creation(&mut self, name: &str, error: &CreateError) -> ApiError {
+        if matches!(error, CreateError::Storage(_)) {
+            self.removals.unfinished_creations.push(name.to_owned());
+        }
+        errors::of_creation(name, error)
+    }
+
+    /// Removes the files of a topic that could not be opened, so that the next start does not find it.
+    pub(super) fn take_back_creation(&mut self, name: &str) {
+        self.removals.unfinished_creations.push(name.to_owned());
+        if let Err(error) = self.free_name(name) {
+            log::warn!("topic={name} was not created, and its files could not be removed: {error}");
         }
     }
 
@@ -98,20 +96,19 @@ impl<F: Fs> Store<F> {
     ) -> Result<TopicId, ApiError> {
         let file = new_topic_file(name, partitions, &overrides)?;
         let created = self.data_dir.create_topic(&file);
-        created.map_err(|error| self.refuse_creation(name, error))?;
-        let opened = self.open_topic(&file, overrides, StartFrom { is_clean: true }, now);
-        if opened.is_err() {
-            // A topic that cannot be opened must not come up at the next start either.
-            self.removals.unfinished_creations.push(name.to_owned());
-            if let Err(error) = self.free_name(name) {
-                log::warn!(
-                    "topic={name} was not created, and its files could not be removed: {error}"
-                );
-            }
-        }
-        let id = opened.map_err(|error| errors::of_system(&error))?;
+        created.map_err(|error| self.refuse_creation(name, &error))?;
+        let config = self.in_force(Some(&overrides)).log_config();
+        let opened = self.open_logs(
+            name,
+            0..partitions,
+            config,
+            StartFrom { is_clean: true },
+            now,
+        );
+        let opened = opened.inspect_err(|_| self.take_back_creation(name));
+        let logs = opened.map_err(|error| errors::of_system(&error))?;
         log::info!("created topic={name} partitions={partitions}");
-        Ok(id)
+        Ok(self.register_topic(&file, overrides, logs, now))
     }
 
     /// Whether a topic may have so many partitions.
@@ -153,19 +150,6 @@ impl<F: Fs> Store<F> {
             ));
         }
         Ok(())
-    }
-
-    /// Opens all logs of a topic whose directories are there, and registers it. On an error nothing is registered.
-    pub(in crate::broker) fn open_topic(
-        &mut self,
-        file: &TopicFile,
-        overrides: Overrides,
-        start: StartFrom,
-        now: Now,
-    ) -> Result<TopicId, Error> {
-        let config = self.in_force(Some(&overrides)).log_config();
-        let logs = self.open_logs(&file.name, 0..file.partitions, config, start, now)?;
-        Ok(self.register_topic(file, overrides, logs, now))
     }
 
     /// Opens the logs of partitions whose directories are there.
@@ -255,16 +239,11 @@ impl<F: Fs> Store<F> {
         &mut self,
         name: &str,
     ) -> Result<(TopicId, Deletion), ApiError> {
-        let (id, topic) = self.find_topic(name.as_bytes())?;
-        let file = topic_file(
-            (&topic.name, topic.uuid),
-            topic.partition_count(),
-            &topic.overrides,
-        );
+        let (id, _) = self.find_topic(name.as_bytes())?;
         self.abort_cleaning(id, Duration::ZERO);
         self.settle_logs(id);
         let deletion = self.data_dir.mark_deleted(name).map_err(|error| {
-            self.take_back_deletion(id, &file);
+            self.take_back_change(id);
             errors::of_system(&error)
         })?;
         Ok((id, deletion))
@@ -354,7 +333,7 @@ impl<F: Fs> Store<F> {
     /// Forgets a partition of a deleted topic: its appends of this turn get their verdict, its readers an error. Returns its log.
     fn drop_partition(&mut self, key: PartitionKey, topic: &str) -> Option<Log<F>> {
         let partition = self.partitions.remove(key)?;
-        self.cleaner.forget(key);
+        self.cleaner.release(key);
         self.durability.due.remove(&key);
         self.durability.sealed.remove(&key);
         // They were appended, and then deleted with all others: nothing is left to be synced for them.
@@ -373,22 +352,17 @@ impl<F: Fs> Store<F> {
         Some(partition.log)
     }
 
-    /// A deletion failed before its end was known, so the topic stays: whatever its file says now, it must not say that it is deleted,
-    /// or the next start would remove what is acknowledged from here on.
+    /// A change or deletion failed, so the topic stays as it was, and the next start must find it so. It takes no appends until its file is restored.
     ///
-    /// Earlier appends of this turn are flushed and acknowledged as usual: they precede the deletion, whether or not it takes effect.
-    fn take_back_deletion(&mut self, id: TopicId, file: &TopicFile) {
-        let result = self.data_dir.write_topic(file);
-        if let Err(error) = &result {
-            log::error!(
-                "topic={} refuses appends until its file is restored: {error}",
-                file.name
-            );
-        }
-        // The next append looks at the topic again.
+    /// Earlier appends of this turn are flushed and acknowledged as usual: they precede a deletion, whether or not it takes effect.
+    pub(super) fn take_back_change(&mut self, id: TopicId) {
         self.last = None;
-        if let Some(topic) = self.topics.get_mut(id) {
-            topic.is_doubtful = result.is_err();
+        if let Err(error) = self.restore_topic(id)
+            && let Some(topic) = self.topics.get_mut(id)
+        {
+            topic.is_doubtful = true;
+            let (name, error) = (&topic.name, error.message);
+            log::error!("topic={name} refuses appends until its file is restored: {error}");
         }
     }
 
@@ -401,11 +375,8 @@ impl<F: Fs> Store<F> {
         let Some(topic) = self.topics.get_mut(id) else {
             return Ok(());
         };
-        let file = topic_file(
-            (&topic.name, topic.uuid),
-            topic.partition_count(),
-            &topic.overrides,
-        );
+        let count = topic.partition_count();
+        let file = topic_file((&topic.name, topic.uuid), count, &topic.overrides);
         self.data_dir
             .write_topic(&file)
             .map_err(|error| errors::of_system(&error))?;

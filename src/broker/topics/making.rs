@@ -33,8 +33,8 @@ pub(in crate::broker) struct Making<F: Fs> {
     /// The topic as it is to be.
     file: TopicFile,
     overrides: Overrides,
-    /// The topic that there is, and its file; `None` for a new one.
-    before: Option<(TopicId, TopicFile)>,
+    /// The existing topic and its number of partitions; `None` for a new one.
+    before: Option<(TopicId, u32)>,
     /// Whether the directory of each partition is to be made.
     is_new: Vec<bool>,
     logs: Vec<Log<F>>,
@@ -56,7 +56,7 @@ impl<F: Fs> Making<F> {
     }
 
     fn had(&self) -> u32 {
-        self.before.as_ref().map_or(0, |(_, old)| old.partitions)
+        self.before.map_or(0, |(_, count)| count)
     }
 }
 
@@ -86,7 +86,7 @@ impl<F: Fs> Store<F> {
         connection: Option<ConnectionId>,
         file: TopicFile,
         overrides: Overrides,
-        before: Option<(TopicId, TopicFile)>,
+        before: Option<(TopicId, u32)>,
         is_new: Vec<bool>,
     ) -> Outcome {
         self.makings += 1;
@@ -202,7 +202,7 @@ impl<F: Fs> Store<F> {
                 self.register_topic(&file, overrides, logs, now);
                 log::info!("created topic={} partitions={}", file.name, file.partitions);
             }
-            Some((id, old)) => self.register_partitions(id, old.partitions, logs),
+            Some((id, from)) => self.register_partitions(id, from, logs),
         }
         if let Some(connection) = connection {
             self.waiters.wake_one(connection);
@@ -211,29 +211,15 @@ impl<F: Fs> Store<F> {
 
     /// What is there so far goes again.
     fn take_back_making(&mut self, making: Making<F>, error: ApiError) {
-        let Making {
-            connection,
-            file,
-            before,
-            logs,
-            ..
-        } = making;
-        drop(logs);
-        match before {
-            None => {
-                self.removals.unfinished_creations.push(file.name.clone());
-                if let Err(error) = self.free_name(&file.name) {
-                    log::warn!(
-                        "topic={} was not created, and its files could not be removed: {error}",
-                        file.name
-                    );
-                }
-            }
-            Some((id, old)) => self.take_back_change(id, &old),
+        drop(making.logs);
+        let name = making.file.name;
+        match making.before {
+            None => self.take_back_creation(&name),
+            Some((id, _)) => self.take_back_change(id),
         }
-        match connection {
+        match making.connection {
             Some(connection) => self.waiters.end_one(connection, error),
-            None => log::warn!("topic={} was not created: {}", file.name, error.message),
+            None => log::warn!("topic={name} was not created: {}", error.message),
         }
     }
 

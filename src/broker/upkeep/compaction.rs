@@ -12,11 +12,11 @@ use crate::api::{Now, PartitionKey};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
-use crate::storage::Error;
 use crate::storage::cleanup::compaction::{CleanProgress, Cleaning, Replaced};
+use crate::storage::{Error, Log};
 
 use super::{BUSY_TIME, DISK_POLL};
-use crate::broker::configs::{Config, InForce};
+use crate::broker::configs::Config;
 use crate::broker::partition::Before;
 use crate::broker::registry::TopicId;
 
@@ -87,11 +87,6 @@ impl<F: Fs> Cleaner<F> {
         }
     }
 
-    /// The partition is gone.
-    pub(in crate::broker) fn forget(&mut self, key: PartitionKey) {
-        self.release(key);
-    }
-
     /// The partition's configs changed: whatever kept it from being cleaned is forgotten.
     pub(in crate::broker) fn release(&mut self, key: PartitionKey) {
         self.quarantined.remove(&key);
@@ -131,12 +126,8 @@ impl<F: Fs> Store<F> {
     }
 
     fn begin_choosing(&mut self) {
-        let defaults = &self.defaults;
         let left = self.topics.keys(|topic| {
-            let in_force = InForce {
-                broker: defaults,
-                topic: Some(&topic.overrides),
-            };
+            let in_force = self.in_force(Some(&topic.overrides));
             in_force.log_config().compacts_now()
         });
         self.cleaner.state = if left.is_empty() {
@@ -270,11 +261,7 @@ impl<F: Fs> Store<F> {
 
     fn fail_round(&mut self, key: PartitionKey, error: &Error, mono: Duration) {
         // A later round finds the index rebuilt.
-        if !self
-            .partitions
-            .get(key)
-            .is_some_and(|found| found.log.is_rebuilding_txn_index())
-        {
+        if !self.log(key).is_some_and(Log::is_rebuilding_txn_index) {
             self.note_uncleanable(key, error);
         }
         self.rest(mono);

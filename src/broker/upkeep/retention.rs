@@ -291,10 +291,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn delete_delay(&self, key: PartitionKey) -> Duration {
         let topic = self.partitions.get(key).map(|partition| partition.topic);
         let topic = topic.and_then(|id| self.topics.get(id));
-        let in_force = InForce {
-            broker: &self.defaults,
-            topic: topic.map(|topic| &topic.overrides),
-        };
+        let in_force = self.in_force(topic.map(|topic| &topic.overrides));
         in_force.time(Config::FileDeleteDelayMs)
     }
 }

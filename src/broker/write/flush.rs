@@ -9,7 +9,7 @@ use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::storage::data_dir::TOPICS;
-use crate::storage::{Error, FsyncPolicy};
+use crate::storage::{Error, FsyncPolicy, Log};
 
 use crate::broker::errors;
 use crate::broker::partition::Failure;
@@ -264,9 +264,6 @@ impl<F: Fs> Store<F> {
     /// Whether the partition must be synced before its appends are acknowledged: otherwise a power cut could tear a transaction that commits later.
     pub(in crate::broker) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
         self.settings.fsync != FsyncPolicy::Never
-            && self
-                .partitions
-                .get(key)
-                .is_some_and(|found| found.log.has_unsynced_transaction())
+            && self.log(key).is_some_and(Log::has_unsynced_transaction)
     }
 }

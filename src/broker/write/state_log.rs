@@ -101,8 +101,7 @@ impl<F: Fs> Store<F> {
 
     /// The partition that takes the log's appends, if the topic exists.
     pub(in crate::broker) fn state_partition(&self, log: StateLog) -> Option<PartitionKey> {
-        let topic = self.topics.get(self.topics.find(log.topic.as_bytes())?)?;
-        topic.partitions.first().copied()
+        self.partition_key(log.topic, 0)
     }
 
     /// The offset that the next record will get.
@@ -129,9 +128,7 @@ impl<F: Fs> Store<F> {
         log: StateLog,
         mut apply: impl FnMut(&Self, &StoredRecord<'_>),
     ) -> Result<(), Error> {
-        let topic = self.find_topic(log.topic.as_bytes());
-        let keys = topic.map(|(_, topic)| topic.partitions.clone());
-        let mut keys = keys.into_iter().flatten();
+        let mut keys = self.partition_keys(log.topic).to_vec().into_iter();
         keys.try_for_each(|key| self.replay_partition(log, key, &mut apply))
     }
 

@@ -101,9 +101,8 @@ impl<F: Fs> Coordinator<'_, F> {
             // A failed write may have dropped the copy before the sync.
             if self
                 .store
-                .partitions
-                .get(run.key)
-                .is_some_and(|partition| partition.log.durable_offset() > run.first_offset)
+                .log(run.key)
+                .is_some_and(|log| log.durable_offset() > run.first_offset)
             {
                 self.groups.shares.counters.dead_lettered += 1;
                 self.groups.shares.finish(id, offset..offset + 1);

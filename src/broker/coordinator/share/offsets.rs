@@ -47,13 +47,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .filter(|(number, _)| !known.contains_key(number));
         let mut starts: BTreeMap<_, _> = missing.map(|(_, &key)| (key, 0)).collect();
         for (&key, start) in &mut starts {
-            *start = match self
-                .store
-                .partitions
-                .get(key)
-                .map(|partition| &partition.log)
-                .filter(|log| log.is_offline())
-            {
+            *start = match self.store.log(key).filter(|log| log.is_offline()) {
                 Some(log) => spec.lower_bound(log.log_start_offset(), log.read_end(isolation)),
                 None => self.store.offset_of(key, spec, isolation, now)?,
             };

@@ -67,11 +67,7 @@ impl<F: Fs> Coordinator<'_, F> {
                         .insert(&topic.into(), key.into());
                 }
             } else if let Ok((key, _)) = self.store.find_partition(target)
-                && let Some(log) = self
-                    .store
-                    .partitions
-                    .get(key)
-                    .map(|partition| &partition.log)
+                && let Some(log) = self.store.log(key)
                 && let Some(mut partition) = self.share_partition(group, key, 0)
                 && let Some(next) = stored.next_in(partition.topic_id)
             {

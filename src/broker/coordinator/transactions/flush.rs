@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use super::STATE;
 use crate::api::word::escape;
-use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Target, quoted};
+use crate::api::{ApiError, ErrorCode, Now, PartitionKey, quoted};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::store::Store;
@@ -152,15 +152,9 @@ impl<F: Fs> Coordinator<'_, F> {
             .get(id)
             .into_iter()
             .flat_map(|txn| &txn.partitions);
-        let keys = partitions.filter_map(|(topic, number)| {
-            self.store
-                .find_partition(Target {
-                    topic: topic.as_bytes(),
-                    partition: Some(*number),
-                })
-                .ok()
-        });
-        keys.map(|(key, _)| key).collect()
+        let keys =
+            partitions.filter_map(|(topic, number)| self.store.partition_key(topic, *number));
+        keys.collect()
     }
 
     /// Steps 2 and 4.

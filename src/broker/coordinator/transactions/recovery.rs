@@ -7,7 +7,7 @@ use std::rc::Rc;
 
 use super::STATE;
 use crate::api::word::unescape;
-use crate::api::{Now, PartitionKey, Target};
+use crate::api::{Now, PartitionKey};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::store::Store;
 
@@ -152,12 +152,8 @@ impl<F: Fs> Store<F> {
             txn.offsets.clear();
         }
         let is_unfinished = |(topic, number): &(Rc<str>, u32)| {
-            let target = Target {
-                topic: topic.as_bytes(),
-                partition: Some(*number),
-            };
-            self.check_served(target.topic).is_err()
-                || self.find_partition(target).is_ok_and(|(key, _)| {
+            self.check_served(topic.as_bytes()).is_err()
+                || self.partition_key(topic, *number).is_some_and(|key| {
                     self.lacks_marker(key, decision) || self.has_unsynced_transaction(key)
                 })
         };

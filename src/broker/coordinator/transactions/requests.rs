@@ -97,12 +97,7 @@ impl<F: Fs> Coordinator<'_, F> {
         key: PartitionKey,
         now: Now,
     ) -> Result<(), RequestError> {
-        let log = &self
-            .store
-            .partitions
-            .get(key)
-            .ok_or_else(errors::topic_is_gone)?
-            .log;
+        let log = self.store.log(key).ok_or_else(errors::topic_is_gone)?;
         let (topic, number) = self.store.place(key);
         if log.is_offline() || log.has_failed() && self.store.has_unsynced_transaction(key) {
             return Err(errors::of_partition(&log.refusal(), topic, number).into());
@@ -169,11 +164,9 @@ impl<F: Fs> Coordinator<'_, F> {
     ) -> Result<(), RequestError> {
         let (id, _) = self.transactions.of_connection(connection)?;
         self.groups.check_group_name(group)?;
-        let (key, _) = self.store.find_partition(target)?;
         let offset = self
             .store
-            .offset_of(key, offset, Isolation::Committed, now)?;
-        self.store.check_range(key, offset)?;
+            .resolve_isolated(Isolation::Committed, target, offset, now)?;
         let offset = CommittedOffset {
             offset,
             epoch: -1,

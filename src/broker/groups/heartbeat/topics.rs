@@ -93,7 +93,7 @@ impl Group {
                 .or_insert_with(|| catalog.matching(regex));
             let named = names
                 .iter()
-                .filter_map(|name| catalog.topics.get(catalog.topics.find(name.as_bytes())?));
+                .filter_map(|name| catalog.topics.named(name.as_bytes()));
             let mut counts = BTreeMap::new();
             for topic in named.chain(matched.iter().copied()) {
                 self.topics
