@@ -102,12 +102,26 @@ impl From<ErrorCode> for Code {
     }
 }
 
+impl From<HeartbeatFault> for Code {
+    fn from(fault: HeartbeatFault) -> Self {
+        Self::Heartbeat(fault)
+    }
+}
+
+impl PartialEq<ErrorCode> for Code {
+    fn eq(&self, code: &ErrorCode) -> bool {
+        *self == Self::Api(*code)
+    }
+}
+
 /// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RequestError {
     pub(crate) code: Code,
     /// One line; values from outside went through [`quoted`](super::quoted).
     pub(crate) message: String,
+    /// What follows the message in the text protocol, with its punctuation. It names a verb, which other clients cannot send.
+    pub(crate) advice: Box<str>,
     /// For a refused batch, the indexes of the records at fault.
     pub(crate) records: Box<[u32]>,
 }
@@ -117,7 +131,16 @@ impl RequestError {
         Self {
             code: code.into(),
             message: message.into(),
+            advice: Box::default(),
             records: Box::default(),
+        }
+    }
+
+    #[cfg(feature = "broker")]
+    pub(crate) fn with_advice(self, advice: impl Into<Box<str>>) -> Self {
+        Self {
+            advice: advice.into(),
+            ..self
         }
     }
 }
@@ -125,6 +148,22 @@ impl RequestError {
 impl From<ApiError> for RequestError {
     fn from(error: ApiError) -> Self {
         Self::new(error.code, error.message)
+    }
+}
+
+impl From<RequestError> for ApiError {
+    fn from(error: RequestError) -> Self {
+        let code = match error.code {
+            Code::Api(code) | Code::Batch(BatchFault::Other(code)) => code,
+            _ => ErrorCode::BadArgument,
+        };
+        Self::new(code, error.message + &error.advice)
+    }
+}
+
+impl From<RequestError> for BatchRefusal {
+    fn from(error: RequestError) -> Self {
+        ApiError::from(RequestError::new(error.code, error.message)).into()
     }
 }
 
@@ -137,15 +176,14 @@ impl From<GroupFault> for RequestError {
 impl From<BatchRefusal> for RequestError {
     fn from(refusal: BatchRefusal) -> Self {
         Self {
-            code: Code::Batch(refusal.fault),
-            message: refusal.message,
             records: refusal.records.into(),
+            ..Self::new(Code::Batch(refusal.fault), refusal.message)
         }
     }
 }
 
 impl fmt::Display for RequestError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} {}", self.code.word(), self.message)
+        write!(f, "{} {}{}", self.code.word(), self.message, self.advice)
     }
 }

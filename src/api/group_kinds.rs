@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{GroupState, HeartbeatFault};
+use super::GroupState;
 
 /// The protocol that the members of a group use. Kinds do not mix, and all share one namespace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,9 +99,6 @@ pub(crate) struct HeartbeatReply {
     /// `None` if the member knows it.
     pub(crate) assignment: Option<PartitionSet>,
 }
-
-/// A result whose error has a message for the client.
-pub(crate) type HeartbeatResult<T> = Result<T, (HeartbeatFault, String)>;
 
 /// What a member has said about itself in its heartbeats.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]

@@ -45,8 +45,8 @@ pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType, ShareFa
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
 #[cfg(feature = "broker")]
 pub(crate) use group_kinds::{
-    GroupDetails, GroupKind, GroupSummary, Heartbeat, HeartbeatReply, HeartbeatResult,
-    MemberDetails, MemberProfile, PartitionSet,
+    GroupDetails, GroupKind, GroupSummary, Heartbeat, HeartbeatReply, MemberDetails, MemberProfile,
+    PartitionSet,
 };
 pub use groups::{
     AckMode, CommitAnswer, CommittedInfo, Consume, GroupInfo, GroupMember, GroupOverview,

@@ -6,7 +6,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
-use crate::api::{ApiError, ErrorCode, counted, quoted};
+use crate::api::{ErrorCode, RequestError, counted, quoted};
 use crate::broker::is_internal;
 use crate::format::Layout;
 use crate::format::Reason;
@@ -14,7 +14,7 @@ use crate::storage::Error;
 use crate::storage::data_dir::CreateError;
 
 /// What a peer is told of an engine's error in that partition.
-pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> ApiError {
+pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> RequestError {
     let place = format!("{topic}/{number}");
     match error {
         Error::Io { .. } => of_append(error),
@@ -29,9 +29,9 @@ pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> ApiError 
             } else {
                 format!("offset {offset} of {place} is out of range ({range})")
             };
-            ApiError::new(ErrorCode::OffsetOutOfRange, words)
+            RequestError::new(ErrorCode::OffsetOutOfRange, words)
         }
-        Error::Corrupt(damage) => ApiError::new(
+        Error::Corrupt(damage) => RequestError::new(
             ErrorCode::Corrupt,
             format!(
                 "{place} offset={} position={} next={} segment={:020}.log",
@@ -48,48 +48,49 @@ pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> ApiError 
             bytes,
             &format!("segment.bytes of {topic} is {max}"),
         ),
-        Error::Unreadable(_) => ApiError::new(ErrorCode::InvalidRecord, error.to_string()),
-        Error::Busy => ApiError::new(ErrorCode::Storage, error.to_string()),
-        Error::Unstorable(reason) => ApiError::new(
+        Error::Unreadable(_) => RequestError::new(ErrorCode::InvalidRecord, error.to_string()),
+        Error::Busy => RequestError::new(ErrorCode::Storage, error.to_string()),
+        Error::Unstorable(reason) => RequestError::new(
             ErrorCode::InvalidRecord,
             format!("{reason}; see record.version of {topic}"),
         ),
-        Error::NoKey => ApiError::new(
+        Error::NoKey => RequestError::new(
             ErrorCode::InvalidRecord,
-            format!("{topic} is compacted, so a record needs a key: PUT {topic}:<key> <value>"),
-        ),
-        Error::FutureTimestamp { timestamp, latest } => ApiError::new(
+            format!("{topic} is compacted, so a record needs a key"),
+        )
+        .with_advice(format!(": PUT {topic}:<key> <value>")),
+        Error::FutureTimestamp { timestamp, latest } => RequestError::new(
             ErrorCode::InvalidTimestamp,
             format!(
                 "timestamp {timestamp} is later than {latest}, the broker's clock plus message.timestamp.after.max.ms of {topic}"
             ),
         ),
-        Error::OutOfOrder { .. } => ApiError::new(
+        Error::OutOfOrder { .. } => RequestError::new(
             ErrorCode::InvalidRecord,
             format!("{error}; send the batches before it again"),
         ),
-        Error::Fenced { .. } => ApiError::new(
+        Error::Fenced { .. } => RequestError::new(
             ErrorCode::InvalidRecord,
             format!("{error}; another program may be using its id"),
         ),
-        Error::ReadOnly => ApiError::new(
+        Error::ReadOnly => RequestError::new(
             ErrorCode::ReadOnly,
             format!(
                 "{place} refuses appends after a disk error; check the disk and restart the broker"
             ),
         ),
         Error::Exhausted => {
-            ApiError::new(ErrorCode::Storage, format!("{place} has no offsets left"))
+            RequestError::new(ErrorCode::Storage, format!("{place} has no offsets left"))
         }
     }
 }
 
 /// As [`of_partition`], for a reader.
-pub(super) fn of_read(error: &Error, topic: &str, number: u32) -> ApiError {
+pub(super) fn of_read(error: &Error, topic: &str, number: u32) -> RequestError {
     let Error::Unreadable(reason @ Reason::TooLarge(_)) = error else {
         return of_partition(error, topic, number);
     };
-    ApiError::new(
+    RequestError::new(
         ErrorCode::MessageTooLarge,
         format!(
             "the next batch of {topic}/{number} is intact, but {reason}; read it with a Kafka client, or with `mini-broker consume` without a group"
@@ -98,9 +99,9 @@ pub(super) fn of_read(error: &Error, topic: &str, number: u32) -> ApiError {
 }
 
 /// What the peer of an append is told where the system refused something.
-pub(super) fn of_append(error: &Error) -> ApiError {
+pub(super) fn of_append(error: &Error) -> RequestError {
     if error.is_disk_full() {
-        return ApiError::new(
+        return RequestError::new(
             ErrorCode::DiskFull,
             format!("{error}; nothing was stored, free some space and send it again"),
         );
@@ -109,8 +110,8 @@ pub(super) fn of_append(error: &Error) -> ApiError {
 }
 
 /// What a peer is told where the data directory is on a read-only file system.
-pub(super) fn read_only(data_dir: &Path) -> ApiError {
-    ApiError::new(
+pub(super) fn read_only(data_dir: &Path) -> RequestError {
+    RequestError::new(
         ErrorCode::ReadOnly,
         format!(
             "{} is on a read-only file system; nothing was stored. {MAKE_WRITABLE}",
@@ -122,14 +123,14 @@ pub(super) fn read_only(data_dir: &Path) -> ApiError {
 const MAKE_WRITABLE: &str = "Make it writable and restart the broker";
 
 /// What a peer is told of an error that is no partition's own: the system refused something.
-pub(super) fn of_system(error: &Error) -> ApiError {
+pub(super) fn of_system(error: &Error) -> RequestError {
     if error.is_read_only() {
         let words = format!("{error}; nothing was stored. {MAKE_WRITABLE}");
-        return ApiError::new(ErrorCode::ReadOnly, words);
+        return RequestError::new(ErrorCode::ReadOnly, words);
     }
     let remedy = match error {
         _ if error.is_disk_full() => {
-            return ApiError::new(
+            return RequestError::new(
                 ErrorCode::DiskFull,
                 format!(
                     "{error}; nothing was changed: make room (deleting a topic or trimming whole segments needs none) and send it again"
@@ -142,15 +143,15 @@ pub(super) fn of_system(error: &Error) -> ApiError {
         }
         _ => "check the disk and the broker's log",
     };
-    ApiError::new(ErrorCode::Storage, format!("{error}; {remedy}"))
+    RequestError::new(ErrorCode::Storage, format!("{error}; {remedy}"))
 }
 
 /// What a peer is told after a failed fsync. A full disk passes, other reasons are final.
-pub(super) fn of_sync(error: &Error, topic: &str, number: u32) -> ApiError {
+pub(super) fn of_sync(error: &Error, topic: &str, number: u32) -> RequestError {
     if error.is_disk_full() {
         return of_append(error);
     }
-    ApiError::new(
+    RequestError::new(
         ErrorCode::Storage,
         format!(
             "{topic}/{number} cannot be made durable: {error}; check the disk and restart the broker"
@@ -159,66 +160,71 @@ pub(super) fn of_sync(error: &Error, topic: &str, number: u32) -> ApiError {
 }
 
 /// Why a topic or its new partitions could not be created.
-pub(super) fn of_creation(topic: &str, error: &CreateError) -> ApiError {
+pub(super) fn of_creation(topic: &str, error: &CreateError) -> RequestError {
     match error {
-        CreateError::Twin(_) => ApiError::new(
+        CreateError::Twin(_) => RequestError::new(
             ErrorCode::InvalidTopic,
             format!("topic {topic} cannot be created: {error}"),
         ),
         CreateError::Stranger(_) | CreateError::Damaged(_) => {
-            ApiError::new(ErrorCode::Storage, error.to_string())
+            RequestError::new(ErrorCode::Storage, error.to_string())
         }
         CreateError::Refused(error) | CreateError::Storage(error) => of_system(error),
     }
 }
 
 /// No such topic.
-pub(super) fn unknown_topic(topic: &[u8]) -> ApiError {
+pub(super) fn unknown_topic(topic: &[u8]) -> RequestError {
     let shown = quoted(topic);
-    let words = if std::str::from_utf8(topic).is_ok_and(is_internal) {
-        format!("there is no topic {shown}, which only the broker creates; TOPICS lists all topics")
-    } else {
-        format!("there is no topic {shown}; CREATE {shown} creates it")
+    let unknown = |more| {
+        RequestError::new(
+            ErrorCode::UnknownTopic,
+            format!("there is no topic {shown}{more}"),
+        )
     };
-    ApiError::new(ErrorCode::UnknownTopic, words)
+    if std::str::from_utf8(topic).is_ok_and(is_internal) {
+        unknown(", which only the broker creates").with_advice("; TOPICS lists all topics")
+    } else {
+        unknown("").with_advice(format!("; CREATE {shown} creates it"))
+    }
 }
 
 /// The topic is there, and the start could not open it.
-pub(super) fn unserved_topic(topic: &str, reason: &str) -> ApiError {
-    ApiError::new(
+pub(super) fn unserved_topic(topic: &str, reason: &str) -> RequestError {
+    RequestError::new(
         ErrorCode::Storage,
         format!("topic {topic} could not be opened: {reason}; repair that and restart the broker"),
     )
 }
 
 /// The topic was deleted in this turn.
-pub(super) fn topic_is_gone() -> ApiError {
-    ApiError::new(ErrorCode::UnknownTopic, "the topic was deleted")
+pub(super) fn topic_is_gone() -> RequestError {
+    RequestError::new(ErrorCode::UnknownTopic, "the topic was deleted")
 }
 
 /// The topic was deleted under a reader.
-pub(super) fn topic_deleted(topic: &str) -> ApiError {
-    ApiError::new(
+pub(super) fn topic_deleted(topic: &str) -> RequestError {
+    RequestError::new(
         ErrorCode::UnknownTopic,
         format!("topic {topic} was deleted"),
     )
 }
 
 /// The topic has no such partition.
-pub(super) fn unknown_partition(topic: &str, number: u32, partitions: u32) -> ApiError {
+pub(super) fn unknown_partition(topic: &str, number: u32, partitions: u32) -> RequestError {
     let there_is = match partitions {
         0 | 1 => "only 0".to_owned(),
         more => format!("0 to {}", more - 1),
     };
-    ApiError::new(
+    RequestError::new(
         ErrorCode::UnknownPartition,
         format!("{topic} has no partition {number}; there is {there_is}"),
     )
 }
 
 /// Several partitions and none named.
-pub(super) fn ambiguous_partition(topic: &str, partitions: u32) -> ApiError {
-    ApiError::new(
+pub(super) fn ambiguous_partition(topic: &str, partitions: u32) -> RequestError {
+    RequestError::new(
         ErrorCode::AmbiguousPartition,
         format!(
             "{topic} has {}; name one, as in {topic}/0",
@@ -228,8 +234,8 @@ pub(super) fn ambiguous_partition(topic: &str, partitions: u32) -> ApiError {
 }
 
 /// A BATCH whose keys belong to two partitions.
-pub(super) fn mixed_batch(topic: &str, one: u32, other: u32) -> ApiError {
-    ApiError::new(
+pub(super) fn mixed_batch(topic: &str, one: u32, other: u32) -> RequestError {
+    RequestError::new(
         ErrorCode::AmbiguousPartition,
         format!(
             "a BATCH goes to one partition, and keys of this one belong to {topic}/{one} and {topic}/{other}: send a BATCH for each, or name the partition"
@@ -238,31 +244,32 @@ pub(super) fn mixed_batch(topic: &str, one: u32, other: u32) -> ApiError {
 }
 
 /// A batch came encoded for a topic of several partitions, and only its producer knows the keys.
-pub(super) fn no_partition(topic: &str) -> ApiError {
-    ApiError::new(
+pub(super) fn no_partition(topic: &str) -> RequestError {
+    RequestError::new(
         ErrorCode::BadArgument,
         format!("a record batch needs a partition: BATCH {topic}/<partition>"),
     )
 }
 
 /// A batch came encoded for a topic that stores its records one by one, and so has no place for what is named.
-pub(super) fn holds_no(topic: &str, layout: Layout, what: &str) -> ApiError {
-    ApiError::new(
+pub(super) fn holds_no(topic: &str, layout: Layout, what: &str) -> RequestError {
+    RequestError::new(
         ErrorCode::InvalidRecord,
         format!(
-            "topic {topic} has record.version={}, which holds no {what}; ALTER {topic} record.version=3 changes it",
+            "topic {topic} has record.version={}, which holds no {what}",
             layout.version()
         ),
     )
+    .with_advice(format!("; ALTER {topic} record.version=3 changes it"))
 }
 
 /// A BATCH larger than the limit.
-pub(super) fn batch_too_large(bytes: usize, max: u64) -> ApiError {
+pub(super) fn batch_too_large(bytes: usize, max: u64) -> RequestError {
     too_large("batch", bytes, &format!("--max-batch-bytes is {max}"))
 }
 
-fn too_large(what: &str, bytes: impl Display, limit: &str) -> ApiError {
-    ApiError::new(
+fn too_large(what: &str, bytes: impl Display, limit: &str) -> RequestError {
+    RequestError::new(
         ErrorCode::MessageTooLarge,
         format!("the {what} has {}; {limit}", counted(bytes, "byte")),
     )

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{ApiError, PartitionKey, Target};
+use crate::api::{PartitionKey, RequestError, Target};
 use crate::broker::partition::Partition;
 use crate::broker::store::Store;
 use crate::fs::{Fs, may_be_transient};
@@ -74,7 +74,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// The epoch in which `offset` was or will be assigned.
-    pub(super) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, ApiError> {
+    pub(super) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let partition = self.partitions.get(key);
         Ok(partition.map_or(-1, |partition| partition.log.epochs.epoch_at(offset)))
@@ -85,7 +85,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         target: Target<'_>,
         epoch: i32,
-    ) -> Result<Option<(i32, i64)>, ApiError> {
+    ) -> Result<Option<(i32, i64)>, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let log = &self.written(key)?.log;
         Ok(log.epochs.end_of(epoch, log.high_watermark()))

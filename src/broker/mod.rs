@@ -47,7 +47,8 @@ mod tests;
 use std::path::PathBuf;
 
 use crate::api::{
-    ApiError, ConnectionId, ErrorCode, Now, Request, Response, TailEvent, counted, quoted,
+    ApiError, ConnectionId, ErrorCode, Now, Request, RequestError, Response, TailEvent, counted,
+    quoted,
 };
 use crate::fs::Fs;
 
@@ -136,22 +137,21 @@ pub struct Broker<F: Fs> {
 }
 
 impl<F: Fs> Broker<F> {
-    /// Any request but an append. The caller has no undecided append of this connection.
-    pub fn handle(&mut self, connection: ConnectionId, request: &Request<'_>, now: Now) -> Outcome {
-        self.handle_for(Reader::new(connection), request, now)
-    }
-
-    fn handle_for(&mut self, reader: Reader<'_>, request: &Request<'_>, now: Now) -> Outcome {
+    /// Any request but an append. The caller has no pending append of this connection, and counts an error.
+    fn handle_for(
+        &mut self,
+        reader: Reader<'_>,
+        request: &Request<'_>,
+        now: Now,
+    ) -> Result<Outcome, RequestError> {
         let (reply, connection) = (Outcome::Reply, reader.connection);
         self.store.last_heard = now.mono;
-        if is_change(request)
-            && let Err(error) = self.store.look_at_owner(now)
-        {
-            return reply(self.store.refusal(error));
+        if is_change(request) {
+            self.store.look_at_owner(now)?;
         }
         let store = &mut self.store;
         let outcome = match request {
-            Request::Append(..) => Err(ApiError::new(
+            Request::Append(..) => Err(RequestError::new(
                 ErrorCode::BadArgument,
                 "an append is answered by the flush of its turn, not here",
             )),
@@ -178,22 +178,12 @@ impl<F: Fs> Broker<F> {
             | Request::Commit { .. }
             | Request::Committed { .. }
             | Request::Groups
-            | Request::Forget(_) => self.handle_group(reader, request, now),
+            | Request::Forget(_)
+            | Request::Create { .. }
+            | Request::Delete(_) => self.handle_group(reader, request, now),
             Request::Offsets(target) => store.offsets(reader, *target).map(reply),
             Request::At(target, time) => store.at(reader, *target, *time, now).map(reply),
             Request::Explain(target, from) => store.explain(*target, *from, now).map(reply),
-            Request::Create {
-                topic,
-                partitions,
-                configs,
-            } => {
-                self.coordinator()
-                    .create_topic(Some(connection), topic, *partitions, configs, now)
-            }
-            Request::Delete(topic) => self
-                .coordinator()
-                .delete_topic(topic, now)
-                .map(|()| reply(Response::Done)),
             Request::Alter { topic, configs } => store.alter_topic(topic, configs, now).map(reply),
             Request::Partitions(name, n) => store.add_partitions(connection, name, *n, now),
             Request::Trim(target, offset) => store.trim(*target, *offset, now).map(reply),
@@ -207,35 +197,49 @@ impl<F: Fs> Broker<F> {
             Request::Stats => Ok(reply(self.stats(now))),
         };
         self.coordinator().rebalance_grown();
-        outcome.unwrap_or_else(|error| reply(self.store.refusal(error)))
+        outcome
     }
 
-    /// A request about consumer groups.
+    /// A request that concerns consumer groups, as creating and deleting a topic do.
     fn handle_group(
         &mut self,
         reader: Reader<'_>,
         request: &Request<'_>,
         now: Now,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         match *request {
             Request::Consume(ref consume) => self.coordinator().consume(reader, consume, now),
             Request::Ack { partition, offset } => {
-                let ticket =
-                    self.coordinator()
-                        .acknowledge(reader.connection, partition, offset, now);
-                Ok(Outcome::Commit(self.store.counted(ticket)))
+                let mut coordinator = self.coordinator();
+                let ticket = coordinator.acknowledge(reader.connection, partition, offset, now)?;
+                Ok(Outcome::Commit(Ok(ticket)))
             }
             Request::Commit {
                 group,
                 target,
                 offset,
             } => {
-                let ticket = self.coordinator().commit(group, target, offset, now);
-                Ok(Outcome::Commit(self.store.counted(ticket)))
+                let ticket = self.coordinator().commit(group, target, offset, now)?;
+                Ok(Outcome::Commit(Ok(ticket)))
             }
             Request::Committed { group, target } => {
                 self.committed(group, target).map(Outcome::Reply)
             }
+            Request::Create {
+                topic,
+                partitions,
+                ref configs,
+            } => self.coordinator().create_topic(
+                Some(reader.connection),
+                topic,
+                partitions,
+                configs,
+                now,
+            ),
+            Request::Delete(topic) => self
+                .coordinator()
+                .delete_topic(topic, now)
+                .map(|()| Outcome::Reply(Response::Done)),
             Request::Forget(group) => self
                 .forget_group(group, now)
                 .map(|()| Outcome::Reply(Response::Done)),
@@ -288,11 +292,11 @@ impl<F: Fs> Broker<F> {
     }
 
     /// FORGET.
-    fn forget_group(&mut self, group: &[u8], now: Now) -> Result<(), ApiError> {
+    fn forget_group(&mut self, group: &[u8], now: Now) -> Result<(), RequestError> {
         self.check_known(group)?;
         let members = self.groups.group_summary(group).members;
         if members > 0 {
-            return Err(ApiError::new(
+            return Err(RequestError::new(
                 ErrorCode::BadArgument,
                 format!(
                     "group {} has {}; only an empty group can be deleted",

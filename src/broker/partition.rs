@@ -8,7 +8,8 @@ use std::collections::VecDeque;
 use std::path::Path;
 
 use crate::api::{
-    ApiError, ErrorCode, PartitionHealth, PartitionInfo, PartitionKey, Traffic, Verdict,
+    ApiError, ErrorCode, PartitionHealth, PartitionInfo, PartitionKey, RequestError, Traffic,
+    Verdict,
 };
 use crate::clock::Warnings;
 use crate::fs::Fs;
@@ -21,7 +22,7 @@ use super::registry::TopicId;
 pub(super) struct Failure {
     /// What is below was appended before and is not touched by it.
     pub(super) good_below: i64,
-    pub(super) error: ApiError,
+    pub(super) error: RequestError,
 }
 
 /// A partition that is open.

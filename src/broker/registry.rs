@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::api::{ApiError, ErrorCode, PartitionKey, Target, counted, quoted};
+use crate::api::{ErrorCode, PartitionKey, RequestError, Target, counted, quoted};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
@@ -203,7 +203,7 @@ impl Topics {
 }
 
 /// The name, where a topic may have it.
-pub(super) fn check_name(name: &[u8]) -> Result<&str, ApiError> {
+pub(super) fn check_name(name: &[u8]) -> Result<&str, RequestError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     let words = match std::str::from_utf8(name) {
         _ if name.is_empty() => "is empty".to_owned(),
@@ -212,7 +212,7 @@ pub(super) fn check_name(name: &[u8]) -> Result<&str, ApiError> {
         Ok(good) if name.iter().copied().all(is_allowed) => return Ok(good),
         Ok(_) | Err(_) => "has invalid characters".to_owned(),
     };
-    Err(ApiError::new(
+    Err(RequestError::new(
         ErrorCode::InvalidTopic,
         format!(
             "topic name {} {words}; allowed are 1 to {NAME_BYTES_MAX} of A-Z a-z 0-9 . _ - but not . or ..",
@@ -231,10 +231,10 @@ pub fn is_internal(name: &str) -> bool {
 }
 
 /// The name, where a client may write to, create or delete such a topic.
-pub(super) fn check_own_name(name: &[u8]) -> Result<&str, ApiError> {
+pub(super) fn check_own_name(name: &[u8]) -> Result<&str, RequestError> {
     let name = check_name(name)?;
     if is_internal(name) {
-        return Err(ApiError::new(
+        return Err(RequestError::new(
             ErrorCode::InvalidTopic,
             format!("{name} is an internal topic; choose another name"),
         ));
@@ -252,7 +252,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// The topic of a request that reads.
-    pub(super) fn find_topic(&self, name: &[u8]) -> Result<(TopicId, &Topic), ApiError> {
+    pub(super) fn find_topic(&self, name: &[u8]) -> Result<(TopicId, &Topic), RequestError> {
         let id = self.topics.find(name);
         let found = id.and_then(|id| Some((id, self.topics.get(id)?)));
         found.ok_or_else(
@@ -267,7 +267,7 @@ impl<F: Fs> Store<F> {
     pub(super) fn find_partitions(
         &self,
         target: Target<'_>,
-    ) -> Result<Vec<PartitionKey>, ApiError> {
+    ) -> Result<Vec<PartitionKey>, RequestError> {
         match target.partition {
             Some(_) => Ok(vec![self.find_partition(target)?.0]),
             None => Ok(self.find_topic(target.topic)?.1.partitions.clone()),
@@ -275,7 +275,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Refuses the name of a topic that is there and could not be opened.
-    pub(super) fn check_served(&self, name: &[u8]) -> Result<(), ApiError> {
+    pub(super) fn check_served(&self, name: &[u8]) -> Result<(), RequestError> {
         let name = std::str::from_utf8(name).unwrap_or_default();
         match self.unserved.get(name) {
             Some(reason) => Err(errors::unserved_topic(name, reason)),
@@ -287,7 +287,7 @@ impl<F: Fs> Store<F> {
     pub(super) fn find_partition(
         &self,
         target: Target<'_>,
-    ) -> Result<(PartitionKey, u32), ApiError> {
+    ) -> Result<(PartitionKey, u32), RequestError> {
         let (_, topic) = self.find_topic(target.topic)?;
         match (target.partition, topic.partitions.as_slice()) {
             (Some(number), keys) => keys

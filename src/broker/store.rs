@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Settings;
-use crate::api::{ApiError, PartitionKey, Response};
+use crate::api::{PartitionKey, RequestError, Response};
 use crate::broker::configs::{Defaults, Overrides};
 use crate::broker::partition::Partitions;
 use crate::broker::read::waiters::Waiters;
@@ -70,9 +70,9 @@ pub(super) struct Store<F: Fs> {
 
 impl<F: Fs> Store<F> {
     /// An error as a response, counted.
-    pub(super) fn refusal(&mut self, error: ApiError) -> Response {
+    pub(super) fn refusal(&mut self, error: RequestError) -> Response {
         self.stats.errors += 1;
-        Response::Error(error)
+        Response::Error(error.into())
     }
 
     /// A result whose error is counted.

@@ -84,11 +84,6 @@ impl<F: Fs> Broker<F> {
         }
     }
 
-    /// Goes on with the parked request or tail of a connection.
-    pub fn resume(&mut self, connection: ConnectionId, now: Now) -> Resumed {
-        self.resume_reader(Reader::new(connection), now)
-    }
-
     pub(super) fn resume_reader(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
         let Some(waiter) = self.store.waiters.get_mut(reader.connection) else {
             return Resumed::Waiting;

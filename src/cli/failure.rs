@@ -7,7 +7,6 @@ use std::io;
 use std::process::ExitCode;
 
 use crate::api::ErrorCode;
-use crate::api::messages::split_verb_advice;
 use crate::client::{Error, Refusal};
 
 /// Why a command ends early. Displayed, it is one line for the person who typed the command.
@@ -146,6 +145,25 @@ fn with_command(message: &str) -> String {
         _ => return fact.to_owned(),
     };
     format!("{fact}; {advice}")
+}
+
+/// Splits the text of an `ERR` line into the fact and its advice to send a verb of the line protocol. The advice may be empty.
+fn split_verb_advice(message: &str) -> (&str, &str) {
+    const ADVICE: [&str; 10] = [
+        "; ALTER ",
+        "; CONSUME ",
+        "; CREATE ",
+        "; DESCRIBE ",
+        "; FORGET ",
+        "; QUEUE ",
+        "; SEGMENTS ",
+        "; TOPICS ",
+        "; use TAIL ",
+        ": PUT ",
+    ];
+    let start = ADVICE.iter().find_map(|advice| message.rfind(advice));
+    let (fact, advice) = message.split_at(start.unwrap_or(message.len()));
+    (fact, advice.trim_start_matches([';', ':', ' ']))
 }
 
 /// A refusal with advice for somebody who does not speak the protocol: the broker's own, behind the semicolon, names verbs.

@@ -1,4 +1,11 @@
-//! The released methods of [`Broker`] that now belong to one of its parts.
+//! The released methods of [`Broker`] that now belong to one of its parts, or that only users of the library call.
+
+#![allow(
+    missing_docs,
+    clippy::missing_errors_doc,
+    clippy::must_use_candidate,
+    reason = "the parts document them"
+)]
 
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -6,48 +13,46 @@ use std::time::Duration;
 
 use crate::api::{
     ApiError, AppendedBatch, BatchRefusal, Browsed, CommittedOffset, ConfigSource, ConnectionId,
-    FetchPart, FetchSize, FetchedPart, GroupFault, IndexRow, IndexRows, Join, JoinRefusal, Joined,
-    MemberAnswer, Membership, Now, OffsetSpec, PartitionFigures, PartitionKey, PartitionOverview,
-    Payload, RetentionOutlook, Run, SegmentOverview, Stretch, Target, TopicSummary, Verdict,
+    FetchPart, FetchSize, FetchedPart, GroupFault, GroupOverview, GroupProgress, GroupState,
+    IndexRow, IndexRows, Join, JoinRefusal, Joined, MemberAnswer, Membership, Now, OffsetSpec,
+    PartitionFigures, PartitionKey, PartitionOverview, Payload, Request, Response,
+    RetentionOutlook, Run, SegmentOverview, Stretch, Target, TopicSummary, Verdict,
 };
-use crate::broker::{Broker, Ticket};
+use crate::broker::groups::committed::offset_record::Place;
+use crate::broker::read::reader::Reader;
+use crate::broker::{Broker, FetchOptions, Outcome, Resumed, SlotResults, Ticket};
 use crate::fs::Fs;
-use crate::record::{PlainRecord, StoredRecord};
+use crate::record::{Isolation, PlainRecord, StoredRecord};
 use crate::storage::data_dir::TopicUuid;
 
-/// Defines methods that call the method of the same name on a part of the broker.
+/// Defines methods that call the method of the same name on a part of the broker. Those after `fallible` return an [`ApiError`].
 macro_rules! forward {
-    ($this:ident: $receiver:ty => $part:expr; $(fn $name:ident$(<$life:lifetime>)?($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)*) => {
-        #[allow(clippy::missing_errors_doc, clippy::must_use_candidate, reason = "the parts document them")]
-        impl<F: Fs> Broker<F> {$(
-            #[doc(hidden)]
-            #[inline]
-            pub fn $name$(<$life>)?($this: $receiver, $($argument: $kind),*) $(-> $result)? {
+    ($this:ident: $receiver:ty => $part:expr; $(fn $name:ident$(<$life:lifetime>)?($($argument:ident: $kind:ty),*) $(-> $result:ty)?;)*
+     $(fallible $other:ident($($other_argument:ident: $other_kind:ty),*) -> $value:ty;)*) => {
+        #[doc(hidden)]
+        impl<F: Fs> Broker<F> {
+            $(pub fn $name$(<$life>)?($this: $receiver, $($argument: $kind),*) $(-> $result)? {
                 $part.$name($($argument),*)
-            }
-        )*}
+            })*
+            $(pub fn $other($this: $receiver, $($other_argument: $other_kind),*) -> Result<$value, ApiError> {
+                Ok($part.$other($($other_argument),*)?)
+            })*
+        }
     };
 }
 
 forward! {
     self: &mut Self => self.store;
-    fn largest_timestamp(target: Target<'_>) -> Result<Option<i64>, ApiError>;
-    fn fetch_batches(connection: ConnectionId, parts: Vec<FetchPart>, size: FetchSize, now: Now) -> Option<Vec<Result<FetchedPart, ApiError>>>;
-    fn resume_fetch(connection: ConnectionId, now: Now) -> Option<Vec<Result<FetchedPart, ApiError>>>;
-    fn resolve(target: Target<'_>, spec: OffsetSpec, now: Now) -> Result<i64, ApiError>;
-    fn browse(target: Target<'_>, stretch: Stretch, is_wanted: impl Fn(&StoredRecord<'_>) -> bool) -> Result<Browsed, ApiError>;
-    fn await_records(connection: ConnectionId, topic: &[u8], partitions: impl Iterator<Item = u32>, until: Duration) -> Result<(), ApiError>;
-    fn index_rows(target: Target<'_>, segment: i64, max: u64) -> Result<IndexRows, ApiError>;
-    fn index_probes(target: Target<'_>, segment: i64, offset: i64) -> Result<Vec<IndexRow>, ApiError>;
-    fn time_row(target: Target<'_>, segment: i64, timestamp: i64) -> Result<Option<(u64, u64)>, ApiError>;
-    fn segment_after(target: Target<'_>, base: Option<i64>) -> Result<Option<SegmentOverview>, ApiError>;
-    fn retention_outlook(target: Target<'_>) -> Result<Option<RetentionOutlook>, ApiError>;
     fn timestamp_at(target: Target<'_>, offset: i64) -> Option<i64>;
-    fn tail_position(connection: ConnectionId) -> Option<(PartitionKey, u32, i64)>;
     fn skip_tail(connection: ConnectionId, partition: u32, next_offset: i64, payload_bytes: u64);
-    fn check_appends(now: Now) -> Result<(), ApiError>;
-    fn take_unpacked_bytes() -> usize;
-    fn append_encoded(target: Target<'_>, batch: &[u8], knows_zstd: bool, now: Now) -> Result<AppendedBatch, BatchRefusal>;
+    fallible largest_timestamp(target: Target<'_>) -> Option<i64>;
+    fallible await_records(connection: ConnectionId, topic: &[u8], partitions: impl Iterator<Item = u32>, until: Duration) -> ();
+    fallible index_rows(target: Target<'_>, segment: i64, max: u64) -> IndexRows;
+    fallible index_probes(target: Target<'_>, segment: i64, offset: i64) -> Vec<IndexRow>;
+    fallible time_row(target: Target<'_>, segment: i64, timestamp: i64) -> Option<(u64, u64)>;
+    fallible segment_after(target: Target<'_>, base: Option<i64>) -> Option<SegmentOverview>;
+    fallible retention_outlook(target: Target<'_>) -> Option<RetentionOutlook>;
+    fallible check_appends(now: Now) -> ();
 }
 
 forward! {
@@ -57,25 +62,24 @@ forward! {
 
 forward! {
     self: &Self => self.store;
-    fn new_producer_id() -> Result<i64, ApiError>;
-    fn check_commits() -> Result<(), ApiError>;
     fn commit_error(ticket: Ticket) -> Option<&ApiError>;
-    fn partition_overview(target: Target<'_>) -> Result<PartitionOverview, ApiError>;
     fn cluster_id() -> String;
     fn topic_uuid(topic: &[u8]) -> Option<TopicUuid>;
-    fn topics_by_uuid() -> HashMap<TopicUuid, &str>;
     fn topic_sizes() -> impl Iterator<Item = (&str, u32)>;
     fn partition_count(topic: &[u8]) -> Option<u32>;
-    fn deletes_old(target: Target<'_>) -> Result<bool, ApiError>;
     fn creates_topics() -> bool;
     fn partitions_of_new_topic() -> u32;
     fn configs() -> Vec<(&'static str, String, ConfigSource)>;
-    fn check_create(name: &[u8], partitions: Option<u32>, configs: &[(&str, &str)]) -> Result<(), ApiError>;
-    fn check_partitions(name: &[u8], count: u32) -> Result<(), ApiError>;
-    fn check_alter(name: &[u8], configs: &[(&str, &str)]) -> Result<(), ApiError>;
     fn is_being_made(topic: &[u8]) -> bool;
     fn topic_after(name: Option<&[u8]>) -> Option<TopicSummary>;
     fn verdict(run: &Run) -> &Verdict;
+    fallible new_producer_id() -> i64;
+    fallible check_commits() -> ();
+    fallible partition_overview(target: Target<'_>) -> PartitionOverview;
+    fallible deletes_old(target: Target<'_>) -> bool;
+    fallible check_create(name: &[u8], partitions: Option<u32>, configs: &[(&str, &str)]) -> ();
+    fallible check_partitions(name: &[u8], count: u32) -> ();
+    fallible check_alter(name: &[u8], configs: &[(&str, &str)]) -> ();
 }
 
 forward! {
@@ -92,11 +96,184 @@ forward! {
     fn heartbeat(membership: &Membership<'_>, now: Now) -> Result<(), GroupFault>;
     fn leave_group(group: &str, members: &[(&str, Option<&str>)], now: Now) -> Vec<Result<(), GroupFault>>;
     fn check_commit(membership: &Membership<'_>, now: Now) -> Result<(), GroupFault>;
-    fn commit_offset(group: &str, target: Target<'_>, committed: &CommittedOffset, now: Now) -> Result<Ticket, ApiError>;
-    fn delete_offset(group: &str, target: Target<'_>) -> Result<(), ApiError>;
-    fn delete_group(group: &[u8], now: Now) -> Result<(), ApiError>;
-    fn write_forgotten(topic: &str, now: Now) -> Result<(), ApiError>;
-    fn create_aside(name: &[u8], configs: &[(&str, &str)], now: Now) -> Result<(), ApiError>;
-    fn append(target: Target<'_>, payload: &Payload<'_>, now: Now) -> Result<Run, ApiError>;
-    fn append_many<'p>(target: Target<'_>, first: &Payload<'p>, more: impl Iterator<Item = PlainRecord<'p>>, now: Now) -> (Option<Run>, Option<ApiError>);
+    fallible commit_offset(group: &str, target: Target<'_>, committed: &CommittedOffset, now: Now) -> Ticket;
+    fallible delete_group(group: &[u8], now: Now) -> ();
+    fallible write_forgotten(topic: &str, now: Now) -> ();
+    fallible create_aside(name: &[u8], configs: &[(&str, &str)], now: Now) -> ();
+    fallible append(target: Target<'_>, payload: &Payload<'_>, now: Now) -> Run;
+}
+
+type Fetched = Vec<Result<FetchedPart, ApiError>>;
+
+#[doc(hidden)]
+impl<F: Fs> Broker<F> {
+    pub fn handle(&mut self, connection: ConnectionId, request: &Request<'_>, now: Now) -> Outcome {
+        let handled = self.handle_for(Reader::new(connection), request, now);
+        self.store
+            .counted(handled)
+            .unwrap_or_else(|error| match request {
+                Request::Ack { .. } | Request::Commit { .. } => Outcome::Commit(Err(error.into())),
+                _ => Outcome::Reply(Response::Error(error.into())),
+            })
+    }
+
+    pub fn resume(&mut self, connection: ConnectionId, now: Now) -> Resumed {
+        self.resume_reader(Reader::new(connection), now)
+    }
+
+    pub fn append_many<'p>(
+        &mut self,
+        target: Target<'_>,
+        first: &Payload<'p>,
+        more: impl Iterator<Item = PlainRecord<'p>>,
+        now: Now,
+    ) -> (Option<Run>, Option<ApiError>) {
+        let (run, error) = self.coordinator().append_many(target, first, more, now);
+        (run, error.map(Into::into))
+    }
+
+    pub fn append_encoded(
+        &mut self,
+        target: Target<'_>,
+        batch: &[u8],
+        knows_zstd: bool,
+        now: Now,
+    ) -> Result<AppendedBatch, BatchRefusal> {
+        let store = &mut self.store;
+        let admitted = store.admit_encoded(target, batch, knows_zstd, false);
+        let result =
+            admitted.and_then(|(to, head)| store.append_admitted(target, to, batch, &head, now));
+        store.counted(result)
+    }
+
+    pub fn take_unpacked_bytes(&mut self) -> usize {
+        self.store.context.end_request()
+    }
+
+    pub fn fetch_batches(
+        &mut self,
+        connection: ConnectionId,
+        parts: Vec<FetchPart>,
+        size: FetchSize,
+        now: Now,
+    ) -> Option<Fetched> {
+        self.store.waiters.fetches.close(connection);
+        let options = FetchOptions {
+            size,
+            isolation: Isolation::Uncommitted,
+            is_session: false,
+            first_slot: None,
+            client: 0,
+        };
+        let changes = parts.into_iter().map(Some).enumerate().collect();
+        let reader = Reader::new(connection);
+        Some(without_slots(
+            self.store.start_fetch(reader, changes, options, now)?,
+        ))
+    }
+
+    pub fn resume_fetch(&mut self, connection: ConnectionId, now: Now) -> Option<Fetched> {
+        let results = self.store.poll_fetch(Reader::new(connection), now);
+        results.map(without_slots)
+    }
+
+    pub fn tail_position(&mut self, connection: ConnectionId) -> Option<(PartitionKey, u32, i64)> {
+        self.store.next_of_tail(Reader::new(connection))
+    }
+
+    pub fn resolve(
+        &mut self,
+        target: Target<'_>,
+        spec: OffsetSpec,
+        now: Now,
+    ) -> Result<i64, ApiError> {
+        let store = &mut self.store;
+        Ok(store.resolve_isolated(Isolation::Committed, target, spec, now)?)
+    }
+
+    pub fn browse(
+        &mut self,
+        target: Target<'_>,
+        stretch: Stretch,
+        is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
+    ) -> Result<Browsed, ApiError> {
+        let reader = Reader::new(ConnectionId(0));
+        Ok(self.store.browse_as(reader, target, stretch, is_wanted)?)
+    }
+
+    pub fn topics_by_uuid(&self) -> HashMap<TopicUuid, &str> {
+        let topics = self.store.topics.iter();
+        topics.map(|topic| (topic.uuid, &*topic.name)).collect()
+    }
+
+    pub fn delete_offset(&mut self, group: &str, target: Target<'_>) -> Result<(), ApiError> {
+        let (key, _) = self.store.find_partition(target)?;
+        let (group, (topic, partition)) = (group.as_bytes(), self.store.place(key));
+        let place = Place {
+            group,
+            topic,
+            partition,
+        };
+        self.store.check_state_logs()?;
+        self.groups.committed.forget(place);
+        self.transactions.drop_offsets(|staged| staged == place);
+        Ok(())
+    }
+
+    pub fn group_progress(
+        &self,
+        group: &[u8],
+        topic: &str,
+        number: u32,
+    ) -> Result<GroupProgress, ApiError> {
+        Ok(self.progress_of(group, topic, number)?)
+    }
+
+    pub fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, ApiError> {
+        Ok(self.overview_of(group)?)
+    }
+
+    pub fn commit_counts(&self) -> (usize, usize) {
+        let committed = &self.groups.committed;
+        (committed.len(), committed.count())
+    }
+
+    pub fn members_from<'a>(&'a self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], usize)> {
+        self.groups
+            .group_ids(group)
+            .map(|group| (group, self.groups.group_summary(group).members))
+    }
+
+    pub fn list_groups(&self) -> Vec<(String, String, GroupState)> {
+        let listed = self.groups.group_ids(b"").filter_map(|group| {
+            let summary = self.groups.group_summary(group);
+            Some((
+                std::str::from_utf8(group).ok()?.to_owned(),
+                summary.protocol_type.to_owned(),
+                summary.state,
+            ))
+        });
+        listed.collect()
+    }
+
+    pub fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
+        self.groups
+            .group_ids(name.unwrap_or_default())
+            .find(|&group| Some(group) != name)
+            .map(Rc::from)
+    }
+}
+
+fn without_slots(results: SlotResults) -> Fetched {
+    let parts = results.into_iter().map(|(_, result)| {
+        let data = result?;
+        Ok(FetchedPart {
+            pieces: data.piece.into_iter().collect(),
+            records: data.records,
+            has_more: data.has_more,
+            high_watermark: data.high_watermark,
+            log_start: data.log_start,
+        })
+    });
+    parts.collect()
 }

@@ -20,10 +20,9 @@ impl<F: Fs> Caller<'_, F> {
         spec: OffsetSpec,
     ) -> Result<i64, RequestError> {
         let (isolation, now) = (self.isolation(), self.now());
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .resolve_isolated(isolation, target, spec, now)?)
+            .resolve_isolated(isolation, target, spec, now)
     }
 
     pub(crate) fn browse(
@@ -33,10 +32,9 @@ impl<F: Fs> Caller<'_, F> {
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
     ) -> Result<Browsed, RequestError> {
         let reader = self.reader();
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .browse_as(reader, target, stretch, is_wanted)?)
+            .browse_as(reader, target, stretch, is_wanted)
     }
 
     pub(crate) fn await_records(
@@ -46,10 +44,9 @@ impl<F: Fs> Caller<'_, F> {
         until: Duration,
     ) -> Result<(), RequestError> {
         let connection = self.connection();
-        Ok(self
-            .authorize(Read, Topic(topic))?
+        self.authorize(Read, Topic(topic))?
             .store
-            .await_records(connection, topic, partitions, until)?)
+            .await_records(connection, topic, partitions, until)
     }
 
     pub(crate) fn index_rows(
@@ -58,10 +55,9 @@ impl<F: Fs> Caller<'_, F> {
         segment: i64,
         max: u64,
     ) -> Result<IndexRows, RequestError> {
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .index_rows(target, segment, max)?)
+            .index_rows(target, segment, max)
     }
 
     pub(crate) fn index_probes(
@@ -70,10 +66,9 @@ impl<F: Fs> Caller<'_, F> {
         segment: i64,
         offset: i64,
     ) -> Result<Vec<IndexRow>, RequestError> {
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .index_probes(target, segment, offset)?)
+            .index_probes(target, segment, offset)
     }
 
     pub(crate) fn time_row(
@@ -82,10 +77,9 @@ impl<F: Fs> Caller<'_, F> {
         segment: i64,
         timestamp: i64,
     ) -> Result<Option<(u64, u64)>, RequestError> {
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .time_row(target, segment, timestamp)?)
+            .time_row(target, segment, timestamp)
     }
 
     pub(crate) fn segment_after(
@@ -93,20 +87,18 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
         base: Option<i64>,
     ) -> Result<Option<SegmentOverview>, RequestError> {
-        Ok(self
-            .authorize(Describe, Topic(target.topic))?
+        self.authorize(Describe, Topic(target.topic))?
             .store
-            .segment_after(target, base)?)
+            .segment_after(target, base)
     }
 
     pub(crate) fn retention_outlook(
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<RetentionOutlook>, RequestError> {
-        Ok(self
-            .authorize(Describe, Topic(target.topic))?
+        self.authorize(Describe, Topic(target.topic))?
             .store
-            .retention_outlook(target)?)
+            .retention_outlook(target)
     }
 
     pub(crate) fn partition_overview(

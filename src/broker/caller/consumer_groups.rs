@@ -45,11 +45,9 @@ impl<F: Fs> Caller<'_, F> {
                     .cloned(),
             );
         }
-        let reply = self
-            .authorize(Read, group)?
+        self.authorize(Read, group)?
             .coordinator()
-            .consumer_heartbeat(request, &hidden, now);
-        reply.map_err(|(fault, message)| RequestError::new(Code::Heartbeat(fault), message))
+            .consumer_heartbeat(request, &hidden, now)
     }
 
     /// A consumer group or share group with its Kafka members.
@@ -114,10 +112,9 @@ impl<F: Fs> Caller<'_, F> {
         };
         match broker.groups.heartbeat.check_epoch(&membership) {
             _ if membership.member.is_empty() && epoch < 0 => Ok(()),
-            Some(Err(GroupFault::IllegalGeneration)) => Err(RequestError::new(
-                Code::Heartbeat(HeartbeatFault::StaleEpoch),
-                "",
-            )),
+            Some(Err(GroupFault::IllegalGeneration)) => {
+                Err(RequestError::new(HeartbeatFault::StaleEpoch, ""))
+            }
             checked => Ok(checked.unwrap_or(Ok(()))?),
         }
     }
@@ -166,9 +163,8 @@ impl<F: Fs> Caller<'_, F> {
                 subject.unwrap_or_default()
             )
         });
-        Ok(self
-            .authorize_change(AlterConfigs, Group(group.as_bytes()))?
+        self.authorize_change(AlterConfigs, Group(group.as_bytes()))?
             .coordinator()
-            .alter_group_configs(group, changes, user, validate_only, now)?)
+            .alter_group_configs(group, changes, user, validate_only, now)
     }
 }

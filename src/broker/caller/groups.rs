@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::api::{
-    Code, CommitFigures, CommittedOffset, GroupDescription, GroupFault, GroupMember, GroupOverview,
+    CommitFigures, CommittedOffset, GroupDescription, GroupFault, GroupMember, GroupOverview,
     GroupProgress, GroupState, GroupSummary, HeartbeatFault, Join, MemberAnswer, Membership,
     RequestError, Target,
 };
@@ -30,9 +30,10 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Coordinator<'_, F>, RequestError> {
         self.observe(group.as_bytes(), activity, []);
         let broker = self.authorize(Read, Group(group.as_bytes()))?;
-        broker.store.check_commits().map_err(|error| {
-            RequestError::new(Code::Heartbeat(HeartbeatFault::Unavailable), error.message)
-        })?;
+        broker
+            .store
+            .check_commits()
+            .map_err(|error| RequestError::new(HeartbeatFault::Unavailable, error.message))?;
         Ok(broker.coordinator())
     }
 
@@ -166,10 +167,9 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Ticket, RequestError> {
         let now = self.now();
         self.check(Read, Group(group.as_bytes()))?;
-        Ok(self
-            .authorize_change(Read, Topic(target.topic))?
+        self.authorize_change(Read, Topic(target.topic))?
             .coordinator()
-            .commit_offset(group, target, committed, now)?)
+            .commit_offset(group, target, committed, now)
     }
 
     pub(crate) fn committed_offset(
@@ -191,16 +191,15 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
     ) -> Result<(), RequestError> {
         self.check(Delete, Group(group.as_bytes()))?;
-        Ok(self
-            .authorize_change(Read, Topic(target.topic))?
+        self.authorize_change(Read, Topic(target.topic))?
             .coordinator()
-            .queue_offset_deletion(group.as_bytes(), target)?)
+            .queue_offset_deletion(group.as_bytes(), target)
     }
 
     /// Makes the deletions of groups and offsets durable that this request was allowed to make.
     pub(crate) fn sync_deletions(&mut self) -> Result<(), RequestError> {
         let now = self.now();
-        Ok(self.own_state().coordinator().sync_deletions(now)?)
+        self.own_state().coordinator().sync_deletions(now)
     }
 
     pub(crate) fn lag_counts(&self, groups_max: usize) -> (usize, usize) {
@@ -278,7 +277,7 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, RequestError> {
-        let mut overview = self.view_listed(group)?.group_overview(group)?;
+        let mut overview = self.view_listed(group)?.overview_of(group)?;
         overview
             .topics
             .retain(|topic| self.sees(Topic(topic.as_bytes())));
@@ -302,9 +301,8 @@ impl<F: Fs> Caller<'_, F> {
         partition: u32,
     ) -> Result<GroupProgress, RequestError> {
         self.check(Describe, Topic(topic.as_bytes()))?;
-        Ok(self
-            .view_listed(group)?
-            .group_progress(group, topic, partition)?)
+        self.view_listed(group)?
+            .progress_of(group, topic, partition)
     }
 
     /// The committed offsets from that place on; `with_uncommitted`, every partition in which a group has a lag.

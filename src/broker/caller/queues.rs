@@ -40,11 +40,9 @@ impl<F: Fs> Caller<'_, F> {
         let is_valid =
             |name| is_queue_config(name) && known.iter().any(|setting| setting.name == name);
         if let Some((config, _)) = changes.iter().find(|change| !is_valid(change.0)) {
-            let message = format!(
-                "'{}' is not a config of queues; QUEUE without changes lists them",
-                quoted(config.as_bytes())
-            );
-            return Err(RequestError::new(ErrorCode::InvalidConfig, message));
+            let message = format!("'{}' is not a config of queues", quoted(config.as_bytes()));
+            return Err(RequestError::new(ErrorCode::InvalidConfig, message)
+                .with_advice("; QUEUE without changes lists them"));
         }
         if !changes.is_empty() {
             self.alter_group_configs(queue, changes, false)?;

@@ -22,10 +22,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> (Option<Run>, Option<RequestError>) {
         let now = self.now();
         match self.authorize_append(target.topic) {
-            Ok(broker) => {
-                let (run, error) = broker.coordinator().append_many(target, first, more, now);
-                (run, error.map(Into::into))
-            }
+            Ok(broker) => broker.coordinator().append_many(target, first, more, now),
             Err(error) => (None, Some(error)),
         }
     }
@@ -84,20 +81,16 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn new_producer_id(&self) -> Result<i64, RequestError> {
-        Ok(self
-            .view(IdempotentWrite, Cluster)?
-            .store
-            .new_producer_id()?)
+        self.view(IdempotentWrite, Cluster)?.store.new_producer_id()
     }
 
     pub(crate) fn largest_timestamp(
         &mut self,
         target: Target<'_>,
     ) -> Result<Option<i64>, RequestError> {
-        Ok(self
-            .authorize(Describe, Topic(target.topic))?
+        self.authorize(Describe, Topic(target.topic))?
             .store
-            .largest_timestamp(target)?)
+            .largest_timestamp(target)
     }
 
     pub(crate) fn leader_epoch(&self) -> i32 {
@@ -106,7 +99,7 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn epoch_at(&self, target: Target<'_>, offset: i64) -> Result<i32, RequestError> {
         let broker = self.view(Describe, Topic(target.topic))?;
-        Ok(broker.store.epoch_at(target, offset)?)
+        broker.store.epoch_at(target, offset)
     }
 
     pub(crate) fn end_of_epoch(
@@ -115,7 +108,7 @@ impl<F: Fs> Caller<'_, F> {
         epoch: i32,
     ) -> Result<Option<(i32, i64)>, RequestError> {
         let broker = self.authorize(Describe, Topic(target.topic))?;
-        Ok(broker.store.end_of_epoch(target, epoch)?)
+        broker.store.end_of_epoch(target, epoch)
     }
 
     /// Changes the partitions of the connection's fetch and reads them; `None` if it waits. Partitions without the Read permission are left out.

@@ -44,19 +44,13 @@ impl<F: Fs> Caller<'_, F> {
 
     fn dispatch(&mut self, request: &Request<'_>) -> Result<Outcome, RequestError> {
         let (reader, now) = (self.reader(), self.now());
-        match self
-            .authorize_request(request)?
-            .handle_for(reader, request, now)
-        {
-            Outcome::Reply(Response::Error(error)) | Outcome::Commit(Err(error)) => {
-                Err(error.into())
-            }
-            Outcome::Reply(mut response) => {
-                self.omit_hidden(request, &mut response);
-                Ok(Outcome::Reply(response))
-            }
-            outcome => Ok(outcome),
+        let broker = self.authorize_request(request)?;
+        let handled = broker.handle_for(reader, request, now);
+        let mut outcome = broker.store.counted(handled)?;
+        if let Outcome::Reply(response) = &mut outcome {
+            self.omit_hidden(request, response);
         }
+        Ok(outcome)
     }
 
     /// Opens the sealed segments that a request would pass for the first time. Returns false if that must continue in a later turn.

@@ -42,7 +42,7 @@ impl<F: Fs> Caller<'_, F> {
         let key = store.partition_keys(SCHEMAS_TOPIC).first();
         match key.and_then(|&key| store.partitions.get(key)) {
             Some(offline) if offline.log.is_offline() => {
-                Err(errors::of_system(&offline.log.refusal()).into())
+                Err(errors::of_system(&offline.log.refusal()))
             }
             partition => Ok(partition),
         }
@@ -124,7 +124,7 @@ impl<F: Fs> Caller<'_, F> {
         if log.log_end_offset() != offset {
             return match (is_dirty, log.is_read_only()) {
                 (true, _) => Ok(None),
-                (_, true) => Err(errors::of_append(&log.refusal()).into()),
+                (_, true) => Err(errors::of_append(&log.refusal())),
                 _ => unavailable("_schemas has an open transaction; try again when it has ended"),
             };
         }
@@ -140,7 +140,7 @@ impl<F: Fs> Caller<'_, F> {
             .coordinator()
             .append_many(TARGET, &first.into(), records, now)
         {
-            (_, Some(error)) => Err(error.into()),
+            (_, Some(error)) => Err(error),
             (run, None) => Ok(run),
         }
     }

@@ -56,7 +56,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.authorize_worker(take.queue, take.topic)?;
         broker.introduce(reader.connection, &peer);
         let jobs = broker.coordinator().take_jobs(reader, take, now);
-        Ok(broker.store.counted(jobs)?)
+        broker.store.counted(jobs)
     }
 
     pub(crate) fn poll_take(&mut self) -> Result<Option<Jobs>, RequestError> {
@@ -68,7 +68,7 @@ impl<F: Fs> Caller<'_, F> {
             .authorize_worker(&take.group, take.topic.as_bytes())
             .and_then(|broker| {
                 let jobs = broker.coordinator().try_take(reader, &take, None, now);
-                Ok(broker.store.counted(jobs)?)
+                broker.store.counted(jobs)
             });
         jobs.inspect_err(|_| self.stop())
     }

@@ -2,9 +2,7 @@
 
 use std::iter::from_fn;
 
-use crate::api::{
-    ApiError, ConfigSource, Now, PartitionFigures, RequestError, Target, Times, TopicSummary,
-};
+use crate::api::{ConfigSource, Now, PartitionFigures, RequestError, Target, Times, TopicSummary};
 use crate::auth::HIDDEN_TOPIC;
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe};
 use crate::auth::Resource::{Cluster, Topic};
@@ -50,7 +48,7 @@ impl<F: Fs> Caller<'_, F> {
         [fs.total_bytes(data_dir.root()), data_dir.free_bytes().ok()]
     }
 
-    pub(crate) fn check_appends(&mut self) -> Result<(), ApiError> {
+    pub(crate) fn check_appends(&mut self) -> Result<(), RequestError> {
         let now = self.now();
         self.own_state().store.check_appends(now)
     }
@@ -75,10 +73,9 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
-        Ok(self
-            .view(Delete, Topic(target.topic))?
+        self.view(Delete, Topic(target.topic))?
             .store
-            .deletes_old(target)?)
+            .deletes_old(target)
     }
 
     /// Whether a change of the topic should wait: it would have to finish a pending creation or deletion within one turn.
@@ -93,10 +90,9 @@ impl<F: Fs> Caller<'_, F> {
         offset: i64,
     ) -> Result<(), RequestError> {
         let now = self.now();
-        Ok(self
-            .authorize_change(Delete, Topic(target.topic))?
+        self.authorize_change(Delete, Topic(target.topic))?
             .store
-            .sync_before_trim(target, offset, now)?)
+            .sync_before_trim(target, offset, now)
     }
 
     /// Stores the log start offsets of many trims in one write. The trims themselves must follow in the same turn.
@@ -113,17 +109,15 @@ impl<F: Fs> Caller<'_, F> {
         partitions: Option<u32>,
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
-        Ok(self
-            .view(Create, Topic(topic))?
+        self.view(Create, Topic(topic))?
             .store
-            .check_create(topic, partitions, configs)?)
+            .check_create(topic, partitions, configs)
     }
 
     pub(crate) fn check_partitions(&self, topic: &[u8], count: u32) -> Result<(), RequestError> {
-        Ok(self
-            .view(Alter, Topic(topic))?
+        self.view(Alter, Topic(topic))?
             .store
-            .check_partitions(topic, count)?)
+            .check_partitions(topic, count)
     }
 
     pub(crate) fn check_alter(
@@ -131,10 +125,9 @@ impl<F: Fs> Caller<'_, F> {
         topic: &[u8],
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
-        Ok(self
-            .view(AlterConfigs, Topic(topic))?
+        self.view(AlterConfigs, Topic(topic))?
             .store
-            .check_alter(topic, configs)?)
+            .check_alter(topic, configs)
     }
 
     pub(crate) fn create_aside(
@@ -143,10 +136,9 @@ impl<F: Fs> Caller<'_, F> {
         configs: &[(&str, &str)],
     ) -> Result<(), RequestError> {
         let now = self.now();
-        Ok(self
-            .authorize_change(Create, Topic(topic))?
+        self.authorize_change(Create, Topic(topic))?
             .coordinator()
-            .create_aside(topic, configs, now)?)
+            .create_aside(topic, configs, now)
     }
 
     pub(crate) fn is_being_made(&self, topic: &[u8]) -> bool {

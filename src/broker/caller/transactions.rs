@@ -285,10 +285,9 @@ impl<F: Fs> Caller<'_, F> {
         &mut self,
         target: Target<'_>,
     ) -> Result<Vec<ProducerDescription>, RequestError> {
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .describe_producers(target)?)
+            .describe_producers(target)
     }
 
     /// Whether a record is `aborted` or in an `open` transaction, and the offset up to which the same holds.
@@ -297,9 +296,8 @@ impl<F: Fs> Caller<'_, F> {
         target: Target<'_>,
         offset: i64,
     ) -> Result<(Option<&'static str>, i64), RequestError> {
-        Ok(self
-            .authorize(Read, Topic(target.topic))?
+        self.authorize(Read, Topic(target.topic))?
             .store
-            .ask_log(target, |log| log.record_state(offset))?)
+            .ask_log(target, |log| log.record_state(offset))
     }
 }

@@ -1,8 +1,8 @@
 //! Appends that need the coordinator: those that may create their topic, and those of transactions.
 
 use crate::api::{
-    ApiError, AppendedBatch, Code, ConnectionId, Now, PartitionKey, Payload, RequestError, Run,
-    Target, TxnError, TxnProducer,
+    AppendedBatch, Code, ConnectionId, Now, PartitionKey, Payload, RequestError, Run, Target,
+    TxnError, TxnProducer,
 };
 use crate::broker::coordinator::Coordinator;
 use crate::broker::errors;
@@ -35,7 +35,7 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<Run, ApiError> {
+    ) -> Result<Run, RequestError> {
         let (run, error) = self.append_many(target, payload, std::iter::empty(), now);
         run.ok_or_else(|| error.unwrap_or_else(errors::topic_is_gone))
     }
@@ -51,7 +51,7 @@ impl<F: Fs> Coordinator<'_, F> {
         first: &Payload<'p>,
         more: impl Iterator<Item = PlainRecord<'p>>,
         now: Now,
-    ) -> (Option<Run>, Option<ApiError>) {
+    ) -> (Option<Run>, Option<RequestError>) {
         let route = self.route(target, first, now);
         let prepared = route.and_then(|route| self.store.add_append(route.key).map(|()| route));
         let (run, error) = match prepared {
@@ -69,7 +69,7 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<Route, ApiError> {
+    ) -> Result<Route, RequestError> {
         self.store.begin_append(now)?;
         let route = if let Some(route) = self.store.last_route(target) {
             route
@@ -263,7 +263,7 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         key: PartitionKey,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let partition = self
             .store
             .partitions

@@ -1,6 +1,6 @@
 //! Deletes groups and offsets on request. The tombstones are synced before memory changes, so a failure to store them leaves the group in place.
 
-use crate::api::{ApiError, Now, Target};
+use crate::api::{Now, RequestError, Target};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::offset_record;
@@ -32,7 +32,7 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         group: &[u8],
         target: Target<'_>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let (_, partition) = self.store.find_partition(target)?;
         let topic = String::from_utf8_lossy(target.topic);
         self.groups.deletions.add_offset(group, &topic, partition);
@@ -40,7 +40,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Deletes all that was selected, with one sync.
-    pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), RequestError> {
         let deletions = std::mem::take(&mut self.groups.deletions);
         self.store_deletions(&deletions, now)?;
         self.transactions
@@ -56,7 +56,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Also stores the earlier changes that wait for a flush: without them, a restart could restore a part of a group.
-    fn store_deletions(&mut self, deletions: &Deletions, now: Now) -> Result<(), ApiError> {
+    fn store_deletions(&mut self, deletions: &Deletions, now: Now) -> Result<(), RequestError> {
         self.collect_metadata();
         let end = self.append_metadata(now)?;
         self.groups.committed.forgotten.note_end(end);
@@ -67,7 +67,7 @@ impl<F: Fs> Coordinator<'_, F> {
         Ok(())
     }
 
-    fn append_tombstones(&mut self, deletions: &Deletions, now: Now) -> Result<(), ApiError> {
+    fn append_tombstones(&mut self, deletions: &Deletions, now: Now) -> Result<(), RequestError> {
         for place in deletions.offsets() {
             if self.groups.committed.get(place).is_some() {
                 self.append_tombstone(&offset_record::key(place), now)?;

@@ -2,7 +2,7 @@
 
 use super::offsets_topic::OFFSETS;
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{ApiError, Now, quoted};
+use crate::api::{Now, RequestError, quoted};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::{check_name, configs, metadata};
 use crate::clock::Clock;
@@ -23,7 +23,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Returns the offset after the last record, or 0 if there is none.
-    pub(super) fn append_metadata(&mut self, now: Now) -> Result<i64, ApiError> {
+    pub(super) fn append_metadata(&mut self, now: Now) -> Result<i64, RequestError> {
         let backlog = std::mem::take(&mut self.groups.backlog);
         let end = backlog.records().try_fold(0, |_, (key, value)| {
             self.store.append_state(OFFSETS, key, value, now)
@@ -47,7 +47,7 @@ impl<F: Fs> Coordinator<'_, F> {
         user: Option<String>,
         validate_only: bool,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         check_name(group.as_bytes())?;
         self.store.check_commits()?;
         let mut overrides = self.groups.configs.altered(group, changes)?;

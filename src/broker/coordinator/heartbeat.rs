@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::api::{
-    GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult, Membership, Now,
+    GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, Membership, Now, RequestError,
 };
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::heartbeat::{Catalog, validate};
@@ -16,11 +16,11 @@ impl<F: Fs> Coordinator<'_, F> {
         request: Heartbeat<'_>,
         hidden: &BTreeSet<Box<str>>,
         now: Now,
-    ) -> HeartbeatResult<HeartbeatReply> {
+    ) -> Result<HeartbeatReply, RequestError> {
         validate(&request)?;
         self.store
             .check_commits()
-            .map_err(|error| (HeartbeatFault::Unavailable, error.message))?;
+            .map_err(|error| RequestError::new(HeartbeatFault::Unavailable, error.message))?;
         let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
         self.groups
             .check_kind(
@@ -31,7 +31,7 @@ impl<F: Fs> Coordinator<'_, F> {
                     GroupKind::Consumer
                 },
             )
-            .map_err(|message| (HeartbeatFault::OtherKind, message))?;
+            .map_err(|message| RequestError::new(HeartbeatFault::OtherKind, message))?;
         let new_id = request
             .member
             .is_empty()

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, GroupKind, GroupState, GroupSummary, quoted};
+use crate::api::{GroupKind, GroupState, GroupSummary, RequestError, quoted};
 use crate::broker::groups::view::GroupView;
 use crate::broker::groups::{Groups, check_name};
 use crate::clock::earliest;
@@ -152,7 +152,7 @@ impl Groups {
     }
 
     /// Any existing group can be named, also one with the empty id that Kafka allows for commits.
-    pub(super) fn check_group_name(&self, group: &[u8]) -> Result<(), ApiError> {
+    pub(super) fn check_group_name(&self, group: &[u8]) -> Result<(), RequestError> {
         if self.is_unknown(group) {
             check_name(group)
         } else {

@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 
 use crate::api::share::ShareProgress;
-use crate::api::{ApiError, CommitFigures, GroupProgress, PartitionKey, Target};
+use crate::api::{CommitFigures, GroupProgress, PartitionKey, RequestError, Target};
 use crate::broker::Broker;
 use crate::broker::groups::committed::offset_record::Place;
 use crate::fs::Fs;
@@ -40,23 +40,16 @@ impl<F: Fs> Broker<F> {
         })
     }
 
-    /// How many groups have committed offsets, and how many offsets those are.
-    #[must_use]
-    pub fn commit_counts(&self) -> (usize, usize) {
-        let committed = &self.groups.committed;
-        (committed.len(), committed.count())
-    }
-
     /// How far a group is in a partition.
     ///
     /// # Errors
     /// No such partition.
-    pub fn group_progress(
+    pub(in crate::broker) fn progress_of(
         &self,
         group: &[u8],
         topic: &str,
         number: u32,
-    ) -> Result<GroupProgress, ApiError> {
+    ) -> Result<GroupProgress, RequestError> {
         let target = Target {
             topic: topic.as_bytes(),
             partition: Some(number),
@@ -184,13 +177,6 @@ impl<F: Fs> Broker<F> {
             self.groups.group_count(),
             lags.max(self.groups.committed.count()),
         )
-    }
-
-    /// The groups from that name on, each with the number of its members.
-    pub fn members_from<'a>(&'a self, group: &[u8]) -> impl Iterator<Item = (&'a [u8], usize)> {
-        self.groups
-            .group_ids(group)
-            .map(|group| (group, self.groups.group_summary(group).members))
     }
 
     /// `None` unless it is a share group that has started in the partition.

@@ -4,9 +4,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, Target};
+use crate::api::{CommitAnswer, CommittedOffset, Now, RequestError, Target};
 use crate::broker::coordinator::Coordinator;
-use crate::broker::errors;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::broker::groups::{Groups, Ticket};
 use crate::fs::Fs;
@@ -26,13 +25,13 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         committed: &CommittedOffset,
         now: Now,
-    ) -> Result<Ticket, ApiError> {
+    ) -> Result<Ticket, RequestError> {
         let (_, partition) = self.store.find_partition(target)?;
         self.groups.set_time(now.wall_ms);
         let commit = as_commit(committed);
         let place = Place {
             group: group.as_bytes(),
-            topic: name_of(target)?,
+            topic: &String::from_utf8_lossy(target.topic),
             partition,
         };
         self.commit_plainly(place, commit)?;
@@ -44,32 +43,11 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         place: Place<'_>,
         commit: Commit,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.store.check_state_logs()?;
         self.groups.committed.commit(place, commit)?;
         self.groups.overrule(place, self.store.turn);
         self.transactions.note_plain_commit(place);
-        Ok(())
-    }
-
-    /// Forgets what a group has committed of a partition, on the disk with `Broker::write_forgotten`.
-    ///
-    /// # Errors
-    /// No such partition.
-    pub(in crate::broker) fn delete_offset(
-        &mut self,
-        group: &str,
-        target: Target<'_>,
-    ) -> Result<(), ApiError> {
-        let (_, partition) = self.store.find_partition(target)?;
-        let place = Place {
-            group: group.as_bytes(),
-            topic: name_of(target)?,
-            partition,
-        };
-        self.store.check_state_logs()?;
-        self.groups.committed.forget(place);
-        self.transactions.drop_offsets(|staged| staged == place);
         Ok(())
     }
 
@@ -81,7 +59,7 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         group: &[u8],
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.queue_group_deletion(group);
         self.sync_deletions(now)
     }
@@ -112,10 +90,6 @@ impl Groups {
         }
         topics
     }
-}
-
-fn name_of(target: Target<'_>) -> Result<&str, ApiError> {
-    std::str::from_utf8(target.topic).map_err(|_| errors::unknown_topic(target.topic))
 }
 
 /// An offset as clients are told. Where the log lost its end, that is the new end: what comes there is new to the group.

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, Now};
+use crate::api::{ApiError, Now, RequestError};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::Ticket;
 use crate::broker::groups::committed::Pending;
@@ -57,7 +57,7 @@ impl<F: Fs> Coordinator<'_, F> {
         commits
     }
 
-    pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Result<(), ApiError> {
+    pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Result<(), RequestError> {
         let end = self.store.append_state(OFFSETS, key, None, now)?;
         self.groups.committed.forgotten.note_end(end);
         Ok(())
@@ -71,13 +71,17 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         topic: &str,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let forgotten = self.groups.committed.forgotten.take_topic(topic);
         self.sync_tombstones(&forgotten, now)
     }
 
     /// Appends these tombstones, and syncs them with all earlier ones.
-    pub(super) fn sync_tombstones(&mut self, keys: &[Box<[u8]>], now: Now) -> Result<(), ApiError> {
+    pub(super) fn sync_tombstones(
+        &mut self,
+        keys: &[Box<[u8]>],
+        now: Now,
+    ) -> Result<(), RequestError> {
         for key in keys {
             self.append_tombstone(key, now)?;
         }
@@ -101,7 +105,7 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// `STORAGE`: the start could not read them.
-    pub(in crate::broker) fn check_commits(&self) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_commits(&self) -> Result<(), RequestError> {
         if self.durability.are_groups_unloaded {
             self.check_state(OFFSETS)?;
             self.check_state_logs()?;

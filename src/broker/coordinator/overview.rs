@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use crate::api::{
-    ApiError, CommittedInfo, ErrorCode, GroupDescription, GroupFault, GroupInfo, GroupKind,
-    GroupMember, GroupOverview, GroupState, Response, Target, quoted,
+    CommittedInfo, ErrorCode, GroupDescription, GroupFault, GroupInfo, GroupKind, GroupMember,
+    GroupOverview, GroupState, RequestError, Response, Target, quoted,
 };
 use crate::broker::Broker;
 use crate::broker::groups::committed::offset_record::Place;
@@ -35,20 +35,6 @@ impl<F: Fs> Broker<F> {
         self.groups.group_ids(b"").map(info).collect()
     }
 
-    /// Every group whose name is text: name, kind, state.
-    #[must_use]
-    pub fn list_groups(&self) -> Vec<(String, String, GroupState)> {
-        let listed = self.groups.group_ids(b"").filter_map(|group| {
-            let summary = self.groups.group_summary(group);
-            Some((
-                std::str::from_utf8(group).ok()?.to_owned(),
-                summary.protocol_type.to_owned(),
-                summary.state,
-            ))
-        });
-        listed.collect()
-    }
-
     /// Whether a group may be changed from outside: it is there, and nobody is in it.
     ///
     /// # Errors
@@ -61,15 +47,6 @@ impl<F: Fs> Broker<F> {
                 Err(GroupFault::NotEmpty)
             }
         }
-    }
-
-    /// The first group whose name comes after that one, or the first of all: a long list is made with it in pieces.
-    #[must_use]
-    pub fn group_after(&self, name: Option<&[u8]>) -> Option<Rc<[u8]>> {
-        self.groups
-            .group_ids(name.unwrap_or_default())
-            .find(|&group| Some(group) != name)
-            .map(Rc::from)
     }
 
     /// Whether a group has consumers or committed offsets in a topic.
@@ -99,7 +76,10 @@ impl<F: Fs> Broker<F> {
     ///
     /// # Errors
     /// Nobody ever used it.
-    pub fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, ApiError> {
+    pub(in crate::broker) fn overview_of(
+        &self,
+        group: &[u8],
+    ) -> Result<GroupOverview, RequestError> {
         self.check_known(group)?;
         let summary = self.groups.group_summary(group);
         let word = |word: &str| (summary.members > 0 && !word.is_empty()).then(|| word.into());
@@ -126,19 +106,17 @@ impl<F: Fs> Broker<F> {
     }
 
     /// Refuses the name of a group that nobody ever used.
-    pub(in crate::broker) fn check_known(&self, group: &[u8]) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_known(&self, group: &[u8]) -> Result<(), RequestError> {
         self.groups.check_group_name(group)?;
         self.store.check_commits()?;
         if !self.groups.is_unknown(group) || self.groups.group_view(group).is_some() {
             return Ok(());
         }
-        Err(ApiError::new(
+        Err(RequestError::new(
             ErrorCode::UnknownGroup,
-            format!(
-                "there is no group {}; CONSUME or COMMIT creates it, GROUPS lists all groups",
-                quoted(group)
-            ),
-        ))
+            format!("there is no group {}", quoted(group)),
+        )
+        .with_advice("; CONSUME or COMMIT creates it, GROUPS lists all groups"))
     }
 
     /// COMMITTED.
@@ -146,7 +124,7 @@ impl<F: Fs> Broker<F> {
         &self,
         group: &[u8],
         target: Target<'_>,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, RequestError> {
         self.check_known(group)?;
         let (_, topic) = self.store.find_topic(target.topic)?;
         let view = self.groups.group_view(group);

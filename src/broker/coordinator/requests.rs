@@ -3,8 +3,8 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    ApiError, CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec, Response,
-    StartAt, Target,
+    CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec, RequestError,
+    Response, StartAt, Target,
 };
 use crate::broker::coordinator::Coordinator;
 use crate::broker::read::reader::Reader;
@@ -23,21 +23,20 @@ impl<F: Fs> Coordinator<'_, F> {
         reader: Reader<'_>,
         consume: &Consume<'_>,
         now: Now,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         let connection = reader.connection;
         self.groups.check_group_name(consume.group)?;
         self.store.check_commits()?;
         if consume.topic == TOPIC.as_bytes() {
-            return Err(ApiError::new(
+            return Err(RequestError::new(
                 ErrorCode::BadArgument,
-                format!(
-                    "{TOPIC} cannot be consumed, because every commit adds a record to it; use TAIL or READ"
-                ),
-            ));
+                format!("{TOPIC} cannot be consumed, because every commit adds a record to it"),
+            )
+            .with_advice("; use TAIL or READ"));
         }
         self.groups
             .check_kind(consume.group, GroupKind::Line)
-            .map_err(|message| ApiError::new(ErrorCode::BadArgument, message))?;
+            .map_err(|message| RequestError::new(ErrorCode::BadArgument, message))?;
         self.store.check_any_online(consume.topic)?;
         let topic = self.store.topic_name(consume.topic)?;
         self.groups.set_time(now.wall_ms);
@@ -118,7 +117,7 @@ impl<F: Fs> Coordinator<'_, F> {
         partition: u32,
         offset: i64,
         now: Now,
-    ) -> Result<Ticket, ApiError> {
+    ) -> Result<Ticket, RequestError> {
         let below = offset.saturating_add(1);
         let member = self.groups.member(connection);
         let Some(subscription) = member.map(|member| member.subscription) else {
@@ -197,7 +196,7 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         offset: OffsetSpec,
         now: Now,
-    ) -> Result<Ticket, ApiError> {
+    ) -> Result<Ticket, RequestError> {
         self.groups.check_group_name(group)?;
         let (key, partition) = self.store.find_partition(target)?;
         let offset = self
@@ -246,16 +245,16 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 }
 
-fn not_assigned(words: impl Into<String>) -> ApiError {
-    ApiError::new(ErrorCode::NotAssigned, words)
+fn not_assigned(words: impl Into<String>) -> RequestError {
+    RequestError::new(ErrorCode::NotAssigned, words)
 }
 
-fn not_sent(partition: u32, offset: i64, position: i64) -> ApiError {
+fn not_sent(partition: u32, offset: i64, position: i64) -> RequestError {
     let sent = match position.saturating_sub(1) {
         last if last >= 0 => format!("{last} is the last offset delivered"),
         _ => "no record was delivered yet".to_owned(),
     };
-    ApiError::new(
+    RequestError::new(
         ErrorCode::BadArgument,
         format!("offset {offset} of partition {partition} cannot be acknowledged; {sent}"),
     )

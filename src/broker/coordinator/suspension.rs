@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::offsets_topic::OFFSETS;
 use super::transactions::STATE;
-use crate::api::{ApiError, ErrorCode, Now};
+use crate::api::{ErrorCode, Now, RequestError};
 use crate::broker::configs::GroupDefaults;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::write::state_log::StateLog;
@@ -162,7 +162,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Clears the failure if both logs can be written and synced. What a reload then reads is durable.
-    fn probe_state_logs(&mut self, now: Now) -> Result<(), ApiError> {
+    fn probe_state_logs(&mut self, now: Now) -> Result<(), RequestError> {
         self.store.check_owner(now)?;
         let is_full = self
             .store

@@ -1,6 +1,6 @@
 //! Changes of topics that concern groups and transactions, which know a topic by its name.
 
-use crate::api::{ApiError, ConnectionId, Now, Payload, Response, Target};
+use crate::api::{ConnectionId, Now, Payload, RequestError, Response, Target};
 use crate::broker::configs::Overrides;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::registry::{TopicId, check_own_name};
@@ -18,7 +18,7 @@ impl<F: Fs> Coordinator<'_, F> {
         name: &[u8],
         configs: &[(&str, &str)],
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.create_topic(None, name, None, configs, now).map(drop)
     }
 
@@ -30,7 +30,7 @@ impl<F: Fs> Coordinator<'_, F> {
         partitions: Option<u32>,
         configs: &[(&str, &str)],
         now: Now,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         self.store.complete_making(name, now);
         self.store.check_create(name, partitions, configs)?;
         let name = check_own_name(name)?;
@@ -55,7 +55,7 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<TopicId, ApiError> {
+    ) -> Result<TopicId, RequestError> {
         let name = check_own_name(target.topic)?;
         self.store.complete_making(target.topic, now);
         let id = match self.store.topics.find(target.topic) {
@@ -90,7 +90,7 @@ impl<F: Fs> Coordinator<'_, F> {
     ///
     /// # Errors
     /// Why that cannot be written; the name is not free then.
-    fn forget_durably(&mut self, topic: &str, now: Now) -> Result<(), ApiError> {
+    fn forget_durably(&mut self, topic: &str, now: Now) -> Result<(), RequestError> {
         if crate::broker::is_internal(topic) {
             return Ok(());
         }
@@ -109,7 +109,7 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         name: &[u8],
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let own_name = check_own_name(name)?;
         self.store.complete_making(name, now);
         self.rebalance_grown();

@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use slab::Slab;
 
-use crate::api::{ApiError, CommitAnswer, ConnectionId, ErrorCode, counted, quoted};
+use crate::api::{CommitAnswer, ConnectionId, ErrorCode, RequestError, counted, quoted};
 
 use committed::Committed;
 use committed::offset_record::Place;
@@ -236,7 +236,7 @@ impl Groups {
         &mut self,
         group: &[u8],
         topic: &str,
-    ) -> Result<SubscriptionId, ApiError> {
+    ) -> Result<SubscriptionId, RequestError> {
         if let Some(id) = self.find(group, topic) {
             return Ok(id);
         }
@@ -244,7 +244,7 @@ impl Groups {
             self.drop_unused();
         }
         if self.subscriptions.len() >= SUBSCRIPTIONS_MAX {
-            return Err(ApiError::new(
+            return Err(RequestError::new(
                 ErrorCode::BadArgument,
                 format!(
                     "group {} in topic {topic} would exceed the limit of {SUBSCRIPTIONS_MAX} group-topic pairs",
@@ -392,7 +392,7 @@ impl Groups {
 }
 
 /// Checks the name of a new group.
-pub(super) fn check_name(group: &[u8]) -> Result<(), ApiError> {
+pub(super) fn check_name(group: &[u8]) -> Result<(), RequestError> {
     if (1..=NAME_BYTES_MAX).contains(&group.len()) {
         return Ok(());
     }
@@ -401,5 +401,5 @@ pub(super) fn check_name(group: &[u8]) -> Result<(), ApiError> {
         quoted(group),
         counted(group.len(), "byte")
     );
-    Err(ApiError::new(ErrorCode::BadArgument, message))
+    Err(RequestError::new(ErrorCode::BadArgument, message))
 }

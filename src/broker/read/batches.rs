@@ -4,10 +4,7 @@
 
 use std::rc::Rc;
 
-use crate::api::{
-    ApiError, ConnectionId, FetchPart, FetchSize, FetchedPart, Now, PartitionKey, Piece, SmallList,
-    Target,
-};
+use crate::api::{FetchPart, Now, PartitionKey, Piece, RequestError, SmallList, Target};
 use crate::broker::registry::TopicId;
 use crate::broker::store::Store;
 use crate::format::batch::HEAD_BYTES;
@@ -20,11 +17,8 @@ use super::batch_fetch::{BatchFetch, FetchOptions, Slot};
 use super::reader::Reader;
 use super::waiters::Wait;
 
-/// What each partition of a request gave.
-type Fetched = Vec<Result<FetchedPart, ApiError>>;
-
 /// The results of the slots that may have changed since the last response.
-pub(crate) type SlotResults = SmallList<(usize, Result<PartitionData, ApiError>)>;
+pub(crate) type SlotResults = SmallList<(usize, Result<PartitionData, RequestError>)>;
 
 /// The most bytes of records that one response holds in memory: converted, cached or copied ones. Clients fetch the rest next time.
 const MEMORY_BYTES_MAX: u64 = 2 * 1024 * 1024;
@@ -37,8 +31,8 @@ const COPY_BYTES_MAX: u64 = 8 * 1024;
 pub(crate) struct PartitionData {
     pub(crate) piece: Option<Piece>,
     /// How many offsets it spans.
-    records: u64,
-    has_more: bool,
+    pub(in crate::broker) records: u64,
+    pub(in crate::broker) has_more: bool,
     pub(crate) high_watermark: i64,
     pub(crate) log_start: i64,
     pub(crate) last_stable_offset: i64,
@@ -61,38 +55,6 @@ pub(in crate::broker) struct Room {
 type LastTopic = Option<(Rc<str>, TopicId)>;
 
 impl<F: Fs> Store<F> {
-    /// Reads batches of many partitions. `None`: there is not enough yet, and `Broker::resume_fetch` gives the answer once the connection is
-    /// named by `Broker::next_ready`.
-    pub(in crate::broker) fn fetch_batches(
-        &mut self,
-        connection: ConnectionId,
-        parts: Vec<FetchPart>,
-        size: FetchSize,
-        now: Now,
-    ) -> Option<Fetched> {
-        self.waiters.fetches.close(connection);
-        let options = FetchOptions {
-            size,
-            isolation: Isolation::Uncommitted,
-            is_session: false,
-            first_slot: None,
-            client: 0,
-        };
-        let changes = parts.into_iter().map(Some).enumerate().collect();
-        self.start_fetch(Reader::new(connection), changes, options, now)
-            .map(without_slots)
-    }
-
-    /// The answer to the request that a connection has parked; `None` where it waits on.
-    pub(in crate::broker) fn resume_fetch(
-        &mut self,
-        connection: ConnectionId,
-        now: Now,
-    ) -> Option<Fetched> {
-        self.poll_fetch(Reader::new(connection), now)
-            .map(without_slots)
-    }
-
     /// Sets or frees slots of the connection's fetch, and reads. `None` if the fetch waits for [`Self::poll_fetch`].
     pub(in crate::broker) fn start_fetch(
         &mut self,
@@ -175,7 +137,7 @@ impl<F: Fs> Store<F> {
         &self,
         part: &FetchPart,
         last: &mut LastTopic,
-    ) -> Result<PartitionKey, ApiError> {
+    ) -> Result<PartitionKey, RequestError> {
         work::charge(work::ITEM);
         let topic = part.topic.as_bytes();
         if !last
@@ -311,7 +273,7 @@ impl<F: Fs> Store<F> {
         (offset, max_bytes): (i64, u64),
         isolation: Isolation,
         room: &mut Room,
-    ) -> Result<PartitionData, ApiError> {
+    ) -> Result<PartitionData, RequestError> {
         self.check_range(key, offset)?;
         let log = &mut self.written(key)?.log;
         let mut data = PartitionData {
@@ -410,19 +372,4 @@ fn prepare_next_request(fetch: &mut BatchFetch, results: &SlotResults) {
             }
         }
     }
-}
-
-fn without_slots(results: SlotResults) -> Fetched {
-    results
-        .into_iter()
-        .map(|(_, result)| {
-            result.map(|data| FetchedPart {
-                pieces: data.piece.into_iter().collect(),
-                records: data.records,
-                has_more: data.has_more,
-                high_watermark: data.high_watermark,
-                log_start: data.log_start,
-            })
-        })
-        .collect()
 }

@@ -7,8 +7,8 @@
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, Browsed, ConnectionId, CrcMode, ErrorCode, IndexRow, IndexRows, Now, OffsetSpec,
-    PartitionKey, PartitionOverview, RecordState, RetentionOutlook, SegmentOverview, Stretch,
+    Browsed, ConnectionId, CrcMode, ErrorCode, IndexRow, IndexRows, Now, OffsetSpec, PartitionKey,
+    PartitionOverview, RecordState, RequestError, RetentionOutlook, SegmentOverview, Stretch,
     Target,
 };
 use crate::broker::errors;
@@ -31,43 +31,17 @@ pub fn contents<'r>(record: &Record<'r>) -> impl Iterator<Item = &'r [u8]> {
 }
 
 impl<F: Fs> Store<F> {
-    /// The offset that a reader means: one from the earliest to the latest.
-    ///
-    /// # Errors
-    /// No such partition, or `OFFSET_OUT_OF_RANGE`.
-    pub(in crate::broker) fn resolve(
-        &mut self,
-        target: Target<'_>,
-        spec: OffsetSpec,
-        now: Now,
-    ) -> Result<i64, ApiError> {
-        self.resolve_isolated(Isolation::Committed, target, spec, now)
-    }
-
     pub(in crate::broker) fn resolve_isolated(
         &mut self,
         isolation: Isolation,
         target: Target<'_>,
         spec: OffsetSpec,
         now: Now,
-    ) -> Result<i64, ApiError> {
+    ) -> Result<i64, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let offset = self.offset_of(key, spec, isolation, now)?;
         self.check_range(key, offset)?;
         Ok(offset)
-    }
-
-    /// Looks through a stretch of a partition for records that are wanted. What is damaged or was deleted is passed over, and told.
-    ///
-    /// # Errors
-    /// No such partition, an offset behind its end, or a failure of the disk.
-    pub(in crate::broker) fn browse(
-        &mut self,
-        target: Target<'_>,
-        stretch: Stretch,
-        is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
-    ) -> Result<Browsed, ApiError> {
-        self.browse_as(Reader::new(ConnectionId(0)), target, stretch, is_wanted)
     }
 
     pub(in crate::broker) fn browse_as(
@@ -76,7 +50,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         stretch: Stretch,
         is_wanted: impl Fn(&StoredRecord<'_>) -> bool,
-    ) -> Result<Browsed, ApiError> {
+    ) -> Result<Browsed, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let (isolation, in_parts) = (reader.isolation, reader.takes_parts());
         let log = &mut self.written(key)?.log;
@@ -127,13 +101,13 @@ impl<F: Fs> Store<F> {
         topic: &[u8],
         partitions: impl Iterator<Item = u32>,
         until: Duration,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let keys = partitions.map(|number| {
             let partition = Some(number);
             let found = self.find_partition(Target { topic, partition });
             found.map(|(key, _)| key)
         });
-        let keys = keys.collect::<Result<Vec<PartitionKey>, ApiError>>()?;
+        let keys = keys.collect::<Result<Vec<PartitionKey>, RequestError>>()?;
         self.waiters.check_room(keys.len())?;
         self.waiters.park(connection, Wait::News(keys), Some(until));
         Ok(())
@@ -148,11 +122,12 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         segment: i64,
         max: u64,
-    ) -> Result<IndexRows, ApiError> {
+    ) -> Result<IndexRows, RequestError> {
         let rows = self.ask_log(target, |log| log.index_rows(segment, max))?;
         rows.ok_or_else(|| {
-            let words = format!("no segment begins at {segment}; SEGMENTS lists the segments");
-            ApiError::new(ErrorCode::OffsetOutOfRange, words)
+            let words = format!("no segment begins at {segment}");
+            RequestError::new(ErrorCode::OffsetOutOfRange, words)
+                .with_advice("; SEGMENTS lists the segments")
         })
     }
 
@@ -165,7 +140,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         segment: i64,
         offset: i64,
-    ) -> Result<Vec<IndexRow>, ApiError> {
+    ) -> Result<Vec<IndexRow>, RequestError> {
         self.ask_log(target, |log| log.index_probes(segment, offset))
     }
 
@@ -178,7 +153,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         segment: i64,
         timestamp: i64,
-    ) -> Result<Option<(u64, u64)>, ApiError> {
+    ) -> Result<Option<(u64, u64)>, RequestError> {
         self.ask_log(target, |log| log.time_row(segment, timestamp))
     }
 
@@ -190,7 +165,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         target: Target<'_>,
         base: Option<i64>,
-    ) -> Result<Option<SegmentOverview>, ApiError> {
+    ) -> Result<Option<SegmentOverview>, RequestError> {
         self.ask_log(target, |log| {
             let Some(base) = log.segment_after(base) else {
                 return Ok(None);
@@ -208,7 +183,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn retention_outlook(
         &mut self,
         target: Target<'_>,
-    ) -> Result<Option<RetentionOutlook>, ApiError> {
+    ) -> Result<Option<RetentionOutlook>, RequestError> {
         self.ask_log(target, Log::retention_outlook)
     }
 
@@ -219,7 +194,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn partition_overview(
         &self,
         target: Target<'_>,
-    ) -> Result<PartitionOverview, ApiError> {
+    ) -> Result<PartitionOverview, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let found = self.partitions.get(key);
         let partition = found.ok_or_else(errors::topic_is_gone)?;
@@ -245,7 +220,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         target: Target<'_>,
         ask: impl FnOnce(&mut Log<F>) -> Result<T, Error>,
-    ) -> Result<T, ApiError> {
+    ) -> Result<T, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let answer = ask(&mut self.written(key)?.log);
         answer.map_err(|error| self.explain_error(key, &error))

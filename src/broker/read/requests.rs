@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, CrcMode, Now, OffsetSpec, PartitionKey, Portion, Response, TailEvent, Target,
+    CrcMode, Now, OffsetSpec, PartitionKey, Portion, RequestError, Response, TailEvent, Target,
     TimeSpec,
 };
 use crate::broker::store::Store;
@@ -28,13 +28,13 @@ const MIN_BYTES_RANGES: usize = 64;
 
 #[derive(Debug)]
 pub(in crate::broker) struct ReadError {
-    pub(in crate::broker) error: ApiError,
+    pub(in crate::broker) error: RequestError,
     /// Whether it ends once a file descriptor is free or a transaction index is rebuilt.
     pub(in crate::broker) is_transient: bool,
 }
 
-impl From<ApiError> for ReadError {
-    fn from(error: ApiError) -> Self {
+impl From<RequestError> for ReadError {
+    fn from(error: RequestError) -> Self {
         Self {
             error,
             is_transient: false,
@@ -47,7 +47,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn written(
         &mut self,
         key: PartitionKey,
-    ) -> Result<&mut Partition<F>, ApiError> {
+    ) -> Result<&mut Partition<F>, RequestError> {
         let error = match self.partitions.get_mut(key) {
             None => return Err(errors::topic_is_gone()),
             Some(partition) if partition.log.is_offline() => {
@@ -69,7 +69,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         key: PartitionKey,
         error: &Error,
-    ) -> ApiError {
+    ) -> RequestError {
         self.read_error(key, error).error
     }
 
@@ -109,7 +109,7 @@ impl<F: Fs> Store<F> {
         spec: OffsetSpec,
         isolation: Isolation,
         now: Now,
-    ) -> Result<i64, ApiError> {
+    ) -> Result<i64, RequestError> {
         let log = &mut self.written(key)?.log;
         let (earliest, latest) = (log.log_start_offset(), log.read_end(isolation));
         let found = match spec {
@@ -132,7 +132,7 @@ impl<F: Fs> Store<F> {
         spec: OffsetSpec,
         isolation: Isolation,
         now: Now,
-    ) -> Result<Position, ApiError> {
+    ) -> Result<Position, RequestError> {
         let (key, number) = self.find_partition(target)?;
         let offset = self.offset_of(key, spec, isolation, now)?;
         Ok(Position {
@@ -150,7 +150,7 @@ impl<F: Fs> Store<F> {
         from: OffsetSpec,
         (max_records, crc): (u64, CrcMode),
         (wait, now): (Duration, Now),
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         let at = self.position(target, from, reader.isolation, now)?;
         let parked = Parked::Read {
             at,
@@ -172,7 +172,7 @@ impl<F: Fs> Store<F> {
         from: OffsetSpec,
         portion: Portion,
         (wait, now): (Duration, Now),
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         let at = self.position(target, from, reader.isolation, now)?;
         let portion = Portion {
             max_bytes: portion.max_bytes.min(self.settings.max_fetch_bytes),
@@ -192,7 +192,7 @@ impl<F: Fs> Store<F> {
         reader: Reader<'_>,
         mut parked: Parked,
         (wait, now): (Duration, Now),
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         let before = parked;
         let answer = self.try_answer(reader, &mut parked, wait.is_zero());
         let must_retry = answer.as_ref().is_err_and(|failure| failure.is_transient);
@@ -298,7 +298,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// SYNC, once its round is over.
-    fn try_sync(&self, round: u64) -> Result<Option<Response>, ApiError> {
+    fn try_sync(&self, round: u64) -> Result<Option<Response>, RequestError> {
         if self.durability.rounds.is_over(round) {
             self.sync_result().map(|()| Some(Response::Done))
         } else {
@@ -310,7 +310,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         key: PartitionKey,
         offset: i64,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let checked = self.written(key)?.log.check_range(offset);
         checked.map_err(|error| self.explain_error(key, &error))
     }
@@ -360,7 +360,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         reader: Reader<'_>,
         target: Target<'_>,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, RequestError> {
         let isolation = reader.isolation;
         let keys = self.find_partitions(target)?;
         if let &[key] = keys.as_slice() {
@@ -385,7 +385,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         time: TimeSpec,
         now: Now,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, RequestError> {
         let timestamp = timestamp_of(time, now);
         self.ask_log(target, |log| {
             log.offset_at_time_isolated(reader.isolation, timestamp)
@@ -399,7 +399,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         from: OffsetSpec,
         now: Now,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, RequestError> {
         let at = self.position(target, from, Isolation::Uncommitted, now)?;
         let explanation = Box::new(self.ask_log(target, |log| log.explain(at.offset))?);
         Ok(Response::Explained {
@@ -426,7 +426,10 @@ impl<F: Fs> Store<F> {
     }
 
     /// SEGMENTS.
-    pub(in crate::broker) fn segments(&mut self, target: Target<'_>) -> Result<Response, ApiError> {
+    pub(in crate::broker) fn segments(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Response, RequestError> {
         self.ask_log(target, Log::segments).map(Response::Segments)
     }
 }

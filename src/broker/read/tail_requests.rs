@@ -3,7 +3,8 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    ApiError, ConnectionId, CrcMode, Now, OffsetSpec, PartitionKey, Response, TailEvent, TailFrom,
+    ConnectionId, CrcMode, Now, OffsetSpec, PartitionKey, RequestError, Response, TailEvent,
+    TailFrom,
 };
 use crate::broker::store::Store;
 use crate::fs::Fs;
@@ -26,7 +27,7 @@ impl<F: Fs> Store<F> {
         reader: Reader<'_>,
         from: TailFrom<'_>,
         now: Now,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         let isolation = reader.isolation;
         let mut positions = Vec::new();
         let mut lookups = None;
@@ -81,14 +82,6 @@ impl<F: Fs> Store<F> {
         Ok(Outcome::Streaming(Response::Tailing(begin)))
     }
 
-    /// The partition, its number and the offset that a tail reads next. Tails at the same place share their encoded records.
-    pub(in crate::broker) fn tail_position(
-        &mut self,
-        connection: ConnectionId,
-    ) -> Option<(PartitionKey, u32, i64)> {
-        self.next_of_tail(Reader::new(connection))
-    }
-
     pub(in crate::broker) fn next_of_tail(
         &mut self,
         reader: Reader<'_>,
@@ -141,7 +134,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Continues with the [`Lookups`] of a tail, and wakes it again if some are left.
-    fn look_up_starts(&mut self, reader: Reader<'_>) -> Result<(), ApiError> {
+    fn look_up_starts(&mut self, reader: Reader<'_>) -> Result<(), RequestError> {
         let budget = Budget::new(work::PHASE / 2);
         while let Some(tail) = self.tail_mut(reader.connection)
             && let Some(lookups) = &mut tail.lookups
@@ -236,7 +229,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn end_tail(
         &mut self,
         connection: ConnectionId,
-        error: ApiError,
+        error: RequestError,
     ) -> Resumed {
         self.waiters.remove(connection);
         Resumed::Ended(self.refusal(error))

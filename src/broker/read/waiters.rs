@@ -12,7 +12,9 @@ use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::api::{ApiError, ConnectionId, CrcMode, ErrorCode, MemberAnswer, PartitionKey, Portion};
+use crate::api::{
+    ConnectionId, CrcMode, ErrorCode, MemberAnswer, PartitionKey, Portion, RequestError,
+};
 use crate::storage::ReadLimits;
 
 use super::batch_fetch::{ByConnection, Fetches};
@@ -70,7 +72,7 @@ pub(in crate::broker) struct Waiter {
     /// When it gets what there is, by the monotonic clock.
     pub(in crate::broker) deadline: Option<Duration>,
     /// Why it must end, whatever it waits for.
-    pub(in crate::broker) ended: Option<ApiError>,
+    pub(in crate::broker) ended: Option<RequestError>,
     /// Whether it stands in `ready`.
     is_ready: bool,
 }
@@ -150,13 +152,13 @@ impl Waiters {
     }
 
     /// Refuses a reader of so many partitions if it would exceed the limit.
-    pub(super) fn check_room(&self, partitions: usize) -> Result<(), ApiError> {
+    pub(super) fn check_room(&self, partitions: usize) -> Result<(), RequestError> {
         let total = self.by_partition.len() + self.queued.len() + partitions;
         if partitions > 1 && total > FOLLOWED_MAX {
             let message = format!(
                 "the number of partitions that readers follow would be {total}, above {FOLLOWED_MAX}; follow one partition, or stop other readers"
             );
-            return Err(ApiError::new(ErrorCode::BadArgument, message));
+            return Err(RequestError::new(ErrorCode::BadArgument, message));
         }
         Ok(())
     }
@@ -353,7 +355,7 @@ impl Waiters {
     }
 
     /// The partition is gone: everybody who waits for it ends with the error. Its key may be given anew.
-    pub(in crate::broker) fn end(&mut self, key: PartitionKey, error: &ApiError) {
+    pub(in crate::broker) fn end(&mut self, key: PartitionKey, error: &RequestError) {
         self.wake_fetches(key);
         self.wake_all_queued(key);
         if self.is_woken.remove(&key) {
@@ -373,7 +375,7 @@ impl Waiters {
     }
 
     /// Every tail that follows the partition ends with the error.
-    pub(in crate::broker) fn end_tails(&mut self, key: PartitionKey, error: &ApiError) {
+    pub(in crate::broker) fn end_tails(&mut self, key: PartitionKey, error: &RequestError) {
         let mut last = None;
         while let Some((connection, _)) = self.waiter_after(key, last) {
             last = Some(connection);
@@ -387,7 +389,7 @@ impl Waiters {
     }
 
     /// One connection ends with the error, whatever it waits for.
-    pub(in crate::broker) fn end_one(&mut self, connection: ConnectionId, error: ApiError) {
+    pub(in crate::broker) fn end_one(&mut self, connection: ConnectionId, error: RequestError) {
         self.set_deadline(connection, None);
         let Some(waiter) = self.connections.get_mut(&connection) else {
             return;

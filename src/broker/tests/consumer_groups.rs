@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::members::join;
 use super::*;
 use crate::api::{
-    CommittedOffset, GroupFault, GroupKind, GroupState, Heartbeat, HeartbeatFault, MemberAnswer,
-    Membership, PartitionSet,
+    Code, CommittedOffset, GroupFault, GroupKind, GroupState, Heartbeat, HeartbeatFault,
+    MemberAnswer, Membership, PartitionSet,
 };
 
 /// The epoch, and the assigned partition numbers if they were sent.
@@ -46,7 +46,10 @@ fn send(rig: &mut Rig, request: Heartbeat<'_>) -> Reply {
         rig.clock.now(),
     );
     rig.turn();
-    let reply = reply.map_err(|(fault, _)| fault)?;
+    let reply = reply.map_err(|error| match error.code {
+        Code::Heartbeat(fault) => fault,
+        _ => panic!("{error}"),
+    })?;
     Ok((
         reply.epoch,
         reply

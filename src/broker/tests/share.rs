@@ -435,7 +435,7 @@ fn malformed_durations_are_refused() {
         );
         assert_eq!(
             result.unwrap_err().code,
-            ErrorCode::InvalidConfig.into(),
+            ErrorCode::InvalidConfig,
             "{duration}"
         );
     }

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ConnectionId, ErrorCode, Now, Response, Target, counted};
+use crate::api::{ConnectionId, ErrorCode, Now, RequestError, Response, Target, counted};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3};
@@ -23,7 +23,7 @@ impl<F: Fs> Store<F> {
         name: &[u8],
         configs: &[(&str, &str)],
         now: Now,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, RequestError> {
         check_own_name(name)?;
         self.look_at_owner(now)?;
         self.complete_making(name, now);
@@ -64,14 +64,14 @@ impl<F: Fs> Store<F> {
         &self,
         level: Level,
         changes: &[(&str, &str)],
-    ) -> Result<Defaults, ApiError> {
+    ) -> Result<Defaults, RequestError> {
         let altered = self.defaults_by_source.altered(level, changes)?;
         let broker = &altered.merged();
         let check = |topic| InForce { broker, topic }.check();
         check(None)?;
         for topic in self.topics.iter() {
             check(Some(&topic.overrides)).map_err(|error| {
-                ApiError::new(error.code, format!("for one topic, {}", error.message))
+                RequestError::new(error.code, format!("for one topic, {}", error.message))
             })?;
         }
         Ok(altered)
@@ -82,7 +82,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         new: Defaults,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         // Partitions that are being created have the old defaults.
         self.complete_makings(now);
         let (files, text) = (self.data_dir.checkpoints(), new.text());
@@ -151,14 +151,14 @@ impl<F: Fs> Store<F> {
         name: &[u8],
         count: u32,
         now: Now,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         check_own_name(name)?;
         self.complete_making(name, now);
         let (id, topic) = self.find_topic(name)?;
         let from = topic.partition_count();
         let name = topic.name.to_string();
         if count <= from {
-            return Err(ApiError::new(
+            return Err(RequestError::new(
                 ErrorCode::BadArgument,
                 format!(
                     "{name} has {} already, and cannot have {count}: the count can only increase; use {} or more",
@@ -250,7 +250,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         offset: i64,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         check_own_name(target.topic)?;
         let (key, _) = self.find_partition(target)?;
         let log = &mut self.written(key)?.log;
@@ -282,7 +282,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         offset: i64,
         now: Now,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, RequestError> {
         check_own_name(target.topic)?;
         let (key, _) = self.find_partition(target)?;
         let log = &mut self.written(key)?.log;

@@ -2,11 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::HashMap;
-
 use crate::api::{
-    ApiError, ConfigSource, ErrorCode, GroupProgress, PartitionFigures, PartitionKey,
-    ProducerDescription, Target,
+    ConfigSource, ErrorCode, GroupProgress, PartitionFigures, PartitionKey, ProducerDescription,
+    RequestError, Target,
 };
 use crate::broker::configs::Overrides;
 use crate::broker::errors;
@@ -28,12 +26,6 @@ impl<F: Fs> Store<F> {
     /// What tells a topic from an earlier one of its name.
     pub(in crate::broker) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
         Some(self.topics.named(topic)?.uuid)
-    }
-
-    /// Every topic by what tells it from others.
-    pub(in crate::broker) fn topics_by_uuid(&self) -> HashMap<TopicUuid, &str> {
-        let topics = self.topics.iter();
-        topics.map(|topic| (topic.uuid, &*topic.name)).collect()
     }
 
     /// Every topic with the number of its partitions.
@@ -85,7 +77,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Readers of a whole topic skip its offline partitions. This refuses them if there is no other.
-    pub(in crate::broker) fn check_any_online(&mut self, topic: &[u8]) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_any_online(&mut self, topic: &[u8]) -> Result<(), RequestError> {
         let keys = &self.find_topic(topic)?.1.partitions;
         match keys.first() {
             Some(&first) if keys.iter().all(|&key| self.is_offline(key)) => {
@@ -99,7 +91,7 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// No such partition.
-    pub(in crate::broker) fn deletes_old(&self, target: Target<'_>) -> Result<bool, ApiError> {
+    pub(in crate::broker) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
         Ok(partition.log.config().cleanup.deletes())
@@ -129,11 +121,12 @@ impl<F: Fs> Store<F> {
         name: &[u8],
         partitions: Option<u32>,
         configs: &[(&str, &str)],
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let name = check_own_name(name)?;
         if self.topics.find(name.as_bytes()).is_some() {
-            let words = format!("topic {name} already exists; DESCRIBE {name} shows it");
-            return Err(ApiError::new(ErrorCode::TopicExists, words));
+            let words = format!("topic {name} already exists");
+            return Err(RequestError::new(ErrorCode::TopicExists, words)
+                .with_advice(format!("; DESCRIBE {name} shows it")));
         }
         let overrides = Overrides::of_topic(configs.iter().copied())?;
         self.check_overrides(&Overrides::default(), &overrides)?;
@@ -149,7 +142,7 @@ impl<F: Fs> Store<F> {
         &self,
         name: &[u8],
         count: u32,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let name = check_own_name(name)?;
         let (_, topic) = self.find_topic(name.as_bytes())?;
         let growth = Growth::PartitionsFrom(topic.partition_count());
@@ -164,7 +157,7 @@ impl<F: Fs> Store<F> {
         &self,
         name: &[u8],
         configs: &[(&str, &str)],
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         check_own_name(name)?;
         let (_, topic) = self.find_topic(name)?;
         let overrides = topic.overrides.altered(configs)?;
@@ -201,7 +194,7 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    pub(in crate::broker) fn topic_name(&self, name: &[u8]) -> Result<String, ApiError> {
+    pub(in crate::broker) fn topic_name(&self, name: &[u8]) -> Result<String, RequestError> {
         Ok(self.find_topic(name)?.1.name.to_string())
     }
 
@@ -209,7 +202,7 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// The system has no random numbers.
-    pub(in crate::broker) fn new_producer_id(&self) -> Result<i64, ApiError> {
+    pub(in crate::broker) fn new_producer_id(&self) -> Result<i64, RequestError> {
         random_id().map_err(|error| errors::of_system(&error))
     }
 
@@ -220,7 +213,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn largest_timestamp(
         &mut self,
         target: Target<'_>,
-    ) -> Result<Option<i64>, ApiError> {
+    ) -> Result<Option<i64>, RequestError> {
         self.ask_log(target, Log::largest_of_all)
     }
 
@@ -228,7 +221,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn describe_producers(
         &mut self,
         target: Target<'_>,
-    ) -> Result<Vec<ProducerDescription>, ApiError> {
+    ) -> Result<Vec<ProducerDescription>, RequestError> {
         let (key, _) = self.find_partition(target)?;
         let log = &self.written(key)?.log;
         let open = log.open_transactions().map(|open| (open.producer, -1, -1));

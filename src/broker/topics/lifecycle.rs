@@ -9,7 +9,9 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{ApiError, ConnectionId, ErrorCode, Now, PartitionKey, Payload, Verdict, counted};
+use crate::api::{
+    ConnectionId, ErrorCode, Now, PartitionKey, Payload, RequestError, Verdict, counted,
+};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::Record;
@@ -48,7 +50,7 @@ impl<F: Fs> Store<F> {
         name: &str,
         partitions: u32,
         overrides: Overrides,
-    ) -> Result<Outcome, ApiError> {
+    ) -> Result<Outcome, RequestError> {
         let file = new_topic_file(name, partitions, &overrides)?;
         let begun = self.data_dir.begin_topic(&file);
         let is_new = begun.map_err(|error| self.refuse_creation(name, &error))?;
@@ -62,7 +64,7 @@ impl<F: Fs> Store<F> {
         partitions: u32,
         overrides: &Overrides,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.look_at_owner(now)?;
         self.check_served(name.as_bytes())?;
         self.check_limits(name, partitions, Growth::Topic)?;
@@ -71,7 +73,7 @@ impl<F: Fs> Store<F> {
             .map_err(|error| errors::of_system(&error))
     }
 
-    fn refuse_creation(&mut self, name: &str, error: &CreateError) -> ApiError {
+    fn refuse_creation(&mut self, name: &str, error: &CreateError) -> RequestError {
         if matches!(error, CreateError::Storage(_)) {
             self.removals.unfinished_creations.push(name.to_owned());
         }
@@ -93,7 +95,7 @@ impl<F: Fs> Store<F> {
         partitions: u32,
         overrides: Overrides,
         now: Now,
-    ) -> Result<TopicId, ApiError> {
+    ) -> Result<TopicId, RequestError> {
         let file = new_topic_file(name, partitions, &overrides)?;
         let created = self.data_dir.create_topic(&file);
         created.map_err(|error| self.refuse_creation(name, &error))?;
@@ -117,8 +119,8 @@ impl<F: Fs> Store<F> {
         name: &str,
         partitions: u32,
         growth: Growth,
-    ) -> Result<(), ApiError> {
-        let refuse = |words: String| Err(ApiError::new(ErrorCode::BadArgument, words));
+    ) -> Result<(), RequestError> {
+        let refuse = |words: String| Err(RequestError::new(ErrorCode::BadArgument, words));
         if !(1..=PARTITIONS_MAX).contains(&partitions) {
             return refuse(format!(
                 "{name} cannot have {}; 1 to {PARTITIONS_MAX} are possible",
@@ -186,15 +188,15 @@ impl<F: Fs> Store<F> {
         partition: Option<u32>,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let partitions = self.in_force(None).partitions();
         if let Some(number) = partition.filter(|&number| number >= partitions) {
-            return Err(ApiError::new(
+            return Err(RequestError::new(
                 ErrorCode::UnknownPartition,
                 format!(
-                    "{name}/{number} does not exist: num.partitions={partitions} is what a new topic gets; CREATE {name} partitions=<n> makes more"
+                    "{name}/{number} does not exist: num.partitions={partitions} is what a new topic gets"
                 ),
-            ));
+            ).with_advice(format!("; CREATE {name} partitions=<n> makes more")));
         }
         let config = self.in_force(None).log_config();
         let number = partition.unwrap_or(0);
@@ -238,7 +240,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn mark_deleted(
         &mut self,
         name: &str,
-    ) -> Result<(TopicId, Deletion), ApiError> {
+    ) -> Result<(TopicId, Deletion), RequestError> {
         let (id, _) = self.find_topic(name.as_bytes())?;
         self.abort_cleaning(id, Duration::ZERO);
         self.settle_logs(id);
@@ -344,7 +346,7 @@ impl<F: Fs> Store<F> {
             },
             Some(failure) => Verdict {
                 good_below: failure.good_below,
-                error: Some(failure.error),
+                error: Some(failure.error.into()),
             },
         };
         self.partitions.decide(key, verdict);
@@ -371,7 +373,7 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// The topic then takes no appends.
     #[cold]
-    pub(in crate::broker) fn restore_topic(&mut self, id: TopicId) -> Result<(), ApiError> {
+    pub(in crate::broker) fn restore_topic(&mut self, id: TopicId) -> Result<(), RequestError> {
         let Some(topic) = self.topics.get_mut(id) else {
             return Ok(());
         };
@@ -418,7 +420,7 @@ fn new_topic_file(
     name: &str,
     partitions: u32,
     overrides: &Overrides,
-) -> Result<TopicFile, ApiError> {
+) -> Result<TopicFile, RequestError> {
     let uuid = new_topic_id().map_err(|error| errors::of_system(&error))?;
     Ok(topic_file((name, uuid), partitions, overrides))
 }

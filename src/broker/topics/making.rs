@@ -4,7 +4,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ConnectionId, Now};
+use crate::api::{ConnectionId, Now, RequestError};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::storage::data_dir::{TopicFile, derived_id};
@@ -210,7 +210,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// What is there so far goes again.
-    fn take_back_making(&mut self, making: Making<F>, error: ApiError) {
+    fn take_back_making(&mut self, making: Making<F>, error: RequestError) {
         drop(making.logs);
         let name = making.file.name;
         match making.before {

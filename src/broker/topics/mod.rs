@@ -8,8 +8,8 @@ pub(super) mod lifecycle;
 pub(super) mod making;
 
 use crate::api::{
-    ApiError, ConfigSource, ErrorCode, Now, PartitionHealth, Payload, Response, Target, TopicInfo,
-    TopicSummary, Traffic, counted,
+    ConfigSource, ErrorCode, Now, PartitionHealth, Payload, RequestError, Response, Target,
+    TopicInfo, TopicSummary, Traffic, counted,
 };
 use crate::broker::store::Store;
 use crate::fs::Fs;
@@ -32,7 +32,7 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.check_served(target.topic)?;
         self.check_first_append(
             check_own_name(target.topic)?,
@@ -48,7 +48,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Whether a topic's overrides may change from `old` to `new`. Lists that do not grow are accepted even above their limit.
-    fn check_overrides(&self, old: &Overrides, new: &Overrides) -> Result<(), ApiError> {
+    fn check_overrides(&self, old: &Overrides, new: &Overrides) -> Result<(), RequestError> {
         self.in_force(Some(new)).check()?;
         let more = new.text_bytes().saturating_sub(old.text_bytes());
         if more == 0 {
@@ -59,7 +59,7 @@ impl<F: Fs> Store<F> {
         if more <= left {
             return Ok(());
         }
-        Err(ApiError::new(
+        Err(RequestError::new(
             ErrorCode::InvalidConfig,
             format!(
                 "the lists of throttled replicas would grow by {}, but all topics share {} MiB for them, with {} left; \
@@ -72,7 +72,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Raises the directory's format if a topic file with these overrides needs it.
-    fn allow_settings(&self, overrides: &Overrides) -> Result<(), ApiError> {
+    fn allow_settings(&self, overrides: &Overrides) -> Result<(), RequestError> {
         if !overrides.needs_format_3() {
             return Ok(());
         }
@@ -127,7 +127,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// DESCRIBE.
-    pub(super) fn describe_topic(&self, name: &[u8]) -> Result<Response, ApiError> {
+    pub(super) fn describe_topic(&self, name: &[u8]) -> Result<Response, RequestError> {
         let (_, topic) = self.find_topic(name)?;
         let configs: Vec<(_, _, ConfigSource)> = self.in_force(Some(&topic.overrides)).describe();
         let partitions = self.partitions_of(topic);

@@ -18,8 +18,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, ConnectionId, Now, PartitionKey, RequestError, TxnDescription, TxnError, TxnMetrics,
-    TxnState, quoted,
+    ConnectionId, Now, PartitionKey, RequestError, TxnDescription, TxnError, TxnMetrics, TxnState,
+    quoted,
 };
 use crate::clock::{Warnings, earliest};
 use crate::record::TxnOutcome;
@@ -40,7 +40,7 @@ pub(in crate::broker) struct Unsettled {
     /// Whether its record must be written.
     pub(in crate::broker) is_dirty: bool,
     /// Why the last attempt to store its markers failed.
-    pub(in crate::broker) error: Option<ApiError>,
+    pub(in crate::broker) error: Option<RequestError>,
     pub(in crate::broker) pass: Option<MarkerPass>,
 }
 
@@ -57,7 +57,7 @@ pub(in crate::broker) struct MarkerPass {
     pub(in crate::broker) first_turn: u64,
     pub(in crate::broker) partitions: std::vec::IntoIter<PartitionKey>,
     /// The first failure.
-    pub(in crate::broker) error: Option<ApiError>,
+    pub(in crate::broker) error: Option<RequestError>,
 }
 
 /// All transactional ids.

@@ -1,6 +1,6 @@
 //! `message.timestamp.before.max.ms`: refuses records whose timestamps are too old.
 
-use crate::api::{ApiError, ErrorCode, Now, PartitionKey, Payload};
+use crate::api::{ErrorCode, Now, PartitionKey, Payload, RequestError};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::NO_TIMESTAMP;
@@ -13,7 +13,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let topic = self
             .partitions
             .get(key)
@@ -30,7 +30,7 @@ impl<F: Fs> Store<F> {
         max_ms: i64,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let earliest = now.wall_ms.saturating_sub(max_ms);
         let oldest = match *payload {
             Payload::Record { timestamp, .. } => timestamp.filter(|&time| time != NO_TIMESTAMP),
@@ -43,7 +43,7 @@ impl<F: Fs> Store<F> {
                 .and_then(|batch| batch.min_timestamp),
         };
         match oldest {
-            Some(timestamp) if timestamp < earliest => Err(ApiError::new(
+            Some(timestamp) if timestamp < earliest => Err(RequestError::new(
                 ErrorCode::InvalidTimestamp,
                 format!(
                     "timestamp {timestamp} is earlier than {earliest}, the broker's clock minus message.timestamp.before.max.ms"

@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, Batch, Now, PartitionKey, Payload, Run};
+use crate::api::{ApiError, Batch, Now, PartitionKey, Payload, RequestError, Run};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{PlainRecord, Record};
@@ -21,7 +21,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<Run, ApiError> {
+    ) -> Result<Run, RequestError> {
         if self.durability.dirty.is_empty() {
             self.last_heard = now.mono;
             self.context.note_time(now);
@@ -34,7 +34,7 @@ impl<F: Fs> Store<F> {
 
     /// The first step of every append, before its topic may be created or altered: checks that the directory is ours, writable and has room.
     #[inline]
-    pub(in crate::broker) fn begin_append(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn begin_append(&mut self, now: Now) -> Result<(), RequestError> {
         if !self.durability.has_checked_appends || self.ownership.is_refused() {
             self.last_heard = now.mono;
             self.context.note_time(now);
@@ -45,7 +45,7 @@ impl<F: Fs> Store<F> {
 
     /// The last step before an append is stored. Later appends of the turn skip the checks of [`Self::begin_append`].
     #[inline]
-    pub(in crate::broker) fn add_append(&mut self, key: PartitionKey) -> Result<(), ApiError> {
+    pub(in crate::broker) fn add_append(&mut self, key: PartitionKey) -> Result<(), RequestError> {
         self.durability.has_checked_appends = true;
         self.add_to_flush(key).map(drop)
     }
@@ -55,7 +55,7 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn add_to_flush(
         &mut self,
         key: PartitionKey,
-    ) -> Result<&mut Partition<F>, ApiError> {
+    ) -> Result<&mut Partition<F>, RequestError> {
         let partition = self
             .partitions
             .get_mut(key)
@@ -78,7 +78,7 @@ impl<F: Fs> Store<F> {
         first: &Payload<'p>,
         more: impl Iterator<Item = PlainRecord<'p>>,
         now: Now,
-    ) -> (Option<Run>, Option<ApiError>) {
+    ) -> (Option<Run>, Option<RequestError>) {
         let Some(partition) = self.partitions.get_mut(route.key) else {
             return (None, None);
         };
@@ -146,7 +146,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
         batch: &Batch<'_>,
         now: Now,
-    ) -> Result<i64, ApiError> {
+    ) -> Result<i64, RequestError> {
         let max = self.settings.max_batch_bytes;
         if u64::try_from(batch.bytes.len()).is_ok_and(|bytes| bytes > max) {
             return Err(errors::batch_too_large(batch.bytes.len(), max));
@@ -169,7 +169,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         key: PartitionKey,
         error: &Error,
-    ) -> ApiError {
+    ) -> RequestError {
         match error {
             Error::Io { .. } => self.fail_turn(key, error),
             _ => self.explain_error(key, error),
@@ -179,7 +179,11 @@ impl<F: Fs> Store<F> {
     /// A write failed in the middle of a turn: what was buffered is gone, and to keep the offsets in runs unambiguous no later append of the
     /// turn is taken. Returns what the peers are told.
     #[cold]
-    pub(in crate::broker) fn fail_turn(&mut self, key: PartitionKey, error: &Error) -> ApiError {
+    pub(in crate::broker) fn fail_turn(
+        &mut self,
+        key: PartitionKey,
+        error: &Error,
+    ) -> RequestError {
         let answer = self.explain_error(key, error);
         self.note_failure(key, &answer);
         let now = self.last_heard;
@@ -213,7 +217,7 @@ impl<F: Fs> Store<F> {
 
 impl<F: Fs> Store<F> {
     /// Every failed write or sync of a partition passes here, so none in a state log goes unnoticed.
-    pub(super) fn note_failure(&mut self, key: PartitionKey, error: &ApiError) {
+    pub(super) fn note_failure(&mut self, key: PartitionKey, error: &RequestError) {
         let topic = self
             .partitions
             .get(key)
@@ -229,15 +233,16 @@ impl<F: Fs> Store<F> {
     }
 
     /// Fails with [`Self::state_error`].
-    pub(in crate::broker) fn check_state_logs(&self) -> Result<(), ApiError> {
-        self.state_error().cloned().map_or(Ok(()), Err)
+    pub(in crate::broker) fn check_state_logs(&self) -> Result<(), RequestError> {
+        self.state_error()
+            .map_or(Ok(()), |error| Err(error.clone().into()))
     }
 
     /// Whether appends are taken. A single partition may still refuse them.
     ///
     /// # Errors
     /// Why no append is taken.
-    pub(in crate::broker) fn check_appends(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_appends(&mut self, now: Now) -> Result<(), RequestError> {
         self.check_owner(now)?;
         if self.durability.has_unstored_rewinds {
             self.check_state_logs()?;
@@ -250,7 +255,7 @@ impl<F: Fs> Store<F> {
 }
 
 /// Text files must be writable when the disk is full: without room for them nothing is taken.
-pub(in crate::broker) fn ensure_spare<F: Fs>(data_dir: &DataDir<F>) -> Result<(), ApiError> {
+pub(in crate::broker) fn ensure_spare<F: Fs>(data_dir: &DataDir<F>) -> Result<(), RequestError> {
     let spare = data_dir.ensure_spare();
     spare.map_err(|error| errors::of_append(&error))
 }

@@ -3,8 +3,8 @@
 #![forbid(unsafe_code)]
 
 use crate::api::{
-    ApiError, AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, Run,
-    Target, counted, quoted,
+    AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, RequestError,
+    Run, Target, counted, quoted,
 };
 use crate::auth::INTERNAL_TOPICS;
 use crate::broker::errors;
@@ -18,29 +18,6 @@ use crate::storage::{Error, LogConfig, TimestampType};
 pub(in crate::broker) const RECORD_VERSION: &str = "record.version";
 
 impl<F: Fs> Store<F> {
-    /// Bytes to which the batches of the last request were unpacked. Those of the next begin anew.
-    pub(in crate::broker) fn take_unpacked_bytes(&mut self) -> usize {
-        self.context.end_request()
-    }
-
-    /// Appends one batch as its producer encoded it; the fate of the run is known after `Broker::flush`.
-    ///
-    /// # Errors
-    /// Refused, nothing stored.
-    pub(in crate::broker) fn append_encoded(
-        &mut self,
-        target: Target<'_>,
-        batch: &[u8],
-        knows_zstd: bool,
-        now: Now,
-    ) -> Result<AppendedBatch, BatchRefusal> {
-        let admitted = self.admit_encoded(target, batch, knows_zstd, false);
-        let result =
-            admitted.and_then(|(to, head)| self.append_admitted(target, to, batch, &head, now));
-        self.stats.errors += u64::from(result.is_err());
-        result
-    }
-
     /// Finds the partition of a batch, and checks the batch's header.
     pub(in crate::broker) fn admit_encoded(
         &self,
@@ -51,7 +28,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<((PartitionKey, u32), BatchHead), BatchRefusal> {
         if INTERNAL_TOPICS.map(str::as_bytes).contains(&target.topic) {
             let words = "only the broker writes to internal topics";
-            return Err(ApiError::new(ErrorCode::InvalidTopic, words).into());
+            return Err(RequestError::new(ErrorCode::InvalidTopic, words).into());
         }
         let (key, number) = self.find_partition(target)?;
         let head = admit_with(batch, knows_zstd, has_transactional_id).map_err(refused)?;
@@ -197,7 +174,7 @@ impl<F: Fs> Store<F> {
         count: u32,
         batch: &[u8],
         now: Now,
-    ) -> Result<i64, ApiError> {
+    ) -> Result<i64, RequestError> {
         let (topic, _) = self.place(key);
         let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
         let layout = partition.log.config().record_version;
@@ -232,7 +209,7 @@ impl<F: Fs> Store<F> {
         config: &LogConfig,
         (count, batch): (u32, &[u8]),
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         announced(topic, config.record_version, count, batch)?;
         if config.record_version == Layout::V3 {
             let checked = self
@@ -263,8 +240,8 @@ pub(in crate::broker) fn announced(
     layout: Layout,
     count: u32,
     batch: &[u8],
-) -> Result<BatchHead, ApiError> {
-    let invalid = |words| ApiError::new(ErrorCode::InvalidRecord, words);
+) -> Result<BatchHead, RequestError> {
+    let invalid = |words| RequestError::new(ErrorCode::InvalidRecord, words);
     let head = admit(batch, true).map_err(|refusal| invalid(refusal.to_string()))?;
     if head.count.cast_unsigned() != count {
         return Err(invalid(format!(

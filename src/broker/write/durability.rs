@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, ErrorCode, PartitionKey};
+use crate::api::{ApiError, ErrorCode, PartitionKey, RequestError};
 use crate::broker::deadlines::Deadlines;
 use crate::clock::earliest;
 
@@ -36,7 +36,7 @@ pub(in crate::broker) struct Durability {
     /// The rounds that SYNC asks for.
     pub(in crate::broker) rounds: SyncRounds,
     /// The error of the first sync that failed; SYNC answers it from then on.
-    pub(in crate::broker) failed: Option<ApiError>,
+    pub(in crate::broker) failed: Option<RequestError>,
     /// Partitions whose durable end moved since the last checkpoint, each once.
     pub(in crate::broker) moved: Vec<PartitionKey>,
     /// When recovery-point is replaced, where a durable end moved.
@@ -51,7 +51,12 @@ pub(in crate::broker) struct Durability {
 
 impl Durability {
     /// Records a failure of a state log. Clients get it as a storage error, whatever its cause.
-    pub(in crate::broker) fn fail_state(&mut self, topic: &str, mut error: ApiError) -> ApiError {
+    pub(in crate::broker) fn fail_state(
+        &mut self,
+        topic: &str,
+        error: RequestError,
+    ) -> RequestError {
+        let mut error = ApiError::from(error);
         if !matches!(error.code, ErrorCode::DiskFull | ErrorCode::ReadOnly) {
             error.code = ErrorCode::Storage;
         }
@@ -59,7 +64,7 @@ impl Durability {
         let failure = self
             .state_failure
             .get_or_insert(StateFailure { topic, error });
-        failure.error.clone()
+        failure.error.clone().into()
     }
 
     /// When the next sealed segment is synced.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, PartitionKey, Run, Verdict};
+use crate::api::{PartitionKey, RequestError, Run, Verdict};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
@@ -76,7 +76,7 @@ impl<F: Fs> Store<F> {
             },
             Some(failure) => Verdict {
                 good_below: failure.good_below,
-                error: Some(failure.error),
+                error: Some(failure.error.into()),
             },
         };
         let good_end = verdict
@@ -223,7 +223,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// What SYNC answers.
-    pub(in crate::broker) fn sync_result(&self) -> Result<(), ApiError> {
+    pub(in crate::broker) fn sync_result(&self) -> Result<(), RequestError> {
         if let Some(error) = &self.durability.failed {
             return Err(error.clone());
         }
@@ -239,7 +239,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Fails if a topic or partition could not be opened.
-    pub(in crate::broker) fn check_all_online(&self) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_all_online(&self) -> Result<(), RequestError> {
         // Without a file and a recovery point, it is more likely a stray copy of a partition.
         let is_stray = |name: &str| {
             let file = self.settings.data_dir.join(TOPICS).join(name);

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, ErrorCode, Now, PartitionKey};
+use crate::api::{ErrorCode, Now, PartitionKey, RequestError};
 use crate::broker::errors;
 use crate::broker::store::Store;
 use crate::fs::Fs;
@@ -42,7 +42,7 @@ impl<F: Fs> Store<F> {
                 let (topic, number) = self.place(key);
                 log::info!("topic={topic} partition={number} accepts appends again");
                 if has_lost {
-                    let lost = ApiError::new(
+                    let lost = RequestError::new(
                         ErrorCode::Storage,
                         format!(
                             "records of {topic}/{number} that were not synced are lost: the disk was full"
@@ -63,14 +63,17 @@ impl<F: Fs> Store<F> {
     }
 
     /// Does for a log that was offline with `error` what startup has done for the others.
-    fn bring_online(&mut self, key: PartitionKey, error: &ApiError) {
+    fn bring_online(&mut self, key: PartitionKey, error: &RequestError) {
         self.join_leader_epoch(key);
         // They have no position in it.
         self.waiters.end_tails(key, error);
         // The reload of the coordinators compares offsets, queues and transactions with the log, which may have lost its end.
         let (topic, number) = self.place(key);
         let reason = format!("{topic}/{number} is coming online; try again");
-        let (topic, reason) = (topic.to_owned(), ApiError::new(ErrorCode::Storage, reason));
+        let (topic, reason) = (
+            topic.to_owned(),
+            RequestError::new(ErrorCode::Storage, reason),
+        );
         self.durability.fail_state(&topic, reason);
         self.durability.has_unstored_rewinds |= self.settings.fsync != FsyncPolicy::Always;
     }

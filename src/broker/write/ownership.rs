@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, ErrorCode, Now};
+use crate::api::{ErrorCode, Now, RequestError};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 
@@ -18,12 +18,12 @@ pub(in crate::broker) struct Ownership {
     /// When it is looked at next, by the monotonic clock.
     due: Duration,
     /// Why nothing may be written there any more.
-    refusal: Option<ApiError>,
+    refusal: Option<RequestError>,
 }
 
 impl Ownership {
     /// Nothing is written any more, for that reason.
-    pub(in crate::broker) fn refuse(&mut self, refusal: ApiError) {
+    pub(in crate::broker) fn refuse(&mut self, refusal: RequestError) {
         self.refusal = Some(refusal);
     }
 
@@ -39,7 +39,7 @@ impl<F: Fs> Store<F> {
     /// # Errors
     /// `READ_ONLY` with the reason, until a restart.
     #[inline]
-    pub(in crate::broker) fn check_owner(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_owner(&mut self, now: Now) -> Result<(), RequestError> {
         if self.ownership.refusal.is_none() && now.mono < self.ownership.due {
             return Ok(());
         }
@@ -48,7 +48,7 @@ impl<F: Fs> Store<F> {
 
     /// As [`Self::check_owner`], but never from the last second's result. For changes that open files by path, which would reach a new owner's files.
     #[cold]
-    pub(in crate::broker) fn look_at_owner(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn look_at_owner(&mut self, now: Now) -> Result<(), RequestError> {
         self.ownership.due = now.mono.saturating_add(LOOK_INTERVAL);
         let root = self.settings.data_dir.display();
         if self.ownership.refusal.is_none()
@@ -57,7 +57,7 @@ impl<F: Fs> Store<F> {
             log::error!(
                 "{root} no longer belongs to this broker: {reason}. It refuses appends until a restart"
             );
-            self.ownership.refusal = Some(ApiError::new(
+            self.ownership.refusal = Some(RequestError::new(
                 ErrorCode::ReadOnly,
                 format!(
                     "{root} no longer belongs to this broker: {reason}; nothing was stored. Stop this broker, and write to the one that has the directory"

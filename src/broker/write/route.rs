@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, PartitionKey, Payload, Target};
+use crate::api::{PartitionKey, Payload, RequestError, Target};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::murmur2;
@@ -55,7 +55,7 @@ impl<F: Fs> Store<F> {
         id: TopicId,
         target: Target<'_>,
         payload: &Payload<'_>,
-    ) -> Result<Route, ApiError> {
+    ) -> Result<Route, RequestError> {
         if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
             self.restore_topic(id)?;
         }
@@ -97,7 +97,11 @@ impl<F: Fs> Store<F> {
     }
 
     /// The partition that a record or batch without one goes to, of several.
-    fn choose_partition(&mut self, id: TopicId, payload: &Payload<'_>) -> Result<u32, ApiError> {
+    fn choose_partition(
+        &mut self,
+        id: TopicId,
+        payload: &Payload<'_>,
+    ) -> Result<u32, RequestError> {
         let Some(topic) = self.topics.get_mut(id) else {
             return Ok(0);
         };

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, ErrorCode, Now};
+use crate::api::{ErrorCode, Now, RequestError};
 use crate::broker::store::Store;
 use crate::fs::Fs;
 
@@ -61,7 +61,7 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// `DISK_FULL`.
-    pub(in crate::broker) fn check_space(&mut self, now: Now) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_space(&mut self, now: Now) -> Result<(), RequestError> {
         let appended = self.stats.traffic.bytes_in;
         let free = self.space.known(appended, now.mono).unwrap_or_else(|| {
             // An error is no sign of a full disk; the write that follows tells.
@@ -87,7 +87,7 @@ impl<F: Fs> Store<F> {
         if !is_full {
             return Ok(());
         }
-        Err(ApiError::new(
+        Err(RequestError::new(
             ErrorCode::DiskFull,
             format!(
                 "free space is {free} and --min-free-bytes is {min_free}; nothing was stored, free some space and send it again"

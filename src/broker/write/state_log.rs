@@ -3,7 +3,7 @@
 //! A coordinator appends with [`Store::append_state`] before the flush of a turn. Its records are stored unless [`Store::state_error`]
 //! reports a failure after the flush. It never undoes or retries a change: `suspension` is the only way out of a failure.
 
-use crate::api::{ApiError, Now, PartitionKey, Payload};
+use crate::api::{Now, PartitionKey, Payload, RequestError};
 use crate::broker::configs::Overrides;
 use crate::broker::errors;
 use crate::broker::partition::Before;
@@ -35,7 +35,7 @@ impl<F: Fs> Store<F> {
         key: &[u8],
         value: Option<&[u8]>,
         now: Now,
-    ) -> Result<i64, ApiError> {
+    ) -> Result<i64, RequestError> {
         self.check_state_logs()?;
         let payload = Payload::Record {
             timestamp: None,
@@ -53,7 +53,7 @@ impl<F: Fs> Store<F> {
         &mut self,
         log: StateLog,
         now: Now,
-    ) -> Result<PartitionKey, ApiError> {
+    ) -> Result<PartitionKey, RequestError> {
         if self.state_partition(log).is_none() {
             let configs = Overrides::of_topic(log.configs.iter().copied())?;
             self.prepare_creation(log.topic, 1, &configs, now)?;
@@ -68,7 +68,7 @@ impl<F: Fs> Store<F> {
         log: StateLog,
         end_offset: i64,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.check_state_logs()?;
         self.state_partition(log)
             .map_or(Ok(()), |key| self.sync_partition(key, end_offset, now))
@@ -81,7 +81,7 @@ impl<F: Fs> Store<F> {
         key: PartitionKey,
         end_offset: i64,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let Some(partition) = self.partitions.get_mut(key) else {
             return Ok(());
         };
@@ -113,7 +113,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// Fails with `STORAGE` if startup could not open or replay the log.
-    pub(in crate::broker) fn check_state(&self, log: StateLog) -> Result<(), ApiError> {
+    pub(in crate::broker) fn check_state(&self, log: StateLog) -> Result<(), RequestError> {
         self.check_served(log.topic.as_bytes())?;
         let partition = self
             .state_partition(log)

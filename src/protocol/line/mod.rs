@@ -453,7 +453,8 @@ impl LineCodec {
 
     /// Writes an `ERR` line. A running CONSUME continues.
     pub(crate) fn write_error(error: &RequestError, out: &mut Outbox) {
-        replies::write_error_line(error.code.word(), &error.message, out.tail_mut());
+        let text = [&*error.message, &error.advice].concat();
+        replies::write_error_line(error.code.word(), &text, out.tail_mut());
     }
 
     /// Writes an `ERR` line that also ends a running TAIL or CONSUME.

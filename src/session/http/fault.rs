@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::messages::split_verb_advice;
 use crate::api::{ApiError, Code, ErrorCode, RequestError, ResourceType};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -61,7 +60,7 @@ impl From<RequestError> for Fault {
                 _ => Status::BAD_REQUEST,
             },
             code: error.code.word(),
-            message: split_verb_advice(&error.message).0.to_owned(),
+            message: error.message,
         }
     }
 }

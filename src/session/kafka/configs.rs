@@ -20,7 +20,7 @@ use crate::protocol::wire::{ErrorCode, encode_element};
 use crate::session::request::Event;
 use crate::work;
 
-use super::errors::{code_of, message_of, refused};
+use super::errors::{code_of, refused};
 use super::{Context, NODE_ID, Refused, Step, once, unique};
 
 /// What makes a topic store batches as Kafka's clients send them.
@@ -207,7 +207,7 @@ pub(super) fn describe_configs<F: Fs>(
             let error = found.as_ref().err();
             let result = DescribeConfigsResult {
                 error_code: error.map_or(ErrorCode::NONE, code_of),
-                error_message: error.map(message_of),
+                error_message: error.map(|error| &*error.message),
                 resource_type: kind,
                 resource_name: &name,
                 configs: found

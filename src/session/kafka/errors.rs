@@ -42,7 +42,7 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
 pub(super) fn code_and_message<T>(result: &Result<T, RequestError>) -> (ErrorCode, Option<&str>) {
     match result {
         Ok(_) => (ErrorCode::NONE, None),
-        Err(error) => (code_of(error), Some(message_of(error))),
+        Err(error) => (code_of(error), Some(&*error.message)),
     }
 }
 
@@ -133,13 +133,8 @@ fn code_of_batch(fault: BatchFault) -> ErrorCode {
     }
 }
 
-/// The message of an error, without its advice to send a verb of the line protocol.
-pub(super) fn message_of(error: &RequestError) -> &str {
-    crate::api::messages::split_verb_advice(&error.message).0
-}
-
 pub(super) fn refused(error: &RequestError) -> super::Refused {
-    (code_of(error), message_of(error).to_owned())
+    (code_of(error), error.message.clone())
 }
 
 /// The code in the newest versions of the coordinator's APIs.

@@ -15,7 +15,7 @@ use crate::protocol::wire::messages::produce_fetch::{
 use crate::protocol::wire::{self, ErrorCode, Records};
 use crate::record::Isolation;
 
-use super::errors::code_of_word;
+use super::errors::code_of;
 use super::fetch_session::{Entry, FetchSession, TopicCheck};
 use super::topics::millis;
 use super::{Client, Context, Step, throttle_time_ms};
@@ -185,7 +185,7 @@ impl FetchSession {
                 data.map(|data| [data.high_watermark, data.last_stable_offset, data.log_start]);
             let is_known = std::mem::replace(&mut entry.reported, offsets) == offsets;
             let is_idle = is_known && data.is_some_and(|data| data.piece.is_none());
-            (!is_idle).then(|| (slot, result.map_err(|error| code_of_word(error.code))))
+            (!is_idle).then(|| (slot, result.map_err(|error| code_of(&error))))
         });
         let mut selected: Results = selected.collect();
         if !self.refused.is_empty() {

@@ -20,7 +20,7 @@ use crate::protocol::wire::messages::topics::{
 };
 use crate::work;
 
-use super::errors::{code_of, message_of};
+use super::errors::code_of;
 use super::topics::uuid_of;
 use super::{Client, Context, NODE_ID, Refused, Shared, Step, configs, unique};
 
@@ -288,7 +288,7 @@ impl Wanted {
                 Code::Api(Word::BadArgument) => ErrorCode::INVALID_PARTITIONS,
                 _ => code_of(&error),
             };
-            (code, message_of(&error).to_owned())
+            (code, error.message.clone())
         })?;
         let wanted = match &self.growth {
             Ok(Growth::Topic { partitions, .. }) => *partitions,

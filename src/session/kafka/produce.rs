@@ -15,7 +15,7 @@ use crate::protocol::wire::messages::produce_fetch::{
 use crate::protocol::wire::{self, ErrorCode, Request, Uuid};
 use crate::work::{self, Budget};
 
-use super::errors::{code_of, code_of_word, message_of};
+use super::errors::{code_of, code_of_word};
 use super::offsets::target;
 use super::{Client, Context, Step, throttle_time_ms, topic_ids};
 
@@ -287,7 +287,7 @@ impl Produced {
             Err((code, refusal)) => {
                 let records = refusal.records.iter();
                 ProducePartitionResult {
-                    error_message: Some(message_of(refusal)),
+                    error_message: Some(&*refusal.message),
                     record_errors: records
                         .map(|place| RecordError {
                             batch_index: place.cast_signed(),

@@ -1,7 +1,7 @@
 //! The members and offsets of share groups (KIP-932).
 
 use super::consumer_groups::{describe_groups, heartbeat_response};
-use super::errors::{code_and_message, code_of, invalid_request, message_of};
+use super::errors::{code_and_message, code_of, invalid_request};
 use super::{Context, Step, once};
 use crate::api::{GroupKind, Heartbeat, PartitionSet, Target};
 use crate::auth::Operation::Describe;
@@ -217,7 +217,7 @@ pub(super) fn alter_offsets<F: Fs>(
                 .map(|(start, result)| AlteredPartition {
                     partition_index: start.partition_index,
                     error_code: code_and_message(result).0,
-                    error_message: result.as_ref().err().map(message_of),
+                    error_message: result.as_ref().err().map(|error| &*error.message),
                 });
             AlteredTopic {
                 topic_name: topic.topic_name,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::api::{ApiError, ConnectionId};
+use crate::api::{ConnectionId, RequestError};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::spans::{Holder, ShareId};
@@ -46,7 +46,7 @@ impl<F: Fs> Coordinator<'_, F> {
         request: &Acquisition<'_>,
         response: &mut impl Response<F>,
         mono: Duration,
-    ) -> Option<Vec<(ShareId, ApiError)>> {
+    ) -> Option<Vec<(ShareId, RequestError)>> {
         self.store.last_heard = mono;
         work::charge(ids.len() * 4 * work::ITEM);
         let mut ready = ids.to_vec();
@@ -117,7 +117,7 @@ impl<F: Fs> Coordinator<'_, F> {
         response: &mut impl Response<F>,
         left: &mut u64,
         budget: Budget,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let log = &self.store.written(id.key)?.log;
         let (log_start, end) = (log.log_start_offset(), log.read_end(request.isolation));
         while *left > 0

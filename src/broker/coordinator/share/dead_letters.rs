@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::api::share::{DEAD_LETTER_HEADER_PREFIX, DEAD_LETTER_TOPIC, unpack_failure};
-use crate::api::{ApiError, ErrorCode, Now, Payload, Run, Target, quoted};
+use crate::api::{ErrorCode, Now, Payload, RequestError, Run, Target, quoted};
 use crate::auth::Named;
 use crate::auth::Operation::{Create, Read, Write};
 use crate::broker::coordinator::Coordinator;
@@ -35,9 +35,9 @@ impl<F: Fs> Coordinator<'_, F> {
         topic: &str,
         validate_only: bool,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let invalid = |problem| {
-            Err(ApiError::new(
+            Err(RequestError::new(
                 ErrorCode::InvalidConfig,
                 format!("{DEAD_LETTER_TOPIC}={topic} {problem}"),
             ))
@@ -113,7 +113,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Copies are made on behalf of the user who chose the topic, and stop when that user loses a permission.
-    fn check_setter(&self, source: &SharePartition, topic: &str) -> Result<(), ApiError> {
+    fn check_setter(&self, source: &SharePartition, topic: &str) -> Result<(), RequestError> {
         let is_missing = self.store.partition_count(topic.as_bytes()).is_none();
         let lacking = [(Read, &*source.topic), (Write, topic)]
             .into_iter()
@@ -126,7 +126,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 "the user who set {DEAD_LETTER_TOPIC} lacks {} on topic {topic}; allow it, or set the config again as another user",
                 operation.name()
             );
-            Err(ApiError::new(ErrorCode::InvalidConfig, message))
+            Err(RequestError::new(ErrorCode::InvalidConfig, message))
         })
     }
 
@@ -137,7 +137,7 @@ impl<F: Fs> Coordinator<'_, F> {
         (span, reason): (&Span, &[u8]),
         copies: &mut Copies,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let topic = self.groups.configs.dead_letter_topic(&source.group);
         let topic = topic.ok_or_else(errors::topic_is_gone)?.to_owned();
         self.check_setter(source, &topic)?;
@@ -205,7 +205,7 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         payload: &Payload<'_>,
         now: Now,
-    ) -> Result<Run, ApiError> {
+    ) -> Result<Run, RequestError> {
         let (key, _) = self.store.find_partition(target)?;
         let replace_limit = |broker: &mut Self, bytes| {
             broker
@@ -220,7 +220,7 @@ impl<F: Fs> Coordinator<'_, F> {
         appended
     }
 
-    fn warn_uncopied(&mut self, id: ShareId, offsets: &Range<i64>, error: &ApiError, now: Now) {
+    fn warn_uncopied(&mut self, id: ShareId, offsets: &Range<i64>, error: &RequestError, now: Now) {
         if let Some((partition, source)) = self
             .store
             .partitions

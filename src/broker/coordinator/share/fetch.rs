@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{AcquiredBatches, PartitionId, SessionKey, ShareFetch, ShareFetched};
-use crate::api::{ApiError, ErrorCode, Now, Piece, RequestError};
+use crate::api::{ErrorCode, Now, Piece, RequestError};
 use crate::broker::configs::OffsetReset;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::share::spans::{Lock, ShareId};
@@ -41,7 +41,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .get(reader.connection)
             .and_then(|waiter| waiter.ended.clone())
         {
-            return Err(error.into());
+            return Err(error);
         }
         let session = self.groups.shares.sessions.get(key)?;
         let (holder, partitions) = (
@@ -60,7 +60,7 @@ impl<F: Fs> Coordinator<'_, F> {
             for &partition in run {
                 let started = started.get_or_insert_with(|| match refused.get(&partition.0) {
                     Some(error) => Err(error.clone()),
-                    None => Ok(self.start_for_members(&key.group, partition, from, now)?),
+                    None => self.start_for_members(&key.group, partition, from, now),
                 });
                 match self.find_shared(&key.group, partition) {
                     Ok(id) if started.is_ok() => ids.push(id),
@@ -108,11 +108,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .partitions
             .into_iter()
             .map(|(id, (batches, _))| (id, Ok(batches)));
-        for (id, result) in acquired.chain(
-            errors
-                .into_iter()
-                .map(|(id, error)| (id, Err(error.into()))),
-        ) {
+        for (id, result) in acquired.chain(errors.into_iter().map(|(id, error)| (id, Err(error)))) {
             fetched.extend(
                 self.groups
                     .shares
@@ -138,7 +134,7 @@ impl<F: Fs> Coordinator<'_, F> {
         {
             self.store.waiters.end_one(
                 session.connection,
-                ApiError::new(ErrorCode::NotAssigned, "the member rejoined"),
+                RequestError::new(ErrorCode::NotAssigned, "the member rejoined"),
             );
         }
     }
@@ -150,7 +146,7 @@ impl<F: Fs> Coordinator<'_, F> {
         (topic_id, _): PartitionId,
         from: (OffsetReset, Isolation),
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.store.check_state_logs()?;
         match self
             .store

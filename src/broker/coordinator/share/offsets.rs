@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::api::share::{DEAD_LETTER_TOPIC, PartitionId};
 use crate::api::{
-    ApiError, Code, ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError,
+    Code, ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError,
     ShareFault, Target, TimeSpec, counted, quoted,
 };
 use crate::auth::{Operation, Principal, Resource};
@@ -27,13 +27,13 @@ impl<F: Fs> Coordinator<'_, F> {
         topic: &str,
         (from, isolation): (OffsetReset, Isolation),
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let keys = &self.store.find_topic(topic.as_bytes())?.1.partitions;
         let known = self.groups.shares.in_topic(group, topic);
         if known.len() == keys.len() {
             return Ok(());
         }
-        self.check_share_group(group).map_err(as_api_error)?;
+        self.check_share_group(group).map_err(with_text_code)?;
         self.check_shareable(group, topic)?;
         let spec = match from {
             OffsetReset::Latest if known.is_empty() => OffsetSpec::Latest,
@@ -65,7 +65,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Refuses a topic to which the group's own work adds records, or whose dead letters would bypass ACLs.
-    fn check_shareable(&self, group: &str, topic: &str) -> Result<(), ApiError> {
+    fn check_shareable(&self, group: &str, topic: &str) -> Result<(), RequestError> {
         let reason = if topic == OFFSETS.topic {
             "every acknowledgement adds a record to it".to_owned()
         } else if self.groups.configs.dead_letter_topic(group) == Some(topic) {
@@ -77,7 +77,7 @@ impl<F: Fs> Coordinator<'_, F> {
         } else {
             return Ok(());
         };
-        Err(ApiError::new(
+        Err(RequestError::new(
             ErrorCode::BadArgument,
             format!(
                 "group {} cannot read {topic}: {reason}",
@@ -132,7 +132,7 @@ impl<F: Fs> Coordinator<'_, F> {
         group: &str,
         target: Target<'_>,
         offset: i64,
-    ) -> Result<(PartitionKey, i64), ApiError> {
+    ) -> Result<(PartitionKey, i64), RequestError> {
         let (key, _) = self.store.find_partition(target)?;
         self.check_shareable(group, self.store.place(key).0)?;
         let log = &self.store.written(key)?.log;
@@ -149,8 +149,8 @@ impl<F: Fs> Coordinator<'_, F> {
         target: Target<'_>,
         offset: i64,
         now: Now,
-    ) -> Result<(), ApiError> {
-        self.check_share_idle(group).map_err(as_api_error)?;
+    ) -> Result<(), RequestError> {
+        self.check_share_idle(group).map_err(with_text_code)?;
         let start = self.check_share_start(group, target, offset)?;
         self.set_share_starts(group, &[start].into(), now)
     }
@@ -161,7 +161,7 @@ impl<F: Fs> Coordinator<'_, F> {
         group: &str,
         starts: &BTreeMap<PartitionKey, i64>,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let group: Rc<str> = group.into();
         let new = starts
             .iter()
@@ -210,7 +210,7 @@ impl<F: Fs> Coordinator<'_, F> {
         group: &str,
         topics: &[&str],
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         for &topic in topics {
             for key in self.groups.shares.record_keys(group, Some(topic)) {
                 self.append_tombstone(&key, now)?;
@@ -262,14 +262,9 @@ impl<F: Fs> Coordinator<'_, F> {
 }
 
 /// A group's refusal with a code of the text protocol.
-fn as_api_error(error: RequestError) -> ApiError {
-    let is_storage = error.code == Code::Api(ErrorCode::Storage);
-    ApiError::new(
-        if is_storage {
-            ErrorCode::Storage
-        } else {
-            ErrorCode::BadArgument
-        },
-        error.message,
-    )
+fn with_text_code(error: RequestError) -> RequestError {
+    if error.code == ErrorCode::Storage {
+        return error;
+    }
+    RequestError::new(ErrorCode::BadArgument, error.message)
 }

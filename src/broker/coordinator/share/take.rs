@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::acquire::{Acquisition, Response};
 use crate::api::share::{Delivery, Jobs, Take};
-use crate::api::{ApiError, CrcMode, Now, StartAt};
+use crate::api::{CrcMode, Now, RequestError, StartAt};
 use crate::broker::configs::OffsetReset;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::share::PendingTake;
@@ -37,7 +37,7 @@ impl<F: Fs> Coordinator<'_, F> {
         reader: Reader<'_>,
         take: &Take<'_>,
         now: Now,
-    ) -> Result<Option<Jobs>, ApiError> {
+    ) -> Result<Option<Jobs>, RequestError> {
         self.store.check_any_online(take.topic)?;
         let pending = Rc::new(PendingTake {
             group: take.queue.into(),
@@ -60,7 +60,7 @@ impl<F: Fs> Coordinator<'_, F> {
         take: &Rc<PendingTake>,
         from: Option<OffsetReset>,
         now: Now,
-    ) -> Result<Option<Jobs>, ApiError> {
+    ) -> Result<Option<Jobs>, RequestError> {
         self.store.check_state_logs()?;
         let config = self.groups.configs.share(&take.group);
         let isolation = config.isolation.unwrap_or(Isolation::Committed);

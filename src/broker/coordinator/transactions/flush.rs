@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use super::STATE;
 use crate::api::word::escape;
-use crate::api::{ApiError, ErrorCode, Now, PartitionKey, quoted};
+use crate::api::{ErrorCode, Now, PartitionKey, RequestError, quoted};
 use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets_topic::OFFSETS;
 use crate::broker::store::Store;
@@ -33,11 +33,11 @@ pub(in crate::broker) struct Settling {
     keys: Vec<PartitionKey>,
     pass: Option<MarkerPass>,
     /// The first failure of a marker.
-    error: Option<ApiError>,
+    error: Option<RequestError>,
 }
 
 impl Settling {
-    fn note(&mut self, result: Result<(), ApiError>) {
+    fn note(&mut self, result: Result<(), RequestError>) {
         self.error = self.error.take().or(result.err());
     }
 }
@@ -94,7 +94,7 @@ impl<F: Fs> Coordinator<'_, F> {
     pub(in crate::broker) fn store_changed_transactions(
         &mut self,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.store.check_state_logs()?;
         let changed = self
             .transactions
@@ -158,7 +158,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Steps 2 and 4.
-    fn store_records(&mut self, all: &[Settling], now: Now) -> Result<(), ApiError> {
+    fn store_records(&mut self, all: &[Settling], now: Now) -> Result<(), RequestError> {
         self.store.check_state_logs()?;
         let records = all
             .iter()
@@ -185,7 +185,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Writes a state log now, and syncs it unless the policy is `never`.
-    fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), ApiError> {
+    fn store_state(&mut self, log: StateLog, now: Now) -> Result<(), RequestError> {
         if let Some(key) = self.store.state_partition(log) {
             self.store.written(key)?;
         }
@@ -255,7 +255,7 @@ impl<F: Fs> Coordinator<'_, F> {
         key: PartitionKey,
         decision: Decision,
         now: Now,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let producer = ProducerEpoch {
             epoch: decision.marker_epoch,
             ..decision.producer
@@ -319,7 +319,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Fails if a decision names a topic that could not be opened.
-    fn check_txn_topics(&self, id: &str) -> Result<(), ApiError> {
+    fn check_txn_topics(&self, id: &str) -> Result<(), RequestError> {
         let decided = self
             .transactions
             .get(id)
@@ -329,7 +329,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     /// Fails unless the markers of this flush are stored.
-    fn check_markers(&self, settling: &Settling) -> Result<(), ApiError> {
+    fn check_markers(&self, settling: &Settling) -> Result<(), RequestError> {
         let Some(decision) = settling.decision else {
             return Ok(());
         };
@@ -341,14 +341,14 @@ impl<F: Fs> Coordinator<'_, F> {
         let (topic, number) = self.store.place(key);
         let cause = self.store.partitions.verdict(key).error.as_ref();
         let code = cause.map_or(ErrorCode::Storage, |error| error.code);
-        Err(ApiError::new(
+        Err(RequestError::new(
             code,
             format!("its marker in {topic}/{number} is not stored"),
         ))
     }
 
     /// Step 4: drops the staged offsets that this flush committed, or replaced by a plain commit.
-    fn settle_offsets(&mut self, all: &[Settling], now: Now) -> Result<(), ApiError> {
+    fn settle_offsets(&mut self, all: &[Settling], now: Now) -> Result<(), RequestError> {
         for Settling { id, .. } in all {
             let txn = self.transactions.get(id);
             if txn.is_some_and(|txn| txn.offsets.values().any(|staged| staged.is_obsolete)) {

@@ -1,8 +1,8 @@
 //! Requests that begin transactions and add to them. Their responses wait for the flush: see `Transactions::check_settled`.
 
 use crate::api::{
-    ApiError, Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey,
-    RequestError, Target, TxnError, TxnProducer,
+    Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey, RequestError,
+    Target, TxnError, TxnProducer,
 };
 use crate::broker::coordinator::Coordinator;
 use crate::broker::coordinator::offsets::as_commit;
@@ -19,7 +19,7 @@ const DEFAULT_TIMEOUT_MS: i64 = 60_000;
 
 impl<F: Fs> Coordinator<'_, F> {
     /// Older releases would show aborted records.
-    fn allow_transactions(&mut self, now: Now) -> Result<(), ApiError> {
+    fn allow_transactions(&mut self, now: Now) -> Result<(), RequestError> {
         self.store.check_owner(now)?;
         self.store.check_state_logs()?;
         let raised = self
@@ -30,7 +30,7 @@ impl<F: Fs> Coordinator<'_, F> {
         raised.map_err(|error| errors::of_append(&error))
     }
 
-    fn unused_producer(&self) -> Result<ProducerEpoch, ApiError> {
+    fn unused_producer(&self) -> Result<ProducerEpoch, RequestError> {
         Ok(ProducerEpoch {
             id: self.store.new_producer_id()?,
             epoch: 0,
@@ -100,7 +100,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let log = self.store.log(key).ok_or_else(errors::topic_is_gone)?;
         let (topic, number) = self.store.place(key);
         if log.is_offline() || log.has_failed() && self.store.has_unsynced_transaction(key) {
-            return Err(errors::of_partition(&log.refusal(), topic, number).into());
+            return Err(errors::of_partition(&log.refusal(), topic, number));
         }
         let partition = (topic.into(), number);
         self.transactions.add_partition(id, partition, now)

@@ -14,7 +14,7 @@ mod usage;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::api::{ApiError, ErrorCode, counted, quoted};
+use crate::api::{ErrorCode, RequestError, counted, quoted};
 
 use self::entry::Entry;
 use self::forgotten::Forgotten;
@@ -145,7 +145,7 @@ impl Committed {
         &mut self,
         place: Place<'_>,
         commit: Commit,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         self.check(place, &commit)?;
         self.commit_checked(place, commit);
         Ok(())
@@ -173,7 +173,7 @@ impl Committed {
         &self,
         place: Place<'_>,
         commit: &Commit,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
         let metadata = length(commit);
         if metadata > METADATA_BYTES_MAX {
@@ -346,7 +346,7 @@ impl Committed {
     }
 
     /// Refuses a new entry where there are too many.
-    fn check_room(&self, place: Place<'_>) -> Result<(), ApiError> {
+    fn check_room(&self, place: Place<'_>) -> Result<(), RequestError> {
         let offsets = self.groups.get(place.group);
         let partitions = offsets.and_then(|offsets| offsets.topics.get(place.topic));
         if partitions.is_none() && self.pairs >= PAIRS_MAX {
@@ -419,8 +419,8 @@ impl Committed {
     }
 }
 
-fn refusal(words: String) -> ApiError {
-    ApiError::new(ErrorCode::BadArgument, words)
+fn refusal(words: String) -> RequestError {
+    RequestError::new(ErrorCode::BadArgument, words)
 }
 
 #[cfg(test)]

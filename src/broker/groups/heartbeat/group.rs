@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{MEMBER_TAG, Shared, request};
 use crate::api::{
-    GroupFault, Heartbeat, HeartbeatFault, HeartbeatResult, MemberProfile, PartitionSet, quoted,
+    GroupFault, Heartbeat, HeartbeatFault, MemberProfile, PartitionSet, RequestError, quoted,
 };
 use crate::broker::groups::events;
 use crate::broker::groups::ownership::{Assignor, Ownership, Topics};
@@ -110,12 +110,15 @@ impl Group {
         &mut self,
         request: &Heartbeat<'_>,
         shared: &mut Shared,
-    ) -> HeartbeatResult<MemberKey> {
+    ) -> Result<MemberKey, RequestError> {
         let key = match self.find(request.member, request.instance) {
             Ok(key) => key,
             Err(_) if request.epoch == Heartbeat::JOIN => return self.join(request, shared),
             Err(GroupFault::Fenced) => {
-                return Err((HeartbeatFault::FencedInstance, instance_in_use(request)));
+                return Err(RequestError::new(
+                    HeartbeatFault::FencedInstance,
+                    instance_in_use(request),
+                ));
             }
             Err(_) => return Err(unknown_member(request.member)),
         };
@@ -135,24 +138,31 @@ impl Group {
                     "the member's epoch is {}, not {}; it must give up its partitions and rejoin",
                     member.epoch, request.epoch
                 );
-                return Err((HeartbeatFault::FencedEpoch, message));
+                return Err(RequestError::new(HeartbeatFault::FencedEpoch, message));
             }
         }
         Ok(key)
     }
 
-    fn join(&mut self, request: &Heartbeat<'_>, shared: &mut Shared) -> HeartbeatResult<MemberKey> {
+    fn join(
+        &mut self,
+        request: &Heartbeat<'_>,
+        shared: &mut Shared,
+    ) -> Result<MemberKey, RequestError> {
         let inherited = request
             .instance
             .and_then(|instance| self.by_instance.get(instance))
             .copied();
         let predecessor = inherited.and_then(|key| self.members.get(&key));
         if predecessor.is_some_and(|member| member.epoch != Heartbeat::LEAVE_STATIC) {
-            return Err((HeartbeatFault::UnreleasedInstance, instance_in_use(request)));
+            return Err(RequestError::new(
+                HeartbeatFault::UnreleasedInstance,
+                instance_in_use(request),
+            ));
         }
         if self.by_id.contains_key(request.member) {
             let message = "a member cannot change its instance id; join with a new member id";
-            return Err((HeartbeatFault::InvalidRequest, message.to_owned()));
+            return Err(RequestError::new(HeartbeatFault::InvalidRequest, message));
         }
         let key =
             inherited.unwrap_or_else(|| self.members.keys().next_back().map_or(0, |last| last + 1));
@@ -292,12 +302,12 @@ impl Group {
     }
 }
 
-pub(super) fn unknown_member(id: &str) -> (HeartbeatFault, String) {
+pub(super) fn unknown_member(id: &str) -> RequestError {
     let message = format!(
         "member '{}' is not in the group; it must rejoin",
         quoted(id.as_bytes())
     );
-    (HeartbeatFault::UnknownMember, message)
+    RequestError::new(HeartbeatFault::UnknownMember, message)
 }
 
 fn instance_in_use(request: &Heartbeat<'_>) -> String {

@@ -19,9 +19,7 @@ use std::time::Duration;
 use super::configs::GroupConfigs;
 use super::metadata::Changes;
 use super::{MEMBERSHIP_BYTES_MAX, events};
-use crate::api::{
-    GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, HeartbeatResult,
-};
+use crate::api::{GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, RequestError};
 use crate::broker::deadlines::Deadlines;
 use group::{Group, MemberKey};
 pub(in crate::broker) use request::validate;
@@ -61,7 +59,7 @@ impl HeartbeatGroups {
         catalog: &Catalog<'_>,
         configs: &GroupConfigs,
         mono: Duration,
-    ) -> HeartbeatResult<HeartbeatReply> {
+    ) -> Result<HeartbeatReply, RequestError> {
         self.check_room(request)?;
         if request.epoch == Heartbeat::JOIN && !self.groups.contains_key(request.group) {
             let mut group = Group::new(request.group, mono);
@@ -116,7 +114,7 @@ impl HeartbeatGroups {
     }
 
     /// Refuses a heartbeat that needs more memory than is left.
-    fn check_room(&self, request: &Heartbeat<'_>) -> HeartbeatResult<()> {
+    fn check_room(&self, request: &Heartbeat<'_>) -> Result<(), RequestError> {
         if request.epoch < 0 || self.shared.bytes + request::bytes(request) <= MEMBERSHIP_BYTES_MAX
         {
             return Ok(());
@@ -135,7 +133,7 @@ impl HeartbeatGroups {
             "consumer groups are limited to {} MiB; stop unused consumers or subscribe to fewer topics",
             MEMBERSHIP_BYTES_MAX >> 20
         );
-        Err((HeartbeatFault::Full, message))
+        Err(RequestError::new(HeartbeatFault::Full, message))
     }
 
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use regex_lite::{Regex, RegexBuilder};
 
-use crate::api::{Heartbeat, HeartbeatFault, HeartbeatResult, MemberProfile, quoted};
+use crate::api::{Heartbeat, HeartbeatFault, MemberProfile, RequestError, quoted};
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::groups::ownership::Assignor;
 
@@ -29,14 +29,14 @@ pub(super) fn compile(pattern: &str) -> Result<Regex, regex_lite::Error> {
 }
 
 /// Checks what does not depend on the group's state.
-pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> HeartbeatResult<()> {
+pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> Result<(), RequestError> {
     let is_blank = |text: &str| text.trim().is_empty();
     let is_join = request.epoch == Heartbeat::JOIN;
     if is_join && request.rebalance_timeout_ms.is_none() {
         // librdkafka can send such a partial heartbeat after it left. Kafka's INVALID_REQUEST is fatal to it; on this error it rejoins.
-        return Err((
+        return Err(RequestError::new(
             HeartbeatFault::UnknownMember,
-            "joining needs a rebalance timeout".to_owned(),
+            "joining needs a rebalance timeout",
         ));
     }
     let problems = [
@@ -74,7 +74,7 @@ pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> HeartbeatResult<()
         ),
     ];
     if let Some((_, problem)) = problems.into_iter().find(|(applies, _)| *applies) {
-        return Err((HeartbeatFault::InvalidRequest, problem.to_owned()));
+        return Err(RequestError::new(HeartbeatFault::InvalidRequest, problem));
     }
     if let Some(name) = request.assignor
         && Assignor::named(name).is_none()
@@ -83,7 +83,10 @@ pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> HeartbeatResult<()
             "assignor '{}' is not supported; use uniform or range",
             quoted(name.as_bytes())
         );
-        return Err((HeartbeatFault::UnsupportedAssignor, message));
+        return Err(RequestError::new(
+            HeartbeatFault::UnsupportedAssignor,
+            message,
+        ));
     }
     if let Some(regex) = request.regex
         && let Err(error) = compile(regex)
@@ -92,7 +95,7 @@ pub(in crate::broker) fn validate(request: &Heartbeat<'_>) -> HeartbeatResult<()
             "invalid topic regex '{}': {error}",
             quoted(regex.as_bytes())
         );
-        return Err((HeartbeatFault::InvalidRegex, message));
+        return Err(RequestError::new(HeartbeatFault::InvalidRegex, message));
     }
     Ok(())
 }

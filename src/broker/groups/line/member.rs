@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{AckMode, ApiError, Consume, PartitionKey, StartAt};
+use crate::api::{AckMode, Consume, PartitionKey, RequestError, StartAt};
 use crate::record::Isolation;
 use crate::record::Records;
 
@@ -96,7 +96,7 @@ pub(in crate::broker) struct Member {
     /// `idle_since` from before it lost its last partition with unacknowledged records; restored if such a partition returns.
     parted_idle_since: Option<Duration>,
     /// Why one of its partitions could not be read.
-    failure: Option<ApiError>,
+    failure: Option<RequestError>,
 }
 
 impl Member {
@@ -299,7 +299,7 @@ impl Member {
     }
 
     /// The partition at that place cannot be read.
-    pub(in crate::broker) fn fail(&mut self, place: usize, error: ApiError) {
+    pub(in crate::broker) fn fail(&mut self, place: usize, error: RequestError) {
         if let Some(held) = self.held.get_mut(place) {
             held.is_failed = true;
         }
@@ -307,7 +307,7 @@ impl Member {
     }
 
     /// Why a partition that it still has cannot be read.
-    pub(in crate::broker) fn take_failure(&mut self) -> Option<ApiError> {
+    pub(in crate::broker) fn take_failure(&mut self) -> Option<RequestError> {
         let error = self.failure.take()?;
         self.held.iter().any(|held| held.is_failed).then_some(error)
     }

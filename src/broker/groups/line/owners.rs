@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use crate::api::{ApiError, ConnectionId};
+use crate::api::{ConnectionId, RequestError};
 
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{Commit, Place};
@@ -53,7 +53,7 @@ impl Groups {
         id: SubscriptionId,
         partition: u32,
         offset: i64,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let Some(subscription) = self.subscriptions.get(id.0) else {
             return Ok(());
         };

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use crate::api::{
-    AckMode, ApiError, ConnectionId, Consume, ErrorCode, PartitionKey, StartAt, counted,
+    AckMode, ConnectionId, Consume, ErrorCode, PartitionKey, RequestError, StartAt, counted,
 };
 
 use crate::broker::groups::line::underway::Sent;
@@ -23,7 +23,7 @@ impl Groups {
         group: &[u8],
         topic: &str,
         partitions: usize,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let fits = |groups: &Self| {
             let own = groups.find(group, topic).and_then(|id| groups.get(id));
             groups.part_count + partitions <= PARTS_MAX + own.map_or(0, |own| own.parts.len())
@@ -35,10 +35,11 @@ impl Groups {
             return Ok(());
         }
         let message = format!(
-            "{topic} with {} would exceed the limit of {PARTS_MAX} for all groups of CONSUME; FORGET unused groups",
+            "{topic} with {} would exceed the limit of {PARTS_MAX} for all groups of CONSUME",
             counted(partitions, "partition")
         );
-        Err(ApiError::new(ErrorCode::BadArgument, message))
+        Err(RequestError::new(ErrorCode::BadArgument, message)
+            .with_advice("; FORGET unused groups"))
     }
 
     /// Adds a member. [`Groups::rebalance`] then assigns partitions to it.

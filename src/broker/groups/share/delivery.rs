@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::spans::{Holder, Lock, Place, ShareId, Span, State};
 use super::{BYTES_MAX, RETRY_INTERVAL, Shares};
 use crate::api::share::{Ack, Receipt, pack_failure};
-use crate::api::{ApiError, Code, RequestError, ShareFault};
+use crate::api::{Code, RequestError, ShareFault};
 use crate::broker::errors;
 use crate::broker::groups::configs::{GroupConfigs, ShareConfig};
 use crate::storage::data_dir::random_id;
@@ -117,7 +117,7 @@ impl Shares {
     }
 
     /// Must succeed before [`Self::new_receipt`].
-    pub(in crate::broker) fn seed_receipts(&mut self) -> Result<(), ApiError> {
+    pub(in crate::broker) fn seed_receipts(&mut self) -> Result<(), RequestError> {
         if self.last_receipt.is_none() {
             self.last_receipt = Some(
                 random_id()

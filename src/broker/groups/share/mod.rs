@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use super::topic_index::TopicIndex;
 use crate::api::share::{JobCounts, ShareCounters, ShareProgress};
-use crate::api::{ApiError, ConnectionId, ErrorCode, PartitionKey, quoted};
+use crate::api::{ConnectionId, ErrorCode, PartitionKey, RequestError, quoted};
 use crate::storage::data_dir::TopicUuid;
 use spans::{ShareId, Spans};
 
@@ -211,7 +211,7 @@ impl Shares {
     pub(in crate::broker) fn check_room<'a>(
         &self,
         partitions: impl Iterator<Item = &'a SharePartition>,
-    ) -> Result<(), ApiError> {
+    ) -> Result<(), RequestError> {
         let mut bytes = self.partition_bytes;
         for new in partitions.filter(|new| {
             !self
@@ -226,7 +226,7 @@ impl Shares {
                     new.topic,
                     PARTITIONS_BYTES_MAX >> 20
                 );
-                return Err(ApiError::new(ErrorCode::BadArgument, message));
+                return Err(RequestError::new(ErrorCode::BadArgument, message));
             }
         }
         Ok(())

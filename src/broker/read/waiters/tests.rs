@@ -99,7 +99,7 @@ fn the_end_of_a_partition_ends_its_waiters_and_frees_its_key() {
     waiters.park(ConnectionId(2), read(A), LATER);
     waiters.park(ConnectionId(3), read(PartitionKey(3)), LATER);
     waiters.wake(A);
-    let gone = ApiError::new(ErrorCode::UnknownTopic, "gone");
+    let gone = RequestError::new(ErrorCode::UnknownTopic, "gone");
     waiters.end(A, &gone);
     waiters.end(B, &gone);
     assert_eq!(named(&mut waiters, Duration::ZERO), [1, 2]);
