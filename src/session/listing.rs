@@ -5,6 +5,14 @@
 use super::request::WORK_PER_BYTE;
 use crate::work::{self, Budget};
 
+/// The size at which a piece of an HTTP response ends.
+const PIECE_BYTES: usize = 64 * 1024;
+
+/// For a list that needs no count and is sent in pieces: whether the rest is for a later piece.
+pub(super) fn is_piece_full(budget: Budget, piece: &[u8]) -> bool {
+    budget.is_spent() || piece.len() >= PIECE_BYTES
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Listing {
     pub(super) encoded: Vec<u8>,

@@ -10,8 +10,9 @@ use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 use crate::session::diagnosis;
+use crate::session::listing::is_piece_full;
+use crate::work::{self, Budget};
 
-use super::budget::{Budget, FILE_LOOKS};
 use super::fault::{Fault, end_listing};
 
 /// `/api/groups`: a list that is made in pieces.
@@ -37,13 +38,18 @@ pub(super) struct GroupPage {
 }
 
 impl GroupList {
-    pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
-        let (budget, mut lags) = (Budget::begin(out), TopicLags::default());
+    pub(super) fn write<F: Fs>(
+        &mut self,
+        caller: &Caller<'_, F>,
+        budget: Budget,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let mut lags = TopicLags::default();
         if self.after.is_none() {
             out.extend_from_slice(b"{\"groups\":[");
         }
         while let Some(group) = caller.group_after(self.after.as_deref()) {
-            if budget.is_spent(out) {
+            if is_piece_full(budget, out) {
                 return false;
             }
             if self.after.is_some() {
@@ -127,8 +133,12 @@ impl GroupPage {
         })
     }
 
-    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
-        let mut budget = Budget::begin(out);
+    pub(super) fn write<F: Fs>(
+        &mut self,
+        caller: &mut Caller<'_, F>,
+        budget: Budget,
+        out: &mut Vec<u8>,
+    ) -> bool {
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
             out.extend_from_slice(b",\"partitions\":[");
@@ -138,10 +148,10 @@ impl GroupPage {
                 self.next = (self.next.0 + 1, 0);
                 continue;
             }
-            if budget.is_spent(out) {
+            if is_piece_full(budget, out) {
                 return false;
             }
-            self.write_partition(&topic, self.next.1, caller, &mut budget, out);
+            self.write_partition(&topic, self.next.1, caller, out);
             self.next.1 += 1;
         }
         out.push(b']');
@@ -154,17 +164,16 @@ impl GroupPage {
         topic: &Rc<str>,
         number: u32,
         caller: &mut Caller<'_, F>,
-        budget: &mut Budget,
         out: &mut Vec<u8>,
     ) {
-        budget.spend(1);
+        work::charge(work::CALL);
         let Ok(progress) = caller.group_progress(&self.group, topic, number) else {
             return;
         };
         let jobs = caller.share_progress(&self.group, topic, number);
         // The first record that is not committed says for how long it has waited.
         let waits_since = if progress.lag() > 0 {
-            budget.spend(FILE_LOOKS);
+            work::charge(work::FILE);
             let target = Target {
                 topic: topic.as_bytes(),
                 partition: Some(number),

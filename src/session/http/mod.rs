@@ -12,7 +12,6 @@ mod access;
 mod admin;
 mod answer;
 mod basic;
-mod budget;
 
 mod fault;
 mod files;
@@ -162,11 +161,10 @@ impl<F: Fs> Context<'_, F> {
 /// A long response is built a piece at a time, each once the peer has read the one before.
 impl<F: Fs> Pending<F, Client> for Pieces {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        let out = context.out.tail_mut();
-        if !context
-            .call
-            .piece(out, |out| self.write(&mut context.caller, out))
-        {
+        let (mut piece, out) = (Vec::new(), context.out.tail_mut());
+        let is_last = self.write(&mut context.caller, context.work.renewed(), &mut piece);
+        context.call.piece(out, |out| out.extend_from_slice(&piece));
+        if !is_last {
             return Step::Continue(self, Event::OutputDrained);
         }
         context.call.end_pieces(out);

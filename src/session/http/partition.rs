@@ -15,7 +15,9 @@ use crate::json;
 use crate::protocol::http::Query;
 
 use super::Context;
-use super::budget::{Budget, FILE_LOOKS};
+use crate::session::listing::is_piece_full;
+use crate::work::{self, Budget};
+
 use super::fault::{Fault, object};
 use super::parameters;
 use super::topic::write_overview;
@@ -67,8 +69,12 @@ impl PartitionPage {
         })
     }
 
-    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
-        let mut budget = Budget::begin(out);
+    pub(super) fn write<F: Fs>(
+        &mut self,
+        caller: &mut Caller<'_, F>,
+        budget: Budget,
+        out: &mut Vec<u8>,
+    ) -> bool {
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
             out.extend_from_slice(b",\"segments\":[");
@@ -78,11 +84,11 @@ impl PartitionPage {
             partition: Some(self.partition),
         };
         let failure = loop {
-            if budget.is_spent(out) {
+            if is_piece_full(budget, out) {
                 return false;
             }
             // The first look at a segment opens its files.
-            budget.spend(FILE_LOOKS);
+            work::charge(work::FILE);
             match caller.segment_after(target, self.after) {
                 Ok(Some(segment)) => {
                     if self.after.is_some() {

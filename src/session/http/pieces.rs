@@ -5,6 +5,7 @@
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::prometheus::CONTENT_TYPE;
+use crate::work::Budget;
 
 use super::groups::{GroupList, GroupPage};
 use super::metrics::Scrape;
@@ -42,14 +43,19 @@ impl Pieces {
         }
     }
 
-    /// Appends the next piece: as much as a [`Budget`](super::budget::Budget) allows. Returns whether that was the last.
-    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
+    /// Writes the next piece into the empty `out`. Returns whether that was the last.
+    pub(super) fn write<F: Fs>(
+        &mut self,
+        caller: &mut Caller<'_, F>,
+        budget: Budget,
+        out: &mut Vec<u8>,
+    ) -> bool {
         match self {
-            Self::Topics(topics) => topics.write(caller, out),
-            Self::Topic(topic) => topic.write(caller, out),
-            Self::Partition(partition) => partition.write(caller, out),
-            Self::Groups(groups) => groups.write(caller, out),
-            Self::Group(group) => group.write(caller, out),
+            Self::Topics(topics) => topics.write(caller, budget, out),
+            Self::Topic(topic) => topic.write(caller, budget, out),
+            Self::Partition(partition) => partition.write(caller, budget, out),
+            Self::Groups(groups) => groups.write(caller, budget, out),
+            Self::Group(group) => group.write(caller, budget, out),
             Self::Metrics(scrape) => scrape.write(caller, out),
         }
     }

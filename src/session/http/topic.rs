@@ -12,8 +12,9 @@ use crate::broker::{Caller, TopicLags};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
+use crate::session::listing::is_piece_full;
+use crate::work::{self, Budget};
 
-use super::budget::{Budget, FILE_LOOKS};
 use super::fault::{Fault, end_listing};
 use super::{Context, parameters};
 
@@ -63,16 +64,18 @@ impl TopicPage {
         })
     }
 
-    pub(super) fn write<F: Fs>(&mut self, caller: &mut Caller<'_, F>, out: &mut Vec<u8>) -> bool {
-        let mut budget = Budget::begin(out);
+    pub(super) fn write<F: Fs>(
+        &mut self,
+        caller: &mut Caller<'_, F>,
+        budget: Budget,
+        out: &mut Vec<u8>,
+    ) -> bool {
         if let Some(head) = self.head.take() {
             out.extend_from_slice(head.strip_suffix(b"}").unwrap_or(&head));
             write_offline(caller.offline_partitions(self.topic.as_bytes()), out);
             out.extend_from_slice(b",\"partitions\":[");
         }
-        if !self.write_partitions(caller, &mut budget, out)
-            || !self.write_groups(caller, &mut budget, out)
-        {
+        if !self.write_partitions(caller, budget, out) || !self.write_groups(caller, budget, out) {
             return false;
         }
         out.extend_from_slice(b",\"retention\":");
@@ -95,7 +98,7 @@ impl TopicPage {
     fn write_partitions<F: Fs>(
         &mut self,
         caller: &mut Caller<'_, F>,
-        budget: &mut Budget,
+        budget: Budget,
         out: &mut Vec<u8>,
     ) -> bool {
         if matches!(self.groups, Groups::After(..)) {
@@ -110,11 +113,11 @@ impl TopicPage {
             let Ok(overview) = caller.partition_overview(target) else {
                 break;
             };
-            if budget.is_spent(out) {
+            if is_piece_full(budget, out) {
                 return false;
             }
             // The first look at a segment opens its time index.
-            budget.spend(FILE_LOOKS);
+            work::charge(work::FILE);
             let outlook = caller.retention_outlook(target).ok().flatten();
             self.outlook = sooner(self.outlook, outlook.map(|outlook| (partition, outlook)));
             if partition > 0 {
@@ -135,7 +138,7 @@ impl TopicPage {
     fn write_groups<F: Fs>(
         &mut self,
         caller: &Caller<'_, F>,
-        budget: &mut Budget,
+        budget: Budget,
         out: &mut Vec<u8>,
     ) -> bool {
         let Groups::After(after, is_begun) = &mut self.groups else {
@@ -143,10 +146,10 @@ impl TopicPage {
         };
         let mut lags = TopicLags::default();
         while let Some(group) = caller.group_after(after.as_deref()) {
-            if budget.is_spent(out) {
+            if is_piece_full(budget, out) {
                 return false;
             }
-            budget.spend(1);
+            work::charge(work::CALL);
             if caller.has_group_in(&group, &self.topic) {
                 let lag = caller.lag_in(&group, &self.topic, &mut lags);
                 let members = caller

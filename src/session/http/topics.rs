@@ -10,8 +10,9 @@ use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
+use crate::session::listing::is_piece_full;
+use crate::work::{self, Budget};
 
-use super::budget::Budget;
 use super::fault::{Fault, end_listing};
 use super::parameters;
 
@@ -42,9 +43,9 @@ struct GroupCount {
 
 impl GroupCount {
     /// Goes on counting; returns whether all are counted.
-    fn go_on<F: Fs>(&mut self, caller: &Caller<'_, F>, budget: &mut Budget) -> bool {
+    fn go_on<F: Fs>(&mut self, caller: &Caller<'_, F>, budget: Budget) -> bool {
         while !self.is_done {
-            if budget.is_spent(&[]) {
+            if budget.is_spent() {
                 return false;
             }
             let Some(group) = caller.group_after(self.after.as_deref()) else {
@@ -52,10 +53,10 @@ impl GroupCount {
                 break;
             };
             for topic in caller.topics_of_group(&group) {
-                budget.spend(1);
+                work::charge(work::CALL);
                 *self.by_topic.entry(topic.to_owned()).or_default() += 1;
             }
-            budget.spend(1);
+            work::charge(work::CALL);
             self.after = Some(group);
         }
         true
@@ -76,16 +77,20 @@ pub(super) fn list(query: Query<'_>) -> Result<TopicList, Fault> {
 }
 
 impl TopicList {
-    pub(super) fn write<F: Fs>(&mut self, caller: &Caller<'_, F>, out: &mut Vec<u8>) -> bool {
-        let mut budget = Budget::begin(out);
-        if !self.groups.go_on(caller, &mut budget) {
+    pub(super) fn write<F: Fs>(
+        &mut self,
+        caller: &Caller<'_, F>,
+        budget: Budget,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        if !self.groups.go_on(caller, budget) {
             return false;
         }
         if !std::mem::replace(&mut self.is_open, true) {
             out.extend_from_slice(b"{\"topics\":[");
         }
         while self.left > 0 {
-            if budget.is_spent(out) {
+            if is_piece_full(budget, out) {
                 return false;
             }
             let Some(topic) = caller.topic_after(self.after.as_deref()) else {
@@ -96,7 +101,7 @@ impl TopicList {
             }
             let groups = self.groups.by_topic.get(&topic.info.name);
             write_topic(&topic, groups.copied().unwrap_or(0), out);
-            budget.spend(topic.info.partitions);
+            work::charge(topic.info.partitions as usize * work::CALL);
             self.after = Some(topic.info.name.into_bytes());
             self.left -= 1;
         }

@@ -24,10 +24,11 @@ use crate::broker::SchemaRecord;
 use crate::fs::Fs;
 use crate::protocol::http::{Head, Method, Status};
 use crate::schema::SCHEMA_BYTES_MAX;
+use crate::session::listing::is_piece_full;
 use crate::session::request::{Event, Pending};
 use crate::work;
+use crate::work::Budget;
 
-use super::budget::Budget;
 use super::fault::Fault;
 use super::{Client, Context, Input, Step};
 use call::{Call, Code, Handled, Reply, Request, Stop, encode, refusal};
@@ -270,7 +271,7 @@ impl Listing {
         context: &mut Context<'_, F>,
     ) -> Step<F> {
         let (mut listing, mut first) = (Self(items.peekable()), b"[".to_vec());
-        if listing.write(&mut first) {
+        if listing.write(context.work, &mut first) {
             return context.send(Status::OK, MEDIA_TYPE, &first);
         }
         let (call, out) = (context.call, context.out.tail_mut());
@@ -283,13 +284,12 @@ impl Listing {
     }
 
     /// Returns whether the array has ended.
-    fn write(&mut self, out: &mut Vec<u8>) -> bool {
-        let budget = Budget::begin(out);
+    fn write(&mut self, budget: Budget, out: &mut Vec<u8>) -> bool {
         while let Some(item) = self.0.next() {
             out.extend(item);
             if self.0.peek().is_some() {
                 out.push(b',');
-                if budget.is_spent(out) {
+                if is_piece_full(budget, out) {
                     return false;
                 }
             }
@@ -301,8 +301,8 @@ impl Listing {
 
 impl<F: Fs> Pending<F, Client> for Listing {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        let out = context.out.tail_mut();
-        if !context.call.piece(out, |out| self.write(out)) {
+        let (budget, out) = (context.work, context.out.tail_mut());
+        if !context.call.piece(out, |out| self.write(budget, out)) {
             return Step::Continue(self, Event::OutputDrained);
         }
         context.call.end_pieces(out);

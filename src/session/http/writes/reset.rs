@@ -1,7 +1,6 @@
 //! Resetting a group's offsets in one topic. All are planned before the first is committed, so that a refusal changes nothing.
 
 use std::ops::ControlFlow::{Break, Continue};
-use std::ops::Range;
 
 use serde::Deserialize;
 
@@ -37,7 +36,8 @@ struct Reset {
     body: Body,
     /// `None` skips one record.
     to: Option<OffsetSpec>,
-    unplanned: Range<u32>,
+    /// In descending order.
+    unplanned: Vec<u32>,
     /// Partition, committed offset and new offset.
     moves: Vec<(u32, Option<i64>, i64)>,
     /// How many of the moves are committed.
@@ -63,9 +63,9 @@ pub(super) fn start<F: Fs>(
     let mut reset = Reset {
         group: group.to_owned(),
         to,
-        unplanned: body.partition.map_or(0..count, |only| {
-            only.min(u32::MAX - 1)..only.saturating_add(1)
-        }),
+        unplanned: body
+            .partition
+            .map_or_else(|| (0..count).rev().collect(), |only| vec![only]),
         body,
         moves: Vec::new(),
         done: 0,
@@ -85,7 +85,7 @@ impl Reset {
             let error = caller.commit_error(ticket).cloned();
             return error.map_or(Ok(Continue(Event::NextTurn)), |error| Err(error.into()));
         }
-        while let Some(partition) = self.unplanned.clone().next() {
+        while let Some(&partition) = self.unplanned.last() {
             let is_loaded = !matches!(self.to, Some(OffsetSpec::Time(time))
                 if !caller.preload(&Request::At(target(partition), time), context.work));
             if !is_loaded {
@@ -93,7 +93,7 @@ impl Reset {
             }
             let (from, to) = self.plan(target(partition), caller)?;
             self.moves.push((partition, from, to));
-            self.unplanned.start += 1;
+            self.unplanned.pop();
             work::charge(work::CALL);
             if context.work.is_spent() {
                 return Ok(Continue(Event::NextTurn));
@@ -142,11 +142,11 @@ impl Reset {
         caller: &mut Caller<'_, F>,
     ) -> Result<(Option<i64>, i64), Fault> {
         let (topic, partition) = (&self.body.topic, target.partition.unwrap_or(0));
-        let log = caller.partition_overview(target)?.info;
         let progress = caller.group_progress(&self.group, topic, partition)?;
         let to = if let Some(to) = self.to {
             caller.resolve(target, to)?
         } else {
+            let log = caller.partition_overview(target)?.info;
             // Markers, aborted records and compacted offsets may precede the record.
             let stretch = Stretch {
                 from: progress.committed.unwrap_or(0).max(log.earliest),
