@@ -31,8 +31,19 @@ fn half_sent_requests_stay_within_the_budget_and_all_complete() {
         &vec![0; 300_000],
         b"\n",
     ];
-    for request in [produce(1, 300_000), batch.concat(), line.into_bytes()] {
+    let body = format!(r#"{{"value":"{}"}}"#, "x".repeat(300_000));
+    let post = "POST /api/topics/t/records HTTP/1.0\r\nContent-Type: application/json\r\n";
+    let size = body.len();
+    for request in [
+        produce(1, 300_000),
+        batch.concat(),
+        line.into_bytes(),
+        format!("{post}Content-Length: {size}\r\n\r\n{body}").into_bytes(),
+        format!("{post}Transfer-Encoding: chunked\r\n\r\n{size:x}\r\n{body}\r\n0\r\n\r\n")
+            .into_bytes(),
+    ] {
         let mut rig = limited();
+        rig.server.shared.http.has_writes = true;
         let (first, second) = request.split_at(request.len() / 2);
         let clients: Vec<_> = (0..40).map(|_| rig.connect(first)).collect();
         rig.settle();

@@ -9,6 +9,7 @@
 mod admin;
 mod allocations;
 mod fetch;
+mod http_writes;
 mod listings;
 mod logins;
 mod memory;

@@ -189,11 +189,11 @@ fn a_new_connection_inherits_the_debt_of_its_user() {
             value: Some(value.clone()),
         };
         let bytes = batch::encode(&sim, &[message]);
-        for method in ["PUT", "Produce", "READ", "TAKE", "TAIL", "HTTP"] {
+        for method in ["PUT", "Produce", "READ", "TAKE", "TAIL", "HTTP", "POST"] {
             sim.sleep(20_000).await;
             let began = sim.time();
             for _ in 0..RECORDS {
-                let mut client = if matches!(method, "Produce" | "HTTP") {
+                let mut client = if matches!(method, "Produce" | "HTTP" | "POST") {
                     sim.connect("ann").await
                 } else {
                     sim.text_user("ann").await
@@ -211,6 +211,13 @@ fn a_new_connection_inherits_the_debt_of_its_user() {
                         client.must("TAIL t").await;
                         root.must(&format!("PUT t {value}")).await;
                         assert!(client.read_line().await.unwrap().ends_with(&value));
+                    }
+                    "POST" => {
+                        let (login, size) = (basic("ann", PASSWORD), value.len() + 12);
+                        client.send_line(&format!(
+                            "POST /api/topics/t/records HTTP/1.0\r\n{login}Content-Type: application/json\r\nContent-Length: {size}\r\n\r\n{{\"value\":\"{value}\"}}"
+                        ));
+                        assert!(client.rest().await.contains("\"offset\""));
                     }
                     _ => {
                         let login = basic("ann", PASSWORD);

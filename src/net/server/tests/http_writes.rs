@@ -1,0 +1,66 @@
+//! HTTP requests that change something, on a disk that fails.
+
+use super::*;
+use crate::fs::fault::{Fault, FaultFs, FaultKind};
+
+fn post(path: &str, body: &str) -> String {
+    format!(
+        "POST /api/{path} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+}
+
+#[test]
+fn a_change_is_acknowledged_only_if_it_is_stored() {
+    // The request, and a line whose response shows its effect.
+    for (request, line, effect) in [
+        (
+            post("topics/t/records", r#"{"value":"new"}"#),
+            "READ t 1",
+            "\tnew\n",
+        ),
+        (
+            post("groups/g/reset", r#"{"topic":"t","to":"skip"}"#),
+            "COMMITTED g t",
+            "\n0\t1\t1\t",
+        ),
+        (post("groups/q/replay", "{}"), "READ t 1", "\tjob\n"),
+    ] {
+        let mut refusals = 0;
+        for at in 0.. {
+            let files = FaultFs::new(MemFs::new());
+            let mut rig = Rig::on(files.clone(), Settings::new("/data"));
+            rig.server.shared.http.has_writes = true;
+            rig.lines("CREATE dead\nQUEUE q errors.deadletterqueue.topic.name=dead\n");
+            rig.lines("PUT t job\nCOMMIT g t 0\n");
+            let jobs = rig.lines("TAKE q t\n");
+            rig.lines(format!("REJECT {}\n", &jobs["OK 1\n".len()..][..16]));
+            rig.pass_seconds(1);
+            files.arm(Fault {
+                at,
+                from_then_on: true,
+                kind: FaultKind::Io,
+                reads: false,
+            });
+            let client = rig.connect(&request);
+            rig.settle();
+            let (response, is_struck) = (client.text(), files.struck() > 0);
+            drop(rig);
+            files.disarm();
+            let stored = Rig::on(files, Settings::new("/data")).lines(format!("{line}\n"));
+            if response.starts_with("HTTP/1.1 200") {
+                assert!(stored.contains(effect), "{request} at {at}: {stored}");
+            } else {
+                assert!(
+                    is_struck && response.starts_with("HTTP/1.1 5"),
+                    "{response}"
+                );
+                refusals += 1;
+            }
+            if !is_struck {
+                break;
+            }
+        }
+        assert!(refusals > 0, "{request}");
+    }
+}
