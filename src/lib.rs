@@ -84,7 +84,6 @@ pub mod protocol;
 #[doc(hidden)]
 pub mod record;
 #[cfg(feature = "schemas")]
-#[allow(dead_code, reason = "only the commands encode records")]
 mod schema;
 #[cfg(feature = "broker")]
 mod session;

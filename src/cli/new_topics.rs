@@ -57,13 +57,13 @@ pub(super) fn split(list: &str, separators: &str) -> Vec<String> {
     let is_policy = |word: Option<&str>| matches!(word, Some("compact" | "delete"));
     let mut topics: Vec<String> = Vec::new();
     for item in list.split(is_separator).filter(|item| !item.is_empty()) {
-        let continues = |last: &&mut String| {
-            last.contains(':')
-                && is_policy(last.rsplit([':', '=']).next())
+        let continues = |topic: &&mut String| {
+            topic.contains(':')
+                && is_policy(topic.rsplit([':', '=']).next())
                 && is_policy(item.split(':').next())
         };
         match topics.last_mut().filter(continues) {
-            Some(last) => last.extend([",", item]),
+            Some(topic) => topic.extend([",", item]),
             None => topics.push(item.to_owned()),
         }
     }

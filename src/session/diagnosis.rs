@@ -17,7 +17,7 @@ pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>
         .text("summary", &format!("{} {summary}.", quoted(group)))
         .value("evidence", |out| {
             json::list(&diagnosis.evidence, out, |line, out| {
-                json::string(line, out)
+                json::string(line, out);
             });
         })
         .some_text("advice", diagnosis.advice.as_deref())

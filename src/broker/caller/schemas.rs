@@ -75,10 +75,9 @@ impl<F: Fs> Caller<'_, F> {
             max_bytes: READ_BYTES,
         };
         let reader = Reader::new(self.connection());
-        Ok(self
-            .own_state()
+        self.own_state()
             .store
-            .browse_as(reader, TARGET, stretch, |_| true)?)
+            .browse_as(reader, TARGET, stretch, |_| true)
     }
 
     /// Appends at `offset`. `None` asks for another try in the next turn: the topic is new, or this turn has appended to it.

@@ -44,7 +44,7 @@ impl<F: Fs> Coordinator<'_, F> {
             topics: &self.store.topics,
             hidden,
         };
-        let groups = &mut self.groups;
+        let groups = &mut *self.groups;
         let reply = groups
             .heartbeat
             .heartbeat(&request, &catalog, &groups.configs, now.mono)?;

@@ -130,7 +130,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     fn restore_members(&mut self, members: StoredMembers, now: Now) {
-        let groups = &mut self.groups;
+        let groups = &mut *self.groups;
         groups.classic.restore(members.classic, now.mono);
         groups.heartbeat.restore(
             members.consumer,

@@ -47,23 +47,20 @@ impl<F: Fs> Broker<F> {
             self.coordinator().replay_transactions(),
         );
         let transactions = self.coordinator().if_readable(STATE, transactions);
-        match self.coordinator().if_readable(OFFSETS, groups) {
-            Some((offsets, members)) => {
-                self.coordinator()
-                    .restore_offsets(offsets, Some(members), now);
-                if self.store.state_partition(OFFSETS).is_some() {
-                    let commits = self.groups.committed.count();
-                    log::info!(
-                        "opened groups={} commits={commits}",
-                        self.groups.group_count()
-                    );
-                }
+        if let Some((offsets, members)) = self.coordinator().if_readable(OFFSETS, groups) {
+            self.coordinator()
+                .restore_offsets(offsets, Some(members), now);
+            if self.store.state_partition(OFFSETS).is_some() {
+                let commits = self.groups.committed.count();
+                log::info!(
+                    "opened groups={} commits={commits}",
+                    self.groups.group_count()
+                );
             }
-            None => {
-                self.store.durability.are_groups_unloaded = true;
-                self.store.durability.has_unstored_rewinds =
-                    !is_clean && self.store.settings.fsync != FsyncPolicy::Always;
-            }
+        } else {
+            self.store.durability.are_groups_unloaded = true;
+            self.store.durability.has_unstored_rewinds =
+                !is_clean && self.store.settings.fsync != FsyncPolicy::Always;
         }
         // Without the states, any open transaction may have been committed.
         if let Some(states) = transactions {

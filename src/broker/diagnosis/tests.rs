@@ -398,16 +398,17 @@ fn only_a_long_transaction_blocks() {
 
 #[test]
 fn faults_that_the_broker_knows_come_before_the_stall_that_they_cause() {
-    let faults: [(Cause, fn(&mut Group)); 4] = [
+    type Fault = fn(&mut Group);
+    let faults: [(Cause, Fault); 4] = [
         (Cause::PartitionOffline, |group| {
-            group.first().is_offline = true
+            group.first().is_offline = true;
         }),
         (Cause::NotAuthorized, |group| {
-            group.facts.refusal = Some(Default::default())
+            group.facts.refusal = Some(Default::default());
         }),
         (Cause::Throttled, |group| group.facts.is_throttled = true),
         (Cause::RecordsDeleted, |group| {
-            (group.first().earliest, group.first().next) = (5, 5)
+            (group.first().earliest, group.first().next) = (5, 5);
         }),
     ];
     for (cause, fault) in faults {
@@ -422,7 +423,7 @@ fn a_loss_is_reported_for_a_minute_after_the_group_has_moved_on() {
     let mut group = Group::classic();
     group.produce(100);
     group.run(5, |group| {
-        (group.first().earliest, group.first().next) = (50, 50)
+        (group.first().earliest, group.first().next) = (50, 50);
     });
     let all = group.run(61, |group| group.commit_every(1));
     assert_eq!(

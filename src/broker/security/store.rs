@@ -26,5 +26,5 @@ pub(crate) fn save<F: Fs>(policy: &mut Policy, data_dir: &DataDir<F>) -> Result<
     } else {
         data_dir.remove_security()
     };
-    saved.map_err(|error| errors::of_system(&error).into())
+    saved.map_err(|error| errors::of_system(&error))
 }

@@ -202,6 +202,7 @@ impl<F: Fs> Store<F> {
     ///
     /// # Errors
     /// The system has no random numbers.
+    #[expect(clippy::unused_self, reason = "a released method forwards to it")]
     pub(in crate::broker) fn new_producer_id(&self) -> Result<i64, RequestError> {
         random_id().map_err(|error| errors::of_system(&error))
     }

@@ -11,13 +11,16 @@ pub(super) fn take_long(bytes: &mut &[u8]) -> Option<i64> {
     take_folded(bytes, split_many).map(unfold)
 }
 
+/// Returns a number and the bytes after it.
+type Split = fn(&[u8]) -> Option<(u64, &[u8])>;
+
 /// Takes a number as it is stored, with its sign in the lowest bit. `split` gets those of more than two bytes.
 #[expect(
     clippy::inline_always,
     reason = "validation calls it six times a record"
 )]
 #[inline(always)]
-fn take_folded(bytes: &mut &[u8], split: fn(&[u8]) -> Option<(u64, &[u8])>) -> Option<u64> {
+fn take_folded(bytes: &mut &[u8], split: Split) -> Option<u64> {
     let (folded, rest) = match *bytes {
         [first @ ..0x80, rest @ ..] => (u64::from(*first), rest),
         [first, second @ ..0x80, rest @ ..] => {

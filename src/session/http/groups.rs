@@ -117,7 +117,7 @@ impl GroupPage {
                 .some_text("assignor", overview.assignor.as_deref())
                 .text("type", summary.kind.name())
                 .value("diagnosis", |out| {
-                    json::object(out, |all| diagnosis::write(group, &found, all))
+                    json::object(out, |all| diagnosis::write(group, &found, all));
                 })
                 .value("members", |out| json::list(&members, out, write_member));
         });

@@ -279,12 +279,17 @@ impl<'a> Hosts<'a> {
 }
 
 impl MemberRequest {
+    #[expect(clippy::unnecessary_box_returns, reason = "a pending request is boxed")]
     fn new(group: &str, sync: Option<Named>) -> Box<Self> {
         let group = group.into();
         Box::new(Self { group, sync })
     }
 
     /// Responds if the group has decided; otherwise the request waits.
+    #[expect(
+        clippy::needless_pass_by_value,
+        reason = "callers have no other use for it"
+    )]
     fn respond<F: Fs>(
         self: Box<Self>,
         result: Result<Option<MemberAnswer>, RequestError>,

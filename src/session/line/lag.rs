@@ -67,7 +67,7 @@ pub(super) fn list_problems<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
 
 fn write_diagnosis(group: &[u8], found: &Diagnosis, out: &mut Vec<u8>) {
     json::object(out, |object| {
-        diagnosis::write(group, found, object.bytes("group", Some(group)))
+        diagnosis::write(group, found, object.bytes("group", Some(group)));
     });
     out.push(b'\n');
 }

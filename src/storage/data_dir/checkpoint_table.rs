@@ -19,6 +19,7 @@ pub(in crate::storage) const UNKNOWN: i64 = -1;
 
 /// One of the files.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Table {
     pub(super) offsets: Offsets,
     /// Whether something moved since it was written.

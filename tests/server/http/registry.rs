@@ -155,9 +155,9 @@ fn a_schema_has_one_id_in_all_subjects_and_after_a_kill() {
     let (dir, server) = start(WRITES);
     script(
         &server,
-        r#"GET /subjects => []
+        "GET /subjects => []
         GET /schemas/ids/1 => !40403
-        POST /subjects/t-value $A => !40401"#,
+        POST /subjects/t-value $A => !40401",
     );
     assert_eq!(server.client().ask("TOPICS"), "OK 0");
     script(

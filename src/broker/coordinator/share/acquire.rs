@@ -203,7 +203,7 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// Ends the sessions and locks that depend on a closed connection.
     pub(in crate::broker) fn disconnect_worker(&mut self, connection: ConnectionId) {
-        let groups = &mut self.groups;
+        let groups = &mut *self.groups;
         let sessions = groups.shares.sessions.disconnect(connection);
         for holder in sessions.into_iter().chain([Holder::Connection(connection)]) {
             groups.shares.release_all(holder, &groups.configs);

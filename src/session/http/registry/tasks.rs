@@ -98,7 +98,7 @@ impl Work {
                 .printed
                 .extend(all.iter().map(|one| one.print(false))),
             Self::Decode(source, items) => {
-                outcome.decoded = decode::results(&source.parse(false), items)
+                outcome.decoded = decode::results(&source.parse(false), items);
             }
             Self::Compare {
                 new,

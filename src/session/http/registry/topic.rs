@@ -170,7 +170,7 @@ impl Replica {
         let state = &mut self.state;
         match (key, value) {
             (Key::Schema(subject, number), Some(value)) => {
-                state.insert(version(&subject, number, value)?)
+                state.insert(version(&subject, number, value)?);
             }
             (Key::Schema(subject, number), None) => state.remove(&subject, number),
             (Key::Setting(setting, subject), Some(value)) => {
@@ -179,10 +179,10 @@ impl Replica {
                     .insert((setting, subject), serde_json::from_slice(value)?);
             }
             (Key::Setting(setting, subject), None) => {
-                drop(state.settings.remove(&(setting, subject)))
+                drop(state.settings.remove(&(setting, subject)));
             }
             (Key::DeleteSubject(subject), Some(value)) => {
-                state.hide(&subject, number(value, "version")?)
+                state.hide(&subject, number(value, "version")?);
             }
             (Key::ClearSubject(cleared), Some(_)) => {
                 // The name of a context stands for all of its subjects.
