@@ -52,7 +52,7 @@ fn a_check_and_a_start_judge_checkpoints_alike() {
         (b"t 7 9223372036854775807\n", Some(i64::MAX)),
         (b"t 7 5", None),
         (b"t 7 -5\n", None),
-        (b"a 0 -1\nt 7 5\n", None),
+        (b"a 0 -2\nt 7 5\n", None),
         (b"t 7 5\n\n", None),
         (b"\n", None),
         (b"t 7\n", None),
