@@ -44,6 +44,8 @@ fn half_sent_requests_stay_within_the_budget_and_all_complete() {
     ] {
         let mut rig = limited();
         rig.server.shared.http.has_writes = true;
+        // A chunked body reserves the largest request, which `--max-memory-bytes` limits like this.
+        rig.server.shared.kafka.frame_bytes_max = Some(LIMIT / 2);
         let (first, second) = request.split_at(request.len() / 2);
         let clients: Vec<_> = (0..40).map(|_| rig.connect(first)).collect();
         rig.settle();
