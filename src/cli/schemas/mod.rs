@@ -16,7 +16,7 @@ use crate::client::Error;
 use crate::schema::SCHEMA_BYTES_MAX;
 
 use super::failure::with_cli_advice;
-use super::online::{Connect, Rows, print_out};
+use super::online::{Connect, Rows, print_out, warn_if_filtered};
 use super::{Failure, start_words};
 use registry::{Registered, escaped};
 
@@ -165,7 +165,8 @@ fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), F
             ("type", each.schema_type.as_str().into()),
         ]);
     }
-    rows.print()
+    rows.print()?;
+    warn_if_filtered(&mut connect.admin()?, &["topics"])
 }
 
 impl Candidate {

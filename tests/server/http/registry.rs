@@ -408,7 +408,20 @@ fn a_subject_has_the_permissions_of_its_topic() {
         GET /config => !40301 cluster
         POST /subjects/t-value/versions $AB => !40301 write on topic t"#,
     );
-    script_as(&server, "root:password", "DELETE /subjects/t-value => [1]");
+    script_as(
+        &server,
+        "root:password",
+        r#"DELETE /subjects/t-value => [1]
+        POST /subjects/r/versions $A => {"version":1}
+        POST /subjects/t-key/versions {"schema":$USER,"references":[{"name":"R","subject":"r","version":1}]} => {"version":1}
+        PUT /mode/t-value?force=true {"mode":"IMPORT"} => {"mode":"IMPORT"}"#,
+    );
+    script_as(
+        &server,
+        "writer:password",
+        r#"POST /subjects/t-key/versions $INT => !40901 may not describe
+        POST /subjects/t-value/versions {"schema":$AB,"id":2147483647} => !40301 cluster"#,
+    );
 }
 
 #[test]

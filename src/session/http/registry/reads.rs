@@ -12,7 +12,7 @@ use crate::json;
 use crate::schema::{Guid, Language};
 
 use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
-use super::state::Version;
+use super::state::{Content, Version};
 use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
 use super::tasks::Work;
 
@@ -64,7 +64,7 @@ impl<'a, F: Fs> Call<'a, F> {
 
     fn decode(&mut self, version: &Version) -> Handled {
         let source = self.source(&version.subject, &version.content)?;
-        self.check_references(version, &mut BTreeSet::new())?;
+        self.check_references(version.context(), &version.content, &mut BTreeSet::new())?;
         let items = self.body(Code::BadRequest)?;
         let outcome = self.run(Work::Decode(source, items))?;
         let mut body = Vec::new();
@@ -79,15 +79,20 @@ impl<'a, F: Fs> Call<'a, F> {
         Ok(Reply::Body(body))
     }
 
-    /// Decoded records reveal the fields of referenced schemas. This visits the same ones as [`Self::source`], which limits their number.
-    fn check_references(&self, of: &Version, names: &mut BTreeSet<String>) -> Result<(), Stop> {
-        for to in &of.content.references {
-            let subject = qualify(of.context(), &to.subject);
+    /// Decoded records and incompatibilities reveal the fields of referenced schemas. This visits the same ones as [`Self::source`], which limits their number.
+    pub(super) fn check_references(
+        &self,
+        context: &str,
+        of: &Content,
+        names: &mut BTreeSet<String>,
+    ) -> Result<(), Stop> {
+        for to in &of.references {
+            let subject = qualify(context, &to.subject);
             if names.insert(to.name.clone())
                 && let Some(target) = self.state.version(&subject, to.version)
             {
                 self.caller.check(Describe, resource(&subject))?;
-                self.check_references(target, names)?;
+                self.check_references(target.context(), &target.content, names)?;
             }
         }
         Ok(())

@@ -7,7 +7,8 @@ use std::rc::Rc;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::auth::Operation::{Describe, Write};
+use crate::auth::Operation::{Alter, Describe, Write};
+use crate::auth::Resource;
 use crate::fs::Fs;
 use crate::schema::Direction::{self, Backward, Forward};
 use crate::schema::IMPORTS_MAX;
@@ -179,7 +180,21 @@ impl<'a, F: Fs> Call<'a, F> {
             directions,
             is_lenient: policy.is_some_and(|policy| policy == "LENIENT"),
         };
-        Ok(self.run(work)?.problems.clone())
+        let problems = self.run(work)?.problems.clone();
+        let mut contents = versions
+            .iter()
+            .map(|old| &*old.content)
+            .chain([&candidate.content]);
+        let is_hidden = |content: &Content| {
+            self.check_references(context_of(subject), content, &mut BTreeSet::new())
+                .is_err()
+        };
+        if !problems.is_empty() && contents.any(is_hidden) {
+            let reason =
+                "the reasons may concern a referenced subject that this user may not describe";
+            return Ok(vec![reason.to_owned()]);
+        }
+        Ok(problems)
     }
 
     pub(super) fn check(&mut self, name: &str, which: Option<&str>) -> Handled {
@@ -328,6 +343,8 @@ impl<'a, F: Fs> Call<'a, F> {
 
     /// The id and version of an imported schema. It replaces no other, not even a softly deleted one.
     fn place_import(&self, candidate: &Candidate) -> Result<(i32, i32), Stop> {
+        // Ids are shared, and the highest one would leave none for other subjects.
+        self.caller.check(Alter, Resource::Cluster)?;
         let (state, subject) = (self.state, &*candidate.subject);
         let Some(id) = candidate.id else {
             return Err(refusal!(
