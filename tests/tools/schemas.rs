@@ -144,7 +144,8 @@ fn the_commands_log_in_over_tls_and_obey_the_acls() {
         mb schemas register secret key.json -b file:admin/java.properties => 1
         mb schemas register t-value order.avsc -b file:shop/client.conf => 2
         mb schemas register secret key.json -b file:shop/client.conf => ...write on topic secret...exit 1
-        mb schemas list -b file:shop/client.conf => t-value 1 2 AVRO
+        mb schemas list -b file:shop/client.conf 2>warning => t-value 1 2 AVRO
+        cat warning => ...only the topics that this user may describe
         echo '{"n":1}' | mb produce t --schema t-value -b file:shop/client.conf =>
         echo '{}' | mb produce t --schema secret -b file:admin/client.conf =>
         mb consume t --decode --json -b file:shop/client.conf => {...,"value":{"n":1},...,"value_error":"schema '1' not found in the subjects that this user may describe"}"#,
