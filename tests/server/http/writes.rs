@@ -180,6 +180,11 @@ fn a_topic_is_created_altered_written_and_deleted() {
     post(&server, "topics/t/records", &json!({"key": "k"}), 400);
     let elsewhere = json!({"partition": 301, "value": ""});
     post(&server, "topics/t/records", &elsewhere, 404);
+    let (mut client, body) = (server.client(), r#"{"dry_run":true}"#);
+    assert_eq!(
+        send(&mut client, "DELETE /api/topics/t", JSON, body).status,
+        400
+    );
     assert_eq!([(); 2].map(|()| delete(&server, "topics/t")), [200, 404]);
 }
 

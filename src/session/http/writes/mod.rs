@@ -39,6 +39,10 @@ pub(super) fn serve<F: Fs>(
     let [] = parameters::named(input.query, [])?;
     let body = input.body;
     match (input.method, path) {
+        // A body such as {"dry_run":true} must not be ignored.
+        (Method::Delete, _) if !matches!(body.trim_ascii(), b"" | b"{}") => Err(Fault::bad(
+            "DELETE has no options and no dry run; send it without a body",
+        )),
         (Method::Post, [b"topics"]) => topics::create(&parse(body)?, context),
         (Method::Post, [b"topics", topic]) => topics::alter(topic, &parse(body)?, context),
         (Method::Delete, [b"topics", topic]) => topics::delete(topic, context),
