@@ -73,10 +73,10 @@ pub fn is_byte_resident(_file: BorrowedFd<'_>, _position: u64) -> io::Result<boo
     Ok(true)
 }
 
-/// Only starts the writes of other files. On macOS, std's syncs use `F_FULLFSYNC`, which also empties the disk's cache.
+/// Only starts the writes, so callers sync each file through std, which uses `F_FULLFSYNC` on macOS.
 pub fn sync_filesystem(file: BorrowedFd<'_>) -> io::Result<()> {
     rustix::fs::sync();
-    File::from(file.try_clone_to_owned()?).sync_all()
+    Ok(rustix::fs::fsync(file)?)
 }
 
 pub fn is_syncfs_reliable(_path: &Path) -> io::Result<bool> {
