@@ -142,7 +142,7 @@ impl Write for Bounded {
     }
 }
 
-/// Limits nesting. The library's own limit starts anew inside each `Any`.
+/// Limits nesting. The library resets its own depth count inside each `Any`.
 struct Depth(usize);
 
 impl Formatter for Depth {
