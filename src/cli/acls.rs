@@ -8,10 +8,10 @@ use crate::auth::{
     ANONYMOUS, Acl, Change, Named, Operation, Peer, Permission, Policy, Resource, WILDCARD,
 };
 
-use super::failure::Failure;
+use super::failure::{Failure, failed};
 use super::online::{self, Rows};
 use super::say;
-use super::security::{Location, failed};
+use super::security::Location;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -134,17 +134,11 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
 
 impl Rule {
     fn resource(&self) -> Resource<'_> {
-        match &self.target {
-            Target {
-                topic: Some(name), ..
-            } => Resource::Topic(name.as_bytes()),
-            Target {
-                group: Some(name), ..
-            } => Resource::Group(name.as_bytes()),
-            Target {
-                transactional_id: Some(name),
-                ..
-            } => Resource::TransactionalId(name.as_bytes()),
+        let target = &self.target;
+        match (&target.topic, &target.group, &target.transactional_id) {
+            (Some(name), ..) => Resource::Topic(name.as_bytes()),
+            (_, Some(name), _) => Resource::Group(name.as_bytes()),
+            (.., Some(name)) => Resource::TransactionalId(name.as_bytes()),
             _ => Resource::Cluster,
         }
     }
@@ -238,11 +232,8 @@ impl Rule {
             subject: (user != self.user).then_some(&self.user),
             address: self.host.map(|host| host.to_canonical()),
         };
-        let (user, name, resource) = (
-            policy.users().get(&*user),
-            quoted(user.as_bytes()),
-            self.resource(),
-        );
+        let (name, resource) = (quoted(user.as_bytes()), self.resource());
+        let user = policy.users().get(&*user);
         let mut rows = Rows::new(false);
         let mut is_allowed = true;
         // `all` is allowed only if each operation is.
@@ -287,21 +278,15 @@ fn add_row(acl: &Acl, is_json: bool, rows: &mut Rows) {
         _ => "",
     };
     let name = format!("{}{suffix}", acl.name);
+    let user = principal.strip_prefix("User:").unwrap_or(&principal);
     let mut cells = vec![
-        ("permission", acl.permission.name()),
-        (
-            "user",
-            principal.strip_prefix("User:").unwrap_or(&principal),
-        ),
-        ("operation", acl.operation.name()),
-        ("type", acl.kind.name()),
-        ("name", &name),
-        ("host", &acl.host),
+        ("permission", acl.permission.name().into()),
+        ("user", user.into()),
+        ("operation", acl.operation.name().into()),
+        ("type", acl.kind.name().into()),
+        ("name", name.as_str().into()),
+        ("host", (&*acl.host).into()),
     ];
-    cells.extend(is_json.then_some(("pattern", acl.pattern())));
-    let cells: Vec<_> = cells
-        .into_iter()
-        .map(|(key, value)| (key, value.into()))
-        .collect();
+    cells.extend(is_json.then(|| ("pattern", acl.pattern().into())));
     rows.row(&cells);
 }

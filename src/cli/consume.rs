@@ -24,7 +24,7 @@ use crate::client::{Admin, Consumer, ConsumerOptions, Error, Fetched, PartitionO
 use crate::protocol::line::Form;
 use crate::record::{Record, StoredRecord};
 
-use super::failure::{Stop, failure};
+use super::failure::Stop;
 use super::online::{Progress, check_reader, write_out};
 use super::schemas::records::{Decoded, Decoder, write_json};
 use super::target::{no_partition, parse_target};
@@ -132,7 +132,7 @@ impl<'a> Run<'a> {
         loop {
             match ask() {
                 Err(error) if self.args.follow => self.try_again(error)?,
-                result => return Ok(result.map_err(failure)?),
+                result => return Ok(result?),
             }
         }
     }
@@ -152,7 +152,7 @@ impl<'a> Run<'a> {
                     thread::sleep(TOPIC_POLL);
                 }
                 Err(error) if self.args.follow => self.try_again(error)?,
-                result => return Ok(result.map_err(failure)?),
+                result => return Ok(result?),
             }
         }
     }
@@ -188,9 +188,7 @@ impl<'a> Run<'a> {
         parts.retain(|_, part| part.end.is_none_or(|end| part.start < end));
         for (&partition, part) in &parts {
             let from = OffsetSpec::Offset(part.start);
-            consumer
-                .assign(self.topic, &[partition], from)
-                .map_err(failure)?;
+            consumer.assign(self.topic, &[partition], from)?;
         }
         self.progress = Progress::new(self.total(&parts), "record", !is_stdout_a_terminal());
         let mut counted = Instant::now();

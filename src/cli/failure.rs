@@ -21,12 +21,20 @@ pub enum Failure {
 impl Failure {
     /// Both in one, with the exit code of the first.
     #[must_use]
-    pub(super) fn and(self, other: Self) -> Self {
-        let (Self::Usage(more) | Self::Failed(more)) = other;
-        match self {
-            Self::Usage(words) => Self::Usage(format!("{words}; {more}")),
-            Self::Failed(words) => Self::Failed(format!("{words}; {more}")),
-        }
+    pub(super) fn and(mut self, other: Self) -> Self {
+        let (Self::Usage(message) | Self::Failed(message)) = &mut self;
+        *message = format!("{message}; {}", other.message());
+        self
+    }
+
+    /// Joins the failures, if there are any.
+    pub(super) fn all(failures: impl IntoIterator<Item = Self>) -> Result<(), Self> {
+        failures.into_iter().reduce(Self::and).map_or(Ok(()), Err)
+    }
+
+    pub(super) fn message(self) -> String {
+        let (Self::Usage(message) | Self::Failed(message)) = self;
+        message
     }
 
     /// The exit code that says so.
@@ -41,15 +49,31 @@ impl Failure {
 
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Usage(message) | Self::Failed(message) => write!(f, "mini-broker: {message}"),
-        }
+        let (Self::Usage(message) | Self::Failed(message)) = self;
+        write!(f, "mini-broker: {message}")
     }
+}
+
+/// A failure with exit code 1.
+pub(super) fn failed(reason: impl fmt::Display) -> Failure {
+    Failure::Failed(reason.to_string())
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        failure(error)
+        match &error {
+            Error::Usage(message) => Self::Usage(message.clone()),
+            // As on the command line of `serve`.
+            _ if error.is_refusal(ErrorCode::InvalidConfig) => Self::Usage(error.to_string()),
+            Error::Refused(refusal) => Self::Failed(advised(refusal)),
+            Error::Connect { .. } if error.is_retryable() => Self::Failed(format!(
+                "{error}; start a broker with `mini-broker serve`, or give its address with --connect"
+            )),
+            Error::Connect { .. } if error.to_string().contains("trusted CA") => Self::Failed(
+                format!("{error}; set MINI_BROKER_CA or ssl.ca.location to the broker's ca.pem"),
+            ),
+            _ => failed(error),
+        }
     }
 }
 
@@ -70,7 +94,7 @@ impl From<Failure> for Stop {
 
 impl From<Error> for Stop {
     fn from(error: Error) -> Self {
-        Self::Failed(failure(error))
+        Self::Failed(error.into())
     }
 }
 
@@ -87,32 +111,6 @@ impl Stop {
     /// What a failed read of stdin means.
     pub(super) fn stdin(error: &io::Error) -> Self {
         Self::Failed(Failure::Failed(format!("cannot read stdin: {error}")))
-    }
-}
-
-/// What a person is told of an error of the library.
-#[expect(clippy::needless_pass_by_value, reason = "its callers are `map_err`")]
-pub(super) fn failure(error: Error) -> Failure {
-    match &error {
-        Error::Usage(words) => Failure::Usage(words.clone()),
-        // As on the command line of `serve`.
-        Error::Refused(_) if error.is_refusal(ErrorCode::InvalidConfig) => {
-            Failure::Usage(error.to_string())
-        }
-        Error::Refused(refusal) => Failure::Failed(advised(refusal)),
-        Error::Connect { .. } if !error.is_retryable() => {
-            let message = error.to_string();
-            let advice = if message.contains("trusted CA") {
-                "; set MINI_BROKER_CA or ssl.ca.location to the broker's ca.pem"
-            } else {
-                ""
-            };
-            Failure::Failed(message + advice)
-        }
-        Error::Connect { .. } => Failure::Failed(format!(
-            "{error}; start a broker with `mini-broker serve`, or give its address with --connect"
-        )),
-        _ => Failure::Failed(error.to_string()),
     }
 }
 
@@ -168,27 +166,14 @@ fn split_verb_advice(message: &str) -> (&str, &str) {
 
 /// A refusal with advice for somebody who does not speak the protocol: the broker's own, behind the semicolon, names verbs.
 fn advised(refusal: &Refusal) -> String {
-    let advice = [
-        (
-            ErrorCode::UnknownTopic,
-            "`mini-broker topics list` prints all topics",
-        ),
-        (
-            ErrorCode::UnknownGroup,
-            "`mini-broker groups list` prints all groups",
-        ),
-        (
-            ErrorCode::TopicExists,
-            "change it with `mini-broker topics alter`, or accept it with --if-not-exists",
-        ),
-        (
-            ErrorCode::DiskFull,
-            "free some space, for instance with `mini-broker topics delete`, and retry",
-        ),
-    ];
-    let found = advice.iter().find(|(code, _)| refusal.is(*code));
-    let Some((_, advice)) = found else {
-        return with_cli_advice(&format!("{} {}", refusal.word, refusal.message));
+    let advice = match &*refusal.word {
+        "UNKNOWN_TOPIC" => "`mini-broker topics list` prints all topics",
+        "UNKNOWN_GROUP" => "`mini-broker groups list` prints all groups",
+        "TOPIC_EXISTS" => {
+            "change it with `mini-broker topics alter`, or accept it with --if-not-exists"
+        }
+        "DISK_FULL" => "free some space, for instance with `mini-broker topics delete`, and retry",
+        _ => return with_cli_advice(&format!("{} {}", refusal.word, refusal.message)),
     };
     let words = refusal.message.split("; ").next().unwrap_or_default();
     format!("{} {words}; {advice}", refusal.word)

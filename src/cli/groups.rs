@@ -10,11 +10,11 @@ use clap::Subcommand;
 use serde_json::Value;
 
 use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted, quoted};
-use crate::client::{Admin, Committed, Error, PartitionOffsets};
+use crate::client::{Admin, Committed, Error};
 
-use super::failure::{Stop, failure};
-use super::online::{self, Cell, Connect, Rows, write_out};
-use super::target::{no_partition, parse_target, skip_offline};
+use super::online::{self, Cell, Connect, Listing, ignore_if, print_out};
+use super::queues::counts;
+use super::target::{parse_target, select_partition, skip_offline};
 use super::{Failure, say, start_words};
 
 /// List, describe, explain or reset consumer groups.
@@ -42,11 +42,8 @@ enum Action {
         /// Also print type, state and total lag; the default on a terminal
         #[arg(short, long)]
         long: bool,
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        connect: Connect,
+        listing: Listing,
     },
     /// Print a line for each partition: topic, partition, committed offset, latest, lag, owner; for a queue also ready, locked, delayed, failed
     Describe {
@@ -55,11 +52,8 @@ enum Action {
         /// Only this topic
         #[arg(long, value_parser = online::topic)]
         topic: Option<String>,
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        connect: Connect,
+        listing: Listing,
     },
     /// Say why a group is stuck or behind, with the evidence and the next step
     Explain {
@@ -89,23 +83,7 @@ struct Delete {
     connect: Connect,
 }
 
-impl Delete {
-    fn run(&self) -> Result<(), Failure> {
-        let mut admin = self.connect.admin()?;
-        // One that cannot be deleted keeps none of the others.
-        let failures = self
-            .groups
-            .iter()
-            .filter_map(|group| match admin.delete_group(group) {
-                Err(error) if self.if_exists && error.is_refusal(ErrorCode::UnknownGroup) => None,
-                result => result.map_err(failure).err(),
-            });
-        failures.reduce(Failure::and).map_or(Ok(()), Err)
-    }
-}
-
 #[derive(Debug, clap::Args)]
-#[expect(clippy::struct_excessive_bools, reason = "independent flags")]
 struct Reset {
     /// Name of the group
     group: String,
@@ -127,11 +105,8 @@ struct Reset {
     /// Reset even if consumers are connected, whose next ACK overwrites the new offset, or if the group was never used
     #[arg(long)]
     force: bool,
-    /// Print JSON, one object per line
-    #[arg(long)]
-    json: bool,
     #[command(flatten)]
-    connect: Connect,
+    listing: Listing,
 }
 
 #[derive(Debug, clap::Args)]
@@ -172,85 +147,69 @@ impl To {
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     match &args.action {
-        Action::List {
-            long,
-            json,
-            connect,
-        } if *long || !json && std::io::stdout().is_terminal() => {
-            list_long(&mut connect.admin()?, *json)?;
-        }
-        Action::List { json, connect, .. } => list(&mut connect.admin()?, *json)?,
+        Action::List { long, listing } => list(*long, listing)?,
         Action::Describe {
             group,
             topic,
-            json,
-            connect,
-        } => describe(&mut connect.admin()?, group, topic.as_deref(), *json)?,
+            listing,
+        } => describe(group, topic.as_deref(), listing)?,
         Action::Explain {
             group,
             json,
             connect,
         } => explain(&mut connect.admin()?, group, *json)?,
         Action::Reset(reset) => reset.run()?,
-        Action::Delete(delete) => delete.run()?,
+        Action::Delete(delete) => {
+            let mut admin = delete.connect.admin()?;
+            // One that cannot be deleted keeps none of the others.
+            Failure::all(delete.groups.iter().filter_map(|group| {
+                let deleted = admin.delete_group(group);
+                ignore_if(delete.if_exists, ErrorCode::UnknownGroup, deleted).err()
+            }))?;
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
-    let mut rows = Rows::new(is_json);
-    for (name, members, topics) in admin.group_rows().map_err(failure)? {
-        rows.row(&[
-            ("group", Cell::Bytes(&name)),
-            ("members", members.into()),
-            ("topics", topics.into()),
-        ]);
+fn list(is_long: bool, listing: &Listing) -> Result<(), Failure> {
+    let (mut admin, mut rows) = listing.open()?;
+    let is_long = is_long || !listing.json && std::io::stdout().is_terminal();
+    for group in admin.group_rows(is_long)? {
+        let mut cells = vec![
+            ("group", Cell::Bytes(&group.name)),
+            ("members", group.members.into()),
+            ("topics", group.topics.into()),
+        ];
+        if is_long {
+            cells.extend([
+                ("type", group.kind.as_str().into()),
+                ("state", group.state.as_str().into()),
+                ("lag", group.lag.into()),
+            ]);
+        }
+        rows.row(&cells);
     }
     rows.print()?;
-    online::warn_if_filtered(admin, &["groups", "topics"])
-}
-
-fn list_long(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
-    let mut rows = Rows::new(is_json);
-    for ((name, members, topics), kind, state, lag) in admin.group_lags().map_err(failure)? {
-        rows.row(&[
-            ("group", Cell::Bytes(&name)),
-            ("members", members.into()),
-            ("topics", topics.into()),
-            ("type", kind.as_str().into()),
-            ("state", state.as_str().into()),
-            ("lag", lag.into()),
-        ]);
-    }
-    rows.print()?;
-    online::warn_if_filtered(admin, &["groups", "topics"])
+    online::warn_if_filtered(&mut admin, &["groups", "topics"])
 }
 
 /// The topics in which the group has committed offsets or consumers, each with all its partitions.
 fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Committed>)>, Failure> {
     let mut used = Vec::new();
-    let (topics, are_used) = match admin.group_topics(group)? {
-        Some(topics) => (topics, true),
-        None => (
-            admin
-                .topics()?
-                .into_iter()
-                .map(|topic| topic.name)
-                .collect(),
-            false,
-        ),
+    let listed = admin.group_topics(group)?;
+    let are_used = listed.is_some();
+    let topics = match listed {
+        Some(topics) => topics,
+        None => admin.topics()?.into_iter().map(|all| all.name).collect(),
     };
+    let is_used = |row: &Committed| row.offset.is_some() || row.owner.is_some();
     for topic in topics {
         let partitions = match admin.committed(group, &topic) {
             // It was deleted since it was listed.
             Err(error) if error.is_refusal(ErrorCode::UnknownTopic) => continue,
-            result => result.map_err(failure)?,
+            result => result?,
         };
-        if are_used
-            || partitions
-                .iter()
-                .any(|row| row.offset.is_some() || row.owner.is_some())
-        {
+        if are_used || partitions.iter().any(is_used) {
             used.push((topic, partitions));
         }
     }
@@ -278,29 +237,20 @@ fn held_back<'a>(
             Err(Error::Refused(_)) => continue,
             result => result?,
         };
-        let pairs = ends
-            .iter()
-            .zip(&stable)
-            .filter(|(end, stable)| end.latest > stable.latest);
-        held.extend(
-            pairs.map(|(end, stable)| ((topic, end.partition), end.latest.abs_diff(stable.latest))),
-        );
+        for (end, stable) in ends.iter().zip(&stable) {
+            if end.latest > stable.latest {
+                held.insert((topic, end.partition), end.latest.abs_diff(stable.latest));
+            }
+        }
     }
     Ok(held)
 }
 
-fn describe(
-    admin: &mut Admin,
-    group: &str,
-    topic: Option<&str>,
-    is_json: bool,
-) -> Result<(), Failure> {
+fn describe(group: &str, topic: Option<&str>, listing: &Listing) -> Result<(), Failure> {
+    let (mut admin, mut rows) = listing.open()?;
     let topics = match topic {
-        Some(topic) => vec![(
-            topic.to_owned(),
-            admin.committed(group, topic).map_err(failure)?,
-        )],
-        None => used_topics(admin, group)?,
+        Some(topic) => vec![(topic.to_owned(), admin.committed(group, topic)?)],
+        None => used_topics(&mut admin, group)?,
     };
     let queue = match admin.queue(group, "") {
         // It is no queue, or the broker has none.
@@ -311,10 +261,9 @@ fn describe(
         .iter()
         .map(|row| ((&row.topic, row.partition), row))
         .collect();
-    let held = held_back(admin, topics.iter().map(|(name, _)| name))?;
+    let held = held_back(&mut admin, topics.iter().map(|(name, _)| name))?;
     // Scripts rely on the number of tab-separated fields.
-    let shows_held = !held.is_empty() && (is_json || std::io::stdout().is_terminal());
-    let mut rows = Rows::new(is_json);
+    let shows_held = !held.is_empty() && (listing.json || std::io::stdout().is_terminal());
     for (name, partitions) in &topics {
         for row in partitions {
             let mut cells = vec![
@@ -329,13 +278,8 @@ fn describe(
                 let held = held.get(&(name, row.partition)).copied().unwrap_or(0);
                 cells.insert(5, ("held", held.into()));
             }
-            if let Some(jobs) = queue.get(&(name, row.partition)) {
-                cells.extend([
-                    ("ready", jobs.ready.into()),
-                    ("locked", jobs.locked.into()),
-                    ("delayed", jobs.delayed.into()),
-                    ("failed", jobs.failed.into()),
-                ]);
+            if let Some(&jobs) = queue.get(&(name, row.partition)) {
+                cells.extend(counts([jobs]));
             }
             rows.row(&cells);
         }
@@ -355,31 +299,16 @@ fn explain(admin: &mut Admin, group: &str, is_json: bool) -> Result<(), Failure>
         let found: Value =
             serde_json::from_slice(&out).map_err(|error| Error::Protocol(error.to_string()))?;
         let text = |key| found.get(key).and_then(Value::as_str);
-        let evidence = found
-            .get("evidence")
-            .and_then(Value::as_array)
-            .into_iter()
-            .flatten();
-        let step = [text("advice"), text("command")]
-            .into_iter()
-            .flatten()
-            .collect::<Vec<_>>()
-            .join(" ");
-        let lines = text("summary")
-            .into_iter()
-            .chain(evidence.filter_map(Value::as_str));
-        out = lines
-            .chain([&*step])
-            .collect::<Vec<_>>()
-            .join("\n")
-            .trim_end()
-            .into();
+        let evidence = found.get("evidence").and_then(Value::as_array);
+        let step = ["advice", "command"].into_iter().filter_map(text);
+        let step = step.collect::<Vec<_>>().join(" ");
+        let mut lines = Vec::from_iter(text("summary"));
+        lines.extend(evidence.into_iter().flatten().filter_map(Value::as_str));
+        lines.push(&step);
+        out = lines.join("\n").trim_end().into();
     }
     out.push(b'\n');
-    match write_out(&out) {
-        Err(Stop::Failed(failure)) => Err(failure),
-        Ok(()) | Err(Stop::Quiet) => Ok(()),
-    }
+    print_out(&out)
 }
 
 /// One partition of a reset.
@@ -393,7 +322,7 @@ struct Move {
 impl Reset {
     fn run(&self) -> Result<(), Failure> {
         let target = self.topic.as_deref().map(parse_target).transpose()?;
-        let mut admin = self.connect.admin()?;
+        let (mut admin, mut rows) = self.listing.open()?;
         // All are planned before the first is set, so that a refusal changes nothing.
         let (mut moves, mut skipped) = (Vec::new(), Vec::new());
         if let Some((topic, only)) = target {
@@ -403,31 +332,23 @@ impl Reset {
                 moves.extend(self.plan(&mut admin, &topic, None, &mut skipped)?);
             }
         }
-        let mut rows = Rows::new(self.json);
-        for Move {
-            topic,
-            partition,
-            from,
-            to,
-        } in moves
-        {
-            if !self.dry_run
-                && let Err(error) =
-                    admin.commit(&self.group, &topic, partition, OffsetSpec::Offset(to))
-            {
-                // Those before it are moved.
-                rows.print()?;
-                return Err(failure(error));
+        let result: Result<(), Error> = moves.iter().try_for_each(|step| {
+            if !self.dry_run {
+                let to = OffsetSpec::Offset(step.to);
+                admin.commit(&self.group, &step.topic, step.partition, to)?;
             }
             rows.row(&[
-                ("topic", topic.as_str().into()),
-                ("partition", partition.into()),
-                ("from", Cell::of(from)),
-                ("to", to.into()),
+                ("topic", step.topic.as_str().into()),
+                ("partition", step.partition.into()),
+                ("from", Cell::of(step.from)),
+                ("to", step.to.into()),
             ]);
-        }
+            Ok(())
+        });
+        // Partitions that were reset before a failure are printed too.
         rows.print()?;
-        skipped.into_iter().reduce(Failure::and).map_or(Ok(()), Err)
+        result?;
+        Failure::all(skipped)
     }
 
     fn plan(
@@ -437,16 +358,12 @@ impl Reset {
         only: Option<u32>,
         skipped: &mut Vec<Failure>,
     ) -> Result<Vec<Move>, Failure> {
-        let mut offsets = admin.offsets(topic).map_err(failure)?;
+        let offsets = admin.offsets(topic)?;
         let before = match admin.committed(&self.group, topic) {
             Err(error) if self.force && error.is_refusal(ErrorCode::UnknownGroup) => Vec::new(),
-            result => result.map_err(failure)?,
+            result => result?,
         };
-        let count = offsets.len();
-        offsets.retain(|ends| only.is_none_or(|only| only == ends.partition));
-        if offsets.is_empty() {
-            return Err(no_partition(topic, only.unwrap_or_default(), count));
-        }
+        let mut offsets = select_partition(topic, only, offsets)?;
         skipped.extend(skip_offline(admin, topic, &mut offsets)?);
         let mut moves = Vec::new();
         for ends in &offsets {
@@ -463,10 +380,12 @@ impl Reset {
             }
             let from = row.and_then(|row| row.offset);
             let to = match self.to.shift {
-                Some(shift) => shifted(from, shift, ends),
-                None => admin
-                    .resolve(topic, ends.partition, self.to.offset())
-                    .map_err(failure)?,
+                // Without a committed offset, a shift starts at the earliest one, as lag does.
+                Some(shift) => {
+                    let to = from.unwrap_or(ends.earliest).saturating_add(shift);
+                    to.min(ends.latest).max(ends.earliest)
+                }
+                None => admin.resolve(topic, ends.partition, self.to.offset())?,
             };
             moves.push(Move {
                 topic: topic.to_owned(),
@@ -477,12 +396,4 @@ impl Reset {
         }
         Ok(moves)
     }
-}
-
-/// Without a committed offset, a shift starts at the earliest one, as lag does.
-fn shifted(from: Option<i64>, shift: i64, ends: &PartitionOffsets) -> i64 {
-    from.unwrap_or(ends.earliest)
-        .saturating_add(shift)
-        .min(ends.latest)
-        .max(ends.earliest)
 }

@@ -19,7 +19,7 @@ use crate::format::DecodeError;
 use crate::fs::disk::DiskFs;
 use crate::record::Record;
 
-use super::failure::{failure, with_cli_advice};
+use super::failure::with_cli_advice;
 use super::old_records::OldRecords;
 use super::online::{Progress, with_environment};
 use super::stored::Stored;
@@ -360,7 +360,7 @@ impl<'t> Online<'t> {
 
     /// What a lost connection leaves open.
     fn unanswered(&self, error: Error) -> Failure {
-        let (Failure::Usage(words) | Failure::Failed(words)) = failure(error);
+        let (Failure::Usage(words) | Failure::Failed(words)) = error.into();
         let first = self.stored.decided + 1;
         let last = self.stored.decided + self.in_flight;
         Failure::Failed(format!(

@@ -22,7 +22,6 @@ mod new_topics;
 mod old_records;
 mod online;
 pub mod produce;
-mod queue_admin;
 mod queues;
 pub mod repair;
 pub mod retention;
@@ -45,7 +44,6 @@ mod target;
 mod tls_flags;
 pub mod topics;
 mod transactions;
-mod trim;
 mod users;
 pub mod verify;
 

@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;
@@ -10,8 +9,9 @@ use std::os::fd::AsFd;
 use indicatif::{HumanCount, ProgressBar, ProgressState, ProgressStyle};
 
 use crate::api::units::DURATIONS;
-use crate::api::{OffsetSpec, TimeSpec, counted, escape};
-use crate::client::{Admin, Endpoint};
+use crate::api::{ErrorCode, OffsetSpec, TimeSpec, counted};
+use crate::client::words::escaped;
+use crate::client::{Admin, Endpoint, Error};
 use crate::config::LISTEN;
 use crate::json;
 use crate::protocol::line::offsets;
@@ -20,7 +20,7 @@ use crate::storage::data_dir::is_topic_name;
 use crate::sys::is_reader_gone;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 
-use super::failure::{Failure, Stop, failure};
+use super::failure::{Failure, Stop};
 
 /// Bytes of a group's name at most.
 const GROUP_NAME_BYTES_MAX: usize = 249;
@@ -48,13 +48,41 @@ impl Connect {
     }
 
     pub(super) fn admin(&self) -> Result<Admin, Failure> {
-        Admin::connect_to(self.endpoint()?).map_err(failure)
+        Ok(Admin::connect_to(self.endpoint()?)?)
+    }
+}
+
+/// The flags of a command that prints rows from a broker.
+#[derive(Debug, clap::Args)]
+pub(super) struct Listing {
+    /// Print JSON, one object per line
+    #[arg(long)]
+    pub(super) json: bool,
+    #[command(flatten)]
+    pub(super) connect: Connect,
+}
+
+impl Listing {
+    pub(super) fn open(&self) -> Result<(Admin, Rows), Failure> {
+        Ok((self.connect.admin()?, Rows::new(self.json)))
+    }
+}
+
+/// Ignores a refusal with that code under `--if-exists` or `--if-not-exists`.
+pub(super) fn ignore_if(
+    flag: bool,
+    code: ErrorCode,
+    result: Result<(), Error>,
+) -> Result<(), Failure> {
+    match result {
+        Err(error) if flag && error.is_refusal(code) => Ok(()),
+        result => Ok(result?),
     }
 }
 
 /// Warns on stderr if the user's permissions may hide any of these kinds (`topics`, `groups`, `transactions`) from the output.
 pub(super) fn warn_if_filtered(admin: &mut Admin, kinds: &[&str]) -> Result<(), Failure> {
-    let mut filtered = admin.filtered_kinds().map_err(failure)?;
+    let mut filtered = admin.filtered_kinds()?;
     filtered.retain(|kind| kinds.contains(&kind.as_str()));
     if !filtered.is_empty() {
         log::warn!(
@@ -176,14 +204,8 @@ pub(super) fn plain_offset(text: &str) -> Result<i64, String> {
 /// A duration in milliseconds, for clap.
 pub(super) fn milliseconds(text: &str) -> Result<u64, String> {
     let duration = DURATIONS.parse(text).filter(|ms| *ms >= 1);
-    duration.map_or_else(
-        || {
-            count(text).map_err(|expected| {
-                format!("{expected}, of milliseconds or with a unit ({DURATIONS})")
-            })
-        },
-        Ok,
-    )
+    let ms = duration.map_or_else(|| count(text), Ok);
+    ms.map_err(|expected| format!("{expected}, of milliseconds or with a unit ({DURATIONS})"))
 }
 
 /// A number of records.
@@ -231,16 +253,14 @@ pub(super) struct Rows {
     is_json: bool,
     is_terminal: bool,
     out: Vec<u8>,
-    /// Of a terminal: lines with the same names, and how wide each column is.
+    /// On a terminal: the header, and the rows below it that are not laid out yet.
     table: Vec<Vec<String>>,
-    names: Vec<String>,
 }
 
 /// A value in a row.
 #[derive(Debug, Clone)]
 pub(super) enum Cell<'a> {
-    Text(Cow<'a, str>),
-    /// Text that may be none.
+    /// Text, which need not be UTF-8.
     Bytes(&'a [u8]),
     Number(i128),
     Flag(bool),
@@ -250,7 +270,7 @@ pub(super) enum Cell<'a> {
 
 impl<'a> From<&'a str> for Cell<'a> {
     fn from(text: &'a str) -> Self {
-        Self::Text(Cow::Borrowed(text))
+        Self::Bytes(text.as_bytes())
     }
 }
 
@@ -278,25 +298,21 @@ impl Cell<'_> {
         value.map_or(Cell::None, Into::into)
     }
 
-    /// Appends it as a member of a JSON object.
-    fn member(&self, name: &str, out: &mut Vec<u8>) {
-        match self {
-            Cell::Text(text) => json::text_member(name, text, out),
-            Cell::Bytes(bytes) => json::bytes_member(name, Some(bytes), out),
-            Cell::Number(number) => json::number_member(name, *number, out),
-            Cell::Flag(flag) => out.extend(format!("\"{name}\":{flag}").bytes()),
-            Cell::None => json::bytes_member(name, None, out),
-        }
+    fn add_to(&self, name: &str, object: &mut json::Object<'_>) {
+        match *self {
+            Cell::Bytes(bytes) => object.bytes(name, Some(bytes)),
+            Cell::Number(number) => object.number(name, number),
+            Cell::Flag(flag) => object.flag(name, flag),
+            Cell::None => object.bytes(name, None),
+        };
     }
 
-    /// Appends it as a field between tabs.
-    fn field(&self, out: &mut Vec<u8>) {
+    fn text(&self) -> String {
         match self {
-            Cell::Text(text) => escape(text.as_bytes(), out),
-            Cell::Bytes(bytes) => escape(bytes, out),
-            Cell::Number(number) => json::integer(*number, out),
-            Cell::Flag(flag) => out.extend(flag.to_string().bytes()),
-            Cell::None => out.push(b'-'),
+            Cell::Bytes(bytes) => escaped(bytes),
+            Cell::Number(number) => number.to_string(),
+            Cell::Flag(flag) => flag.to_string(),
+            Cell::None => "-".to_owned(),
         }
     }
 }
@@ -312,23 +328,31 @@ impl Rows {
 
     /// Adds a line.
     pub(super) fn row(&mut self, cells: &[(&str, Cell<'_>)]) {
-        if self.is_terminal {
-            self.table_row(cells);
-            return;
-        }
-        let Self { is_json, out, .. } = self;
-        for (at, (name, cell)) in cells.iter().enumerate() {
-            if *is_json {
-                out.push(if at == 0 { b'{' } else { b',' });
-                cell.member(name, out);
-            } else {
-                if at > 0 {
-                    out.push(b'\t');
+        if self.is_json {
+            json::object(&mut self.out, |object| {
+                for (name, cell) in cells {
+                    cell.add_to(name, object);
                 }
-                cell.field(out);
-            }
+            });
+            return self.out.push(b'\n');
         }
-        out.extend_from_slice(if *is_json { b"}\n" } else { b"\n" });
+        let fields: Vec<_> = cells.iter().map(|(_, cell)| cell.text()).collect();
+        if !self.is_terminal {
+            return self.out.extend((fields.join("\t") + "\n").bytes());
+        }
+        let header: Vec<_> = cells.iter().map(|(name, _)| name.to_uppercase()).collect();
+        if self.table.first() != Some(&header) {
+            self.end_table();
+            self.table.push(header);
+        }
+        self.table.push(fields);
+    }
+
+    /// Adds the row of a setting: name, value and source.
+    pub(super) fn config_row(&mut self, config: [&str; 3]) {
+        let [name, value, source] = config.map(Cell::from);
+        let cells = [("config", name), ("value", value), ("source", source)];
+        self.kinds_row("config", &cells);
     }
 
     /// Adds a line of one kind among others: a program sees the kind in its first field.
@@ -339,23 +363,6 @@ impl Rows {
         self.row(&[&[("", kind.into())], cells].concat());
     }
 
-    fn table_row(&mut self, cells: &[(&str, Cell<'_>)]) {
-        let is_new = !cells.iter().map(|(name, _)| *name).eq(self.names.iter());
-        if is_new {
-            self.end_table();
-            self.names = cells.iter().map(|(name, _)| (*name).to_owned()).collect();
-            let names = self.names.iter().map(|name| name.to_uppercase());
-            self.table = vec![names.collect()];
-        }
-        let text = |cell: &Cell<'_>| {
-            let mut text = Vec::new();
-            cell.field(&mut text);
-            String::from_utf8_lossy(&text).into_owned()
-        };
-        let row = cells.iter().map(|(_, cell)| text(cell)).collect();
-        self.table.push(row);
-    }
-
     /// Lays out the lines that have the same names.
     fn end_table(&mut self) {
         let table = std::mem::take(&mut self.table);
@@ -363,7 +370,7 @@ impl Rows {
             let cells = table.iter().filter_map(|row| row.get(column));
             cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
         };
-        let widths: Vec<usize> = (0..self.names.len()).map(width).collect();
+        let widths: Vec<usize> = (0..table.first().map_or(0, Vec::len)).map(width).collect();
         if !table.is_empty() && !self.out.is_empty() {
             self.out.push(b'\n');
         }
@@ -457,10 +464,7 @@ impl Progress {
 
     /// A line for the person, above the bar.
     pub(super) fn tell(&self, line: &str) {
-        let tell = || {
-            // Nobody there to read it is no reason to stop.
-            let _ = writeln!(super::stdio::stderr(), "mini-broker: {line}");
-        };
+        let tell = || super::say(&format!("mini-broker: {line}"));
         match &self.bar {
             Some(bar) => bar.suspend(tell),
             None => tell(),

@@ -21,7 +21,7 @@ use crate::protocol::json_record::JsonRecord;
 use crate::protocol::line::offsets::other_unit;
 use crate::text::without_mark;
 
-use super::failure::{failure, with_cli_advice};
+use super::failure::with_cli_advice;
 use super::old_records::OldRecords;
 use super::online::{Connect, Progress};
 use super::schemas::records::Encoder;
@@ -124,7 +124,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     let (topic, partition) = parse_target(&args.target)?;
     let endpoint = args.connect.endpoint()?;
-    let mut producer = Producer::connect_to(endpoint.clone(), OPTIONS).map_err(failure)?;
+    let mut producer = Producer::connect_to(endpoint.clone(), OPTIONS)?;
     let output = if args.transaction {
         Output::Atomic(Box::new(Atomic::begin(&mut producer)?))
     } else {

@@ -1,4 +1,4 @@
-//! `mini-broker queues`: returns dead letters to their topics.
+//! `mini-broker queues`: lists and alters work queues, and returns their dead letters to their topics.
 
 #![forbid(unsafe_code)]
 
@@ -12,10 +12,11 @@ use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, OffsetSpec, counted, quoted};
 use crate::client::{
     Admin, Consumer, ConsumerOptions, Endpoint, Error, Fetched, Message, Producer, ProducerOptions,
-    Records, TransactionOptions,
+    QueueRow, Records, TransactionOptions,
 };
 
-use super::online::{self, Cell, Connect, Rows};
+use super::failure::failed;
+use super::online::{self, Cell, Connect, Listing, Rows};
 use super::{Failure, say, start_words};
 
 const POLL: Duration = Duration::from_millis(200);
@@ -37,8 +38,27 @@ Examples:
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    #[command(flatten)]
-    Admin(super::queue_admin::Action),
+    /// Print a line for each queue: name, workers, and its ready, locked, delayed and failed records
+    List(Listing),
+    /// Print the settings of a queue (name, value, source) and its partitions (topic, number, ready, locked, delayed, failed)
+    Describe {
+        /// Name of the queue
+        #[arg(value_parser = online::group)]
+        queue: String,
+        #[command(flatten)]
+        listing: Listing,
+    },
+    /// Change settings of a queue, also before its first worker starts
+    Alter {
+        /// Name of the queue
+        #[arg(value_parser = online::group)]
+        queue: String,
+        /// A setting of the queue; the value `default` restores the broker's value; repeat for more
+        #[arg(long, required = true, value_name = "NAME=VALUE", value_parser = online::config)]
+        config: Vec<(String, String)>,
+        #[command(flatten)]
+        connect: Connect,
+    },
     /// Return each dead letter of a queue once to its topic and partition, and print topic, partition and count
     Replay {
         /// Name of the queue
@@ -47,34 +67,92 @@ enum Action {
         /// Only count the dead letters that would be returned
         #[arg(long)]
         dry_run: bool,
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        connect: Connect,
+        listing: Listing,
     },
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
-    let (queue, dry_run, json, connect) = match &args.action {
-        Action::Admin(action) => return action.run().map(|()| ExitCode::SUCCESS),
+    match &args.action {
+        Action::List(listing) => list(listing)?,
+        Action::Describe { queue, listing } => describe(queue, listing)?,
+        Action::Alter {
+            queue,
+            config,
+            connect,
+        } => {
+            let mut admin = connect.admin()?;
+            admin.alter_queue(queue, &online::borrowed(config))?;
+        }
         Action::Replay {
             queue,
             dry_run,
-            json,
-            connect,
-        } => (queue, dry_run, json, connect),
-    };
-    let mut replay = Replay::new(connect.endpoint()?, queue, *dry_run)?;
+            listing,
+        } => replay(queue, *dry_run, listing)?,
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn list(listing: &Listing) -> Result<(), Failure> {
+    let (mut admin, mut rows) = listing.open()?;
+    for group in admin.group_rows(true)? {
+        if group.kind == "share" {
+            let info = admin.queue(&String::from_utf8_lossy(&group.name), "")?;
+            let name = Cell::Bytes(&group.name);
+            let own = [("queue", name), ("workers", group.members.into())];
+            rows.row(&[&own[..], &counts(&info.partitions)].concat());
+        }
+    }
+    rows.print()
+}
+
+fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
+    let (mut admin, mut rows) = listing.open()?;
+    let info = admin.queue(queue, "")?;
+    if info.partitions.is_empty() && info.configs.iter().all(|[.., source]| source != "queue") {
+        return Err(no_queue(queue));
+    }
+    for [name, value, source] in &info.configs {
+        rows.config_row([name, value, source]);
+    }
+    for row in &info.partitions {
+        let own = [
+            ("topic", row.topic.as_str().into()),
+            ("partition", row.partition.into()),
+        ];
+        rows.kinds_row("partition", &[&own[..], &counts([row])].concat());
+    }
+    rows.print()
+}
+
+/// The unfinished records of these partitions together.
+pub(super) fn counts<'a>(
+    partitions: impl IntoIterator<Item = &'a QueueRow> + Copy,
+) -> [(&'static str, Cell<'a>); 4] {
+    let sum = |count: fn(&QueueRow) -> u64| partitions.into_iter().map(count).sum::<u64>().into();
+    [
+        ("ready", sum(|row| row.ready)),
+        ("locked", sum(|row| row.locked)),
+        ("delayed", sum(|row| row.delayed)),
+        ("failed", sum(|row| row.failed)),
+    ]
+}
+
+fn no_queue(queue: &str) -> Failure {
+    let name = quoted(queue.as_bytes());
+    Failure::Failed(format!(
+        "there is no queue '{name}'; `mini-broker queues list` shows all"
+    ))
+}
+
+fn replay(queue: &str, is_dry_run: bool, listing: &Listing) -> Result<(), Failure> {
+    let mut replay = Replay::new(listing.connect.endpoint()?, queue, is_dry_run)?;
     let result = replay.run();
-    let mut rows = Rows::new(*json);
-    for ((topic, partition), count) in replay
-        .letters
-        .counts
-        .iter()
-        .filter(|(_, count)| **count > 0)
-    {
+    let mut rows = Rows::new(listing.json);
+    let counts = &mut replay.letters.counts;
+    counts.retain(|_, count| *count > 0);
+    for ((topic, partition), count) in &*counts {
         rows.row(&[
             ("topic", Cell::from(topic.as_str())),
             ("partition", Cell::from(*partition)),
@@ -83,7 +161,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     }
     rows.print()?;
     result?;
-    if replay.letters.counts.values().all(|count| *count == 0) {
+    if counts.is_empty() {
         say(&format!(
             "mini-broker: {} has no new dead letters of this queue",
             replay.dead_letters
@@ -95,7 +173,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             "{skipped} of dead letters could not be returned"
         )));
     }
-    Ok(ExitCode::SUCCESS)
+    Ok(())
 }
 
 struct Replay {
@@ -114,9 +192,7 @@ impl Replay {
         let info = admin.queue(queue, "")?;
         let name = quoted(queue.as_bytes());
         if info.partitions.is_empty() {
-            return Err(Failure::Failed(format!(
-                "there is no queue '{name}'; `mini-broker queues list` shows all"
-            )));
+            return Err(no_queue(queue));
         }
         let dead_letters = info.config::<String>(DEAD_LETTER_TOPIC);
         let Some(dead_letters) = dead_letters.filter(|topic| !topic.is_empty()) else {
@@ -213,23 +289,17 @@ impl Replay {
         expected: Option<i64>,
         next: i64,
     ) -> Result<(), Failure> {
+        let (group, topic) = (&self.letters.group, &self.dead_letters);
         if let Some(producer) = &mut self.producer {
-            let mut transaction =
-                producer.transaction_with(TransactionOptions::default().id(&self.letters.group))?;
-            if committed(
-                &mut self.admin,
-                &self.letters.group,
-                &self.dead_letters,
-                partition,
-            )? != expected
-            {
-                let message = "another replay of this queue is running";
-                return Err(Failure::Failed(message.to_owned()));
+            let options = TransactionOptions::default().id(group);
+            let mut transaction = producer.transaction_with(options)?;
+            if committed(&mut self.admin, group, topic, partition)? != expected {
+                return Err(failed("another replay of this queue is running"));
             }
             for letter in letters {
                 transaction.send(&message(letter))?;
             }
-            transaction.commit_offset(&self.letters.group, &self.dead_letters, partition, next)?;
+            transaction.commit_offset(group, topic, partition, next)?;
             transaction.commit()?;
         }
         for letter in letters {
@@ -257,16 +327,11 @@ fn committed(
 /// The original record, with a new timestamp so that retention does not delete it at once.
 fn message<'r>(letter: &Fetched<'r>) -> Message<'r> {
     let mut message = Message::to(letter.topic).partition(letter.partition);
-    if let Some(key) = letter.key {
-        message = message.key(key);
+    (message.key, message.value) = (letter.key, letter.value);
+    for (name, value) in letter.headers() {
+        if is_original_header(name) {
+            message = message.header(&String::from_utf8_lossy(name), value);
+        }
     }
-    if let Some(value) = letter.value {
-        message = message.value(value);
-    }
-    letter
-        .headers()
-        .filter(|(name, _)| is_original_header(name))
-        .fold(message, |message, (name, value)| {
-            message.header(&String::from_utf8_lossy(name), value)
-        })
+    message
 }

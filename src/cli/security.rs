@@ -18,7 +18,7 @@ use crate::storage::data_dir::{DataDir, PROPERTIES};
 use crate::tls::is_absent;
 use crate::{storage, sys};
 
-use super::failure::Failure;
+use super::failure::{Failure, failed};
 use super::online::Connect;
 
 /// How long a locked directory is retried: its holder may be another command, or a broker that is starting.
@@ -250,8 +250,4 @@ pub(super) fn new_user(name: &str, is_admin: bool, password: &str) -> Result<Vec
     }];
     changes.extend(Change::password(name, password.as_bytes()).map_err(failed)?);
     Ok(changes)
-}
-
-pub(super) fn failed(reason: impl std::fmt::Display) -> Failure {
-    Failure::Failed(reason.to_string())
 }

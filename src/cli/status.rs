@@ -13,8 +13,8 @@ use crate::clock::{Clock, SystemClock};
 use crate::json;
 use crate::net::tls::expiry::{DAY_MS, WARNING_DAYS};
 
-use super::failure::{Failure, Stop, failure};
-use super::online::{Connect, write_out};
+use super::failure::Failure;
+use super::online::{Connect, print_out};
 
 /// Problems that fit the screen; `--json` lists all.
 const PROBLEMS_SHOWN: usize = 10;
@@ -39,27 +39,24 @@ type Stats<'a> = HashMap<&'a str, u64>;
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     let mut admin = args.connect.admin()?;
-    let counters = admin.stats().map_err(failure)?;
+    let counters = admin.stats()?;
     let stats: Stats<'_> = counters
         .iter()
         .map(|(name, value)| (name.as_str(), *value))
         .collect();
-    let topics = admin.topics().map_err(failure)?;
-    let mut problems = problems(&mut admin, &stats, &topics).map_err(failure)?;
-    let mut warnings: Vec<_> = check_certificate(&stats, &mut problems)
-        .into_iter()
-        .collect();
+    let topics = admin.topics()?;
+    let mut problems = problems(&mut admin, &stats, &topics)?;
+    let mut warnings = Vec::from_iter(check_certificate(&stats, &mut problems));
     warnings.extend(group_warnings(&mut admin)?);
     let mut out = Vec::new();
     if args.json {
         json::object(&mut out, |status| {
             status.flag("healthy", problems.is_empty());
-            status.value("problems", |out| {
-                json::list(&problems, out, |text, out| json::string(text, out));
-            });
-            status.value("warnings", |out| {
-                json::list(&warnings, out, |text, out| json::string(text, out));
-            });
+            for (name, lines) in [("problems", &problems), ("warnings", &warnings)] {
+                status.value(name, |out| {
+                    json::list(lines, out, |text, out| json::string(text, out));
+                });
+            }
             status.value("stats", |out| {
                 json::object(out, |all| {
                     for (name, value) in &counters {
@@ -75,10 +72,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         list("warning", &warnings, &mut text);
         out = text.into_bytes();
     }
-    match write_out(&out) {
-        Err(Stop::Failed(failure)) => Err(failure),
-        Ok(()) | Err(Stop::Quiet) => Ok(ExitCode::from(u8::from(!problems.is_empty()))),
-    }
+    print_out(&out)?;
+    Ok(ExitCode::from(u8::from(!problems.is_empty())))
 }
 
 fn problems(

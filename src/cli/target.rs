@@ -16,18 +16,15 @@ use super::Failure;
 /// # Errors
 /// What would be right instead.
 pub(super) fn parse_target(target: &str) -> Result<(&str, Option<u32>), Failure> {
+    let number = |digits: &str| {
+        let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
+        digits.parse().ok().filter(|_| is_plain).ok_or_else(|| {
+            Failure::Usage(format!("'{digits}' is not a partition number: use TOPIC/0"))
+        })
+    };
     let (topic, partition) = match target.split_once('/') {
         None => (target, None),
-        Some((topic, digits)) => {
-            let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-            let number = digits.parse().ok().filter(|_| is_plain);
-            (
-                topic,
-                Some(number.ok_or_else(|| {
-                    Failure::Usage(format!("'{digits}' is not a partition number: use TOPIC/0"))
-                })?),
-            )
-        }
+        Some((topic, digits)) => (topic, Some(number(digits)?)),
     };
     if !is_topic_name(topic) {
         return Err(Failure::Usage(format!(
@@ -48,17 +45,31 @@ pub(super) fn no_partition(topic: &str, partition: u32, partitions: usize) -> Fa
     ))
 }
 
-/// Removes the offline partitions from those that a command changes. Returns the failure to end with if there are any.
+/// All of a topic's partitions, or only the named one.
+pub(super) fn select_partition(
+    topic: &str,
+    only: Option<u32>,
+    mut partitions: Vec<PartitionOffsets>,
+) -> Result<Vec<PartitionOffsets>, Failure> {
+    let count = partitions.len();
+    partitions.retain(|ends| only.is_none_or(|only| only == ends.partition));
+    if partitions.is_empty() {
+        return Err(no_partition(topic, only.unwrap_or_default(), count));
+    }
+    Ok(partitions)
+}
+
+/// Removes the offline partitions from those that a command changes. Returns a failure for each.
 pub(super) fn skip_offline(
     admin: &mut Admin,
     topic: &str,
     partitions: &mut Vec<PartitionOffsets>,
-) -> Result<Option<Failure>, Error> {
+) -> Result<Vec<Failure>, Error> {
     let offline = admin.offline_partitions(topic)?;
     Ok(partitions
         .extract_if(.., |ends| offline.contains(&ends.partition))
         .map(|ends| Error::skipped_offline(topic, ends.partition).into())
-        .reduce(Failure::and))
+        .collect())
 }
 
 /// Has root write into a data directory as the directory's owner does: with sudo, a command would else leave files that the broker may not open.

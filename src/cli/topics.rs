@@ -6,11 +6,11 @@ use std::process::ExitCode;
 
 use clap::Subcommand;
 
-use crate::api::ErrorCode;
-use crate::client::{Admin, ConfigSource, Error, PartitionHealth};
+use crate::api::{ErrorCode, OffsetSpec};
+use crate::client::Admin;
 
-use super::failure::failure;
-use super::online::{self, Cell, Connect, Rows, borrowed};
+use super::online::{self, Connect, Listing, borrowed, ignore_if};
+use super::target::{parse_target, select_partition, skip_offline};
 use super::{Failure, start_words};
 
 /// List, create, alter, describe, trim or delete topics.
@@ -33,13 +33,7 @@ Examples:
 #[derive(Debug, Subcommand)]
 enum Action {
     /// Print a line for each topic: name, partitions, records, bytes
-    List {
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
-        #[command(flatten)]
-        connect: Connect,
-    },
+    List(Listing),
     /// Create a topic
     Create {
         /// Name of the topic
@@ -79,13 +73,10 @@ enum Action {
         /// Name of the topic
         #[arg(value_parser = online::topic)]
         topic: String,
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        connect: Connect,
+        listing: Listing,
     },
-    Trim(super::trim::Args),
+    Trim(Trim),
     /// Delete topics and all their records
     Delete {
         /// Names of the topics
@@ -106,7 +97,7 @@ enum Action {
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     match &args.action {
-        Action::List { json, connect } => list(&mut connect.admin()?, *json)?,
+        Action::List(listing) => list(listing)?,
         Action::Create {
             topic,
             partitions,
@@ -116,10 +107,9 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             connect,
         } => {
             online::warn_of_replicas(*replication_factor);
-            let created = connect
-                .admin()?
-                .create(topic, *partitions, &borrowed(config));
-            content_with(created, *if_not_exists, ErrorCode::TopicExists)?;
+            let mut admin = connect.admin()?;
+            let created = admin.create(topic, *partitions, &borrowed(config));
+            ignore_if(*if_not_exists, ErrorCode::TopicExists, created)?;
         }
         Action::Alter {
             topic,
@@ -134,12 +124,8 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
             }
             alter(&mut connect.admin()?, topic, *partitions, config)?;
         }
-        Action::Describe {
-            topic,
-            json,
-            connect,
-        } => describe(&mut connect.admin()?, topic, *json)?,
-        Action::Trim(args) => super::trim::run(args)?,
+        Action::Describe { topic, listing } => describe(topic, listing)?,
+        Action::Trim(args) => trim(args)?,
         Action::Delete {
             topics,
             if_exists,
@@ -147,13 +133,9 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         } => {
             let mut admin = connect.admin()?;
             // One that cannot be deleted keeps none of the others.
-            let failures = topics.iter().filter_map(|topic| {
-                let deleted = admin.delete(topic);
-                content_with(deleted, *if_exists, ErrorCode::UnknownTopic).err()
-            });
-            if let Some(failure) = failures.reduce(Failure::and) {
-                return Err(failure);
-            }
+            Failure::all(topics.iter().filter_map(|topic| {
+                ignore_if(*if_exists, ErrorCode::UnknownTopic, admin.delete(topic)).err()
+            }))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -166,17 +148,16 @@ fn alter(
     config: &[(String, String)],
 ) -> Result<(), Failure> {
     if config.is_empty() {
-        let partitions = partitions.unwrap_or_default();
-        return admin.partitions(topic, partitions).map_err(failure);
+        return Ok(admin.partitions(topic, partitions.unwrap_or_default())?);
     }
     if let Some(wanted) = partitions {
-        let there = admin.describe(topic).map_err(failure)?.partitions.len();
+        let there = admin.describe(topic)?.partitions.len();
         if u32::try_from(there).is_ok_and(|there| wanted <= there) {
             // It is refused, and before anything was changed.
-            admin.partitions(topic, wanted).map_err(failure)?;
+            admin.partitions(topic, wanted)?;
         }
     }
-    admin.alter(topic, &borrowed(config)).map_err(failure)?;
+    admin.alter(topic, &borrowed(config))?;
     let compacts =
         |(name, value): &(String, String)| name == "cleanup.policy" && value.contains("compact");
     if config.iter().any(compacts) {
@@ -184,30 +165,14 @@ fn alter(
             "the next compaction of {topic} deletes all but the last record of each key, and records without a key; 'mini-broker topics alter {topic} --config cleanup.policy=delete' keeps them"
         );
     }
-    match partitions.map(|wanted| admin.partitions(topic, wanted)) {
-        Some(Err(error)) => {
-            let changed = Failure::Failed("the settings are changed already".to_owned());
-            Err(failure(error).and(changed))
-        }
-        Some(Ok(())) | None => Ok(()),
-    }
+    let result = partitions.map_or(Ok(()), |wanted| admin.partitions(topic, wanted));
+    let changed = Failure::Failed("the settings are changed already".to_owned());
+    result.map_err(|error| Failure::from(error).and(changed))
 }
 
-/// A refusal with that code is as good as an OK, where it was said so.
-fn content_with(
-    result: Result<(), Error>,
-    is_content: bool,
-    code: ErrorCode,
-) -> Result<(), Failure> {
-    match result {
-        Err(error) if is_content && error.is_refusal(code) => Ok(()),
-        result => result.map_err(failure),
-    }
-}
-
-fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
-    let mut rows = Rows::new(is_json);
-    for topic in admin.topics().map_err(failure)? {
+fn list(listing: &Listing) -> Result<(), Failure> {
+    let (mut admin, mut rows) = listing.open()?;
+    for topic in admin.topics()? {
         rows.row(&[
             ("topic", topic.name.as_str().into()),
             ("partitions", topic.partitions.into()),
@@ -216,42 +181,82 @@ fn list(admin: &mut Admin, is_json: bool) -> Result<(), Failure> {
         ]);
     }
     rows.print()?;
-    online::warn_if_filtered(admin, &["topics"])
+    online::warn_if_filtered(&mut admin, &["topics"])
 }
 
-fn describe(admin: &mut Admin, topic: &str, is_json: bool) -> Result<(), Failure> {
-    let description = admin.describe(topic).map_err(failure)?;
-    let mut rows = Rows::new(is_json);
+fn describe(topic: &str, listing: &Listing) -> Result<(), Failure> {
+    let (mut admin, mut rows) = listing.open()?;
+    let description = admin.describe(topic)?;
     for config in &description.configs {
-        let source = match config.source {
-            ConfigSource::Topic => "topic",
-            ConfigSource::Broker => "broker",
-            ConfigSource::Default => "default",
-        };
-        let value = Cell::from(config.value.as_str());
-        let name = Cell::from(config.name.as_str());
-        let cells = [
-            ("config", name),
-            ("value", value),
-            ("source", source.into()),
-        ];
-        rows.kinds_row("config", &cells);
+        rows.config_row([&config.name, &config.value, config.source.word()]);
     }
     for partition in &description.partitions {
-        let health = match partition.health {
-            PartitionHealth::Ok => "ok",
-            PartitionHealth::ReadOnly => "read_only",
-            PartitionHealth::Damaged => "damaged",
-        };
         let cells = [
             ("partition", partition.partition.into()),
             ("earliest", partition.earliest.into()),
             ("latest", partition.latest.into()),
             ("bytes", partition.bytes.into()),
             ("segments", partition.segments.into()),
-            ("health", health.into()),
+            ("health", partition.health.word().into()),
         ];
         rows.kinds_row("partition", &cells);
     }
     rows.print()
+}
+
+/// Delete the records before an offset or time, and print each partition's earliest offset before and after
+#[derive(Debug, clap::Args)]
+struct Trim {
+    /// Topic or partition to trim
+    #[arg(value_name = "TOPIC[/PARTITION]")]
+    target: String,
+
+    /// First record to keep: an offset, a date, `-<n>s|m|h|d`, `-<n>` for the last n, or latest to keep none
+    #[arg(long, value_name = "OFFSET", value_parser = online::offset, allow_hyphen_values = true)]
+    before: OffsetSpec,
+
+    /// Print the offsets without deleting anything
+    #[arg(long)]
+    dry_run: bool,
+
+    #[command(flatten)]
+    listing: Listing,
+}
+
+fn trim(args: &Trim) -> Result<(), Failure> {
+    let (topic, only) = parse_target(&args.target)?;
+    let (mut admin, mut rows) = args.listing.open()?;
+    let mut partitions = select_partition(topic, only, admin.offsets(topic)?)?;
+    if let (OffsetSpec::Offset(offset), count @ 2..) = (args.before, partitions.len()) {
+        return Err(Failure::Usage(format!(
+            "--before {offset} is an offset in one partition, and topic {topic} has {count}: name one, as in {topic}/0"
+        )));
+    }
+    let skipped = skip_offline(&mut admin, topic, &mut partitions)?;
+    let result: Result<(), Failure> = partitions.iter().try_for_each(|ends| {
+        // Unlike `Admin::resolve`, this needs no permission to read the records.
+        let offset = match args.before {
+            OffsetSpec::Offset(offset) => offset,
+            OffsetSpec::Earliest => ends.earliest,
+            OffsetSpec::Latest => ends.latest,
+            OffsetSpec::Last(n) => ends.latest.saturating_sub_unsigned(n),
+            OffsetSpec::Time(time) => admin
+                .at(topic, ends.partition, time)?
+                .map_or(ends.latest, |(offset, _)| offset),
+        };
+        let mut earliest = offset.max(ends.earliest);
+        if !args.dry_run {
+            (earliest, _) = admin.trim(topic, ends.partition, earliest)?;
+        }
+        rows.row(&[
+            ("topic", topic.into()),
+            ("partition", ends.partition.into()),
+            ("before", ends.earliest.into()),
+            ("after", earliest.into()),
+        ]);
+        Ok(())
+    });
+    // Partitions that were trimmed before a failure are printed too.
+    rows.print()?;
+    result.and(Failure::all(skipped))
 }

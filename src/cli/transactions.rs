@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use crate::api::quoted;
 use crate::client::{Admin, OpenTransaction};
 
-use super::online::{Cell, Connect, Rows};
+use super::online::{Cell, Connect, Listing};
 use super::{Failure, start_words};
 
 /// List, describe or abort open transactions.
@@ -25,22 +25,13 @@ Examples:
 #[derive(Debug, clap::Subcommand)]
 enum Action {
     /// Print a line for each open transaction, oldest first: id, age and timeout in milliseconds, number of partitions
-    List {
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
-        #[command(flatten)]
-        connect: Connect,
-    },
+    List(Listing),
     /// Print a line for each partition of an open transaction: id, age and timeout in milliseconds, topic, partition
     Describe {
         /// The transactional id
         id: String,
-        /// Print JSON, one object per line
-        #[arg(long)]
-        json: bool,
         #[command(flatten)]
-        connect: Connect,
+        listing: Listing,
     },
     /// Abort an open transaction, which discards its records
     Abort {
@@ -54,19 +45,19 @@ enum Action {
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     match &args.action {
-        Action::List { json, connect } => {
-            let mut open = connect.admin()?.open_transactions()?;
+        Action::List(listing) => {
+            let (mut admin, mut rows) = listing.open()?;
+            let mut open = admin.open_transactions()?;
             open.sort_by_key(|txn| std::cmp::Reverse(txn.age_ms));
-            let mut rows = Rows::new(*json);
             for txn in &open {
                 let count = Cell::from(txn.partitions.len() as u64);
                 rows.row(&cells(txn, &[("partitions", count)]));
             }
             rows.print()?;
         }
-        Action::Describe { id, json, connect } => {
-            let txn = find(&mut connect.admin()?, id)?;
-            let mut rows = Rows::new(*json);
+        Action::Describe { id, listing } => {
+            let (mut admin, mut rows) = listing.open()?;
+            let txn = find(&mut admin, id)?;
             let mut row = |topic, partition| {
                 rows.row(&cells(&txn, &[("topic", topic), ("partition", partition)]));
             };

@@ -9,10 +9,10 @@ use crate::auth::Resource::{Cluster, Group, Topic, TransactionalId};
 use crate::auth::{Acl, Change, Permission};
 
 use super::acls::topic_pattern;
-use super::failure::Failure;
+use super::failure::{Failure, failed};
 use super::online::{Cell, Rows};
 use super::secure::client_files::{ClientFiles, endpoint_of};
-use super::security::{Location, failed, new_password, new_user};
+use super::security::{Location, new_password, new_user};
 
 const PASSWORD_BYTES_MAX: u16 = 1024;
 
@@ -172,24 +172,16 @@ impl Grants {
     fn acls(&self, user: &str) -> Vec<Acl> {
         let allow = |operation, resource| Acl::new(Permission::Allow, user, operation, resource);
         let mut acls = Vec::new();
-        for (topics, operations) in [
-            (&self.write, &[Write, Create, DescribeConfigs][..]),
-            (&self.read, &[Operation::Read, DescribeConfigs]),
-        ] {
-            for topic in topics {
-                acls.extend(
-                    operations
-                        .iter()
-                        .map(|&operation| allow(operation, Topic(topic.as_bytes()))),
-                );
-            }
+        for topic in self.write.iter().map(|name| Topic(name.as_bytes())) {
+            acls.extend([Write, Create, DescribeConfigs].map(|operation| allow(operation, topic)));
         }
-        acls.extend(
-            self.group
-                .iter()
-                .map(|group| allow(Operation::Read, Group(group.as_bytes()))),
-        );
-        let ids = self.transactional_id.iter();
+        for topic in self.read.iter().map(|name| Topic(name.as_bytes())) {
+            acls.extend(
+                [Operation::Read, DescribeConfigs].map(|operation| allow(operation, topic)),
+            );
+        }
+        let (groups, ids) = (self.group.iter(), self.transactional_id.iter());
+        acls.extend(groups.map(|group| allow(Operation::Read, Group(group.as_bytes()))));
         acls.extend(ids.map(|id| allow(Write, TransactionalId(id.as_bytes()))));
         if self.monitor {
             let all = [Cluster, Topic(b"*"), Group(b"*"), TransactionalId(b"*")];

@@ -2,36 +2,106 @@
 
 #![forbid(unsafe_code)]
 
-mod answers;
-mod offline;
-#[cfg(feature = "cli")]
-pub(super) mod transactions;
-
 use std::time::{Duration, Instant};
 
-use crate::api::{ErrorCode, OffsetSpec, TimeSpec, TopicInfo, escape};
+use crate::api::word::{escape, unescape};
+use crate::api::{
+    ConfigSource, ErrorCode, OffsetSpec, PartitionHealth, PartitionInfo, TimeSpec, TopicInfo,
+};
 use crate::client::Endpoint;
 
-pub use self::answers::{Committed, Description, GroupInfo, PartitionOffsets, TopicConfig};
-use self::answers::{Described, described};
 use super::Error;
 use super::wire::Connection;
 use super::words::{
-    corrupt_range, group_line, number_of, numbers, offset_words, text_of, time_words, topic_word,
-    word,
+    corrupt_range, escaped, group_line, number_of, numbers, offset_words, text_of, time_words,
+    topic_word, word,
 };
 
 /// A topic, a partition of it, and the next offset that is wanted.
 pub(super) type Position = (String, u32, i64);
-
-/// A group: its name, members and topics.
-pub(crate) type GroupRow = (Vec<u8>, u32, u32);
 
 /// COMMITs that are sent before their answers are read: few enough for both to fit between the two.
 const COMMITS_AT_ONCE: usize = 256;
 
 /// What the broker needs to make a partition, at the most.
 const PARTITION_TIME: Duration = Duration::from_millis(20);
+
+/// A config of a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicConfig {
+    /// Its name.
+    pub name: String,
+    /// Its value.
+    pub value: String,
+    /// Where that comes from.
+    pub source: ConfigSource,
+}
+
+/// What DESCRIBE tells of a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Description {
+    /// Every config.
+    pub configs: Vec<TopicConfig>,
+    /// Every partition, in the order of their numbers.
+    pub partitions: Vec<PartitionInfo>,
+}
+
+/// Where a partition begins and ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartitionOffsets {
+    /// Its number.
+    pub partition: u32,
+    /// The log start offset.
+    pub earliest: i64,
+    /// The high watermark: the offset of the next record that a reader will see.
+    pub latest: i64,
+}
+
+/// How far a group is with a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Committed {
+    /// The partition's number.
+    pub partition: u32,
+    /// The next offset that the group wants; `None` where nothing is committed.
+    pub offset: Option<i64>,
+    /// The high watermark.
+    pub latest: i64,
+    /// Records between the two (from the earliest where nothing is committed).
+    pub lag: i64,
+    /// The address of the consumer that holds the partition, where one does.
+    pub owner: Option<String>,
+}
+
+/// A consumer group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupInfo {
+    /// Its name.
+    pub name: String,
+    /// Connections that consume in it.
+    pub members: u32,
+    /// Topics that it consumes or has committed offsets of.
+    pub topics: u32,
+}
+
+/// A row of `GROUPS` or `LAG`. Only the latter has type, state and lag.
+#[derive(Debug)]
+pub(crate) struct GroupRow {
+    pub(crate) name: Vec<u8>,
+    pub(crate) members: u32,
+    pub(crate) topics: u32,
+    pub(crate) kind: String,
+    pub(crate) state: String,
+    pub(crate) lag: u64,
+}
+
+/// A line of `TXN LIST`.
+#[derive(Debug)]
+pub(crate) struct OpenTransaction {
+    pub(crate) id: String,
+    pub(crate) age_ms: i64,
+    pub(crate) timeout_ms: i64,
+    pub(crate) partitions: Vec<(String, u32)>,
+}
 
 /// A connection for what an administrator asks. A lost one is made again by the next request.
 ///
@@ -87,10 +157,7 @@ impl Admin {
     }
 
     fn open(&mut self) -> Result<&mut Connection, Error> {
-        if self.connection.is_none() {
-            self.connection = Some(Connection::open(&self.endpoint)?);
-        }
-        let connection = self.connection.as_mut().ok_or(Error::Closed)?;
+        let connection = Connection::reopen(&mut self.connection, &self.endpoint)?;
         connection.set_limit(self.limit);
         Ok(connection)
     }
@@ -119,15 +186,50 @@ impl Admin {
         result
     }
 
-    fn done(&mut self, line: impl AsRef<[u8]>) -> Result<(), Error> {
-        self.with(|connection| connection.ask(line)).map(drop)
+    /// Sends a request, and returns its `OK` line.
+    pub(super) fn ask(&mut self, line: impl AsRef<[u8]>) -> Result<Vec<u8>, Error> {
+        self.with(|connection| connection.ask(line))
     }
 
-    /// As [`Admin::done`], for what makes so many partitions.
-    fn done_slowly(&mut self, line: &str, partitions: u32) -> Result<(), Error> {
+    /// Sends a request that creates so many partitions.
+    fn ask_slow(&mut self, line: &str, partitions: u32) -> Result<(), Error> {
         let work = PARTITION_TIME.saturating_mul(partitions);
-        self.with(|connection| connection.ask_slow(line, work))
-            .map(drop)
+        self.with(|connection| connection.ask_slow(line, work).map(drop))
+    }
+
+    /// Sends a request whose response is a list, and parses each row.
+    pub(super) fn list<T>(
+        &mut self,
+        line: impl AsRef<[u8]>,
+        row: impl FnMut(&[Vec<u8>]) -> Option<T>,
+    ) -> Result<Vec<T>, Error> {
+        self.with(|connection| connection.list(line, row))
+    }
+
+    /// As [`Self::list`], for rows of exactly `N` fields.
+    fn table<const N: usize, T>(
+        &mut self,
+        line: impl AsRef<[u8]>,
+        row: impl Fn(&[Vec<u8>; N]) -> Option<T>,
+    ) -> Result<Vec<T>, Error> {
+        self.list(line, |fields| row(fields.try_into().ok()?))
+    }
+
+    /// Sends requests with one-line responses together, so that they share a sync.
+    pub(crate) fn pipeline(
+        &mut self,
+        requests: &[impl AsRef<[u8]>],
+    ) -> Result<Vec<Result<(), Error>>, Error> {
+        let lines = requests.iter().flat_map(|line| [line.as_ref(), b"\n"]);
+        self.with(|connection| {
+            connection.expect(Duration::ZERO);
+            connection.send(&lines.collect::<Vec<_>>().concat())?;
+            let response = |_| match connection.reply() {
+                result @ (Ok(_) | Err(Error::Refused(_))) => Ok(result.map(drop)),
+                Err(error) => Err(error),
+            };
+            requests.iter().map(response).collect()
+        })
     }
 
     /// Creates a topic, with `num.partitions` partitions of the broker's where none are given.
@@ -140,13 +242,9 @@ impl Admin {
         partitions: Option<u32>,
         configs: &[(&str, &str)],
     ) -> Result<(), Error> {
-        let mut line = format!("CREATE {}", topic_word(topic)?);
-        if let Some(partitions) = partitions {
-            line += " partitions=";
-            line += &partitions.to_string();
-        }
-        line += &config_words(configs)?;
-        self.done_slowly(&line, partitions.unwrap_or(1))
+        let count = partitions.map_or(String::new(), |count| format!(" partitions={count}"));
+        let line = format!("CREATE {}{count}", topic_word(topic)?) + &config_words(configs)?;
+        self.ask_slow(&line, partitions.unwrap_or(1))
     }
 
     /// Deletes a topic with all that is in it.
@@ -154,7 +252,7 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_TOPIC`, or the broker cannot be reached.
     pub fn delete(&mut self, topic: &str) -> Result<(), Error> {
-        self.done(format!("DELETE {}", topic_word(topic)?))
+        self.ask(format!("DELETE {}", topic_word(topic)?)).map(drop)
     }
 
     /// Changes configs of a topic; the value `default` takes the topic's own away.
@@ -163,7 +261,7 @@ impl Admin {
     /// `UNKNOWN_TOPIC`, `INVALID_CONFIG`, or the broker cannot be reached.
     pub fn alter(&mut self, topic: &str, configs: &[(&str, &str)]) -> Result<(), Error> {
         let line = format!("ALTER {}{}", topic_word(topic)?, config_words(configs)?);
-        self.done(&line)
+        self.ask(line).map(drop)
     }
 
     /// Gives a topic more partitions: `count` in all.
@@ -172,7 +270,7 @@ impl Admin {
     /// `UNKNOWN_TOPIC`, `BAD_ARGUMENT` where that would not be more, or the broker cannot be reached.
     pub fn partitions(&mut self, topic: &str, count: u32) -> Result<(), Error> {
         let line = format!("PARTITIONS {} {count}", topic_word(topic)?);
-        self.done_slowly(&line, count)
+        self.ask_slow(&line, count)
     }
 
     /// Makes the records below an offset go; returns the earliest and the latest offset then.
@@ -181,8 +279,7 @@ impl Admin {
     /// `OFFSET_OUT_OF_RANGE`, an unknown partition, or the broker cannot be reached.
     pub fn trim(&mut self, topic: &str, partition: u32, offset: i64) -> Result<(i64, i64), Error> {
         let line = format!("TRIM {}/{partition} {offset}", topic_word(topic)?);
-        let reply = self.with(|connection| connection.ask(&line))?;
-        let [earliest, latest] = numbers(&reply)?;
+        let [earliest, latest] = numbers(&self.ask(line)?)?;
         Ok((earliest, latest))
     }
 
@@ -191,17 +288,12 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     pub fn topics(&mut self) -> Result<Vec<TopicInfo>, Error> {
-        self.with(|connection| {
-            connection.list("TOPICS", |fields| {
-                let [name, partitions, records, bytes] = fields else {
-                    return None;
-                };
-                Some(TopicInfo {
-                    name: text_of(name)?,
-                    partitions: number_of(partitions)?,
-                    records: number_of(records)?,
-                    bytes: number_of(bytes)?,
-                })
+        self.table("TOPICS", |[name, partitions, records, bytes]| {
+            Some(TopicInfo {
+                name: text_of(name)?,
+                partitions: number_of(partitions)?,
+                records: number_of(records)?,
+                bytes: number_of(bytes)?,
             })
         })
     }
@@ -212,18 +304,44 @@ impl Admin {
     /// `UNKNOWN_TOPIC`, or the broker cannot be reached.
     pub fn describe(&mut self, topic: &str) -> Result<Description, Error> {
         let line = format!("DESCRIBE {}", topic_word(topic)?);
-        let rows = self.with(|connection| connection.list(&line, described))?;
-        let mut description = Description {
-            configs: Vec::new(),
-            partitions: Vec::new(),
-        };
-        for row in rows {
-            match row {
-                Described::Config(config) => description.configs.push(config),
-                Described::Partition(partition) => description.partitions.push(partition),
+        let (mut configs, mut partitions) = (Vec::new(), Vec::new());
+        self.list(line, |fields| {
+            match fields.split_first()? {
+                (kind, fields) if kind == b"config" => configs.push(topic_config(fields)?),
+                (kind, fields) if kind == b"partition" => partitions.push(partition_info(fields)?),
+                _ => return None,
+            }
+            Some(())
+        })?;
+        Ok(Description {
+            configs,
+            partitions,
+        })
+    }
+
+    /// The offline partitions of a topic, ascending; none if the broker refuses to describe it.
+    pub(crate) fn offline_partitions(&mut self, topic: &str) -> Result<Vec<u32>, Error> {
+        match self.describe(topic) {
+            Err(error @ Error::Refused(_)) if !error.is_retryable() => Ok(Vec::new()),
+            described => self.offline_in(topic, &described?.partitions),
+        }
+    }
+
+    /// A description shows offline partitions as damaged, like some that are still served.
+    pub(super) fn offline_in(
+        &mut self,
+        topic: &str,
+        all: &[PartitionInfo],
+    ) -> Result<Vec<u32>, Error> {
+        let is_damaged = |info: &&PartitionInfo| info.health == PartitionHealth::Damaged;
+        let mut offline = Vec::new();
+        for info in all.iter().filter(is_damaged) {
+            match self.list(format!("OFFSETS {topic}/{}", info.partition), |_| Some(())) {
+                Err(error) if error.is_offline() => offline.push(info.partition),
+                result => drop(result?),
             }
         }
-        Ok(description)
+        Ok(offline)
     }
 
     /// Where the partitions of a topic begin and end, in the order of their numbers.
@@ -240,16 +358,11 @@ impl Admin {
         options: &str,
     ) -> Result<Vec<PartitionOffsets>, Error> {
         let line = format!("OFFSETS {}{options}", topic_word(topic)?);
-        self.with(|connection| {
-            connection.list(&line, |fields| {
-                let [partition, earliest, latest] = fields else {
-                    return None;
-                };
-                Some(PartitionOffsets {
-                    partition: number_of(partition)?,
-                    earliest: number_of(earliest)?,
-                    latest: number_of(latest)?,
-                })
+        self.table(&line, |[partition, earliest, latest]| {
+            Some(PartitionOffsets {
+                partition: number_of(partition)?,
+                earliest: number_of(earliest)?,
+                latest: number_of(latest)?,
             })
         })
     }
@@ -264,13 +377,9 @@ impl Admin {
         partition: u32,
         time: TimeSpec,
     ) -> Result<Option<(i64, i64)>, Error> {
-        let line = format!(
-            "AT {}/{partition} {}",
-            topic_word(topic)?,
-            time_words(time)?
-        ) + self.endpoint.isolation_option();
-        let reply = self.with(|connection| connection.ask(&line))?;
-        let [offset, timestamp] = numbers(&reply)?;
+        let (topic, time) = (topic_word(topic)?, time_words(time)?);
+        let line = format!("AT {topic}/{partition} {time}") + self.endpoint.isolation_option();
+        let [offset, timestamp] = numbers(&self.ask(line)?)?;
         Ok((offset >= 0).then_some((offset, timestamp)))
     }
 
@@ -284,11 +393,9 @@ impl Admin {
         partition: u32,
         offset: OffsetSpec,
     ) -> Result<i64, Error> {
-        let line = format!(
-            "FETCH {}/{partition} {} max_bytes=1",
-            topic_word(topic)?,
-            offset_words(offset)?
-        ) + self.endpoint.isolation_option();
+        let (topic, offset) = (topic_word(topic)?, offset_words(offset)?);
+        let isolation = self.endpoint.isolation_option();
+        let line = format!("FETCH {topic}/{partition} {offset} max_bytes=1{isolation}");
         self.with(|connection| {
             let reply = match connection.ask(&line) {
                 // The broker sends a batch that it cannot convert only as it is stored.
@@ -314,20 +421,15 @@ impl Admin {
     /// `UNKNOWN_GROUP`, `UNKNOWN_TOPIC`, or the broker cannot be reached.
     pub fn committed(&mut self, group: &str, topic: &str) -> Result<Vec<Committed>, Error> {
         let line = group_line("COMMITTED", group, &format!(" {}", topic_word(topic)?));
-        self.with(|connection| {
-            connection.list(&line, |fields| {
-                let [partition, committed, latest, lag, owner] = fields else {
-                    return None;
-                };
-                let offset: i64 = number_of(committed)?;
-                let owner = text_of(owner)?;
-                Some(Committed {
-                    partition: number_of(partition)?,
-                    offset: (offset >= 0).then_some(offset),
-                    latest: number_of(latest)?,
-                    lag: number_of(lag)?,
-                    owner: (owner != "-").then_some(owner),
-                })
+        self.table(&line, |[partition, committed, latest, lag, owner]| {
+            let offset: i64 = number_of(committed)?;
+            let owner = text_of(owner)?;
+            Some(Committed {
+                partition: number_of(partition)?,
+                offset: (offset >= 0).then_some(offset),
+                latest: number_of(latest)?,
+                lag: number_of(lag)?,
+                owner: (owner != "-").then_some(owner),
             })
         })
     }
@@ -346,7 +448,7 @@ impl Admin {
     ) -> Result<(), Error> {
         let (topic, next) = (topic_word(topic)?, offset_words(next_offset)?);
         let rest = format!(" {topic}/{partition} {next}");
-        self.done(group_line("COMMIT", group, &rest))
+        self.ask(group_line("COMMIT", group, &rest)).map(drop)
     }
 
     /// Commits the next offsets of many partitions; returns those that were refused, and why.
@@ -355,25 +457,15 @@ impl Admin {
         group: &str,
         positions: &'a [Position],
     ) -> Result<Vec<(&'a Position, Error)>, Error> {
+        let line = |(topic, partition, next): &Position| {
+            group_line("COMMIT", group, &format!(" {topic}/{partition} {next}"))
+        };
         let mut refused = Vec::new();
         for some in positions.chunks(COMMITS_AT_ONCE) {
-            let mut lines = Vec::new();
-            for (topic, partition, next) in some {
-                let rest = format!(" {topic}/{partition} {next}\n");
-                lines.extend(group_line("COMMIT", group, &rest));
+            let lines: Vec<_> = some.iter().map(line).collect();
+            for (position, result) in some.iter().zip(self.pipeline(&lines)?) {
+                refused.extend(result.err().map(|error| (position, error)));
             }
-            self.with(|connection| {
-                connection.expect(Duration::ZERO);
-                connection.send(&lines)?;
-                for position in some {
-                    match connection.reply() {
-                        Ok(_) => {}
-                        Err(error @ Error::Refused(_)) => refused.push((position, error)),
-                        Err(error) => return Err(error),
-                    }
-                }
-                Ok(())
-            })?;
         }
         Ok(refused)
     }
@@ -383,59 +475,48 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     pub fn groups(&mut self) -> Result<Vec<GroupInfo>, Error> {
-        let rows = self.group_rows()?;
-        let info = |(name, members, topics): GroupRow| GroupInfo {
-            name: String::from_utf8(name).unwrap_or_else(|e| {
-                let mut escaped = Vec::new();
-                escape(e.as_bytes(), &mut escaped);
-                String::from_utf8_lossy(&escaped).into_owned()
-            }),
-            members,
-            topics,
+        let info = |row: GroupRow| GroupInfo {
+            name: text_of(&row.name).unwrap_or_else(|| escaped(&row.name)),
+            members: row.members,
+            topics: row.topics,
         };
-        Ok(rows.into_iter().map(info).collect())
+        Ok(self.group_rows(false)?.into_iter().map(info).collect())
     }
 
     /// Every group, with its name as it was given.
-    pub(crate) fn group_rows(&mut self) -> Result<Vec<GroupRow>, Error> {
-        self.with(|connection| {
-            connection.list("GROUPS", |fields| {
-                let [name, members, topics] = fields else {
-                    return None;
-                };
-                Some((name.clone(), number_of(members)?, number_of(topics)?))
-            })
-        })
-    }
-
-    /// Every group with its type, state and total lag.
-    #[cfg(feature = "cli")]
-    pub(crate) fn group_lags(&mut self) -> Result<Vec<(GroupRow, String, String, u64)>, Error> {
-        self.with(|connection| {
-            connection.list("LAG", |fields| {
-                let [name, members, topics, kind, state, lag] = fields else {
-                    return None;
-                };
-                let group = (name.clone(), number_of(members)?, number_of(topics)?);
-                Some((group, text_of(kind)?, text_of(state)?, number_of(lag)?))
+    pub(crate) fn group_rows(&mut self, with_lag: bool) -> Result<Vec<GroupRow>, Error> {
+        self.list(if with_lag { "LAG" } else { "GROUPS" }, |fields| {
+            let ([name, members, topics], rest) = fields.split_first_chunk()?;
+            let (kind, state, lag) = match rest {
+                [kind, state, lag] if with_lag => {
+                    (text_of(kind)?, text_of(state)?, number_of(lag)?)
+                }
+                [] if !with_lag => (String::new(), String::new(), 0),
+                _ => return None,
+            };
+            Some(GroupRow {
+                name: name.clone(),
+                members: number_of(members)?,
+                topics: number_of(topics)?,
+                kind,
+                state,
+                lag,
             })
         })
     }
 
     /// The topics in which a group has a lag; `None` if the broker is too old to list them.
-    #[cfg(feature = "cli")]
     pub(crate) fn group_topics(&mut self, group: &str) -> Result<Option<Vec<String>>, Error> {
         let line = group_line("LAG", group, "");
-        match self.with(|connection| connection.list(&line, |fields| text_of(fields.first()?))) {
+        match self.list(line, |fields| text_of(fields.first()?)) {
             Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => Ok(None),
             topics => topics.map(Some),
         }
     }
 
     /// Which of `topics`, `groups` and `transactions` the user's permissions may hide; none if the broker is too old to say.
-    #[cfg(feature = "cli")]
     pub(crate) fn filtered_kinds(&mut self) -> Result<Vec<String>, Error> {
-        let line = match self.with(|connection| connection.ask("WHOAMI")) {
+        let line = match self.ask("WHOAMI") {
             Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => return Ok(Vec::new()),
             line => line?,
         };
@@ -445,12 +526,8 @@ impl Admin {
     }
 
     /// The diagnosis of a group, or those of all groups with a problem, as lines of JSON.
-    #[cfg(feature = "cli")]
     pub(crate) fn diagnose(&mut self, group: Option<&str>) -> Result<Vec<Vec<u8>>, Error> {
-        let line = group.map_or_else(
-            || b"DIAGNOSE".to_vec(),
-            |group| group_line("DIAGNOSE", group, ""),
-        );
+        let line = group.map_or(b"DIAGNOSE".into(), |name| group_line("DIAGNOSE", name, ""));
         self.with(|connection| {
             let [count] = numbers(&connection.ask(line)?)?;
             (0..count)
@@ -464,7 +541,32 @@ impl Admin {
     /// # Errors
     /// `UNKNOWN_GROUP`, `BAD_ARGUMENT` where it has consumers, or the broker cannot be reached.
     pub fn delete_group(&mut self, group: &str) -> Result<(), Error> {
-        self.done(group_line("FORGET", group, ""))
+        self.ask(group_line("FORGET", group, "")).map(drop)
+    }
+
+    /// The open transactions that the user may describe.
+    pub(crate) fn open_transactions(&mut self) -> Result<Vec<OpenTransaction>, Error> {
+        let partition = |item: &str| {
+            let (topic, number) = item.split_once('/')?;
+            Some((topic.to_owned(), number.parse().ok()?))
+        };
+        self.list("TXN LIST", |fields| {
+            let [id, age, timeout, partitions] = fields.first_chunk()?;
+            let partitions = text_of(partitions)?;
+            let partitions = partitions.split(',').filter(|item| *item != "-");
+            Some(OpenTransaction {
+                id: text_of(&unescape(id)?)?,
+                age_ms: number_of(age)?,
+                timeout_ms: number_of(timeout)?,
+                partitions: partitions.map(partition).collect::<Option<_>>()?,
+            })
+        })
+    }
+
+    /// Also succeeds if the id has no open transaction.
+    pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), Error> {
+        let line = [b"TXN ABORT id=", &*escape(id.as_bytes())].concat();
+        self.ask(line).map(drop)
     }
 
     /// The broker's counters, by name.
@@ -472,13 +574,8 @@ impl Admin {
     /// # Errors
     /// The broker cannot be reached.
     pub fn stats(&mut self) -> Result<Vec<(String, u64)>, Error> {
-        self.with(|connection| {
-            connection.list("STATS", |fields| {
-                let [name, value] = fields else {
-                    return None;
-                };
-                Some((text_of(name)?, number_of(value)?))
-            })
+        self.table("STATS", |[name, value]| {
+            Some((text_of(name)?, number_of(value)?))
         })
     }
 }
@@ -502,4 +599,37 @@ pub(super) fn config_words(configs: &[(&str, &str)]) -> Result<String, Error> {
         }
     }
     Ok(words)
+}
+
+fn topic_config(fields: &[Vec<u8>]) -> Option<TopicConfig> {
+    use ConfigSource::{Broker, Default, Topic};
+    let [name, value, source] = fields.as_array()?;
+    let is_named = |known: &ConfigSource| known.word().as_bytes() == source;
+    Some(TopicConfig {
+        name: text_of(name)?,
+        value: text_of(value)?,
+        source: [Topic, Broker, Default].into_iter().find(is_named)?,
+    })
+}
+
+fn partition_info(fields: &[Vec<u8>]) -> Option<PartitionInfo> {
+    use PartitionHealth::{Damaged, Ok, ReadOnly};
+    let [number, earliest, latest, bytes, segments, health] = fields.as_array()?;
+    let is_named = |known: &PartitionHealth| known.word().as_bytes() == health;
+    Some(PartitionInfo {
+        partition: number_of(number)?,
+        earliest: number_of(earliest)?,
+        latest: number_of(latest)?,
+        bytes: number_of(bytes)?,
+        segments: number_of(segments)?,
+        health: [Ok, ReadOnly, Damaged].into_iter().find(is_named)?,
+    })
+}
+
+impl Description {
+    /// The value of a config.
+    pub(crate) fn config(&self, name: &str) -> Option<&str> {
+        let config = self.configs.iter().find(|config| config.name == name)?;
+        Some(&config.value)
+    }
 }

@@ -27,7 +27,7 @@ pub(crate) mod endpoint;
 mod error;
 mod producer;
 pub(crate) mod wire;
-mod words;
+pub(crate) mod words;
 
 #[doc(inline)]
 pub use crate::addr::Address;
@@ -48,6 +48,6 @@ pub use producer::{
 };
 #[cfg(feature = "cli")]
 pub(crate) use {
-    admin::transactions::OpenTransaction,
+    admin::OpenTransaction,
     consumer::queue::{Lease, QueueRow},
 };

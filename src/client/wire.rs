@@ -85,6 +85,17 @@ impl Connection {
         Self::open_within(endpoint, CONNECT_TIMEOUT)
     }
 
+    /// The connection in `slot`, which is opened first if there is none.
+    pub(super) fn reopen<'s>(
+        slot: &'s mut Option<Self>,
+        to: &Endpoint,
+    ) -> Result<&'s mut Self, Error> {
+        match slot {
+            Some(connection) => Ok(connection),
+            None => Ok(slot.insert(Self::open(to)?)),
+        }
+    }
+
     /// Connects, within that time.
     pub(super) fn open_within(endpoint: &Endpoint, timeout: Duration) -> Result<Self, Error> {
         let deadline = after(Instant::now(), timeout);
@@ -399,7 +410,7 @@ impl Connection {
     pub(super) fn list<T>(
         &mut self,
         line: impl AsRef<[u8]>,
-        row: impl Fn(&[Vec<u8>]) -> Option<T>,
+        mut row: impl FnMut(&[Vec<u8>]) -> Option<T>,
     ) -> Result<Vec<T>, Error> {
         let head = self.ask(line)?;
         let [count] = numbers(&head)?;

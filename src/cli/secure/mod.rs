@@ -11,7 +11,8 @@ use std::process::ExitCode;
 use crate::auth::Change;
 use crate::net::tls::identity::{TLS_DIR, TLS_MARKER};
 
-use super::security::{Store, failed, new_password, new_user};
+use super::failure::failed;
+use super::security::{Store, new_password, new_user};
 use super::{Failure, stdio};
 use client_files::{ClientFiles, HOST_FILE, PORT_FILE, endpoint_of};
 use folder::{Folder, PUBLIC};

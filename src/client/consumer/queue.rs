@@ -71,12 +71,7 @@ impl Admin {
     pub(crate) fn queue(&mut self, queue: &str, changes: &str) -> Result<QueueInfo, Error> {
         let request = group_line("QUEUE", queue, &format!(" {changes}"));
         let mut info = QueueInfo::default();
-        for fields in
-            self.with(|connection| connection.list(request, |fields| Some(fields.to_vec())))?
-        {
-            info.add(&fields)
-                .ok_or_else(|| Error::unexpected(&fields.join(&b'\t')))?;
-        }
+        self.list(request, |fields| info.add(fields))?;
         Ok(info)
     }
 
@@ -118,34 +113,14 @@ impl Admin {
             Ok((leases, Pool::default().share(&topic, chunk)))
         })
     }
-
-    /// Sends requests with one-line responses together, so that they share a sync.
-    pub(crate) fn pipeline(
-        &mut self,
-        requests: &[String],
-    ) -> Result<Vec<Result<(), Error>>, Error> {
-        self.with(|connection| {
-            connection.expect(Duration::ZERO);
-            connection.send((requests.join("\n") + "\n").as_bytes())?;
-            let response = |_| match connection.reply() {
-                result @ (Ok(_) | Err(Error::Refused(_))) => Ok(result.map(drop)),
-                Err(error) => Err(error),
-            };
-            requests.iter().map(response).collect()
-        })
-    }
 }
 
 /// Reads the first two members of a record's JSON object.
 fn lease(line: &[u8]) -> Option<Lease> {
     let mut members = line.split(|&byte| byte == b',');
+    let receipt = members.next()?.strip_prefix(br#"{"receipt":""#)?;
     Some(Lease {
-        receipt: text_of(
-            members
-                .next()?
-                .strip_prefix(br#"{"receipt":""#)?
-                .strip_suffix(b"\"")?,
-        )?,
+        receipt: text_of(receipt.strip_suffix(b"\"")?)?,
         delivery: number_of(members.next()?.strip_prefix(br#""delivery":"#)?)?,
     })
 }

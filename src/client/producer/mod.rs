@@ -302,8 +302,8 @@ impl Producer {
         admin.set_limit(Some(until.min(after(Instant::now(), DESCRIBE_TIMEOUT))));
         let described = admin.describe(message.topic).ok();
         let encoded_max = described.as_ref().and_then(largest_batch);
-        let offline =
-            described.and_then(|described| admin.offline_in(message.topic, &described).ok());
+        let offline = described
+            .and_then(|described| admin.offline_in(message.topic, &described.partitions).ok());
         admin.set_limit(Some(until));
         let mut state = self.shared.lock();
         state.learn(message.topic, partitions, encoded_max, Instant::now());

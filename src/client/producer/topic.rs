@@ -12,14 +12,9 @@ use super::message::Message;
 
 /// The largest record batch that a topic takes; `None` where it stores none.
 pub(super) fn largest_batch(topic: &Description) -> Option<usize> {
-    let config = |name| {
-        let found = topic.configs.iter().find(|config| config.name == name);
-        found.map(|config| config.value.as_str())
-    };
-    let is_encoded = config("record.version") == Some("3");
-    config("max.message.bytes")
-        .filter(|_| is_encoded)
-        .and_then(|max| max.parse().ok())
+    let is_encoded = topic.config("record.version") == Some("3");
+    let max = topic.config("max.message.bytes")?;
+    max.parse().ok().filter(|_| is_encoded)
 }
 
 /// A topic as far as it is known.
