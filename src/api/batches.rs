@@ -1,7 +1,5 @@
 //! Batches that come and go as they are stored, many partitions in one request.
 
-#![forbid(unsafe_code)]
-
 use super::{ApiError, FileRange, Run};
 
 /// A batch that was appended, or had been before.

@@ -1,7 +1,5 @@
 //! What the broker counts and times, for programs that watch it.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::{PartitionInfo, Response};

@@ -7,14 +7,12 @@
 #![forbid(unsafe_code)]
 
 mod batches;
-mod browse;
 mod error;
 mod figures;
 #[cfg(feature = "broker")]
 mod group_kinds;
 mod groups;
 mod listings;
-mod members;
 pub(crate) mod messages;
 #[cfg(feature = "broker")]
 pub(crate) mod replay;
@@ -38,9 +36,6 @@ use crate::record::{PlainRecord, Records};
 pub use batches::{
     AppendedBatch, BatchFault, BatchRefusal, FetchPart, FetchSize, FetchedPart, Piece,
 };
-pub use browse::{
-    Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
-};
 pub(crate) use error::{Code, HeartbeatFault, RequestError, ResourceType, ShareFault};
 pub use figures::{Asked, BUCKETS, CommitFigures, Histogram, PartitionFigures, Times, Traffic};
 #[cfg(feature = "broker")]
@@ -52,13 +47,16 @@ pub use groups::{
     AckMode, CommitAnswer, CommittedInfo, Consume, GroupInfo, GroupMember, GroupOverview,
     GroupProgress, INFLIGHT_MAX, StartAt, TailEvent,
 };
+pub use groups::{
+    CommittedOffset, DescribedMember, GroupDescription, GroupFault, GroupState, Join, JoinRefusal,
+    Joined, JoinedMember, MemberAnswer, Membership,
+};
+pub use listings::{
+    Browsed, IndexRow, IndexRows, PartitionOverview, RetentionOutlook, SegmentOverview, Stretch,
+};
 pub use listings::{
     ConfigSource, Explanation, IndexStep, PartitionHealth, PartitionInfo, RecordState, SegmentInfo,
     TopicInfo, TopicSummary,
-};
-pub use members::{
-    CommittedOffset, DescribedMember, GroupDescription, GroupFault, GroupState, Join, JoinRefusal,
-    Joined, JoinedMember, MemberAnswer, Membership,
 };
 #[cfg(feature = "broker")]
 pub(crate) use small_list::SmallList;

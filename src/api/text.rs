@@ -1,7 +1,5 @@
 //! Values as messages and lists show them.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Display;
 
 use crate::text::is_harmless;

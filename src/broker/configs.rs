@@ -2,10 +2,7 @@
 //!
 //! A topic's own value comes first, then the broker-wide one (`defaults.rs`), then that of the table.
 
-#![forbid(unsafe_code)]
-
 mod defaults;
-mod group;
 mod table;
 mod value;
 
@@ -21,7 +18,7 @@ use crate::storage::data_dir::TopicFile;
 use crate::storage::{CleanupPolicy, LogConfig, TimestampType};
 
 pub(crate) use defaults::{Defaults, Level, Setting, Source, Type};
-pub(super) use group::{GroupDefaults, GroupOverrides, set_group_config};
+pub(super) use defaults::{GroupDefaults, GroupOverrides, set_group_config};
 pub use table::Config;
 use table::{Entry, NO_CLEANUP, Scope, TABLE};
 pub(super) use value::OffsetReset;

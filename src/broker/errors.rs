@@ -1,7 +1,5 @@
 //! Errors of the engine in the words of the peer: a code, then what value, which place, what to do.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Display;
 use std::io;
 use std::path::Path;

@@ -31,8 +31,6 @@ mod read;
 mod registry;
 mod security;
 mod start;
-#[cfg(feature = "cli")]
-mod startup_topics;
 mod stats;
 mod store;
 mod topics;

@@ -2,8 +2,6 @@
 //!
 //! A partition's key is its place in a table. Keys go into runs, so one that was freed is given anew only after the turn.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::path::Path;
 

@@ -3,8 +3,6 @@
 //! Records without a key stick to a partition for a run, then move on: a run that spread each turn's records over all
 //! partitions would cost one fdatasync for each of them.
 
-#![forbid(unsafe_code)]
-
 use crate::api::Batch;
 use crate::murmur2;
 

@@ -1,7 +1,5 @@
 //! The registry of topics: their names and partitions, and the lookups by name.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::time::Duration;

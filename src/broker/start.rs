@@ -1,41 +1,40 @@
 //! The start and the orderly stop.
 
-#![forbid(unsafe_code)]
-
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
+#[cfg(feature = "cli")]
+use crate::api::{ApiError, ErrorCode};
 use crate::api::{Now, PartitionKey};
+use crate::broker::configs::{Config, Defaults, Overrides};
+use crate::broker::coordinator::suspension::Suspension;
+use crate::broker::groups::Groups;
+use crate::broker::groups::classic::Classic;
+use crate::broker::partition::Partitions;
+use crate::broker::read::waiters::Waiters;
+use crate::broker::registry::Topics;
+use crate::broker::security::Security;
+use crate::broker::stats::Stats;
 use crate::broker::store::Store;
+use crate::broker::transactions::Transactions;
+use crate::broker::upkeep::backup::Backup;
+use crate::broker::upkeep::compaction::Cleaner;
+use crate::broker::upkeep::deletions::Removals;
+use crate::broker::upkeep::producers::SnapshotQueue;
+use crate::broker::upkeep::retention::Retention;
+use crate::broker::write::durability::Durability;
+use crate::broker::write::journal::Journaling;
+use crate::broker::write::ownership::Ownership;
+use crate::broker::write::space::Space;
+use crate::broker::{Broker, Settings, errors, is_internal};
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
 use crate::storage::data_dir::{DataDir, TopicFile, random_id};
 use crate::storage::journal::Replayed;
 use crate::storage::{Error, FsyncPolicy, Log, LogContext, StartFrom, sync_opened};
-
-use super::configs::{Config, Defaults, Overrides};
-use super::coordinator::suspension::Suspension;
-use super::groups::Groups;
-use super::groups::classic::Classic;
-use super::partition::Partitions;
-use super::read::waiters::Waiters;
-use super::registry::Topics;
-use super::security::Security;
-use super::stats::Stats;
-use super::transactions::Transactions;
-use super::upkeep::backup::Backup;
-use super::upkeep::compaction::Cleaner;
-use super::upkeep::deletions::Removals;
-use super::upkeep::producers::SnapshotQueue;
-use super::upkeep::retention::Retention;
-use super::write::durability::Durability;
-use super::write::journal::Journaling;
-use super::write::ownership::Ownership;
-use super::write::space::Space;
-use super::{Broker, Settings, errors, is_internal};
 
 /// From this many partitions on, shutdown syncs the whole file system instead of each file.
 const SYNC_ALL_MIN: usize = 8;
@@ -152,6 +151,26 @@ impl<F: Fs> Broker<F> {
         self.transactions.marker_work = None;
         self.flush_with(usize::MAX, clock);
         self.store.close_files(clock)
+    }
+
+    /// Creates a topic at startup, however long that takes. One that exists is left alone, also if it is offline.
+    #[cfg(feature = "cli")]
+    pub(crate) fn create_if_missing(
+        &mut self,
+        name: &str,
+        partitions: Option<u32>,
+        configs: &[(&str, &str)],
+        now: Now,
+    ) -> Result<(), ApiError> {
+        let name = name.as_bytes();
+        if self.store.partition_count(name).is_some() || self.store.check_served(name).is_err() {
+            return Ok(());
+        }
+        self.coordinator()
+            .create_topic(None, name, partitions, configs, now)?;
+        self.store.complete_making(name, now);
+        let created = self.store.partition_count(name).map(drop);
+        created.ok_or_else(|| ApiError::new(ErrorCode::Storage, "the log has the reason"))
     }
 }
 

@@ -1,7 +1,5 @@
 //! The figures of STATS.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::api::{Asked, Histogram, Now, PartitionHealth, Response, Times, Traffic};

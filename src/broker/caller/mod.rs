@@ -3,9 +3,6 @@
 //! The event loop lends a session a [`Gate`], and the session turns it into a [`Caller`] by presenting its [`Identity`]. The fields of both are
 //! private to `gate.rs`, so an operation in any other file here gets the broker only by naming the permission that it needs.
 
-mod browse;
-mod configs;
-mod consumer_groups;
 mod diagnosis;
 mod gate;
 mod groups;

@@ -1,7 +1,5 @@
 //! The table itself: what each config takes, its default, and where it may be set.
 
-#![forbid(unsafe_code)]
-
 use crate::api::share::{DEAD_LETTER_TOPIC, LOCK_MS};
 use crate::api::units::{DURATIONS, SIZES, Units};
 use crate::broker::registry::check_own_name;

@@ -1,21 +1,12 @@
 //! The coordinator of groups and transactions: it connects their state (`groups/`, `transactions/`) to the logs and waiters of the store.
 
-#![forbid(unsafe_code)]
-
 pub(super) mod appends;
-mod classic;
-mod deletion;
-mod deliver;
+mod consume;
 mod expiry;
-mod group_metadata;
-mod heartbeat;
-mod kind;
 pub(super) mod lag;
-mod offsets;
+mod members;
 pub(super) mod offsets_topic;
-mod overview;
 mod replay;
-pub(super) mod requests;
 mod share;
 pub(super) mod suspension;
 mod topics;

@@ -1,16 +1,22 @@
-//! `__consumer_offsets`: each flush writes committed offsets and their tombstones to it.
+//! `__consumer_offsets`: commits, group metadata and deletions, and how a flush stores them.
+//!
+//! Deletes groups and offsets on request. The tombstones are synced before memory changes, so a failure to store them leaves the group in place.
 
-#![forbid(unsafe_code)]
+use std::collections::BTreeMap;
 
-use crate::api::{ApiError, Now, RequestError};
-use crate::broker::coordinator::Coordinator;
-use crate::broker::groups::Ticket;
+use super::Coordinator;
+use crate::api::share::DEAD_LETTER_TOPIC;
+use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, RequestError, Target, quoted};
+use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Pending;
-use crate::broker::groups::committed::offset_record::{self, TOPIC};
+use crate::broker::groups::committed::offset_record::{self, Commit, Place, TOPIC};
+use crate::broker::groups::deletions::Deletions;
+use crate::broker::groups::{Groups, Ticket, check_name, configs, heartbeat, metadata};
 use crate::broker::store::Store;
 use crate::broker::write::state_log::StateLog;
 use crate::clock::Clock;
 use crate::fs::Fs;
+use crate::work;
 
 /// The state log of all groups.
 pub(in crate::broker) const OFFSETS: StateLog = StateLog {
@@ -20,6 +26,9 @@ pub(in crate::broker) const OFFSETS: StateLog = StateLog {
     // The configs of a group without a name.
     unused_key: b"=config ",
 };
+
+/// What a group has committed, by topic and partition.
+type CommittedOffsets = BTreeMap<String, BTreeMap<u32, CommittedOffset>>;
 
 impl<F: Fs> Coordinator<'_, F> {
     /// Before the flush: appends up to `most_forgotten` tombstones, and the commits of this turn, which it returns.
@@ -98,6 +107,201 @@ impl<F: Fs> Coordinator<'_, F> {
             }
         }
     }
+
+    /// Commits an offset as the client says it, even one that the log does not reach: the client decides what that means. The flush decides
+    /// whether it is kept (`Broker::commit_error`).
+    ///
+    /// # Errors
+    /// No such partition, or too many offsets.
+    pub(in crate::broker) fn commit_offset(
+        &mut self,
+        group: &str,
+        target: Target<'_>,
+        committed: &CommittedOffset,
+        now: Now,
+    ) -> Result<Ticket, RequestError> {
+        let (_, partition) = self.store.find_partition(target)?;
+        self.groups.set_time(now.wall_ms);
+        let commit = as_commit(committed);
+        let place = Place {
+            group: group.as_bytes(),
+            topic: &String::from_utf8_lossy(target.topic),
+            partition,
+        };
+        self.commit_plainly(place, commit)?;
+        Ok(Ticket::after_flush(CommitAnswer::Done))
+    }
+
+    /// Has the flush store a commit from outside a transaction and a `CONSUME`.
+    pub(super) fn commit_plainly(
+        &mut self,
+        place: Place<'_>,
+        commit: Commit,
+    ) -> Result<(), RequestError> {
+        self.store.check_state_logs()?;
+        self.groups.committed.commit(place, commit)?;
+        self.groups.overrule(place, self.store.turn);
+        self.transactions.note_plain_commit(place);
+        Ok(())
+    }
+
+    /// Forgets a group that nobody is in, with all of its offsets. No later start finds it again.
+    ///
+    /// # Errors
+    /// That cannot be written.
+    pub(in crate::broker) fn delete_group(
+        &mut self,
+        group: &[u8],
+        now: Now,
+    ) -> Result<(), RequestError> {
+        self.queue_group_deletion(group);
+        self.sync_deletions(now)
+    }
+
+    /// Before the flush: appends the membership changes that are not stored yet.
+    pub(in crate::broker) fn write_metadata(&mut self, clock: &dyn Clock) {
+        self.collect_metadata();
+        if !self.groups.backlog.is_empty() {
+            drop(self.append_metadata(clock.now()));
+        }
+    }
+
+    fn collect_metadata(&mut self) {
+        self.groups.backlog.add(&mut self.groups.classic.changes);
+        self.groups.backlog.add(self.groups.heartbeat.changes());
+    }
+
+    /// Returns the offset after the last record, or 0 if there is none.
+    fn append_metadata(&mut self, now: Now) -> Result<i64, RequestError> {
+        let backlog = std::mem::take(&mut self.groups.backlog);
+        let end = backlog.records().try_fold(0, |_, (key, value)| {
+            self.store.append_state(OFFSETS, key, value, now)
+        });
+        self.groups.backlog = backlog;
+        end
+    }
+
+    /// After a flush or sync: the appended changes are stored, unless a state log has failed.
+    pub(in crate::broker) fn confirm_metadata(&mut self) {
+        if self.store.state_error().is_none() || self.groups.backlog.is_too_large() {
+            self.groups.backlog.clear();
+        }
+    }
+
+    /// Sets group configs durably; a value of `default` removes an override. The `user` is stored with a new dead-letter topic.
+    pub(in crate::broker) fn alter_group_configs(
+        &mut self,
+        group: &str,
+        changes: &[(&str, &str)],
+        user: Option<String>,
+        validate_only: bool,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        check_name(group.as_bytes())?;
+        self.store.check_commits()?;
+        let mut overrides = self.groups.configs.altered(group, changes)?;
+        if changes.iter().any(|(name, _)| *name == DEAD_LETTER_TOPIC) {
+            overrides.remove(configs::DEAD_LETTER_SETTER);
+            if let Some(topic) = overrides.get(DEAD_LETTER_TOPIC) {
+                self.prepare_dead_letters(group, topic, validate_only, now)?;
+                overrides.extend(user.map(|user| (configs::DEAD_LETTER_SETTER.to_owned(), user)));
+            }
+        }
+        if validate_only {
+            return Ok(());
+        }
+        let json = serde_json::json!(overrides).to_string();
+        let value = (!overrides.is_empty()).then_some(json.as_bytes());
+        let end =
+            self.store
+                .append_state(OFFSETS, &metadata::key(&[configs::TAG, group]), value, now)?;
+        self.store.sync_state(OFFSETS, end, now)?;
+        log::info!("group={} has configs={json}", quoted(group.as_bytes()));
+        self.groups.configs.set(group, overrides);
+        self.groups.shares.wake_group(group);
+        Ok(())
+    }
+
+    /// Selects a group without members for [`Coordinator::sync_deletions`].
+    pub(in crate::broker) fn queue_group_deletion(&mut self, group: &[u8]) {
+        if let Ok(id) = std::str::from_utf8(group) {
+            self.groups.classic.drop_pending(id);
+            let shares = &self.groups.shares;
+            for topic in shares.topics(id) {
+                work::charge(shares.in_topic(id, topic).len() * work::CALL);
+            }
+        }
+        let deletions = &mut self.groups.deletions;
+        deletions.groups.insert(group.into());
+        for (topic, partition, _) in self.groups.committed.of_group(group) {
+            work::charge(work::CALL);
+            deletions.add_offset(group, topic, partition);
+        }
+    }
+
+    /// Selects one offset for [`Coordinator::sync_deletions`].
+    pub(in crate::broker) fn queue_offset_deletion(
+        &mut self,
+        group: &[u8],
+        target: Target<'_>,
+    ) -> Result<(), RequestError> {
+        let (_, partition) = self.store.find_partition(target)?;
+        let topic = String::from_utf8_lossy(target.topic);
+        self.groups.deletions.add_offset(group, &topic, partition);
+        Ok(())
+    }
+
+    /// Deletes all that was selected, with one sync.
+    pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), RequestError> {
+        let deletions = std::mem::take(&mut self.groups.deletions);
+        self.store_deletions(&deletions, now)?;
+        self.transactions
+            .drop_offsets(|place| deletions.contains(place));
+        for place in deletions.offsets() {
+            self.groups.committed.remove(place);
+        }
+        for group in &deletions.groups {
+            self.groups.forget(group);
+            self.groups.drop_empty_metadata(group);
+        }
+        self.store_changed_transactions(now)
+    }
+
+    /// Also stores the earlier changes that wait for a flush: without them, a restart could restore a part of a group.
+    fn store_deletions(&mut self, deletions: &Deletions, now: Now) -> Result<(), RequestError> {
+        self.collect_metadata();
+        let end = self.append_metadata(now)?;
+        self.groups.committed.forgotten.note_end(end);
+        self.append_tombstones(deletions, now)?;
+        let forgotten = self.groups.committed.forgotten.take_all();
+        self.sync_tombstones(&forgotten, now)?;
+        self.confirm_metadata();
+        Ok(())
+    }
+
+    fn append_tombstones(&mut self, deletions: &Deletions, now: Now) -> Result<(), RequestError> {
+        for place in deletions.offsets() {
+            if self.groups.committed.get(place).is_some() {
+                self.append_tombstone(&offset_record::key(place), now)?;
+            }
+        }
+        for id in deletions
+            .groups
+            .iter()
+            .filter_map(|group| std::str::from_utf8(group).ok())
+        {
+            for key in self.groups.shares.record_keys(id, None) {
+                self.append_tombstone(&key, now)?;
+            }
+            if self.groups.classic.view(id).is_some() && !self.groups.classic.has_members(id) {
+                self.append_tombstone(&metadata::key(&[classic::GROUP_TAG, id]), now)?;
+            }
+            if self.groups.heartbeat.contains(id) && !self.groups.heartbeat.has_members(id) {
+                self.append_tombstone(&metadata::key(&[heartbeat::GROUP_TAG, id]), now)?;
+            }
+        }
+        Ok(())
+    }
 }
 
 impl<F: Fs> Store<F> {
@@ -116,5 +320,51 @@ impl<F: Fs> Store<F> {
     /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and `Broker::end_turn`.
     pub(in crate::broker) fn commit_error(&self, ticket: Ticket) -> Option<&ApiError> {
         self.state_error().filter(|_| ticket.awaits_flush)
+    }
+}
+
+impl Groups {
+    /// What a group has committed of a partition.
+    pub(in crate::broker) fn committed_offset(
+        &self,
+        group: &str,
+        topic: &str,
+        partition: u32,
+    ) -> Option<CommittedOffset> {
+        let commit = self.committed.get(Place {
+            group: group.as_bytes(),
+            topic,
+            partition,
+        })?;
+        Some(as_committed(commit))
+    }
+
+    /// Everything that a group has committed.
+    pub(in crate::broker) fn committed_offsets(&self, group: &str) -> CommittedOffsets {
+        let mut topics = CommittedOffsets::new();
+        for (topic, partition, commit) in self.committed.of_group(group.as_bytes()) {
+            let of_topic = topics.entry(topic.to_owned()).or_default();
+            of_topic.insert(partition, as_committed(commit));
+        }
+        topics
+    }
+}
+
+/// An offset as clients are told. Where the log lost its end, that is the new end: what comes there is new to the group.
+fn as_committed(commit: &Commit) -> CommittedOffset {
+    CommittedOffset {
+        offset: commit.offset,
+        epoch: commit.leader_epoch.unwrap_or(-1),
+        metadata: commit.metadata.as_deref().unwrap_or_default().into(),
+    }
+}
+
+/// A client's offset as it is stored.
+pub(super) fn as_commit(committed: &CommittedOffset) -> Commit {
+    let metadata = &*committed.metadata;
+    Commit {
+        leader_epoch: Some(committed.epoch).filter(|epoch| *epoch >= 0),
+        metadata: (!metadata.is_empty()).then(|| metadata.into()),
+        ..Commit::at(committed.offset)
     }
 }

@@ -1,9 +1,13 @@
-//! What every kind of group shows of itself. All protocols, the page and the metrics describe groups through this.
+//! The kind of each group, and what every kind shows of itself. All protocols, the page and the metrics describe groups through this.
+//!
+//! The lookup from a group id to its kind. Kinds do not mix, and an empty group takes the kind of its next member. Only share groups never convert.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::api::{GroupMember, GroupSummary};
+use super::{Groups, check_name};
+use crate::api::{GroupKind, GroupMember, GroupState, GroupSummary, RequestError, quoted};
+use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
 
 /// The membership of one group.
@@ -29,4 +33,176 @@ pub(in crate::broker) trait GroupView<'a> {
 /// How a Kafka client appears as the owner of a partition.
 pub(super) fn owner_name(client: &str, host: &str) -> String {
     format!("{}@{host}", crate::api::quoted(client.as_bytes()))
+}
+
+impl Groups {
+    /// The kind of a group's members; `None` if it has none.
+    pub(in crate::broker) fn live_kind(&self, group: &[u8]) -> Option<GroupKind> {
+        if self.has_consumers(group) {
+            return Some(GroupKind::Line);
+        }
+        let id = std::str::from_utf8(group).ok()?;
+        if self.heartbeat.has_members(id) {
+            return self.heartbeat.kind(id);
+        }
+        self.classic.has_members(id).then_some(GroupKind::Classic)
+    }
+
+    /// Whether the group's members are Kafka clients.
+    pub(in crate::broker) fn has_kafka_members(&self, group: &[u8]) -> bool {
+        self.live_kind(group)
+            .is_some_and(|kind| kind != GroupKind::Line)
+    }
+
+    /// The membership of a group; `None` if it has only offsets, or does not exist.
+    pub(in crate::broker) fn group_view<'a>(
+        &'a self,
+        group: &[u8],
+    ) -> Option<Box<dyn GroupView<'a> + 'a>> {
+        self.share_view(group)
+            .or_else(|| self.view(group))
+            .or_else(|| {
+                let id = std::str::from_utf8(group).ok()?;
+                self.heartbeat.view(id).or_else(|| self.classic.view(id))
+            })
+    }
+
+    /// Refuses a new member while the group has members of another kind. Most clients hide the reason, so it is logged too.
+    pub(in crate::broker) fn check_kind(
+        &self,
+        group: &[u8],
+        joining: GroupKind,
+    ) -> Result<(), String> {
+        let is_share = self.as_share(group).is_some();
+        let name = || quoted(group);
+        let busy = |members: &str| {
+            format!(
+                "the members of group {} are {members}; stop them first, or use another group",
+                name()
+            )
+        };
+        let message = match self.live_kind(group).filter(|&kind| kind != joining) {
+            _ if is_share && joining != GroupKind::Share => format!(
+                "group {} is a share group (a queue); delete it first, or use another group",
+                name()
+            ),
+            Some(GroupKind::Line) => busy("connections that use CONSUME"),
+            Some(kind) => busy(&format!(
+                "Kafka clients with group.protocol={}",
+                kind.name()
+            )),
+            None if joining == GroupKind::Share
+                && !is_share
+                && self.group_summary(group).state != GroupState::Dead =>
+            {
+                format!(
+                    "group {} is a consumer group, not a queue; delete it first, or use another name",
+                    name()
+                )
+            }
+            None => return Ok(()),
+        };
+        log::warn!("refused a member of type={}: {message}", joining.name());
+        Err(message)
+    }
+
+    /// Deletes what is kept of the group as a kind that has no members.
+    pub(in crate::broker) fn drop_empty_metadata(&mut self, group: &[u8]) {
+        if let Ok(id) = std::str::from_utf8(group) {
+            self.classic.delete_empty(id);
+            self.heartbeat.delete_empty(id);
+        }
+    }
+
+    /// The ids of all groups from `first` on, in order.
+    pub(in crate::broker) fn group_ids<'a>(
+        &'a self,
+        first: &[u8],
+    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        // Kafka's ids are text, so their search starts at the part of `first` that is.
+        let text = first.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        let kafka = union(self.classic.ids_from(text), self.heartbeat.ids_from(text));
+        let mut kafka = union(kafka, self.shares.ids_from(text))
+            .map(str::as_bytes)
+            .peekable();
+        while kafka.next_if(|&id| id < first).is_some() {}
+        union(
+            kafka,
+            union(self.consumed_from(first), self.committed.groups_from(first)),
+        )
+    }
+
+    /// The groups that have or had Kafka clients as members.
+    pub(in crate::broker) fn kafka_group_ids(&self) -> impl Iterator<Item = &[u8]> {
+        self.classic
+            .ids_from("")
+            .chain(self.heartbeat.ids_from(""))
+            .map(str::as_bytes)
+    }
+
+    pub(in crate::broker) fn group_count(&self) -> usize {
+        let queues = self
+            .shares
+            .ids_from("")
+            .filter(|id| self.heartbeat.kind(id).is_none());
+        self.len()
+            + self
+                .kafka_group_ids()
+                .chain(queues.map(str::as_bytes))
+                .filter(|id| self.is_unknown(id))
+                .count()
+    }
+
+    /// When a Kafka client times out next, or a membership change is to be written.
+    #[inline]
+    pub(in crate::broker) fn membership_deadline(&self) -> Option<Duration> {
+        let is_urgent = !self.classic.changes.0.is_empty();
+        earliest(&[
+            is_urgent.then_some(Duration::ZERO),
+            self.classic.next_deadline(),
+            self.heartbeat.next_deadline(),
+        ])
+    }
+
+    /// A group of any kind; its state is `Dead` if it does not exist.
+    pub(in crate::broker) fn group_summary(&self, group: &[u8]) -> GroupSummary<'_> {
+        if let Some(view) = self.group_view(group) {
+            return view.summary();
+        }
+        let state = if self.is_unknown(group) {
+            GroupState::Dead
+        } else {
+            GroupState::Empty
+        };
+        GroupSummary {
+            kind: GroupKind::Simple,
+            state,
+            protocol_type: "",
+            assignor: "",
+            members: 0,
+        }
+    }
+
+    /// Any existing group can be named, also one with the empty id that Kafka allows for commits.
+    pub(in crate::broker) fn check_group_name(&self, group: &[u8]) -> Result<(), RequestError> {
+        if self.is_unknown(group) {
+            check_name(group)
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Merges two sorted sets.
+fn union<T: Ord + Copy>(
+    one: impl Iterator<Item = T>,
+    other: impl Iterator<Item = T>,
+) -> impl Iterator<Item = T> {
+    let (mut one, mut other) = (one.peekable(), other.peekable());
+    std::iter::from_fn(move || {
+        let least = *one.peek().into_iter().chain(other.peek()).min()?;
+        one.next_if_eq(&least);
+        other.next_if_eq(&least);
+        Some(least)
+    })
 }

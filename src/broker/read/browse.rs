@@ -2,8 +2,6 @@
 //!
 //! Each call is bounded. Whoever wants more calls again, in another turn.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::api::{

@@ -1,11 +1,23 @@
-//! A tail's place in each partition that it follows.
-
-#![forbid(unsafe_code)]
+//! TAIL: its start, its position in each partition, and the records that each turn sends.
 
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use crate::api::{Now, OffsetSpec, PartitionKey};
+use super::reader::Reader;
+use super::waiters::{Wait, Waiter};
+use crate::api::{
+    ConnectionId, CrcMode, Now, OffsetSpec, PartitionKey, RequestError, Response, TailEvent,
+    TailFrom,
+};
+use crate::broker::store::Store;
+use crate::broker::{Outcome, Resumed};
+use crate::fs::Fs;
+use crate::record::Records;
+use crate::storage::Error;
+use crate::work::{self, Budget};
+
+/// Payload bytes of one tail event. A peer's backlog can exceed its limit by so many.
+pub(in crate::broker) const TAIL_BYTES: u64 = 64 * 1024;
 
 /// A place in a partition that a reader goes on from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -113,6 +125,222 @@ impl Tail {
             self.news.rotate_left(1);
         }
         Some(before)
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// TAIL.
+    pub(in crate::broker) fn tail(
+        &mut self,
+        reader: Reader<'_>,
+        from: TailFrom<'_>,
+        now: Now,
+    ) -> Result<Outcome, RequestError> {
+        let isolation = reader.isolation;
+        let mut positions = Vec::new();
+        let mut lookups = None;
+        let is_of_all = matches!(from, TailFrom::All(..));
+        let begin = match from {
+            TailFrom::One(target, spec) => {
+                let at = self.position(target, spec, isolation, now)?;
+                self.check_range(at.key, at.offset)?;
+                positions.push(at);
+                Some(at.offset)
+            }
+            TailFrom::All(topic, spec) => {
+                self.check_any_online(topic)?;
+                let keys = self.find_topic(topic)?.1.partitions.clone();
+                self.waiters.check_room(keys.len())?;
+                let may_defer = reader.takes_parts()
+                    && matches!(spec, OffsetSpec::Time(_) | OffsetSpec::Last(_));
+                let budget = Budget::new(work::PHASE / 2);
+                for (number, &key) in (0..).zip(&keys) {
+                    if may_defer && lookups.is_none() && budget.is_spent() {
+                        lookups = Some(Box::new(Lookups {
+                            places: positions.len()..keys.len(),
+                            spec,
+                            requested: now,
+                        }));
+                    }
+                    let spec = lookups.as_ref().map_or(spec, |_| OffsetSpec::Latest);
+                    // An offline partition never has a record at this offset, so it is never read.
+                    let mut offset = i64::MAX;
+                    if !self.is_offline(key) {
+                        offset = self.offset_of(key, spec, isolation, now)?;
+                        self.check_range(key, offset)?;
+                    }
+                    positions.push(Position {
+                        key,
+                        number,
+                        offset,
+                    });
+                }
+                None
+            }
+        };
+        let has_lookups = lookups.is_some();
+        let tail = Tail {
+            lookups,
+            ..Tail::new(positions, is_of_all)
+        };
+        self.waiters.park(reader.connection, Wait::Tail(tail), None);
+        if has_lookups || self.next_of_tail(reader).is_some() {
+            self.waiters.wake_one(reader.connection);
+        }
+        Ok(Outcome::Streaming(Response::Tailing(begin)))
+    }
+
+    pub(in crate::broker) fn next_of_tail(
+        &mut self,
+        reader: Reader<'_>,
+    ) -> Option<(PartitionKey, u32, i64)> {
+        let isolation = reader.isolation;
+        let partitions = &self.partitions;
+        let waiter = self.waiters.get_mut(reader.connection)?;
+        let Wait::Tail(tail) = &mut waiter.wait else {
+            return None;
+        };
+        if waiter.ended.is_some() || tail.lookups.is_some() {
+            return None;
+        }
+        let has_more = |position: &Position| {
+            let partition = partitions.get(position.key);
+            partition.is_some_and(|partition| position.offset < partition.log.read_end(isolation))
+        };
+        let (_, at) = tail.next(has_more)?;
+        Some((at.key, at.number, at.offset))
+    }
+
+    /// Moves a tail past records that were encoded for another. `payload_bytes` is their payload, for STATS; 0 for damage.
+    pub(in crate::broker) fn skip_tail(
+        &mut self,
+        connection: ConnectionId,
+        partition: u32,
+        next_offset: i64,
+        payload_bytes: u64,
+    ) {
+        let Some(Waiter {
+            wait: Wait::Tail(tail),
+            ..
+        }) = self.waiters.get_mut(connection)
+        else {
+            return;
+        };
+        if let Some(from) = tail.advance(partition, next_offset)
+            && payload_bytes > 0
+        {
+            let records = next_offset.abs_diff(from.offset);
+            self.count_out(from.key, records, payload_bytes);
+        }
+    }
+
+    fn tail_mut(&mut self, connection: ConnectionId) -> Option<&mut Tail> {
+        match &mut self.waiters.get_mut(connection)?.wait {
+            Wait::Tail(tail) => Some(tail),
+            _ => None,
+        }
+    }
+
+    /// Continues with the [`Lookups`] of a tail, and wakes it again if some are left.
+    fn look_up_starts(&mut self, reader: Reader<'_>) -> Result<(), RequestError> {
+        let budget = Budget::new(work::PHASE / 2);
+        while let Some(tail) = self.tail_mut(reader.connection)
+            && let Some(lookups) = &mut tail.lookups
+        {
+            if budget.is_spent() {
+                self.waiters.wake_one(reader.connection);
+                break;
+            }
+            let Some(followed) = lookups
+                .places
+                .next()
+                .and_then(|place| tail.followed.get(place))
+            else {
+                tail.lookups = None;
+                break;
+            };
+            let (end, spec, requested) = (followed.position, lookups.spec, lookups.requested);
+            if self.is_offline(end.key) {
+                continue;
+            }
+            let start = self.offset_of(end.key, spec, reader.isolation, requested)?;
+            self.advance_tail(reader.connection, end.number, start.min(end.offset));
+        }
+        Ok(())
+    }
+
+    pub(in crate::broker) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
+        if let Err(error) = self.look_up_starts(reader) {
+            return self.end_tail(reader.connection, error);
+        }
+        let isolation = reader.isolation;
+        while let Some((key, number, offset)) = self.next_of_tail(reader) {
+            if !self.has_memory_to_read(reader, key, offset, u64::MAX) {
+                break;
+            }
+            let mut records = Records::new();
+            let max_bytes = reader.within_quota(TAIL_BYTES);
+            let read = match self.written(key) {
+                Ok(partition) => partition.log.read_isolated(
+                    isolation,
+                    offset,
+                    (u64::MAX, max_bytes),
+                    CrcMode::Check,
+                    &mut records,
+                ),
+                Err(error) => return self.end_tail(reader.connection, error),
+            };
+            match read {
+                Ok(outcome) => {
+                    self.advance_tail(reader.connection, number, outcome.next_offset);
+                    if !records.is_empty() {
+                        self.count_records(key, &records);
+                        return Resumed::Event(TailEvent::Records {
+                            partition: number,
+                            records,
+                        });
+                    }
+                    if outcome.next_offset <= offset
+                        || self.continue_skipping(reader, key, outcome.next_offset)
+                    {
+                        break;
+                    }
+                    // Only removed offsets were there: look on.
+                }
+                Err(Error::Corrupt(damage)) if damage.next > offset => {
+                    self.stats.corrupt_records += 1;
+                    self.advance_tail(reader.connection, number, damage.next);
+                    let next = damage.next;
+                    return Resumed::Event(TailEvent::Corrupt {
+                        partition: number,
+                        offset,
+                        next,
+                    });
+                }
+                Err(error) => {
+                    let failure = self.read_error(key, &error);
+                    if failure.is_transient {
+                        self.waiters.retry(reader.connection, now.mono);
+                        break;
+                    }
+                    return self.end_tail(reader.connection, failure.error);
+                }
+            }
+        }
+        Resumed::Waiting
+    }
+
+    fn advance_tail(&mut self, connection: ConnectionId, number: u32, next_offset: i64) {
+        self.skip_tail(connection, number, next_offset, 0);
+    }
+
+    pub(in crate::broker) fn end_tail(
+        &mut self,
+        connection: ConnectionId,
+        error: RequestError,
+    ) -> Resumed {
+        self.waiters.remove(connection);
+        Resumed::Ended(self.refusal(error))
     }
 }
 

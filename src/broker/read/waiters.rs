@@ -4,21 +4,16 @@
 //! with a cursor, from which its waiters are named one at a time, over as many turns of the loop as that takes. Nobody
 //! else is looked at. What a waiter then finds is not decided here: this module knows no log.
 
-#![forbid(unsafe_code)]
-
-mod queued;
-
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 use std::ops::Bound;
 use std::time::Duration;
 
+use super::batch_fetch::{ByConnection, Fetches};
+use super::tail::{Position, Tail};
 use crate::api::{
     ConnectionId, CrcMode, ErrorCode, MemberAnswer, PartitionKey, Portion, RequestError,
 };
 use crate::storage::ReadLimits;
-
-use super::batch_fetch::{ByConnection, Fetches};
-use super::tail::{Position, Tail};
 
 /// What a connection waits for.
 #[derive(Debug)]
@@ -465,6 +460,86 @@ impl Waiters {
         } else {
             Some(Duration::ZERO)
         }
+    }
+
+    /// Lets a connection wait for these partitions; if it waits already, it keeps its position. Returns false if that would exceed the limit,
+    /// so that only its deadline wakes it.
+    pub(in crate::broker) fn enqueue(
+        &mut self,
+        connection: ConnectionId,
+        group: u64,
+        mut keys: Vec<PartitionKey>,
+        deadline: Duration,
+    ) -> bool {
+        let ticket = match self.get(connection).map(|waiter| &waiter.wait) {
+            Some(Wait::Queued {
+                group: same,
+                keys: known,
+                ..
+            }) if (*same, known) == (group, &keys) => {
+                self.set_deadline(connection, Some(deadline));
+                return true;
+            }
+            Some(&Wait::Queued { ticket, .. }) => ticket,
+            _ => self.last_ticket + 1,
+        };
+        self.last_ticket = self.last_ticket.max(ticket);
+        self.remove(connection);
+        let has_room = self.check_room(keys.len()).is_ok();
+        if !has_room {
+            keys = Vec::new();
+        }
+        self.queued
+            .extend(keys.iter().map(|&key| ((key, group, ticket), connection)));
+        self.park(
+            connection,
+            Wait::Queued {
+                group,
+                ticket,
+                keys,
+            },
+            Some(deadline),
+        );
+        has_room
+    }
+
+    /// Wakes a group's first waiter from this ticket on.
+    pub(in crate::broker) fn wake_queued(&mut self, key: PartitionKey, group: u64, ticket: u64) {
+        if let Some((_, &connection)) = self
+            .queued
+            .range((key, group, ticket)..=(key, group, u64::MAX))
+            .next()
+        {
+            self.wake_one(connection);
+        }
+    }
+
+    /// Wakes the first waiter of each group.
+    fn wake_queues(&mut self, key: PartitionKey) {
+        let mut from = 0;
+        while let Some((group, connection)) = { self.queued_from(key, from).next() } {
+            self.wake_one(connection);
+            from = group + 1;
+        }
+    }
+
+    /// Wakes all waiters of a partition whose topic changed.
+    pub(in crate::broker) fn wake_all_queued(&mut self, key: PartitionKey) {
+        for (_, connection) in self.queued_from(key, 0).collect::<Vec<_>>() {
+            self.wake_one(connection);
+        }
+    }
+
+    /// The waiters of a partition from this group on, each with its group.
+    fn queued_from(
+        &self,
+        key: PartitionKey,
+        group: u64,
+    ) -> impl Iterator<Item = (u64, ConnectionId)> {
+        let waiters = self
+            .queued
+            .range((key, group, 0)..=(key, u64::MAX, u64::MAX));
+        waiters.map(|(&(_, group, _), &connection)| (group, connection))
     }
 }
 

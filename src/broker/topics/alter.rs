@@ -1,7 +1,5 @@
 //! Changing a topic: ALTER, PARTITIONS, TRIM.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{ConnectionId, ErrorCode, Now, RequestError, Response, Target, counted};
 use crate::broker::store::Store;
 use crate::fs::Fs;

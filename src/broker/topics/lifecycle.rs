@@ -3,8 +3,6 @@
 //! Both can fail half-way. A creation that fails leaves no topic, and its name can be tried again; a deletion that fails
 //! before it is marked on the disk leaves the topic as it was, and one that fails later leaves files for another try.
 
-#![forbid(unsafe_code)]
-
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;

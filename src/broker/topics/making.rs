@@ -2,8 +2,6 @@
 //!
 //! Until all are there, nobody sees any of them. A request that names such a topic first has the rest made.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{ConnectionId, Now, RequestError};
 use crate::broker::store::Store;
 use crate::fs::Fs;

@@ -1,25 +1,24 @@
 //! The requests about topics: create, list, describe, change, delete.
 
-#![forbid(unsafe_code)]
-
 mod alter;
-mod facts;
 pub(super) mod lifecycle;
 pub(super) mod making;
 
 use crate::api::{
-    ConfigSource, ErrorCode, Now, PartitionHealth, Payload, RequestError, Response, Target,
-    TopicInfo, TopicSummary, Traffic, counted,
+    ConfigSource, ErrorCode, GroupProgress, Now, PartitionFigures, PartitionHealth, PartitionKey,
+    Payload, ProducerDescription, RequestError, Response, Target, TopicInfo, TopicSummary, Traffic,
+    counted,
 };
+use crate::broker::configs::Overrides;
+use crate::broker::errors;
+use crate::broker::partition::Partition;
+use crate::broker::registry::{Topic, check_own_name};
 use crate::broker::store::Store;
+use crate::broker::write::append::ensure_spare;
 use crate::fs::Fs;
-use crate::storage::data_dir::FORMAT_3;
-
-use super::configs::Overrides;
-use super::errors;
-use super::partition::Partition;
-use super::registry::{Topic, check_own_name};
-use super::write::append::ensure_spare;
+use crate::storage::Log;
+use crate::storage::data_dir::{FORMAT_3, TopicUuid, random_id};
+use lifecycle::Growth;
 use making::Making;
 
 /// The lists of throttled replicas of all topics together, in bytes. Those of a reassignment of 20,000 partitions take about 2 MiB.
@@ -135,5 +134,233 @@ impl<F: Fs> Store<F> {
             configs,
             partitions: partitions.map(Partition::info).collect(),
         })
+    }
+
+    /// The id of the data directory, made once and kept in broker.properties.
+    pub(in crate::broker) fn cluster_id(&self) -> String {
+        let identity = self.data_dir.identity();
+        identity.map_or_else(String::new, |identity| identity.cluster_id.clone())
+    }
+
+    /// What tells a topic from an earlier one of its name.
+    pub(in crate::broker) fn topic_uuid(&self, topic: &[u8]) -> Option<TopicUuid> {
+        Some(self.topics.named(topic)?.uuid)
+    }
+
+    /// Every topic with the number of its partitions.
+    pub(in crate::broker) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
+        self.topics
+            .iter()
+            .map(|topic| (&*topic.name, topic.partition_count()))
+    }
+
+    /// The partitions from that one on, in the order of topics and numbers, each with the name of its topic.
+    pub(in crate::broker) fn partitions_from<'a>(
+        &'a self,
+        topic: &'a str,
+        partition: u32,
+    ) -> impl Iterator<Item = (&'a str, PartitionFigures)> {
+        let first = usize::try_from(partition).unwrap_or(usize::MAX);
+        self.topics.from(topic.as_bytes()).flat_map(move |found| {
+            let first = if *found.name == *topic { first } else { 0 };
+            let keys = found.partitions.iter().skip(first);
+            keys.filter_map(|&key| {
+                let partition = self.partitions.get(key)?;
+                let figures = PartitionFigures {
+                    info: partition.info(),
+                    traffic: partition.traffic,
+                };
+                Some((&*found.name, figures))
+            })
+        })
+    }
+
+    /// How many partitions a topic has; `None` where there is no such topic.
+    pub(in crate::broker) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
+        Some(self.topics.named(topic)?.partition_count())
+    }
+
+    /// The numbers of a topic's partitions that could not be opened, ascending.
+    pub(in crate::broker) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {
+        let topic = self.topics.named(topic);
+        let all = topic
+            .into_iter()
+            .flat_map(|topic| self.partitions_of(topic));
+        all.filter(|partition| partition.log.is_offline())
+            .map(|partition| partition.number)
+            .collect()
+    }
+
+    pub(in crate::broker) fn is_offline(&self, key: PartitionKey) -> bool {
+        self.log(key).is_some_and(Log::is_offline)
+    }
+
+    /// Readers of a whole topic skip its offline partitions. This refuses them if there is no other.
+    pub(in crate::broker) fn check_any_online(&mut self, topic: &[u8]) -> Result<(), RequestError> {
+        let keys = &self.find_topic(topic)?.1.partitions;
+        match keys.first() {
+            Some(&first) if keys.iter().all(|&key| self.is_offline(key)) => {
+                self.written(first).map(drop)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether `cleanup.policy` lets old records of a partition go, whatever their keys.
+    ///
+    /// # Errors
+    /// No such partition.
+    pub(in crate::broker) fn deletes_old(&self, target: Target<'_>) -> Result<bool, RequestError> {
+        let (key, _) = self.find_partition(target)?;
+        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        Ok(partition.log.config().cleanup.deletes())
+    }
+
+    /// Whether a write to a topic that is missing creates it.
+    pub(in crate::broker) fn creates_topics(&self) -> bool {
+        self.in_force(None).creates_topics()
+    }
+
+    /// How many partitions a topic gets where nothing is said.
+    pub(in crate::broker) fn partitions_of_new_topic(&self) -> u32 {
+        self.in_force(None).partitions()
+    }
+
+    /// What is in force where a topic sets nothing, and the broker's own configs: name, value, where it comes from.
+    pub(in crate::broker) fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
+        self.in_force(None).describe_all()
+    }
+
+    /// Whether a topic could be created like that. Nothing is changed.
+    ///
+    /// # Errors
+    /// Why not.
+    pub(in crate::broker) fn check_create(
+        &self,
+        name: &[u8],
+        partitions: Option<u32>,
+        configs: &[(&str, &str)],
+    ) -> Result<(), RequestError> {
+        let name = check_own_name(name)?;
+        if self.topics.find(name.as_bytes()).is_some() {
+            let words = format!("topic {name} already exists");
+            return Err(RequestError::new(ErrorCode::TopicExists, words)
+                .with_advice(format!("; DESCRIBE {name} shows it")));
+        }
+        let overrides = Overrides::of_topic(configs.iter().copied())?;
+        self.check_overrides(&Overrides::default(), &overrides)?;
+        let partitions = partitions.unwrap_or_else(|| self.partitions_of_new_topic());
+        self.check_limits(name, partitions, Growth::Topic)
+    }
+
+    /// Whether a topic could get so many partitions, which are more than it has. Nothing is changed.
+    ///
+    /// # Errors
+    /// Why not.
+    pub(in crate::broker) fn check_partitions(
+        &self,
+        name: &[u8],
+        count: u32,
+    ) -> Result<(), RequestError> {
+        let name = check_own_name(name)?;
+        let (_, topic) = self.find_topic(name.as_bytes())?;
+        let growth = Growth::PartitionsFrom(topic.partition_count());
+        self.check_limits(name, count, growth)
+    }
+
+    /// Whether a topic's configs could be changed like that. Nothing is changed.
+    ///
+    /// # Errors
+    /// Why not.
+    pub(in crate::broker) fn check_alter(
+        &self,
+        name: &[u8],
+        configs: &[(&str, &str)],
+    ) -> Result<(), RequestError> {
+        check_own_name(name)?;
+        let (_, topic) = self.find_topic(name)?;
+        let overrides = topic.overrides.altered(configs)?;
+        self.check_overrides(&topic.overrides, &overrides)
+    }
+
+    /// A topic's partitions; none if it does not exist.
+    pub(in crate::broker) fn partition_keys(&self, topic: &str) -> &[PartitionKey] {
+        let topic = self.topics.named(topic.as_bytes());
+        topic.map_or(&[], |topic| &topic.partitions)
+    }
+
+    pub(in crate::broker) fn partition_key(
+        &self,
+        topic: &str,
+        number: u32,
+    ) -> Option<PartitionKey> {
+        self.partition_keys(topic).get(number as usize).copied()
+    }
+
+    pub(in crate::broker) fn progress_in(
+        &self,
+        key: PartitionKey,
+        committed: Option<i64>,
+    ) -> GroupProgress {
+        let log = self.log(key);
+        let (earliest, latest) = log.map_or((0, 0), |log| {
+            (log.log_start_offset(), log.last_stable_offset())
+        });
+        GroupProgress {
+            committed,
+            next: committed.unwrap_or(earliest).max(earliest),
+            latest,
+        }
+    }
+
+    pub(in crate::broker) fn topic_name(&self, name: &[u8]) -> Result<String, RequestError> {
+        Ok(self.find_topic(name)?.1.name.to_string())
+    }
+
+    /// An id for a producer that was never given before: 63 random bits.
+    ///
+    /// # Errors
+    /// The system has no random numbers.
+    #[expect(clippy::unused_self, reason = "a released method forwards to it")]
+    pub(in crate::broker) fn new_producer_id(&self) -> Result<i64, RequestError> {
+        random_id().map_err(|error| errors::of_system(&error))
+    }
+
+    /// The largest timestamp of a partition's records; `None` where there are none.
+    ///
+    /// # Errors
+    /// No such partition, or its files cannot be read.
+    pub(in crate::broker) fn largest_timestamp(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Option<i64>, RequestError> {
+        self.ask_log(target, Log::largest_of_all)
+    }
+
+    /// The producers that a partition knows, and those with an open transaction in it.
+    pub(in crate::broker) fn describe_producers(
+        &mut self,
+        target: Target<'_>,
+    ) -> Result<Vec<ProducerDescription>, RequestError> {
+        let (key, _) = self.find_partition(target)?;
+        let log = &self.written(key)?.log;
+        let open = log.open_transactions().map(|open| (open.producer, -1, -1));
+        let all =
+            log.active_producers()
+                .chain(open)
+                .map(
+                    |(producer, last_sequence, last_timestamp)| ProducerDescription {
+                        producer,
+                        last_sequence,
+                        last_timestamp,
+                        first_open_offset: log
+                            .open_transaction(producer.id)
+                            .map(|open| open.first_offset),
+                    },
+                );
+        let mut all: Vec<_> = all.collect();
+        all.sort_by_key(|described| described.producer.id);
+        all.dedup_by_key(|described| described.producer.id);
+        Ok(all)
     }
 }

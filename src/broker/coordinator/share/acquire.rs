@@ -1,17 +1,32 @@
 //! Acquiring records and waiting for them, for TAKE and `ShareFetch` alike. Records are read first and locked second, so a failed read locks nothing.
 
+use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{ConnectionId, RequestError};
+use crate::api::share::{
+    AcquiredBatches, Delivery, Jobs, PartitionId, SessionKey, ShareFetch, ShareFetched, Take,
+};
+use crate::api::{ConnectionId, CrcMode, ErrorCode, Now, Piece, RequestError, StartAt};
+use crate::broker::configs::OffsetReset;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::configs::ShareConfig;
-use crate::broker::groups::share::spans::{Holder, ShareId};
+use crate::broker::groups::share::PendingTake;
+use crate::broker::groups::share::cache::{Decoded, Kind};
+use crate::broker::groups::share::spans::{Holder, Lock, ShareId};
+use crate::broker::read::batches::Room;
 use crate::broker::read::reader::Reader;
 use crate::broker::read::waiters::Wait;
 use crate::fs::Fs;
-use crate::record::Isolation;
-use crate::storage::{Error, Wanted};
+use crate::record::{Isolation, Records};
+use crate::storage::{Error, Selection, Wanted};
 use crate::work::{self, Budget};
+
+/// The size of a job in a response, without its payload.
+const JOB_BYTES: u64 = 64;
+
+/// A response has at most this size, unless its first record is larger.
+const RESPONSE_BYTES_MAX: u64 = 1024 * 1024;
 
 /// The form in which a protocol delivers records.
 pub(super) trait Response<F: Fs> {
@@ -208,5 +223,396 @@ impl<F: Fs> Coordinator<'_, F> {
         for holder in sessions.into_iter().chain([Holder::Connection(connection)]) {
             groups.shares.release_all(holder, &groups.configs);
         }
+    }
+
+    /// `None` if the connection waits for [`Self::try_take`].
+    pub(in crate::broker) fn take_jobs(
+        &mut self,
+        reader: Reader<'_>,
+        take: &Take<'_>,
+        now: Now,
+    ) -> Result<Option<Jobs>, RequestError> {
+        self.store.check_any_online(take.topic)?;
+        let pending = Rc::new(PendingTake {
+            group: take.queue.into(),
+            topic: self.store.find_topic(take.topic)?.1.name.clone(),
+            max: take.max,
+            lock: take.lock,
+            release_on_close: take.release_on_close,
+            deadline: now.mono.saturating_add(take.wait),
+        });
+        let from = take.from.map(|from| match from {
+            StartAt::Earliest => OffsetReset::Earliest,
+            StartAt::Latest => OffsetReset::Latest,
+        });
+        self.try_take(reader, &pending, from, now)
+    }
+
+    pub(in crate::broker) fn try_take(
+        &mut self,
+        reader: Reader<'_>,
+        take: &Rc<PendingTake>,
+        from: Option<OffsetReset>,
+        now: Now,
+    ) -> Result<Option<Jobs>, RequestError> {
+        self.store.check_state_logs()?;
+        let config = self.groups.configs.share(&take.group);
+        let isolation = config.isolation.unwrap_or(Isolation::Committed);
+        let from = from
+            .or(config.offset_reset)
+            .unwrap_or(OffsetReset::Earliest);
+        self.start_sharing(&take.group, &take.topic, (from, isolation), now)?;
+        self.groups.shares.note_take(&take.group);
+        self.groups.shares.seed_receipts()?;
+        let duration = take.lock.unwrap_or(config.lock);
+        let mut response = TakeResponse {
+            reader,
+            jobs: Jobs::default(),
+            // A response above the quota would pause the connection, and with it the acknowledgements, until the locks expire.
+            bytes_left: reader
+                .within_quota(RESPONSE_BYTES_MAX)
+                .min(self.store.settings.max_fetch_bytes)
+                .min(reader.room().unwrap_or(u64::MAX)),
+            lock: Lock {
+                holder: take
+                    .release_on_close
+                    .then_some(Holder::Connection(reader.connection)),
+                receipt: None,
+                duration,
+                until: now.mono.saturating_add(duration),
+            },
+            mono: now.mono,
+        };
+        let request = Acquisition {
+            reader,
+            config,
+            isolation,
+            max_records: take.max.into(),
+            is_exact: true,
+            deadline: take.deadline,
+        };
+        let ids: Vec<_> = self
+            .groups
+            .shares
+            .in_topic(&take.group, &take.topic)
+            .values()
+            .copied()
+            .filter(|id| !self.store.is_offline(id.key))
+            .collect();
+        let Some(mut errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
+            self.groups.shares.park_take(reader.connection, take);
+            return Ok(None);
+        };
+        match errors.pop() {
+            Some((_, error)) if response.jobs.deliveries.is_empty() => Err(error),
+            _ => Ok(Some(response.jobs)),
+        }
+    }
+
+    /// Records from `start` on, from the cache if possible. The limits in records and bytes apply if it has no room to read ahead.
+    pub(super) fn decode_shared(
+        &mut self,
+        (id, kind): (ShareId, Kind),
+        (start, isolation): (i64, Isolation),
+        limits: (u64, u64),
+        mono: Duration,
+    ) -> Result<Decoded, Error> {
+        let cache = &mut self.groups.shares.cache;
+        if let Some(cached) = cache
+            .take((id, kind))
+            .filter(|cached| cached.isolation == isolation && cached.offsets.contains(&start))
+        {
+            return Ok(cached);
+        }
+        let limits = cache.room(mono).map_or(limits, |bytes| (u64::MAX, bytes));
+        let mut decoded = Decoded {
+            offsets: start..start,
+            isolation,
+            records: Records::new(),
+        };
+        if let Some(partition) = self.store.partitions.get_mut(id.key) {
+            let read = partition.log.read_isolated(
+                isolation,
+                start,
+                limits,
+                CrcMode::Check,
+                &mut decoded.records,
+            )?;
+            decoded.offsets.end = read.next_offset;
+        }
+        Ok(decoded)
+    }
+
+    /// Acquires records of a session's partitions, except in the `refused` topics. `None` if the connection waits, and then calls this again.
+    pub(in crate::broker) fn share_fetch(
+        &mut self,
+        reader: Reader<'_>,
+        key: &SessionKey,
+        fetch: ShareFetch,
+        refused: &BTreeMap<[u8; 16], RequestError>,
+        now: Now,
+    ) -> Result<Option<ShareFetched>, RequestError> {
+        if let Some(error) = self
+            .store
+            .waiters
+            .get(reader.connection)
+            .and_then(|waiter| waiter.ended.clone())
+        {
+            return Err(error);
+        }
+        let session = self.groups.shares.sessions.get(key)?;
+        let (holder, partitions) = (
+            Some(session.holder),
+            session.partitions.iter().copied().collect::<Vec<_>>(),
+        );
+        let config = self.groups.configs.share(&key.group);
+        let isolation = config.isolation.unwrap_or(Isolation::Uncommitted);
+        let from = (
+            config.offset_reset.unwrap_or(OffsetReset::Latest),
+            isolation,
+        );
+        let (mut ids, mut fetched) = (Vec::new(), ShareFetched::new());
+        for run in partitions.chunk_by(|a, b| a.0 == b.0) {
+            let mut started = None;
+            for &partition in run {
+                let started = started.get_or_insert_with(|| match refused.get(&partition.0) {
+                    Some(error) => Err(error.clone()),
+                    None => self.start_for_members(&key.group, partition, from, now),
+                });
+                match self.find_shared(&key.group, partition) {
+                    Ok(id) if started.is_ok() => ids.push(id),
+                    found => fetched.push((
+                        partition,
+                        started
+                            .clone()
+                            .and(found)
+                            .map(|_| AcquiredBatches::default()),
+                    )),
+                }
+            }
+        }
+        let mut response = FetchResponse {
+            reader,
+            partitions: BTreeMap::new(),
+            room: self.store.response_room(
+                reader,
+                fetch.max_bytes.min(self.store.settings.max_fetch_bytes),
+            ),
+            lock: Lock {
+                holder,
+                receipt: None,
+                duration: config.lock,
+                until: now.mono + config.lock,
+            },
+        };
+        let deadline = if fetched.is_empty() && !ids.is_empty() {
+            fetch.deadline
+        } else {
+            Duration::ZERO
+        };
+        let request = Acquisition {
+            reader,
+            config,
+            isolation,
+            max_records: fetch.max_records,
+            is_exact: fetch.is_exact,
+            deadline,
+        };
+        let Some(errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
+            return Ok(None);
+        };
+        let acquired = response
+            .partitions
+            .into_iter()
+            .map(|(id, (batches, _))| (id, Ok(batches)));
+        for (id, result) in acquired.chain(errors.into_iter().map(|(id, error)| (id, Err(error)))) {
+            fetched.extend(
+                self.groups
+                    .shares
+                    .get(id)
+                    .map(|partition| ((partition.topic_id, partition.number), result)),
+            );
+        }
+        Ok(Some(fetched))
+    }
+
+    /// Ends the waiting fetch of a member that rejoins. franz-go discards that response, so its records would stay locked until they expire.
+    pub(in crate::broker) fn cancel_share_fetch(&mut self, group: &str, member: &str) {
+        let key = SessionKey {
+            group: group.into(),
+            member: member.into(),
+        };
+        if let Ok(session) = self.groups.shares.sessions.get(&key)
+            && self
+                .store
+                .waiters
+                .get(session.connection)
+                .is_some_and(|waiter| matches!(waiter.wait, Wait::Queued { .. }))
+        {
+            self.store.waiters.end_one(
+                session.connection,
+                RequestError::new(ErrorCode::NotAssigned, "the member rejoined"),
+            );
+        }
+    }
+
+    /// Only a group with members starts reading a topic. Otherwise a leftover session would bring a deleted group back.
+    fn start_for_members(
+        &mut self,
+        group: &str,
+        (topic_id, _): PartitionId,
+        from: (OffsetReset, Isolation),
+        now: Now,
+    ) -> Result<(), RequestError> {
+        self.store.check_state_logs()?;
+        match self
+            .store
+            .topics
+            .find_uuid(topic_id)
+            .map(|topic| topic.name.clone())
+        {
+            Some(topic) if self.groups.heartbeat.has_members(group) => {
+                self.start_sharing(group, &topic, from, now)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+struct TakeResponse<'a> {
+    reader: Reader<'a>,
+    jobs: Jobs,
+    bytes_left: u64,
+    lock: Lock,
+    mono: Duration,
+}
+
+impl<F: Fs> Response<F> for TakeResponse<'_> {
+    fn add(
+        &mut self,
+        coordinator: &mut Coordinator<'_, F>,
+        id: ShareId,
+        wanted: &Wanted,
+        count: u16,
+    ) -> Result<(u64, i64), Error> {
+        let start = wanted.offsets.start;
+        if self.bytes_left == 0 && !self.jobs.deliveries.is_empty() {
+            return Ok((0, start));
+        }
+        let entry = (id, if count == 1 { Kind::New } else { Kind::Retried });
+        let decoded = coordinator.decode_shared(
+            entry,
+            (start, wanted.isolation),
+            (wanted.enough, self.bytes_left),
+            self.mono,
+        )?;
+        let end = decoded.offsets.end.min(wanted.offsets.end);
+        let (mut offsets, mut next) = (Vec::new(), end);
+        for stored in decoded
+            .records
+            .iter_from(start)
+            .take_while(|stored| stored.offset < end)
+        {
+            let bytes = stored.record.payload_bytes() as u64;
+            let fits = if self.jobs.records.is_empty() {
+                self.reader.admits(bytes)
+            } else {
+                JOB_BYTES + bytes <= self.bytes_left
+            };
+            if !fits || offsets.len() as u64 == wanted.enough {
+                self.bytes_left = if fits { self.bytes_left } else { 0 };
+                next = stored.offset;
+                break;
+            }
+            self.bytes_left = self.bytes_left.saturating_sub(JOB_BYTES + bytes);
+            self.jobs.records.push(&stored);
+            coordinator.store.count_out(id.key, 1, bytes);
+            offsets.push(stored.offset);
+        }
+        let (partition, shares) = (
+            coordinator.store.place(id.key).1,
+            &mut coordinator.groups.shares,
+        );
+        shares.advance(id, start..next);
+        for &offset in &offsets {
+            let receipt = shares.new_receipt();
+            shares.lock(
+                id,
+                offset..offset + 1,
+                count,
+                Lock {
+                    receipt: Some(receipt),
+                    ..self.lock
+                },
+            );
+            self.jobs.deliveries.push(Delivery {
+                receipt,
+                count,
+                partition,
+            });
+        }
+        if next < decoded.offsets.end {
+            shares.cache.put(entry, decoded, self.mono);
+        }
+        Ok((offsets.len() as u64, next))
+    }
+}
+
+struct FetchResponse<'a> {
+    reader: Reader<'a>,
+
+    /// Each with the offset after its last batch.
+    partitions: BTreeMap<ShareId, (AcquiredBatches, i64)>,
+    room: Room,
+    lock: Lock,
+}
+
+impl<F: Fs> Response<F> for FetchResponse<'_> {
+    fn add(
+        &mut self,
+        coordinator: &mut Coordinator<'_, F>,
+        id: ShareId,
+        wanted: &Wanted,
+        count: u16,
+    ) -> Result<(u64, i64), Error> {
+        let start = wanted.offsets.start;
+        let mut selection = Selection::skipping(start);
+        if let Some(&(_, batches_end)) = self.partitions.get(&id).filter(|(_, end)| start < *end) {
+            // The response has this batch already.
+            selection.add(start..batches_end, wanted);
+        } else if let Some((partition, limits)) = coordinator
+            .store
+            .partitions
+            .get_mut(id.key)
+            .zip(self.room.limits(u64::MAX))
+        {
+            selection = partition.log.select(wanted, limits)?;
+        }
+        if selection.records == 0 {
+            return Ok((0, selection.next));
+        }
+        if matches!(&selection.batches, Some((piece @ Piece::Bytes(_), _)) if !self.reader.admits(piece.len()))
+        {
+            return Ok((0, start));
+        }
+        let (acquired, batches_end) = self.partitions.entry(id).or_default();
+        let mut bytes = 0;
+        if let Some((mut piece, end)) = selection.batches {
+            self.room.add(&mut piece);
+            (bytes, *batches_end) = (piece.len(), end);
+            acquired.pieces.push(piece);
+        }
+        coordinator
+            .store
+            .count_out(id.key, selection.records, bytes);
+        coordinator.groups.shares.advance(id, start..selection.next);
+        for offsets in selection.offsets {
+            coordinator
+                .groups
+                .shares
+                .lock(id, offsets.clone(), count, self.lock);
+            acquired.ranges.push((offsets, count));
+        }
+        Ok((selection.records, selection.next))
     }
 }

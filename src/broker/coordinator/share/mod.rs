@@ -3,7 +3,4 @@
 mod acknowledge;
 mod acquire;
 mod dead_letters;
-mod fetch;
 mod offsets;
-mod store;
-mod take;

@@ -1,10 +1,23 @@
 //! The transaction coordinator: requests, their part of the flush, and recovery. The state is in `broker/transactions`.
+//!
+//! Requests that begin transactions and add to them. Their responses wait for the flush: see `Transactions::check_settled`.
 
 mod flush;
 mod recovery;
-mod requests;
 
+use super::Coordinator;
+use super::offsets_topic::as_commit;
+use crate::api::{
+    Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey, RequestError,
+    Target, TxnError, TxnProducer,
+};
+use crate::broker::errors;
+use crate::broker::groups::committed::offset_record::Place;
+use crate::broker::transactions::{Transaction, generated_id};
 use crate::broker::write::state_log::StateLog;
+use crate::fs::Fs;
+use crate::record::{Isolation, ProducerEpoch};
+use crate::storage::data_dir::FORMAT_3;
 
 /// The state of each transactional id, keyed by the escaped id.
 pub(super) const STATE: StateLog = StateLog {
@@ -20,3 +33,164 @@ pub(super) const STATE: StateLog = StateLog {
     contents: "transaction states",
     unused_key: b"",
 };
+/// The timeout of `TXN BEGIN`, unless `transaction.max.timeout.ms` is lower.
+const DEFAULT_TIMEOUT_MS: i64 = 60_000;
+
+impl<F: Fs> Coordinator<'_, F> {
+    /// Older releases would show aborted records.
+    fn allow_transactions(&mut self, now: Now) -> Result<(), RequestError> {
+        self.store.check_owner(now)?;
+        self.store.check_state_logs()?;
+        let raised = self
+            .store
+            .context
+            .checkpoints
+            .raise_format(FORMAT_3, "transactions");
+        raised.map_err(|error| errors::of_append(&error))
+    }
+
+    fn unused_producer(&self) -> Result<ProducerEpoch, RequestError> {
+        Ok(ProducerEpoch {
+            id: self.store.new_producer_id()?,
+            epoch: 0,
+        })
+    }
+
+    /// `InitProducerId` with a transactional id.
+    pub(in crate::broker) fn init_transactional(
+        &mut self,
+        id: &str,
+        timeout_ms: i32,
+        own: Option<ProducerEpoch>,
+        now: Now,
+    ) -> Result<ProducerEpoch, RequestError> {
+        self.transactions.check_id(id, now)?;
+        self.transactions.check_timeout(timeout_ms.into())?;
+        self.allow_transactions(now)?;
+        let unused = self.unused_producer()?;
+        self.transactions.init(id, timeout_ms, own, unused, now)
+    }
+
+    /// `TXN BEGIN`. Returns false if the flush must first store an earlier change of the id; then the request is to be repeated.
+    pub(in crate::broker) fn begin_transaction(
+        &mut self,
+        connection: ConnectionId,
+        id: Option<&str>,
+        timeout_ms: Option<i64>,
+        now: Now,
+    ) -> Result<bool, RequestError> {
+        if let Some(id) = id {
+            self.transactions.check_id(id, now)?;
+        }
+        let producer = self.unused_producer()?;
+        let id = id.map_or_else(|| generated_id(producer), Into::into);
+        let max = self.transactions.max_timeout_ms;
+        let timeout_ms = match timeout_ms {
+            None => DEFAULT_TIMEOUT_MS.min(max),
+            Some(i64::MAX) => max,
+            Some(ms) => ms,
+        };
+        let timeout_ms = self.transactions.check_timeout(timeout_ms)?;
+        self.allow_transactions(now)?;
+        self.transactions
+            .abort(&id, "another connection began one with the same id", now);
+        // The new transaction replaces the id's state, and with it an epoch that is granted but not stored yet.
+        if self.transactions.awaits_flush(&id) {
+            return Ok(false);
+        }
+        self.transactions.check_settled(&id)?;
+        self.transactions
+            .begin_text(connection, id, Transaction::new(producer, timeout_ms), now);
+        Ok(true)
+    }
+
+    /// `TXN ABORT` with an id.
+    pub(in crate::broker) fn abort_transaction(&mut self, id: &str, now: Now) {
+        self.transactions.abort(id, "TXN ABORT named its id", now);
+    }
+
+    /// Adds a partition to the transaction of an id, unless the transaction could then not end, which would block the id.
+    pub(in crate::broker) fn add_to_transaction(
+        &mut self,
+        id: &str,
+        key: PartitionKey,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        let log = self.store.log(key).ok_or_else(errors::topic_is_gone)?;
+        let (topic, number) = self.store.place(key);
+        if log.is_offline() || log.has_failed() && self.store.has_unsynced_transaction(key) {
+            return Err(errors::of_partition(&log.refusal(), topic, number));
+        }
+        let partition = (topic.into(), number);
+        self.transactions.add_partition(id, partition, now)
+    }
+
+    /// Checks that a producer may commit offsets of a group in its transaction.
+    pub(in crate::broker) fn check_txn_group(
+        &mut self,
+        sender: TxnProducer<'_>,
+        group: &[u8],
+        now: Now,
+    ) -> Result<(), RequestError> {
+        if !self
+            .transactions
+            .check_producer(sender)?
+            .groups
+            .contains(group)
+            && !sender.is_v2
+        {
+            return Err(TxnError::NotAdded.with("the group was not added to the transaction"));
+        }
+        self.transactions.add_group(sender.id, group, now)
+    }
+
+    /// Stages an offset in the open transaction of an id.
+    pub(in crate::broker) fn stage_offset(
+        &mut self,
+        id: &str,
+        group: &[u8],
+        target: Target<'_>,
+        offset: &CommittedOffset,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        if self.groups.as_share(group).is_some() {
+            let message = "a transaction cannot commit offsets of a share group (a queue)";
+            return Err(RequestError::new(
+                Code::Group(GroupFault::UnknownGroup),
+                message,
+            ));
+        }
+        let (_, partition) = self.store.find_partition(target)?;
+        let topic = &String::from_utf8_lossy(target.topic);
+        let place = Place {
+            group,
+            topic,
+            partition,
+        };
+        let commit = as_commit(offset);
+        self.groups.committed.check(place, &commit)?;
+        self.transactions.stage(id, place, commit, now)
+    }
+
+    /// `COMMIT` inside the transaction of a connection.
+    pub(in crate::broker) fn commit_in_transaction(
+        &mut self,
+        connection: ConnectionId,
+        group: &[u8],
+        target: Target<'_>,
+        offset: OffsetSpec,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        let (id, _) = self.transactions.of_connection(connection)?;
+        self.groups.check_group_name(group)?;
+        let offset = self
+            .store
+            .resolve_isolated(Isolation::Committed, target, offset, now)?;
+        let offset = CommittedOffset {
+            offset,
+            epoch: -1,
+            metadata: "".into(),
+        };
+        self.stage_offset(&id, group, target, &offset, now)
+    }
+}

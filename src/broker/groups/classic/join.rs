@@ -1,16 +1,29 @@
-//! How a client becomes a member, or joins again.
+//! `JoinGroup` and `SyncGroup`, and the limit on the memory that they make a group keep.
 
-#![forbid(unsafe_code)]
-
+use std::collections::HashMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined};
-
+use super::consumer_protocol::for_each_assigned;
 use super::group::{Group, refuse};
-use super::members::{Member, Parked};
+use super::members::{Member, Parked, join_bytes};
 use super::{Classic, MEMBERS_MAX, SESSION_MAX, SESSION_MIN};
-use crate::broker::groups::NAME_BYTES_MAX;
+use crate::api::{
+    ConnectionId, GroupFault, GroupState, Join, JoinRefusal, Joined, MemberAnswer, Membership,
+};
+use crate::broker::groups::{MEMBERSHIP_BYTES_MAX, NAME_BYTES_MAX, events};
+
+/// Estimated overhead of an assigned partition.
+const ENTRY_BYTES: usize = 64;
+
+/// Estimated overhead of an assigned topic.
+const STRUCT_BYTES: usize = 384;
+
+/// Estimated overhead of the index of members, unless the group is idle.
+const INDEX_BYTES: usize = 700;
+
+/// Estimated overhead of a group, mostly the first nodes of its trees.
+const GROUP_BYTES: usize = 3500;
 
 /// How the join of a member is to go on.
 enum Next {
@@ -117,6 +130,104 @@ impl Classic {
         let prefix: String = prefix.chars().take(NAME_BYTES_MAX).collect();
         self.ids += 1;
         format!("{prefix}-{:016x}-{}", self.seed, self.ids).into()
+    }
+
+    /// A member asks for its share; the leader says what everybody gets. `None`: the answer comes through [`Classic::take_answers`].
+    /// `kind` and `protocol` are what the member believes, where it says so.
+    pub(in crate::broker) fn sync(
+        &mut self,
+        connection: ConnectionId,
+        membership: &Membership<'_>,
+        (kind, protocol): (Option<&str>, Option<&str>),
+        assignments: &[(&str, &[u8])],
+        mono: Duration,
+    ) -> Option<Result<Rc<[u8]>, GroupFault>> {
+        if let Err(fault) = self.check_sync_room(membership.group, assignments) {
+            return Some(Err(fault));
+        }
+        let Some(group) = self.groups.get_mut(membership.group) else {
+            return Some(Err(GroupFault::UnknownMember));
+        };
+        let id = match group.renew(membership, mono) {
+            Ok(id) => id,
+            Err(fault) => return Some(Err(fault)),
+        };
+        let is_other = |said: Option<&str>, known: &str| said.is_some_and(|said| said != known);
+        if is_other(kind, &group.kind) || is_other(protocol, &group.protocol) {
+            return Some(Err(GroupFault::InconsistentProtocol));
+        }
+        match group.state {
+            GroupState::Joining => return Some(Err(GroupFault::Rebalancing)),
+            GroupState::Empty | GroupState::Dead => return Some(Err(GroupFault::UnknownMember)),
+            GroupState::Stable => {
+                let assignment = group.members.update(&id, |member| {
+                    member.has_synced = true;
+                    Rc::clone(&member.assignment)
+                });
+                return Some(assignment.ok_or(GroupFault::UnknownMember));
+            }
+            GroupState::Assigning => {}
+        }
+        group.members.update(&id, |member| {
+            member.has_synced = true;
+            let earlier = member.parked.replace(Parked::Sync(connection));
+            refuse(&id, earlier, GroupFault::Rebalancing, &mut self.answers);
+        });
+        self.parked.insert(connection, (Rc::clone(&group.name), id));
+        if *group.leader == *membership.member {
+            let shares: HashMap<&str, &[u8]> = assignments.iter().copied().collect();
+            group.members.update_all(|id, member| {
+                let share = shares.get(id).copied();
+                member.assignment = share.unwrap_or_default().into();
+                if let Some(Parked::Sync(connection)) = member.parked {
+                    member.parked = None;
+                    member.renew(mono);
+                    let share = Rc::clone(&member.assignment);
+                    self.answers
+                        .push((connection, MemberAnswer::Synced(Ok(share))));
+                }
+            });
+            group.state = GroupState::Stable;
+            group.index_owners();
+        }
+        self.schedule(membership.group);
+        None
+    }
+
+    fn check_join_room(&self, join: &Join<'_>) -> Result<(), GroupFault> {
+        let group = self.groups.get(join.group);
+        let member = group.and_then(|group| {
+            group
+                .members
+                .get(&group.resolve(join.member, join.instance).ok()?)
+        });
+        let new = join_bytes(join.client, join.instance, join.protocols.iter().copied());
+        self.check_room(join.group, member.map_or(0, Member::join_bytes), new)
+    }
+
+    fn check_sync_room(&self, name: &str, assignments: &[(&str, &[u8])]) -> Result<(), GroupFault> {
+        let mut new = 0;
+        for (_, assignment) in assignments {
+            new += assignment.len();
+            let mut last = None;
+            for_each_assigned(assignment, |topic, _| {
+                new += ENTRY_BYTES + STRUCT_BYTES * usize::from(last.replace(topic) != Some(topic));
+            });
+        }
+        self.check_room(
+            name,
+            self.groups.get(name).map_or(0, Group::assignment_bytes),
+            new,
+        )
+    }
+
+    /// Whether `old` bytes may be replaced with `new` bytes. What does not grow is always accepted.
+    fn check_room(&self, name: &str, old: usize, new: usize) -> Result<(), GroupFault> {
+        if new > old && self.bytes + (new - old) > MEMBERSHIP_BYTES_MAX {
+            events::out_of_memory(name.as_bytes());
+            return Err(GroupFault::Full);
+        }
+        Ok(())
     }
 }
 
@@ -245,6 +356,22 @@ impl Group {
             self.begin_joining("a static member rejoined", mono, answers);
         }
         None
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        let index = if self.is_idle() { 0 } else { INDEX_BYTES };
+        let members = index + self.members.join_bytes() + self.assignment_bytes();
+        GROUP_BYTES + self.name.len() + 2 * self.kind.len() + members
+    }
+
+    fn assignment_bytes(&self) -> usize {
+        self.members.assignment_bytes() + self.owners_bytes
+    }
+
+    pub(super) fn count_owners(&mut self) {
+        let topics = self.owners.values();
+        let topics = topics.map(|owners| STRUCT_BYTES + owners.len() * ENTRY_BYTES);
+        self.owners_bytes = topics.sum();
     }
 }
 

@@ -8,17 +8,11 @@
 //!
 //! A join or sync that cannot be answered yet is parked. Its answer comes through [`Classic::take_answers`].
 
-#![forbid(unsafe_code)]
-
 pub(in crate::broker) mod consumer_protocol;
 mod group;
 mod join;
-mod limits;
 mod members;
-mod record;
-mod shown;
 pub(in crate::broker) mod stored;
-mod sync;
 #[cfg(test)]
 mod tests;
 

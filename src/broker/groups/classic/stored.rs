@@ -1,14 +1,15 @@
 //! Classic groups across a restart: one record for each group and one for each member.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use serde::{Deserialize, Serialize};
 
 use super::Classic;
 use super::group::Group;
 use super::members::Member;
-use super::record::{GroupRecord, MemberRecord};
 use crate::api::GroupState;
 use crate::broker::groups::metadata::{Changes, Replayed};
 
@@ -174,4 +175,36 @@ impl Classic {
             self.go_on(name, true, mono);
         }
     }
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::broker) struct GroupRecord {
+    pub(super) protocol_type: String,
+    pub(super) protocol: String,
+    pub(super) generation: i32,
+    pub(super) leader: String,
+    pub(super) members: usize,
+    pub(super) stable: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::broker) struct MemberRecord {
+    pub(super) instance: Option<String>,
+    pub(super) client: String,
+    pub(super) host: String,
+    pub(super) session_timeout_ms: u64,
+    pub(super) rebalance_timeout_ms: u64,
+    /// Names, each with its metadata in base64.
+    pub(super) protocols: Vec<(String, String)>,
+    /// In base64.
+    pub(super) assignment: String,
+    /// The generation of `assignment`, or 0 during a rebalance. Earlier releases did not store it.
+    pub(super) generation: Option<i32>,
+}
+
+/// What was last written of a group.
+#[derive(Debug, Default)]
+pub(super) struct Stored {
+    pub(super) record: GroupRecord,
+    pub(super) members: BTreeSet<Rc<str>>,
 }

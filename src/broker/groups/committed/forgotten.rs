@@ -1,11 +1,9 @@
 //! Committed offsets that are forgotten in memory and not yet on the disk.
 
-#![forbid(unsafe_code)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use super::entry::Entry;
+use super::Entry;
 use super::offset_record::{self, Place};
 use crate::work;
 

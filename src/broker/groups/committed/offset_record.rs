@@ -6,8 +6,6 @@
 //! - `epoch=<number>`: the epoch of the partition's leader;
 //! - `metadata=<text>`: the client's note, up to the end of the value.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
 
 use crate::api::word::{escape, unescape};

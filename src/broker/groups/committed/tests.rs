@@ -164,3 +164,38 @@ fn above_the_limits_offsets_load_and_advance_but_do_not_grow() {
             .is_err()
     );
 }
+
+#[test]
+fn a_list_goes_on_from_any_place() {
+    let mut committed = Committed::default();
+    let mut all = Vec::new();
+    for group in [&b"a"[..], b"a\xff", b"b"] {
+        for topic in ["s", "t"] {
+            for partition in [0, 2] {
+                let place = Place {
+                    group,
+                    topic,
+                    partition,
+                };
+                let offset = i64::try_from(all.len()).expect("a few");
+                committed.set(place, Commit::at(offset), 0);
+                all.push((place, offset));
+            }
+        }
+    }
+    assert_eq!(committed.count(), all.len());
+    for (at, (place, _)) in all.iter().enumerate() {
+        let rest = committed.from(*place);
+        assert!(rest.eq(all.iter().skip(at).copied()), "from {place:?}");
+        let behind = Place {
+            partition: place.partition + 1,
+            ..*place
+        };
+        let rest = committed.from(behind);
+        assert!(
+            rest.eq(all.iter().skip(at + 1).copied()),
+            "behind {place:?}"
+        );
+    }
+    assert!(committed.groups_from(b"a\0").eq([&b"a\xff"[..], b"b"]));
+}

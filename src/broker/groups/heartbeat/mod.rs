@@ -3,13 +3,10 @@
 //! A heartbeat passes through `request` (validation), `group` (joining, fencing, leaving), `topics` (subscriptions become partitions) and
 //! `reconcile` (the member moves toward its target assignment). This file has the timers and the memory limit.
 
-mod describe;
 mod group;
 mod reconcile;
 mod request;
-mod share;
 mod stored;
-mod topics;
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
@@ -22,9 +19,9 @@ use super::{MEMBERSHIP_BYTES_MAX, events};
 use crate::api::{GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, RequestError};
 use crate::broker::deadlines::Deadlines;
 use group::{Group, MemberKey};
+pub(in crate::broker) use request::Catalog;
 pub(in crate::broker) use request::validate;
 pub(in crate::broker) use stored::ReplayedGroups;
-pub(in crate::broker) use topics::Catalog;
 
 /// The tags of their metadata records.
 pub(in crate::broker) const MEMBER_TAG: &str = "consumer";

@@ -1,18 +1,14 @@
 //! One consumer: its partitions, its position in each, and the records that it has not acknowledged.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{AckMode, Consume, PartitionKey, RequestError, StartAt};
-use crate::record::Isolation;
-use crate::record::Records;
-
+use super::rebalance::Sent;
 use super::unacked::{RunCount, Unacked};
-use super::underway::Sent;
+use crate::api::{AckMode, Consume, PartitionKey, RequestError, StartAt};
 use crate::broker::groups::{ConsumeId, SubscriptionId};
+use crate::record::{Isolation, Records};
 
 /// A partition that a member has.
 #[derive(Debug)]

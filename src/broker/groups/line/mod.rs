@@ -1,8 +1,6 @@
 //! Group members that use CONSUME: their positions and in-flight records.
 
 pub(super) mod member;
-mod owners;
-mod rebalance;
+pub(super) mod rebalance;
 mod shown;
 pub(super) mod unacked;
-pub(super) mod underway;

@@ -1,17 +1,20 @@
 //! Members of a CONSUME come and go, and partitions move between them. A member holds a partition from its assignment
 //! until it is notified of losing it.
-
-#![forbid(unsafe_code)]
+//!
+//! Records that a consumer without acknowledgements was sent of a partition that it has no more.
+//!
+//! A record is committed once the machine of the consumer has taken it. Until that has happened with the last one, the partition's next owner gets nothing, or it would
+//! get the same records again. A connection that is closed, or takes nothing for long, is given up: the next owner begins at the first record that was not taken.
 
 use std::collections::BTreeSet;
 
 use crate::api::{
     AckMode, ConnectionId, Consume, ErrorCode, PartitionKey, RequestError, StartAt, counted,
 };
-
-use crate::broker::groups::line::underway::Sent;
+use crate::broker::groups::committed::Pending;
+use crate::broker::groups::committed::offset_record::{Commit, Place};
 use crate::broker::groups::ownership::Assignor;
-use crate::broker::groups::{ConsumeId, Groups, Leave, Member, Part, SubscriptionId, events};
+use crate::broker::groups::{Groups, Leave, Member, Part, SubscriptionId, events};
 
 /// Partitions of all subscriptions together. Each takes about 50 bytes, and 500 while a member has it.
 const PARTS_MAX: usize = if cfg!(test) { 5000 } else { 1_000_000 };
@@ -222,4 +225,235 @@ impl Groups {
         }
         Some(numbers)
     }
+
+    /// The name of a partition's owner.
+    pub(in crate::broker) fn owner_name(&self, id: SubscriptionId, partition: u32) -> Option<&str> {
+        let owner = self.owner(id, partition)?;
+        self.members.get(&owner).map(|member| &*member.name)
+    }
+
+    /// The member that has a partition.
+    pub(in crate::broker) fn owner(
+        &self,
+        id: SubscriptionId,
+        partition: u32,
+    ) -> Option<ConnectionId> {
+        self.get(id)?.owner(partition)
+    }
+
+    /// The offset in force.
+    pub(in crate::broker) fn committed(
+        &self,
+        id: SubscriptionId,
+        partition: u32,
+    ) -> Option<&Commit> {
+        self.committed.get(self.get(id)?.place(partition))
+    }
+
+    /// The next offset that is in force once the next flush succeeds.
+    pub(in crate::broker) fn latest(&self, id: SubscriptionId, partition: u32) -> Option<i64> {
+        self.committed.latest(self.get(id)?.place(partition))
+    }
+
+    /// Whether the next flush writes a commit of the partition.
+    pub(in crate::broker) fn is_pending(&self, id: SubscriptionId, partition: u32) -> bool {
+        self.get(id)
+            .is_some_and(|found| self.committed.is_pending(found.place(partition)))
+    }
+
+    /// Has the next flush commit an offset, unless the subscription is gone.
+    ///
+    /// # Errors
+    /// `BAD_ARGUMENT` where there are too many.
+    pub(in crate::broker) fn commit(
+        &mut self,
+        id: SubscriptionId,
+        partition: u32,
+        offset: i64,
+    ) -> Result<(), RequestError> {
+        let Some(subscription) = self.subscriptions.get(id.0) else {
+            return Ok(());
+        };
+        let place = subscription.place(partition);
+        self.committed.commit(place, Commit::at(offset))
+    }
+
+    /// The flush wrote a commit, or failed to; the partition's owner goes by that. Returns the owner whose time to acknowledge runs on since then.
+    pub(in crate::broker) fn decide(
+        &mut self,
+        pending: &Pending,
+        is_written: bool,
+    ) -> Option<ConnectionId> {
+        self.committed.decide(pending, is_written, self.wall_ms);
+        let place = pending.place()?;
+        let id = self.find(place.group, place.topic)?;
+        if !is_written {
+            return self.take_back(id, place.partition);
+        }
+        let owner = self.owner(id, place.partition)?;
+        self.members.get_mut(&owner)?.settle(place.partition);
+        None
+    }
+
+    /// A commit failed: the partition's owner, who is returned, has acknowledged only what is committed.
+    pub(in crate::broker) fn take_back(
+        &mut self,
+        id: SubscriptionId,
+        partition: u32,
+    ) -> Option<ConnectionId> {
+        let commit = self.committed(id, partition);
+        let committed = commit.map_or(i64::MIN, |commit| commit.offset);
+        let owner = self.owner(id, partition)?;
+        self.members
+            .get_mut(&owner)?
+            .take_back(partition, committed);
+        Some(owner)
+    }
+
+    /// Commits where a group begins. Where that fails, the group's next members still begin there until the broker stops.
+    pub(in crate::broker) fn commit_start(
+        &mut self,
+        subscription: SubscriptionId,
+        partition: u32,
+        first: i64,
+    ) {
+        if let Err(error) = self.commit(subscription, partition, first) {
+            log::warn!("a group's initial offset was not committed: {error}");
+        }
+    }
+
+    /// A partition's offset was committed by another connection than its owner; returns whether it has an owner.
+    pub(in crate::broker) fn contest(&mut self, place: Place<'_>) -> bool {
+        let subscription = self.find(place.group, place.topic);
+        let owner = subscription.and_then(|subscription| self.owner(subscription, place.partition));
+        match owner.and_then(|owner| self.member_mut(owner)) {
+            Some(member) => {
+                member.contest(place.partition);
+                true
+            }
+            None => false,
+        }
+    }
+
+    /// A member without acknowledgements has a partition no more: the next owner waits for what is out.
+    fn await_taken(
+        &mut self,
+        subscription: SubscriptionId,
+        partition: u32,
+        (connection, consume): (ConnectionId, ConsumeId),
+        Sent { end, next }: Sent,
+    ) {
+        let place = usize::try_from(partition).unwrap_or(usize::MAX);
+        let parts = self
+            .subscriptions
+            .get_mut(subscription.0)
+            .map(|subscription| &mut subscription.parts);
+        let part = parts.and_then(|parts| parts.get_mut(place));
+        if let (Some(end), Some(part)) = (end, part) {
+            part.is_underway = true;
+            let underway = Underway {
+                subscription,
+                end,
+                next,
+            };
+            self.underway
+                .insert((connection, consume, partition), underway);
+        } else {
+            self.commit_taken(subscription, partition, next);
+        }
+    }
+
+    /// The machine of a former owner has taken a partition's records below `next_offset`. Returns whether anything waited for that.
+    pub(in crate::broker) fn taken(
+        &mut self,
+        (connection, consume): (ConnectionId, ConsumeId),
+        partition: u32,
+        next_offset: i64,
+        turn: u64,
+    ) -> bool {
+        let key = (connection, consume, partition);
+        let Some(&Underway {
+            subscription,
+            end,
+            next,
+        }) = self.underway.get(&key)
+        else {
+            return false;
+        };
+        if next_offset < end {
+            self.commit_taken(subscription, partition, next_offset);
+        } else {
+            self.underway.remove(&key);
+            self.commit_taken(subscription, partition, next);
+            self.open(subscription, partition, turn);
+        }
+        true
+    }
+
+    fn commit_taken(&mut self, subscription: SubscriptionId, partition: u32, next: i64) {
+        // Where there is no room for one more commit, the records come twice.
+        drop(self.commit(subscription, partition, next));
+    }
+
+    /// Nobody waits any longer for records that a connection was sent before it lost their partition.
+    pub(in crate::broker) fn give_up(&mut self, connection: ConnectionId, turn: u64) {
+        let least = (connection, ConsumeId(0), 0);
+        let most = (connection, ConsumeId(u64::MAX), u32::MAX);
+        while let Some((&key, underway)) = self.underway.range(least..=most).next() {
+            let subscription = underway.subscription;
+            self.underway.remove(&key);
+            self.open(subscription, key.2, turn);
+        }
+    }
+
+    /// Somebody committed an offset: that counts, and not what is taken later.
+    pub(in crate::broker) fn overrule(&mut self, place: Place<'_>, turn: u64) {
+        let Some(subscription) = self.find(place.group, place.topic) else {
+            return;
+        };
+        let is_of_place = |key: &(ConnectionId, ConsumeId, u32), underway: &Underway| {
+            underway.subscription == subscription && key.2 == place.partition
+        };
+        let count = self.underway.len();
+        self.underway
+            .retain(|key, underway| !is_of_place(key, underway));
+        if self.underway.len() < count {
+            self.open(subscription, place.partition, turn);
+        }
+    }
+
+    /// The partition's owner may go on, from the next turn on.
+    fn open(&mut self, subscription: SubscriptionId, partition: u32, turn: u64) {
+        let place = usize::try_from(partition).unwrap_or(usize::MAX);
+        let parts = self
+            .subscriptions
+            .get_mut(subscription.0)
+            .map(|subscription| &mut subscription.parts);
+        if let Some(part) = parts.and_then(|parts| parts.get_mut(place)) {
+            part.is_underway = false;
+            part.after_turn = Some(turn);
+            self.opening.extend(self.owner(subscription, partition));
+        }
+    }
+}
+
+/// One CONSUME. A connection may begin another one after it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ConsumeId(pub(in crate::broker::groups) u64);
+
+/// How far a partition was sent.
+#[derive(Debug, Clone, Copy)]
+pub(in crate::broker::groups) struct Sent {
+    /// The offset behind the last record that is out; `None` where there is none.
+    pub(in crate::broker::groups) end: Option<i64>,
+    /// Where the partition's next owner goes on: behind `end`, there may have been nothing to send.
+    pub(in crate::broker::groups) next: i64,
+}
+
+/// Records of one partition that are out.
+#[derive(Debug)]
+pub(in crate::broker::groups) struct Underway {
+    pub(in crate::broker::groups) subscription: SubscriptionId,
+    end: i64,
+    next: i64,
 }

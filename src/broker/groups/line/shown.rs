@@ -1,7 +1,5 @@
 //! Groups of CONSUME, for people who ask.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeSet;
 use std::ops::Bound;
 use std::rc::Rc;

@@ -1,7 +1,5 @@
 //! The records of one partition that were sent and not acknowledged.
 
-#![forbid(unsafe_code)]
-
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;

@@ -3,8 +3,6 @@
 //! A partition moves only where its owner is gone or has more than its share. Shares differ by one at most, and the larger
 //! ones go to those who have most already, which is what makes the moves as few as they can be.
 
-#![forbid(unsafe_code)]
-
 use std::cmp::Reverse;
 
 /// Gives every partition an owner, as a place in the list of members.
