@@ -1,9 +1,9 @@
 //! The heads of answers, and the frames of bodies that are made in pieces.
 #![forbid(unsafe_code)]
 
-use time::OffsetDateTime;
+use std::io::Write as _;
 
-use crate::json::integer;
+use time::OffsetDateTime;
 
 /// What the answer to a request depends on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -118,18 +118,11 @@ impl Call {
     pub fn write_head(self, head: &Head<'_>, wall_ms: i64, out: &mut Vec<u8>) {
         let Status(code, reason) = head.status;
         let mut text = |part: &str| out.extend_from_slice(part.as_bytes());
-        text("HTTP/1.1 ");
-        text(&code.to_string());
-        text(" ");
-        text(reason);
-        text("\r\n");
+        text(&format!("HTTP/1.1 {code} {reason}\r\n"));
         if let Some(date) = date(wall_ms) {
             text(&format!("Date: {date}\r\n"));
         }
-        text("Content-Type: ");
-        text(head.content_type);
-        text("\r\n");
-        text(SAFE);
+        text(&format!("Content-Type: {}\r\n{SAFE}", head.content_type));
         if let Some(name) = head.file_name {
             text(&format!(
                 "Content-Disposition: attachment; filename=\"{name}\"\r\n"
@@ -142,19 +135,14 @@ impl Call {
             text("Allow: GET, HEAD\r\n");
         }
         match head.framing {
-            Framing::Length(length) => {
-                text("Content-Length: ");
-                integer(length, out);
-                out.extend_from_slice(b"\r\n");
-            }
+            Framing::Length(length) => text(&format!("Content-Length: {length}\r\n")),
             Framing::Pieces if self.is_old => {}
             Framing::Pieces => text("Transfer-Encoding: chunked\r\n"),
         }
-        out.extend_from_slice(if self.closes {
-            b"Connection: close\r\n\r\n"
-        } else {
-            b"\r\n"
-        });
+        if self.closes {
+            text("Connection: close\r\n");
+        }
+        text("\r\n");
     }
 
     /// Appends a piece of a body that `write` appends.
@@ -173,13 +161,8 @@ impl Call {
             out.truncate(start);
             return result;
         }
-        if let Some(place) = out.get_mut(start..start + 8) {
-            place.copy_from_slice(
-                format!("{size:08x}")
-                    .get(..8)
-                    .unwrap_or_default()
-                    .as_bytes(),
-            );
+        if let Some(mut place) = out.get_mut(start..start + 8) {
+            let _ = write!(place, "{size:08x}");
         }
         out.extend_from_slice(b"\r\n");
         result

@@ -47,25 +47,22 @@ fn decoded(text: &str, is_form: bool) -> Cow<'_, [u8]> {
     if !text.bytes().any(is_special) {
         return Cow::Borrowed(text.as_bytes());
     }
-    let digit = |byte: u8| char::from(byte).to_digit(16);
+    let digit = |byte: u8| u8::try_from(char::from(byte).to_digit(16)?).ok();
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
-    while let Some((&first, behind)) = rest.split_first() {
-        rest = behind;
-        match (first, behind) {
-            (b'%', &[high, low, ref behind @ ..]) => {
-                let byte = digit(high)
-                    .zip(digit(low))
-                    .map(|(high, low)| high << 4 | low);
-                if let Some(byte) = byte.and_then(|byte| u8::try_from(byte).ok()) {
-                    bytes.push(byte);
-                    rest = behind;
-                } else {
-                    bytes.push(first);
-                }
-            }
-            (b'+', _) if is_form => bytes.push(b' '),
-            _ => bytes.push(first),
+    while let Some(&first) = rest.split_off_first() {
+        if first == b'%'
+            && let &[high, low, ref after @ ..] = rest
+            && let Some((high, low)) = digit(high).zip(digit(low))
+        {
+            bytes.push(high << 4 | low);
+            rest = after;
+        } else {
+            bytes.push(if is_form && first == b'+' {
+                b' '
+            } else {
+                first
+            });
         }
     }
     Cow::Owned(bytes)

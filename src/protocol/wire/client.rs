@@ -4,8 +4,6 @@
 
 #![allow(dead_code, reason = "the broker itself sends no requests")]
 
-use std::fmt;
-
 use super::messages::cluster::ApiVersionsResponse;
 use super::reader::{Decode, Reader};
 use super::writer::{Encode, Tags};
@@ -18,26 +16,14 @@ pub(crate) trait ApiRequest: Encode {
 }
 
 /// Why a frame is not the expected response.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum BadResponse {
     /// It answers another request.
+    #[error("response has correlation id {found}, expected {expected}")]
     CorrelationId { expected: i32, found: i32 },
     /// A field cannot be read.
+    #[error("malformed response: {field} {fault}")]
     Malformed { field: &'static str, fault: Fault },
-}
-
-impl fmt::Display for BadResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::CorrelationId { expected, found } => {
-                write!(
-                    f,
-                    "response has correlation id {found}, expected {expected}"
-                )
-            }
-            Self::Malformed { field, fault } => write!(f, "malformed response: {field} {fault}"),
-        }
-    }
 }
 
 /// Appends a request as a whole frame, size included.

@@ -14,24 +14,10 @@
 
 /// Declares structures that can be both encoded and decoded.
 macro_rules! messages {
-    ($( $(#[$meta:meta])* $name:ident $(<$life:lifetime>)? { $($fields:tt)* } )*) => { $(
-        structure! { $(#[$meta])* $name $(<$life>)? { $($fields)* } }
-        const _: () = {
-            use $crate::protocol::wire::reader::{Decode, Fault, Reader};
-            use $crate::protocol::wire::writer::{Encode, Tags, Writer};
-
-            impl $(<$life>)? $crate::protocol::wire::Structure for $name $(<$life>)? {}
-            reading! { $name $(<$life>)? { $($fields)* } }
-            writing! { $name $(<$life>)? { $($fields)* } }
-        };
-    )* };
-}
-
-macro_rules! structure {
-    ($(#[$meta:meta])* $name:ident $(<$life:lifetime>)? { $(
+    ($( $(#[$meta:meta])* $name:ident $(<$life:lifetime>)? { $(
         $(#[$about:meta])* $field:ident: $type:ty
             $([$versions:expr] $(null [$nullable:expr])? $(tag $tag:literal)?)? $(= $default:expr)?,
-    )* }) => {
+    )* } )*) => { $(
         $(#[$meta])*
         #[derive(Debug, Clone, PartialEq, Eq)]
         #[allow(missing_docs, clippy::struct_field_names, reason = "fields have the names of Kafka's message definitions, which explain them")]
@@ -66,33 +52,46 @@ macro_rules! structure {
                 )*
             }
         }
-    };
-}
 
-macro_rules! reading {
-    ($name:ident $(<$life:lifetime>)? { $(
-        $(#[$about:meta])* $field:ident: $type:ty
-            $([$versions:expr] $(null [$nullable:expr])? $(tag $tag:literal)?)? $(= $default:expr)?,
-    )* }) => {
-        impl<'a> Decode<'a> for $name $(<$life>)? {
-            #[allow(unused_mut, unused_variables, reason = "most structures have no tagged fields")]
-            fn decode(reader: &mut Reader<'a>) -> Result<Self, Fault> {
-                let mut value = Self { $(
-                    $field: read_field!(reader, $name.$field, [$($versions)?] [$($($nullable)?)?] [$($($tag)?)?] [$($default)?]),
-                )* };
-                reader.field = concat!(stringify!($name), "'s tagged fields");
-                for _ in 0..reader.tag_count()? {
-                    let (tag, bytes) = reader.tag()?;
-                    $($($(
-                        if tag == $tag && within!(reader, [$versions]) {
-                            value.$field = reader.tagged(bytes)?;
-                        }
-                    )?)?)*
+        const _: () = {
+            use $crate::protocol::wire::reader::{Decode, Fault, Reader};
+            use $crate::protocol::wire::writer::{Encode, Tags, Writer};
+
+            impl $(<$life>)? $crate::protocol::wire::Structure for $name $(<$life>)? {}
+
+            impl<'a> Decode<'a> for $name $(<$life>)? {
+                #[allow(unused_mut, unused_variables, reason = "most structures have no tagged fields")]
+                fn decode(reader: &mut Reader<'a>) -> Result<Self, Fault> {
+                    let mut value = Self { $(
+                        $field: read_field!(reader, $name.$field, [$($versions)?] [$($($nullable)?)?] [$($($tag)?)?] [$($default)?]),
+                    )* };
+                    reader.field = concat!(stringify!($name), "'s tagged fields");
+                    for _ in 0..reader.tag_count()? {
+                        let (tag, bytes) = reader.tag()?;
+                        $($($(
+                            if tag == $tag && within!(reader, [$versions]) {
+                                value.$field = reader.tagged(bytes)?;
+                            }
+                        )?)?)*
+                    }
+                    Ok(value)
                 }
-                Ok(value)
             }
-        }
-    };
+
+            impl $(<$life>)? Encode for $name $(<$life>)? {
+                fn encode(&self, writer: &mut Writer<'_>) {
+                    #[allow(unused_mut, reason = "most structures have no tagged fields")]
+                    let mut tags = Tags::default();
+                    $(
+                        if within!(writer, [$($versions)?]) {
+                            write_field!(self.$field, writer, tags, [$($($nullable)?)?] [$($($tag)?)?] [$($default)?]);
+                        }
+                    )*
+                    writer.tags(&tags);
+                }
+            }
+        };
+    )* };
 }
 
 macro_rules! read_field {
@@ -106,26 +105,6 @@ macro_rules! read_field {
     };
     ($reader:ident, $name:ident.$field:ident, $versions:tt [] [$tag:literal] $default:tt) => {
         or_default!($default)
-    };
-}
-
-macro_rules! writing {
-    ($name:ident $(<$life:lifetime>)? { $(
-        $(#[$about:meta])* $field:ident: $type:ty
-            $([$versions:expr] $(null [$nullable:expr])? $(tag $tag:literal)?)? $(= $default:expr)?,
-    )* }) => {
-        impl $(<$life>)? Encode for $name $(<$life>)? {
-            fn encode(&self, writer: &mut Writer<'_>) {
-                #[allow(unused_mut, reason = "most structures have no tagged fields")]
-                let mut tags = Tags::default();
-                $(
-                    if within!(writer, [$($versions)?]) {
-                        write_field!(self.$field, writer, tags, [$($($nullable)?)?] [$($($tag)?)?] [$($default)?]);
-                    }
-                )*
-                writer.tags(&tags);
-            }
-        }
     };
 }
 

@@ -2,8 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::fmt;
-
 use super::{ErrorCode, Float, Records, Structure, Uuid};
 use crate::api::{SmallList, counted};
 
@@ -18,9 +16,10 @@ const MEMORY_SPARE: usize = 256 * 1024;
 const MEMORY_MAX: usize = 8 * 1024 * 1024;
 
 /// Why a field cannot be read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Fault {
     /// The field needs more bytes than are left in the frame.
+    #[error("needs {}, {left} left", counted(needed, "byte"))]
     Short {
         /// Bytes that the field needs.
         needed: usize,
@@ -28,45 +27,23 @@ pub enum Fault {
         left: usize,
     },
     /// No value of this type has such a length.
+    #[error("length {0} is invalid")]
     Length(i64),
     /// Kafka has no string of so many bytes.
+    #[error("has {}, {STRING_MAX} are allowed", counted(.0, "byte"))]
     String(usize),
     /// The field cannot be null in this version.
+    #[error("is null, which this version does not allow")]
     Null,
     /// A string is not UTF-8.
+    #[error("is not UTF-8")]
     Utf8,
     /// A variable-length number does not end after five bytes.
+    #[error("has a number of more than 32 bits")]
     Varint,
     /// So many elements need far more memory than the frame has bytes.
+    #[error("has {}, too many for one request; split it", counted(.0, "element"))]
     Elements(usize),
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Short { needed, left } => {
-                write!(f, "needs {}, {left} left", counted(needed, "byte"))
-            }
-            Self::Length(found) => write!(f, "length {found} is invalid"),
-            Self::String(length) => {
-                write!(
-                    f,
-                    "has {}, {STRING_MAX} are allowed",
-                    counted(length, "byte")
-                )
-            }
-            Self::Null => f.write_str("is null, which this version does not allow"),
-            Self::Utf8 => f.write_str("is not UTF-8"),
-            Self::Varint => f.write_str("has a number of more than 32 bits"),
-            Self::Elements(count) => {
-                write!(
-                    f,
-                    "has {}, too many for one request; split it",
-                    counted(count, "element")
-                )
-            }
-        }
-    }
 }
 
 /// The rest of a request, and how it is to be read.
@@ -114,12 +91,7 @@ impl<'a> Reader<'a> {
 
     #[inline]
     fn array<const N: usize>(&mut self) -> Result<[u8; N], Fault> {
-        let (taken, rest) = self.rest.split_first_chunk().ok_or(Fault::Short {
-            needed: N,
-            left: self.rest.len(),
-        })?;
-        self.rest = rest;
-        Ok(*taken)
+        self.take(N).map(|bytes| bytes.try_into().unwrap_or([0; N]))
     }
 
     /// Seven bits a byte, the lowest first.
