@@ -21,15 +21,15 @@ const FAILED_BLOCK_BYTES: usize = 128 << 10;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Codec {
     /// Not at all.
-    None,
+    None = 0,
     /// gzip members.
-    Gzip,
+    Gzip = 1,
     /// Snappy: one raw block, or Java's framing of many. This one writes the framing, as Kafka does.
-    Snappy,
+    Snappy = 2,
     /// The LZ4 frame format. This one writes independent blocks, the only ones that Java's clients read.
-    Lz4,
+    Lz4 = 3,
     /// zstd frames.
-    Zstd,
+    Zstd = 4,
 }
 
 impl Codec {
@@ -51,13 +51,7 @@ impl Codec {
     #[must_use]
     #[inline]
     pub fn number(self) -> u8 {
-        match self {
-            Self::None => 0,
-            Self::Gzip => 1,
-            Self::Snappy => 2,
-            Self::Lz4 => 3,
-            Self::Zstd => 4,
-        }
+        self as u8
     }
 }
 
@@ -91,14 +85,12 @@ pub fn decompress(
     #[cfg(feature = "broker")]
     if result == Err(Reason::Compressed(Codec::Lz4)) {
         out.truncate(start);
-        let result = lz4::decode_lenient(
-            input,
-            &mut Output {
-                bytes: out,
-                room: limit,
-                consume: &mut |_| {},
-            },
-        );
+        let mut output = Output {
+            bytes: out,
+            room: limit,
+            consume: &mut |_| {},
+        };
+        let result = lz4::decode_lenient(input, &mut output);
         crate::work::charge(out.len() - start);
         return result.map_err(|error| error.reason(codec, limit));
     }

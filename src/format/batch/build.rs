@@ -13,6 +13,22 @@ use crate::format::compression::{self, Codec};
 use crate::format::{DecodeError, EncodeError, EntryHead, Header, headers};
 use crate::record::{Record, StoredRecord};
 
+/// A batch without records, timestamps and producer; [`seal`] sets its length and checksum.
+const EMPTY: BatchHead = BatchHead {
+    base_offset: 0,
+    length: 0,
+    leader_epoch: 0,
+    crc: 0,
+    attributes: Attributes(0),
+    last_offset_delta: 0,
+    base_timestamp: -1,
+    max_timestamp: -1,
+    producer_id: -1,
+    producer_epoch: -1,
+    base_sequence: -1,
+    count: 0,
+};
+
 /// Bytes of a batch that has only this record. In a batch with others the record takes fewer.
 ///
 /// # Errors
@@ -37,12 +53,7 @@ pub fn encoded_len(record: &Record<'_>) -> Result<u32, EncodeError> {
 pub struct BatchBuilder {
     /// Where the batch begins in the buffer.
     start: usize,
-    base_offset: i64,
-    base_timestamp: i64,
-    max_timestamp: i64,
-    /// `None` before the first record.
-    last_offset_delta: Option<i32>,
-    count: i32,
+    head: BatchHead,
 }
 
 impl BatchBuilder {
@@ -50,14 +61,13 @@ impl BatchBuilder {
     pub fn new(base_offset: i64, timestamp: i64, out: &mut Vec<u8>) -> Self {
         let start = out.len();
         out.resize(start + HEAD_BYTES, 0);
-        Self {
-            start,
+        let head = BatchHead {
             base_offset,
             base_timestamp: timestamp,
             max_timestamp: i64::MIN,
-            last_offset_delta: None,
-            count: 0,
-        }
+            ..EMPTY
+        };
+        Self { start, head }
     }
 
     /// Appends a record. Returns false, with the batch as it was, where the record does not fit into it: an offset that is not above the last one or more
@@ -78,15 +88,13 @@ impl BatchBuilder {
         raw_headers: Option<&[u8]>,
         out: &mut Vec<u8>,
     ) -> bool {
-        let offset_delta = offset.wrapping_sub(self.base_offset);
-        let lowest = self.last_offset_delta.map_or(0, |last| i64::from(last) + 1);
-        let Some(last_offset_delta) = i32::try_from(offset_delta)
-            .ok()
-            .filter(|_| offset_delta >= lowest)
+        let offset_delta = offset.wrapping_sub(self.head.base_offset);
+        let lowest = i64::from(self.head.last_offset_delta) + i64::from(self.head.count > 0);
+        let (Ok(last_offset_delta), true) = (i32::try_from(offset_delta), offset_delta >= lowest)
         else {
             return false;
         };
-        let timestamp_delta = record.timestamp.wrapping_sub(self.base_timestamp);
+        let timestamp_delta = record.timestamp.wrapping_sub(self.head.base_timestamp);
         let len = 1
             + varint::len(timestamp_delta)
             + varint::len(offset_delta)
@@ -108,16 +116,16 @@ impl BatchBuilder {
             Some(raw) => out.extend_from_slice(raw),
             None => put_headers(record.headers, out),
         }
-        self.last_offset_delta = Some(last_offset_delta);
-        self.max_timestamp = self.max_timestamp.max(record.timestamp);
-        self.count += 1;
+        self.head.last_offset_delta = last_offset_delta;
+        self.head.max_timestamp = self.head.max_timestamp.max(record.timestamp);
+        self.head.count += 1;
         true
     }
 
     /// How many records there are.
     #[must_use]
     pub fn count(&self) -> u32 {
-        self.count.cast_unsigned()
+        self.head.count.cast_unsigned()
     }
 
     /// Bytes of the batch so far, without compression.
@@ -128,28 +136,11 @@ impl BatchBuilder {
 
     /// Completes the batch. A codec works through `scratch`, and is left out where it would not make the batch smaller.
     pub fn finish(self, codec: Codec, scratch: &mut Vec<u8>, out: &mut Vec<u8>) -> EntryHead {
-        let codec = compress_tail(
-            codec,
-            self.start + HEAD_BYTES,
-            scratch,
-            out,
-            compression::compress,
-        );
-        let head = BatchHead {
-            base_offset: self.base_offset,
-            length: 0,
-            leader_epoch: 0,
-            crc: 0,
-            attributes: Attributes::default().with_codec(codec),
-            last_offset_delta: self.last_offset_delta.unwrap_or(0),
-            base_timestamp: self.base_timestamp,
-            max_timestamp: self.max_timestamp,
-            producer_id: -1,
-            producer_epoch: -1,
-            base_sequence: -1,
-            count: self.count,
-        };
-        seal(head, out.get_mut(self.start..).unwrap_or_default()).entry()
+        let Self { start, mut head } = self;
+        let records_at = start + HEAD_BYTES;
+        let codec = compress_tail(codec, records_at, scratch, out, compression::compress);
+        head.attributes = head.attributes.with_codec(codec);
+        seal(head, out.get_mut(start..).unwrap_or_default()).entry()
     }
 }
 
@@ -159,17 +150,8 @@ pub fn without_records(first: i64, next: i64) -> Vec<u8> {
     let last_offset_delta = next.saturating_sub(first).saturating_sub(1);
     let head = BatchHead {
         base_offset: first,
-        length: 0,
-        leader_epoch: 0,
-        crc: 0,
-        attributes: Attributes::default(),
         last_offset_delta: i32::try_from(last_offset_delta).unwrap_or(i32::MAX),
-        base_timestamp: -1,
-        max_timestamp: -1,
-        producer_id: -1,
-        producer_epoch: -1,
-        base_sequence: -1,
-        count: 0,
+        ..EMPTY
     };
     let mut batch = vec![0; HEAD_BYTES];
     seal(head, &mut batch);
@@ -268,10 +250,6 @@ fn set_timestamp_type(batch: &mut [u8], bit: i16) {
         let others = i16::from_be_bytes(*attributes) & !Attributes::APPEND_TIME;
         *attributes = (others | bit).to_be_bytes();
     }
-    set_crc(batch);
-}
-
-fn set_crc(batch: &mut [u8]) {
     let crc = crc(batch);
     put_at(batch, CRC_AT, &crc.to_be_bytes());
 }
@@ -301,7 +279,7 @@ fn compress_tail(
 pub(super) fn seal(mut head: BatchHead, batch: &mut [u8]) -> BatchHead {
     head.length = u32::try_from(batch.len()).unwrap_or(u32::MAX);
     let counted = head.length - LENGTH_FROM;
-    let mut fixed = [0; HEAD_BYTES];
+
     let fields: [&[u8]; 13] = [
         &head.base_offset.to_be_bytes(),
         &counted.to_be_bytes(),
@@ -319,10 +297,10 @@ pub(super) fn seal(mut head: BatchHead, batch: &mut [u8]) -> BatchHead {
     ];
     let mut at = 0;
     for field in fields {
-        put_at(&mut fixed, at, field);
+        put_at(batch, at, field);
         at += field.len();
     }
-    put_at(batch, 0, &fixed);
+
     head.crc = crc(batch);
     put_at(batch, CRC_AT, &head.crc.to_be_bytes());
     head

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use super::{BatchHead, HEAD_BYTES, frame, varint};
+use std::io::Write as _;
 use std::ops::Range;
 
 use crate::format::compression::{self, Codec};
@@ -437,32 +438,23 @@ impl<'a> Checker<'a> {
 }
 
 /// Writes the headers of all records as layout 2 has them, for [`BatchRecords`] to find: for each record with headers a length and a block.
-fn convert_headers(plain: &[u8], blocks: &mut [u8]) {
+fn convert_headers(plain: &[u8], mut blocks: &mut [u8]) {
     let mut rest = plain;
-    let mut room = blocks;
-    while let Some(record) = Fields::take(&mut rest) {
+    // `block_bytes` has measured the room, so every write fits.
+    let mut write = |bytes: &[u8]| drop(blocks.write_all(bytes));
+    while let Some(mut record) = Fields::take(&mut rest) {
         let Some(bytes) = record.block_bytes().filter(|bytes| *bytes > 0) else {
             continue;
         };
-        let len = bytes - size_of::<BlockLen>();
-        room = write(room, &field_len(len).to_ne_bytes());
-        let shown = record.header_count.min(HEADERS_MAX);
-        room = write(
-            room,
-            &u16::try_from(shown).unwrap_or(u16::MAX).to_be_bytes(),
-        );
-        let mut headers = record.headers;
-        for _ in 0..shown {
-            let Some((name, value)) = take_header(&mut headers) else {
-                return;
-            };
-            let name = String::from_utf8_lossy(name);
-            room = write(room, &field_len(name.len()).to_be_bytes());
-            room = write(room, name.as_bytes());
-            let null = BlockLen::MAX;
-            let value_len = value.map_or(null, |value| field_len(value.len()));
-            room = write(room, &value_len.to_be_bytes());
-            room = write(room, value.unwrap_or_default());
+        write(&field_len(bytes - size_of::<BlockLen>()).to_ne_bytes());
+        let shown = u16::try_from(record.header_count).unwrap_or(u16::MAX);
+        write(&shown.to_be_bytes());
+        for (name, value) in (0..shown).map_while(|_| take_header(&mut record.headers)) {
+            for field in [Some(String::from_utf8_lossy(name).as_bytes()), value] {
+                let len = field.map_or(BlockLen::MAX, |field| field_len(field.len()));
+                write(&len.to_be_bytes());
+                write(field.unwrap_or_default());
+            }
         }
     }
 }
@@ -470,13 +462,4 @@ fn convert_headers(plain: &[u8], blocks: &mut [u8]) {
 /// A length inside a scratch buffer, whose limit is far below 32 bits wherever this matters.
 fn field_len(len: usize) -> BlockLen {
     BlockLen::try_from(len).unwrap_or(BlockLen::MAX)
-}
-
-/// Writes to the front of the room, which was measured before, and returns the rest of it.
-fn write<'a>(room: &'a mut [u8], bytes: &[u8]) -> &'a mut [u8] {
-    let Some((place, rest)) = room.split_at_mut_checked(bytes.len()) else {
-        return &mut [];
-    };
-    place.copy_from_slice(bytes);
-    rest
 }
