@@ -92,23 +92,13 @@ impl Fs for DiskFs {
             OpenMode::CreateOrKeep => options.write(true).create(true),
             OpenMode::CreateNew => options.write(true).create_new(true),
         };
-        Ok(DiskFile {
-            file: options.open(path)?,
-            coming: Cell::default(),
-        })
+        DiskFile::open(&options, path)
     }
 
     fn create_private(&self, path: &Path) -> io::Result<DiskFile> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(path)?;
-        Ok(DiskFile {
-            file,
-            coming: Cell::default(),
-        })
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        DiskFile::open(&options, path)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
@@ -116,14 +106,10 @@ impl Fs for DiskFs {
         let mut entries = Vec::new();
         for entry in fs::read_dir(path)? {
             let entry = entry?;
-            let metadata = match fs::metadata(entry.path()) {
-                Ok(metadata) => metadata,
-                // A link that cannot be followed is a name all the same; a file removed meanwhile is none.
-                Err(_) => match entry.metadata() {
-                    Ok(metadata) => metadata,
-                    Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
-                    Err(e) => return Err(e),
-                },
+            // A link that cannot be followed is a name all the same; a file removed meanwhile is none.
+            let metadata = match fs::metadata(entry.path()).or_else(|_| entry.metadata()) {
+                Err(e) if e.kind() == io::ErrorKind::NotFound => continue,
+                metadata => metadata?,
             };
             let is_dir = metadata.is_dir();
             let len = if is_dir { 0 } else { metadata.len() };
@@ -302,6 +288,11 @@ fn next_probe(at: u64, end: u64, step: u64) -> u64 {
 }
 
 impl DiskFile {
+    fn open(options: &OpenOptions, path: &Path) -> io::Result<Self> {
+        let (file, coming) = (options.open(path)?, Cell::default());
+        Ok(Self { file, coming })
+    }
+
     /// Asks for a range unless it is on its way.
     fn ask_for(&self, at: u64, end: u64) -> io::Result<()> {
         let mut coming = self.coming.get();

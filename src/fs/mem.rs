@@ -29,7 +29,7 @@ use self::node::{FileNode, PAGE_BYTES};
 use super::{DirEntry, Fs, OpenMode};
 
 /// A file system in memory. Clones are handles to the same one.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct MemFs {
     state: Rc<State>,
 }
@@ -54,6 +54,7 @@ pub struct MemLock {
     path: PathBuf,
 }
 
+#[derive(Default)]
 struct State {
     root: SharedDir,
     /// Operations on directories that are not known to be on the disk, oldest first.
@@ -97,41 +98,23 @@ struct Effect {
 /// What [`Fs::free_bytes`] says where no capacity is set.
 const UNBOUNDED_BYTES: u64 = 1 << 40;
 
-impl Default for MemFs {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
 impl MemFs {
     /// An empty file system with a root directory.
     #[must_use]
     pub fn new() -> Self {
-        Self::with_root(SharedDir::default(), Vec::new(), None)
-    }
-
-    fn with_root(root: SharedDir, pending: Vec<DirOperation>, capacity: Option<u64>) -> Self {
-        Self {
-            state: Rc::new(State {
-                root,
-                pending: RefCell::new(pending),
-                locks: RefCell::default(),
-                capacity: Cell::new(capacity),
-                bytes_read: Cell::new(0),
-                syncs: Cell::new(0),
-                cold_answers: Cell::new(0),
-                now_ms: Cell::new(None),
-                ignores_sync_all: Cell::new(false),
-            }),
-        }
+        Self::default()
     }
 
     /// Another file system with the same settings.
     fn successor(&self, root: SharedDir, pending: Vec<DirOperation>) -> Self {
-        let next = Self::with_root(root, pending, self.state.capacity.get());
-        let ignores = self.state.ignores_sync_all.get();
-        next.state.ignores_sync_all.set(ignores);
-        next
+        let state = Rc::new(State {
+            root,
+            pending: RefCell::new(pending),
+            capacity: self.state.capacity.clone(),
+            ignores_sync_all: self.state.ignores_sync_all.clone(),
+            ..State::default()
+        });
+        Self { state }
     }
 
     /// Bounds what all files together may take, in bytes, counted in whole pages of 4 KiB; holes and names take none. `None`: no bound. What
@@ -176,7 +159,7 @@ impl MemFs {
     /// Writes some of what is not synced to the disk, as a system does at any time by itself: later changes to the same pages and lengths
     /// then leave these versions behind, not only the last synced ones. `choose` as in [`MemFs::crash`].
     pub fn write_back(&self, choose: &mut dyn FnMut(u64) -> u64) {
-        write_back_below(&self.state.root, choose);
+        for_each_file(&self.state.root, &mut |file| file.write_back(choose));
     }
 
     fn dir(&self, path: &Path) -> io::Result<SharedDir> {
@@ -211,11 +194,7 @@ impl MemFs {
     /// Does an operation for those who look, and notes it as not yet on the disk.
     fn apply(&self, operation: DirOperation) {
         for effect in &operation {
-            set_name(
-                &mut effect.dir.borrow_mut().live,
-                &effect.name,
-                effect.node.as_ref(),
-            );
+            effect.apply(&mut effect.dir.borrow_mut().live);
         }
         self.state.pending.borrow_mut().push(operation);
     }
@@ -242,11 +221,18 @@ impl State {
     }
 }
 
-fn set_name(names: &mut Names, name: &OsString, node: Option<&Node>) {
-    match node {
-        Some(node) => names.insert(name.clone(), node.clone()),
-        None => names.remove(name),
-    };
+impl Effect {
+    fn removal(dir: SharedDir, name: OsString) -> Self {
+        let node = None;
+        Self { dir, name, node }
+    }
+
+    fn apply(&self, names: &mut Names) {
+        match &self.node {
+            Some(node) => names.insert(self.name.clone(), node.clone()),
+            None => names.remove(&self.name),
+        };
+    }
 }
 
 fn pages_below(dir: &SharedDir) -> u64 {
@@ -257,21 +243,12 @@ fn pages_below(dir: &SharedDir) -> u64 {
     dir.borrow().live.values().map(pages).sum()
 }
 
-fn write_back_below(dir: &SharedDir, choose: &mut dyn FnMut(u64) -> u64) {
+/// Visits every file below a directory.
+fn for_each_file(dir: &SharedDir, visit: &mut dyn FnMut(&mut FileNode)) {
     for node in dir.borrow().live.values() {
         match node {
-            Node::File(file) => file.borrow_mut().write_back(choose),
-            Node::Dir(dir) => write_back_below(dir, choose),
-        }
-    }
-}
-
-/// Syncs every file below a directory.
-fn sync_below(dir: &SharedDir) {
-    for node in dir.borrow().live.values() {
-        match node {
-            Node::File(file) => file.borrow_mut().sync(),
-            Node::Dir(dir) => sync_below(dir),
+            Node::File(file) => visit(&mut file.borrow_mut()),
+            Node::Dir(dir) => for_each_file(dir, visit),
         }
     }
 }
@@ -338,11 +315,7 @@ impl Fs for MemFs {
             Some(Node::Dir(gone)) if gone.borrow().live.is_empty() => {}
             Some(Node::Dir(_)) => return Err(ErrorKind::DirectoryNotEmpty.into()),
         }
-        self.apply(vec![Effect {
-            dir,
-            name,
-            node: None,
-        }]);
+        self.apply(vec![Effect::removal(dir, name)]);
         Ok(())
     }
 
@@ -354,11 +327,7 @@ impl Fs for MemFs {
             Some(Node::Dir(_)) => return Err(ErrorKind::IsADirectory.into()),
             Some(Node::File(_)) => {}
         }
-        self.apply(vec![Effect {
-            dir,
-            name,
-            node: None,
-        }]);
+        self.apply(vec![Effect::removal(dir, name)]);
         Ok(())
     }
 
@@ -366,12 +335,8 @@ impl Fs for MemFs {
         work::charge(work::FILE);
         let (from_dir, from_name) = self.split(from)?;
         let (to_dir, to_name) = self.split(to)?;
-        let node = from_dir
-            .borrow()
-            .live
-            .get(&from_name)
-            .cloned()
-            .ok_or(ErrorKind::NotFound)?;
+        let node = from_dir.borrow().live.get(&from_name).cloned();
+        let node = node.ok_or(ErrorKind::NotFound)?;
         match (to_dir.borrow().live.get(&to_name), &node) {
             (None, _) | (Some(Node::File(_)), Node::File(_)) => {}
             (Some(Node::Dir(_)), _) => return Err(ErrorKind::IsADirectory.into()),
@@ -381,11 +346,7 @@ impl Fs for MemFs {
             return Ok(());
         }
         self.apply(vec![
-            Effect {
-                dir: from_dir,
-                name: from_name,
-                node: None,
-            },
+            Effect::removal(from_dir, from_name),
             Effect {
                 dir: to_dir,
                 name: to_name,
@@ -404,8 +365,7 @@ impl Fs for MemFs {
             operation.retain(|effect| {
                 let is_here = Rc::ptr_eq(&effect.dir, &dir);
                 if is_here {
-                    let names = &mut dir.borrow_mut().durable;
-                    set_name(names, &effect.name, effect.node.as_ref());
+                    effect.apply(&mut dir.borrow_mut().durable);
                 }
                 !is_here
             });
@@ -443,10 +403,9 @@ impl Fs for MemFs {
         if self.state.ignores_sync_all.get() {
             return Ok(());
         }
-        sync_below(&self.state.root);
+        for_each_file(&self.state.root, &mut FileNode::sync);
         for effect in self.state.pending.take().into_iter().flatten() {
-            let names = &mut effect.dir.borrow_mut().durable;
-            set_name(names, &effect.name, effect.node.as_ref());
+            effect.apply(&mut effect.dir.borrow_mut().durable);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 use std::rc::Rc;
 
 use super::node::FileNode;
-use super::{DirNode, Effect, MemFs, Names, Node, SharedDir, SharedFile, set_name};
+use super::{DirNode, Effect, MemFs, Names, Node, SharedDir, SharedFile};
 
 impl MemFs {
     /// The file system after a power cut: what was synced, and of the rest any subset. `choose(n)` gives a number below n and is asked for
@@ -26,7 +26,7 @@ impl MemFs {
                     let names = names
                         .entry(Rc::as_ptr(&effect.dir))
                         .or_insert_with(|| effect.dir.borrow().durable.clone());
-                    set_name(names, &effect.name, effect.node.as_ref());
+                    effect.apply(names);
                 }
             }
         }
@@ -119,16 +119,12 @@ impl Copies {
         let copy = SharedDir::default();
         self.dirs.insert(Rc::as_ptr(dir), Rc::clone(&copy));
         let from = dir.borrow();
-        let live = from
-            .live
-            .iter()
-            .map(|(name, node)| (name.clone(), self.node(node)))
-            .collect();
-        let durable = from
-            .durable
-            .iter()
-            .map(|(name, node)| (name.clone(), self.node(node)))
-            .collect();
+        let [live, durable] = [&from.live, &from.durable].map(|names| {
+            let copies = names
+                .iter()
+                .map(|(name, node)| (name.clone(), self.node(node)));
+            copies.collect()
+        });
         *copy.borrow_mut() = DirNode { live, durable };
         copy
     }

@@ -26,9 +26,7 @@ impl ReadAt for MemFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         work::charge(work::CALL + buf.len());
         let n = self.file.borrow().read(buf, position);
-        self.state
-            .bytes_read
-            .set(self.state.bytes_read.get() + n as u64);
+        self.state.bytes_read.update(|bytes| bytes + n as u64);
         Ok(n)
     }
 

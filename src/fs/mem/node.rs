@@ -18,7 +18,7 @@ type Pages = BTreeMap<u64, Rc<Page>>;
 /// How many lengths are remembered between two syncs; enough that any of them may be what a crash leaves.
 const LENGTHS_MAX: usize = 64;
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct FileNode {
     live: Pages,
     len: u64,
@@ -53,15 +53,8 @@ impl FileNode {
     /// The same file without the mappings, for another process to find.
     pub(super) fn copy(&self) -> Self {
         Self {
-            live: self.live.clone(),
-            len: self.len,
-            durable: self.durable.clone(),
-            durable_len: self.durable_len,
-            dirty: self.dirty.clone(),
-            lost: self.lost.clone(),
-            lengths: self.lengths.clone(),
             maps: Vec::new(),
-            modified_ms: self.modified_ms,
+            ..self.clone()
         }
     }
 
@@ -106,7 +99,7 @@ impl FileNode {
             done += take;
         }
         if done > 0 {
-            self.grow(position + done as u64);
+            self.set_length(self.len.max(position + done as u64));
         }
         done
     }
@@ -121,7 +114,7 @@ impl FileNode {
         for number in missing {
             self.page_mut(number);
         }
-        self.grow(len);
+        self.set_length(self.len.max(len));
         true
     }
 
@@ -145,7 +138,7 @@ impl FileNode {
 
     pub(super) fn sync(&mut self) {
         for number in std::mem::take(&mut self.dirty) {
-            self.put_durable(number);
+            copy_page(number, &self.live, &mut self.durable);
         }
         self.durable_len = self.len;
         self.lengths.clear();
@@ -159,10 +152,7 @@ impl FileNode {
     /// Clean pages are read from the disk again.
     pub(super) fn drop_cache(&mut self) {
         for number in std::mem::take(&mut self.lost) {
-            match self.durable.get(&number) {
-                Some(page) => self.live.insert(number, Rc::clone(page)),
-                None => self.live.remove(&number),
-            };
+            copy_page(number, &self.durable, &mut self.live);
         }
         // A page that lies behind the end in part was cut there.
         cut(&mut self.live, self.len);
@@ -171,7 +161,7 @@ impl FileNode {
     pub(super) fn write_back(&mut self, choose: &mut dyn FnMut(u64) -> u64) {
         for number in std::mem::take(&mut self.dirty) {
             if choose(2) == 0 {
-                self.put_durable(number);
+                copy_page(number, &self.live, &mut self.durable);
             } else {
                 self.dirty.insert(number);
             }
@@ -187,10 +177,7 @@ impl FileNode {
         let mut pages = self.durable.clone();
         for number in &self.dirty {
             if choose(of) < keep_of {
-                match self.live.get(number) {
-                    Some(page) => pages.insert(*number, Rc::clone(page)),
-                    None => pages.remove(number),
-                };
+                copy_page(*number, &self.live, &mut pages);
             }
         }
         let mut len = self.durable_len;
@@ -231,12 +218,6 @@ impl FileNode {
         )
     }
 
-    fn grow(&mut self, end: u64) {
-        if end > self.len {
-            self.set_length(end);
-        }
-    }
-
     fn set_length(&mut self, len: u64) {
         if len == self.len {
             return;
@@ -247,13 +228,14 @@ impl FileNode {
         }
         self.lengths.push(len);
     }
+}
 
-    fn put_durable(&mut self, number: u64) {
-        match self.live.get(&number) {
-            Some(page) => self.durable.insert(number, Rc::clone(page)),
-            None => self.durable.remove(&number),
-        };
-    }
+/// Copies a page, or the hole in its place.
+fn copy_page(number: u64, from: &Pages, to: &mut Pages) {
+    match from.get(&number) {
+        Some(page) => to.insert(number, Rc::clone(page)),
+        None => to.remove(&number),
+    };
 }
 
 /// The number of the page at a position, and the place within it.
