@@ -369,7 +369,7 @@ fn a_failure_or_power_cut_during_shutdown_forgets_no_producer() {
     }
 }
 
-/// Offsets of the first batches of 3,000 producers, whose snapshot is twice as large as `spare`.
+/// Offsets of the first batches of 3,000 producers, whose snapshot is twice as large as the initial `spare`.
 fn send_first_batches(rig: &mut Rig) -> Vec<i64> {
     let now = rig.now();
     let send = |producer| {
@@ -385,7 +385,7 @@ fn send_first_batches(rig: &mut Rig) -> Vec<i64> {
 }
 
 #[test]
-fn retention_frees_a_full_disk_without_room_for_the_snapshot_and_forgets_no_producer() {
+fn retention_on_a_full_disk_forgets_no_producer_of_a_large_snapshot() {
     for stays_full in [false, true] {
         let mut rig = Rig::new(FsyncPolicy::Always);
         let configs = [("record.version", "3"), ("retention.ms", "60000")];
@@ -396,12 +396,15 @@ fn retention_frees_a_full_disk_without_room_for_the_snapshot_and_forgets_no_prod
         rig.mem
             .set_capacity(Some(if stays_full { 0 } else { used }));
         rig.later(Duration::from_mins(10));
-        assert_eq!(rig.offsets("a"), [(0, 6000, 6000)], "{stays_full}");
-        assert!(rig.mem.used_bytes() < used - 100_000, "{stays_full}");
         if stays_full {
+            let mut crashed = rig.crashed();
+            crashed.mem.set_capacity(None);
+            assert!(send_first_batches(&mut crashed) == offsets);
             rig.mem.set_capacity(None);
             rig.later(Duration::from_mins(10));
         }
+        assert_eq!(rig.offsets("a"), [(0, 6000, 6000)], "{stays_full}");
+        assert!(rig.mem.used_bytes() < used - 100_000, "{stays_full}");
         let mut rig = rig.crashed();
         assert!(send_first_batches(&mut rig) == offsets, "{stays_full}");
     }

@@ -150,7 +150,6 @@ impl<F: Fs> Log<F> {
             // The new active segment is empty, and never idle.
             return self.retire_due(now_ms);
         }
-        self.store_overdue_snapshot(&mut Vec::new());
         Ok(Retirement::Nothing)
     }
 
@@ -305,7 +304,7 @@ impl<F: Fs> Log<F> {
         let Some(Left {
             base,
             reason,
-            mut files,
+            files,
         }) = left
         else {
             return Ok(Retirement::Waiting);
@@ -314,7 +313,6 @@ impl<F: Fs> Log<F> {
         self.earliest = self.earliest.max(next_base);
         let Forgotten { bytes, in_use, .. } = self.forget_segment(base);
         self.producers.transactions.raise_floor(next_base);
-        self.store_overdue_snapshot(&mut files);
         log::info!(
             "{} retired: segment={base} bytes={bytes} earliest={} reason=\"{reason}\"",
             self.label(),

@@ -45,6 +45,7 @@ pub struct Checkpoints<F: Fs> {
     recovery: RefCell<Table>,
     start: RefCell<Table>,
     has_spare: Cell<bool>,
+    spare_bytes: Cell<u64>,
     /// Whether the file system can only be read.
     is_read_only: Cell<bool>,
     /// The directory durably has at least this format.
@@ -68,6 +69,7 @@ impl<F: Fs> Checkpoints<F> {
             recovery,
             start,
             has_spare: Cell::new(false),
+            spare_bytes: Cell::new(SPARE_BYTES),
             is_read_only: Cell::new(false),
             durable_format: Cell::new(0),
             is_format_doubtful: Cell::new(false),
@@ -438,11 +440,21 @@ impl<F: Fs> Checkpoints<F> {
             .open(&path, OpenMode::CreateOrKeep)
             .map_err(Error::io("creation", &path))?;
         spare
-            .allocate(SPARE_BYTES)
+            .allocate(self.spare_bytes.get())
             .map_err(Error::io("allocation", &path))?;
         // Not synced: a spare that a power cut takes is made again by the next start.
         self.has_spare.set(true);
         Ok(())
+    }
+
+    /// Makes `spare` large enough for a file of about this size. If that fails, no further append is accepted until it succeeds.
+    pub(in crate::storage) fn grow_spare(&self, bytes: u64) {
+        if bytes + SPARE_BYTES / 2 > self.spare_bytes.get() {
+            self.spare_bytes.set(bytes + SPARE_BYTES);
+            if self.has_spare.replace(false) {
+                drop(self.ensure_spare());
+            }
+        }
     }
 
     /// Removes what an interrupted replacement left.

@@ -2,7 +2,7 @@
 //!
 //! Its text is taken after a roll, every 64 MiB, when the broker requests it, and at an orderly stop, and written beside the event loop once the log is durable up to the offset that it
 //! names. So a crash leaves no file that knows more than the log, and the start has at most the log behind that offset to read. Retention removes a segment
-//! only once the file knows its producers, unless the file needs the space of that segment.
+//! only once the file knows its producers.
 
 #![forbid(unsafe_code)]
 
@@ -28,7 +28,7 @@ const INTERVAL_BYTES: u64 = 64 << 20;
 const REPLAY_BYTES_MIN: u64 = if cfg!(test) { 1 << 10 } else { 128 << 10 };
 
 /// About the longest line of a producer.
-const PRODUCER_BYTES: u64 = 384;
+pub(super) const PRODUCER_BYTES: u64 = 384;
 
 /// The text of the file, and the transaction indexes whose checksums it holds.
 #[derive(Debug)]
@@ -210,7 +210,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Repeats a failed write for retention, and returns whether the segments below `below` may be deleted. On a full disk it makes room first. It
-    /// blocks, so that no append can take that room. If that is not enough, the segment must go first: see [`Log::store_overdue_snapshot`].
+    /// blocks, so that no append can take that room.
     fn retry_snapshot(&mut self, below: i64) -> bool {
         if self.producers.is_empty() {
             return true;
@@ -224,31 +224,13 @@ impl<F: Fs> Log<F> {
             let freed = self.context.checkpoints.remove_spare();
             written = freed.and_then(|()| self.write_snapshot());
         }
-        match written {
-            Err(error) if !error.is_disk_full() => {
-                log::error!(
-                    "retention of {} waits for its producer snapshot: {error}",
-                    self.label()
-                );
-                false
-            }
-            _ => true,
+        if let Err(error) = &written {
+            log::error!(
+                "retention of {} waits for its producer snapshot: {error}",
+                self.label()
+            );
         }
-    }
-
-    /// Writes the snapshot if retention had to delete a segment that it does not cover. Until then a crash forgets that segment's producers, so this
-    /// blocks, and removes the segment's `files` without their delay to get their space.
-    pub(in crate::storage) fn store_overdue_snapshot(&mut self, files: &mut Vec<PathBuf>) {
-        let is_overdue = self.snapshots.has_failed && self.snapshots.stored < self.first_base();
-        if !is_overdue || self.producers.is_empty() {
-            return;
-        }
-        files.retain(|path| self.context.fs.remove_file(path).is_err());
-        let is_durable = self.buffer.is_empty() && self.sync_written().is_ok();
-        if !is_durable || self.write_snapshot().is_err() {
-            // The next sync tries again, and so does each retention pass.
-            self.snapshots.is_due = true;
-        }
+        written.is_ok()
     }
 
     /// Writes a snapshot at once. The whole log is durable.
