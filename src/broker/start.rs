@@ -106,7 +106,8 @@ impl<F: Fs> Broker<F> {
         let mut unserved = loaded.unserved.iter();
         unserved.try_for_each(|(topic, error)| store.leave_unserved(topic, error))?;
         store.unserved.extend(loaded.unread);
-        store.mark_damaged(&loaded.lost, replayed);
+        store.mark_damaged(&loaded.lost, &replayed);
+        store.durability.journal_due = replayed.needs_space.then_some(started.mono);
         store.begin_leader_epoch(started.wall_ms).map_err(words)?;
         store.after_open(is_clean, clock.now());
         Ok(Self::load(store, groups, security, is_clean, clock))

@@ -283,10 +283,8 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
         let _ = writeln!(report.text, "{}", journal::DAMAGED);
     }
     if let Some(failures) = replayed.kept {
-        let cause = failures
-            .values()
-            .next()
-            .map_or("the journal cannot be removed", String::as_str);
+        let cause = failures.values().next().map(ToString::to_string);
+        let cause = cause.as_deref().unwrap_or("the journal cannot be removed");
         return Err(Error::io("repair", root)(io::Error::other(format!(
             "{cause}; {}",
             journal::REMEDY

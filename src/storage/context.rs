@@ -2,7 +2,8 @@
 
 #![forbid(unsafe_code)]
 
-use std::cell::{Cell, OnceCell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
@@ -68,7 +69,8 @@ pub struct LogContext<F: Fs> {
     new_dirs: RefCell<Option<Vec<PathBuf>>>,
     syncs_at_once: Cell<bool>,
     /// The result of replaying the journal.
-    replayed: OnceCell<Replayed>,
+    replayed: RefCell<Replayed>,
+    has_replayed: Cell<bool>,
 }
 
 impl<F: Fs> LogContext<F> {
@@ -97,7 +99,8 @@ impl<F: Fs> LogContext<F> {
             next_log_id: Cell::new(0),
             new_dirs: RefCell::default(),
             syncs_at_once: Cell::new(false),
-            replayed: OnceCell::new(),
+            replayed: RefCell::default(),
+            has_replayed: Cell::new(false),
         }
     }
 
@@ -108,19 +111,37 @@ impl<F: Fs> LogContext<F> {
     }
 
     /// Runs [`journal::recover`] once, before the first log is opened.
-    pub(crate) fn replay_journal(&self, root: &Path) -> Result<&Replayed, Error> {
-        if let Some(replayed) = self.replayed.get() {
-            return Ok(replayed);
+    pub(crate) fn replay_journal(&self, root: &Path) -> Result<Ref<'_, Replayed>, Error> {
+        if !self.has_replayed.get() {
+            self.replayed
+                .replace(journal::recover(&self.fs, root, &self.checkpoints)?);
+            self.has_replayed.set(true);
         }
-        let replayed = journal::recover(&self.fs, root, &self.checkpoints)?;
-        Ok(self.replayed.get_or_init(|| replayed))
+        Ok(self.replayed.borrow())
+    }
+
+    /// Repeats the part of [`Self::replay_journal`] that found the disk full.
+    pub(crate) fn retry_replay(&self, root: &Path) -> Ref<'_, Replayed> {
+        if self.replayed.borrow().needs_space {
+            (self.replayed.borrow_mut()).retry(&self.fs, root, &self.checkpoints);
+        }
+        self.replayed.borrow()
+    }
+
+    /// Fails if a partition lacks journaled records: its log would assign their offsets again.
+    pub(super) fn check_replayed(&self, topic: &str, partition: u32) -> io::Result<()> {
+        let replayed = self.replayed.borrow();
+        let failures = replayed.kept.as_ref();
+        match failures.and_then(|failures| failures.get(&(topic.to_owned(), partition))) {
+            Some(cause) if !self.checkpoints.is_read_only() => Err(cause.to_io()),
+            _ => Ok(()),
+        }
     }
 
     /// The offset up to which startup replayed the journal into a partition; 0 if it did not.
     pub(super) fn replayed_end(&self, topic: &str, partition: u32) -> i64 {
-        let replayed = self.replayed.get();
-        let end = replayed.and_then(|replayed| replayed.ends.get(&(topic.to_owned(), partition)));
-        end.copied().unwrap_or(0)
+        let ends = &self.replayed.borrow().ends;
+        *ends.get(&(topic.to_owned(), partition)).unwrap_or(&0)
     }
 
     pub(super) fn syncs_at_once(&self) -> bool {

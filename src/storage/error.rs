@@ -124,6 +124,14 @@ impl Error {
         matches!(self, Self::Io { source, .. } if source.kind() == io::ErrorKind::NotFound)
     }
 
+    /// The same message and kind as an I/O error.
+    pub(super) fn to_io(&self) -> io::Error {
+        match self {
+            Self::Io { source, .. } => io::Error::new(source.kind(), self.to_string()),
+            _ => io::Error::other(self.to_string()),
+        }
+    }
+
     /// Whether the file system was full.
     #[must_use]
     pub fn is_disk_full(&self) -> bool {

@@ -134,17 +134,46 @@ fn no_disk_error_loses_an_acknowledged_record() {
 }
 
 #[test]
-fn a_startup_that_cannot_replay_keeps_the_journal_and_reuses_no_offset() {
+fn a_replay_that_found_the_disk_full_is_completed_when_there_is_room() {
     let mut rig = rig_with_journal(&[]);
     put_all(&mut rig, "x");
     let mem = rig.mem.crash(&mut |_| 0);
     mem.set_capacity(Some(0));
     let mut full = Rig::start(mem, rig.settings.clone()).unwrap();
-    full.mem.set_capacity(None);
     full.later(INTERVAL);
     assert!(put_all(&mut full, "y").is_empty());
-    assert_eq!(full.put("start", "served"), (0, 1));
-    assert_eq!(full.restarted().values("a/0"), ["x"]);
+    assert!(has_journal(&full));
+    full.mem.set_capacity(None);
+    full.later(INTERVAL);
+    full.later(INTERVAL);
+    full.later(INTERVAL);
+    assert!(!has_journal(&full));
+    assert_eq!(put_all(&mut full, "y").len(), 3);
+    assert_eq!(full.crashed().values("a/0"), ["x", "y"]);
+}
+
+#[test]
+fn journaled_records_survive_a_kill_and_a_startup_in_which_the_disk_is_full_for_a_while() {
+    for (at, failures) in (0..60).flat_map(|at| [(at, 1), (at, 2), (at, 3), (at, 8)]) {
+        let mut rig = rig_with_journal(&[]);
+        put_all(&mut rig, "x");
+        let changes = std::cell::Cell::new(0);
+        let fs = FaultFs::with_hook(rig.mem.kill(), move |operation| {
+            changes.update(|count| count + u32::from(!operation.is_read()));
+            let is_full = !operation.is_read() && (at..at + failures).contains(&changes.get());
+            is_full.then_some(FaultKind::NoSpace)
+        });
+        fs.inner().ignore_sync_all();
+        let Ok(mut rig) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
+            continue;
+        };
+        for _ in 0..20 {
+            rig.later(INTERVAL);
+        }
+        for target in ["a/0", "a/1", "a/2"] {
+            assert_eq!(rig.values(target), ["x"], "{failures} from {at}");
+        }
+    }
 }
 
 #[test]

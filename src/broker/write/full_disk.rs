@@ -12,7 +12,7 @@ use crate::fs::Fs;
 use crate::storage::{Error, FsyncPolicy};
 
 /// Interval between tries.
-const RETRY: Duration = Duration::from_secs(1);
+pub(super) const RETRY: Duration = Duration::from_secs(1);
 
 impl<F: Fs> Store<F> {
     /// Has the next tick after a pause try whether there is room.

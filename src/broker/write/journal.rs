@@ -43,7 +43,7 @@ enum State<F: Fs> {
     Open(Journal<F>),
     /// The files could not be replayed or removed at this time.
     Closing(Duration),
-    /// The files of an earlier process stay for the next startup.
+    /// The files of an earlier process stay until a full disk has room, or else for the next startup.
     Kept,
 }
 
@@ -150,11 +150,27 @@ impl<F: Fs> Store<F> {
         self.durability.journal_due = Some(now + POLL_INTERVAL);
         let result = match self.journal.state {
             State::Open(_) => self.advance_checkpoint(now).map_err(io::Error::other),
+            State::Kept => return self.retry_replay(now),
             _ => self.advance_creation(),
         };
         if let Err(error) = result {
             self.suspend_journal(&error, now);
         }
+    }
+
+    /// Completes the replay of startup once the disk has room. The offline logs that wait for it then reopen by themselves.
+    fn retry_replay(&mut self, now: Duration) {
+        if self.backup.paused_until().is_none() {
+            let replayed = self.context.retry_replay(&self.settings.data_dir);
+            if replayed.kept.is_none() {
+                self.journal.state = State::Absent(0);
+            }
+            if !replayed.needs_space {
+                self.durability.journal_due = None;
+                return;
+            }
+        }
+        self.durability.journal_due = Some(now + super::full_disk::RETRY);
     }
 
     fn advance_creation(&mut self) -> io::Result<()> {
@@ -269,8 +285,11 @@ impl<F: Fs> Store<F> {
 
     /// Makes every segment complete on disk, and removes the journal that this process wrote.
     pub(in crate::broker) fn close_journal(&mut self, now: Duration) -> Result<(), Error> {
+        if self.journal.is_kept() {
+            return Ok(());
+        }
         (self.durability.journal_due, self.journal.not_before) = (None, now + RETRY_INTERVAL);
-        if matches!(self.journal.state, State::Absent(_) | State::Kept) {
+        if matches!(self.journal.state, State::Absent(_)) {
             return Ok(());
         }
         self.journal.state = State::Closing(now);

@@ -9,7 +9,6 @@ use std::path::Path;
 use crate::fs::{DirEntry, Fs, move_directory_aside};
 
 use super::replace;
-use crate::storage::Error;
 use crate::storage::names::{
     FileKind, NOT_A_SEGMENT, entry_kind, is_in_the_way, replaces_segment, txn_index_base,
 };
@@ -50,7 +49,7 @@ impl Listing {
         }
         let is_manifest = |entry: &DirEntry| matches!(entry_kind(entry), FileKind::Replace(_));
         if entries.iter().any(is_manifest) {
-            replace::finish_all(fs, dir).map_err(|error| as_io(&error))?;
+            replace::finish_all(fs, dir).map_err(|error| error.to_io())?;
             entries = fs.read_dir(dir)?;
         }
         listing.has_strange_manifest = entries.iter().any(is_manifest);
@@ -98,7 +97,7 @@ impl Listing {
             entries => entries?,
         };
         check_segments(&entries)?;
-        replace::check_whole(fs, dir).map_err(|error| as_io(&error))?;
+        replace::check_whole(fs, dir).map_err(|error| error.to_io())?;
         for entry in entries {
             listing.note(&entry);
         }
@@ -131,13 +130,6 @@ fn check_segments(entries: &[DirEntry]) -> io::Result<()> {
             entry.name.display()
         ))),
         None => Ok(()),
-    }
-}
-
-fn as_io(error: &Error) -> io::Error {
-    match error {
-        Error::Io { source, .. } => io::Error::new(source.kind(), error.to_string()),
-        _ => io::Error::other(error.to_string()),
     }
 }
 

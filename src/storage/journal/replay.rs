@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::fs::{File, Fs, OpenMode, ReadAt, read_file};
+use crate::fs::{File, Fs, OpenMode, ReadAt, is_read_only, read_file};
 use crate::storage::Error;
 use crate::storage::data_dir::{
     Checkpoints, Found, JOURNAL, PROPERTIES, TOPICS, TopicUuid, derived_id, is_topic_name,
@@ -16,7 +16,7 @@ use super::entry::{Entry, Salt, entries, find_salt};
 use super::files::{FILE_BYTES, remove};
 
 /// The partitions that may lack acknowledged records because their replay failed, with the cause.
-type Failures = BTreeMap<(String, u32), String>;
+type Failures = BTreeMap<(String, u32), Error>;
 
 /// What to do about a journal that cannot be replayed.
 pub(crate) const REMEDY: &str =
@@ -33,6 +33,8 @@ type Partitions = BTreeSet<(String, u32)>;
 pub(crate) struct Replayed {
     /// `Some` if the journal has to stay.
     pub(crate) kept: Option<Failures>,
+    /// Whether a full disk is among the reasons for that, so that [`Self::retry`] may succeed.
+    pub(crate) needs_space: bool,
     /// If synced entries are damaged, the partitions that have an entry after them. Their own logs show what they lost.
     pub(crate) after_damage: Option<Partitions>,
     /// The end offset of each partition's replayed entries.
@@ -44,6 +46,53 @@ impl Replayed {
     pub(crate) fn may_have_lost(&self, topic: &str, partition: u32) -> bool {
         let after = self.after_damage.as_ref();
         after.is_some_and(|after| !after.contains(&(topic.to_owned(), partition)))
+    }
+
+    /// Replays the partitions that found the disk full, whose logs are not open, and removes the journal if no other needs it.
+    pub(crate) fn retry<F: Fs>(&mut self, fs: &F, root: &Path, checkpoints: &Checkpoints<F>) {
+        let Ok(contents) = Contents::read(fs, root) else {
+            return;
+        };
+        let (full, others): (Failures, _) =
+            (self.kept.take().into_iter().flatten()).partition(|(_, error)| error.is_disk_full());
+        let partitions = contents.partitions(checkpoints);
+        let failed = partitions.filter(|redo| full.contains_key(&redo.name()));
+        // Startup has logged why the journal stays.
+        drop(self.apply(&contents, failed, others, checkpoints));
+    }
+
+    /// Fails if every partition is complete, but the journal cannot be removed.
+    fn apply<'a, F: Fs + 'a>(
+        &mut self,
+        contents: &Contents<'_, F>,
+        partitions: impl Iterator<Item = Redo<'a, F>>,
+        mut failures: Failures,
+        checkpoints: &Checkpoints<F>,
+    ) -> Result<(), Error> {
+        for redo in partitions {
+            match redo.apply_at_startup(checkpoints) {
+                Ok(None) => {}
+                Ok(Some(end)) => {
+                    self.ends.insert(redo.name(), end);
+                    // Recovery reports what is missing below the recovery point, and does not reuse those offsets.
+                    if contents.has_damage {
+                        checkpoints.set_recovery_point(redo.topic, redo.partition, end);
+                    }
+                }
+                Err(error) => drop(failures.insert(redo.name(), error)),
+            }
+        }
+        if !failures.is_empty() {
+            self.needs_space = failures.values().any(Error::is_disk_full);
+            self.kept = Some(failures);
+            return Ok(());
+        }
+        let removed = checkpoints
+            .write_recovery_point()
+            .and_then(|()| remove(contents.fs, contents.root));
+        self.needs_space = removed.as_ref().is_err_and(Error::is_disk_full);
+        self.kept = removed.is_err().then_some(failures);
+        removed
     }
 }
 
@@ -76,48 +125,23 @@ pub(crate) fn recover<F: Fs>(
     if contents.files.is_empty() {
         return Ok(Replayed::default());
     }
-    let after_damage = contents.after_synced_damage();
-    if after_damage.is_some() {
+    let mut replayed = Replayed {
+        after_damage: contents.after_synced_damage(),
+        ..Replayed::default()
+    };
+    if replayed.after_damage.is_some() {
         log::error!("{DAMAGED}");
     }
-    let mut kept: Option<Failures> = None;
-    let mut ends = BTreeMap::new();
-    for redo in contents.partitions(checkpoints) {
-        let applied = redo.apply_at_startup(checkpoints).map(|end| {
-            ends.extend(end.map(|end| ((redo.topic.to_owned(), redo.partition), end)));
-            // Recovery reports what is missing below the recovery point, and does not reuse those offsets.
-            if let Some(end) = end.filter(|_| contents.has_damage) {
-                checkpoints.set_recovery_point(redo.topic, redo.partition, end);
-            }
-        });
-        if let Err(error) = applied {
-            let failures = kept.get_or_insert_default();
-            // After a kill the segment lacks nothing, so a full or read-only disk can still serve it.
-            if redo.is_needed(true).unwrap_or(true) {
-                log::error!(
-                    "{}/{} lacks records until the journal is replayed: {error}; {REMEDY}",
-                    redo.topic,
-                    redo.partition
-                );
-                failures.insert((redo.topic.to_owned(), redo.partition), error.to_string());
-            } else {
-                log::warn!("the journal stays until the next startup: {error}");
-            }
-        }
+    let partitions = contents.partitions(checkpoints);
+    if let Err(error) = replayed.apply(&contents, partitions, Failures::new(), checkpoints) {
+        log::warn!("the journal cannot be removed: {error}");
     }
-    if kept.is_none()
-        && let Err(error) = checkpoints
-            .write_recovery_point()
-            .and_then(|()| remove(fs, root))
-    {
-        log::warn!("the journal stays until the next startup: {error}");
-        kept = Some(Failures::new());
+    for ((topic, partition), error) in replayed.kept.iter().flatten() {
+        log::error!(
+            "{topic}/{partition} lacks records until the journal is replayed: {error}; {REMEDY}"
+        );
     }
-    Ok(Replayed {
-        kept,
-        after_damage,
-        ends,
-    })
+    Ok(replayed)
 }
 
 impl<'a, F: Fs> Contents<'a, F> {
@@ -233,12 +257,20 @@ impl<'a, F: Fs> Contents<'a, F> {
 }
 
 impl<F: Fs> Redo<'_, F> {
+    fn name(&self) -> (String, u32) {
+        (self.topic.to_owned(), self.partition)
+    }
+
     /// [`Self::apply`] for the topic that `topics/` names.
     fn apply_at_startup(&self, checkpoints: &Checkpoints<F>) -> Result<Option<i64>, Error> {
         let (fs, topics) = (self.contents.fs, self.contents.root.join(TOPICS));
         let found = self.topic_id();
         if let Some(topic_id) = found.map_err(Error::io("journal replay", &self.dir()))? {
-            return self.apply(topic_id);
+            return match self.apply(topic_id) {
+                // After a kill the segment lacks nothing, so a disk that refuses writes can still serve it.
+                Err(_) if !self.is_needed(true).unwrap_or(true) => Ok(None),
+                applied => applied,
+            };
         }
         // After a failed deletion only the page cache may say "deleted", and a power cut would bring the topic back.
         let path = topics.join(self.topic);
@@ -266,16 +298,19 @@ impl<F: Fs> Redo<'_, F> {
         applied.map_err(Error::io("journal replay", &self.dir()))
     }
 
-    /// Whether [`Self::apply`] would change the segment.
-    pub(crate) fn is_needed(&self, drops_cache: bool) -> io::Result<bool> {
+    /// Whether [`Self::apply`] would change the segment. With `on_disk`, bytes that only the page cache has do not count.
+    pub(crate) fn is_needed(&self, on_disk: bool) -> io::Result<bool> {
         let Some(topic_id) = self.topic_id()? else {
             return Ok(false);
         };
         let Some((file, entries)) = self.open(topic_id, OpenMode::Read)? else {
             return Ok(false);
         };
-        if drops_cache {
-            file.drop_cache();
+        if on_disk {
+            match file.sync_data() {
+                Err(error) if !is_read_only(&error) => return Err(error),
+                _ => file.drop_cache(),
+            }
         }
         for entry in entries {
             let mut stored = vec![0; entry.data.len()];

@@ -39,13 +39,7 @@ impl<F: Fs> Log<F> {
         now_ms: i64,
     ) -> Result<(Self, OpenReport), Error> {
         let dir = data_dir.join(format!("{topic}-{partition}"));
-        // A log that lacks journaled records would assign their offsets again.
-        if let Some(failures) = &context.replay_journal(data_dir)?.kept
-            && let Some(cause) = failures.get(&(topic.to_owned(), partition))
-            && !context.checkpoints.is_read_only()
-        {
-            return Err(Error::io("recovery", &dir)(io::Error::other(cause.clone())));
-        }
+        drop(context.replay_journal(data_dir)?);
         let opening = |is_unwritable| Opening {
             is_synced: context.syncs_at_once()
                 && context.fs.is_synced_with(&dir, data_dir).unwrap_or(false),
@@ -237,6 +231,8 @@ impl<'o, F: Fs> Opening<'o, F> {
         is_clean: bool,
         reopened_at: Option<i64>,
     ) -> Result<(Log<F>, OpenReport), Error> {
+        let replayed = context.check_replayed(self.topic, self.partition);
+        replayed.map_err(Error::io("recovery", &self.dir))?;
         let mut listing = Listing::take(&context.fs, &self.dir, self.health.is_unwritable)
             .map_err(Error::io("read", &self.dir))?;
         self.written_ms = std::mem::take(&mut listing.written_ms);
