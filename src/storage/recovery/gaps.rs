@@ -10,10 +10,10 @@ use std::io;
 use std::ops::Range;
 
 use crate::fs::{File, Fs, OpenMode};
-use crate::storage::FsyncPolicy;
 use crate::storage::data_dir::cleaned::Cleaned;
 use crate::storage::data_dir::torn::quarantine;
 use crate::storage::names::segment_file;
+use crate::storage::{Error, FsyncPolicy};
 
 use super::Opening;
 use super::scan::Scanned;
@@ -79,13 +79,14 @@ impl<F: Fs> Opening<'_, F> {
     }
 
     /// Reads the file `cleaned` and updates it with this recovery's findings. `lost` is the length of the last segment if synced records are
-    /// missing after it. `logs` has the length of each segment, and gets that of the truncated ones.
+    /// missing after it. `logs` has the length of each segment, and gets that of the truncated ones. Fails if a new gap cannot be
+    /// recorded: once the recovery point has passed it, it could not be told from damage or from compaction.
     pub(super) fn record_gaps(
         &mut self,
         logs: &mut BTreeMap<i64, u64>,
         (last_base, lost): (i64, Option<u64>),
         log_end: i64,
-    ) -> Cleaned {
+    ) -> Result<Cleaned, Error> {
         let mut cleaned = self.believed_cleaned(log_end);
         let stored = cleaned.clone();
         let mut sealed = logs.clone();
@@ -101,9 +102,10 @@ impl<F: Fs> Opening<'_, F> {
         if let Some(length) = lost {
             cleaned.note_lost(last_base, length);
         }
+        let has_gaps = lost.is_some() || !self.short.is_empty();
         self.note_short_segments(&mut cleaned);
         if self.health.is_read_only {
-            return cleaned;
+            return Ok(cleaned);
         }
         for (base, length) in sealed {
             if !cleaned.has_torn_end(base) {
@@ -123,9 +125,12 @@ impl<F: Fs> Opening<'_, F> {
         if cleaned != stored
             && let Err(error) = cleaned.write_recovered(fs, checkpoints, &self.dir)
         {
-            log::warn!("the lost offsets could not be recorded: {error}");
+            if has_gaps {
+                return Err(error);
+            }
+            log::warn!("{}: {error}", self.label());
         }
-        cleaned
+        Ok(cleaned)
     }
 
     fn note_short_segments(&mut self, cleaned: &mut Cleaned) {

@@ -431,7 +431,7 @@ impl<F: Fs> Opening<'_, F> {
             .last()
             .is_some_and(|short| short.base == active_base);
         let gap = (next_offset > last.end && !is_short).then_some(last.active.written.bytes);
-        let cleaned = self.record_gaps(&mut listing.logs, (active_base, gap), next_offset);
+        let cleaned = self.record_gaps(&mut listing.logs, (active_base, gap), next_offset)?;
         let append_times = self.append_times(&listing.logs);
         let sealed = listing.logs.into_iter();
         let sealed = sealed.filter(|(base, _)| *base != active_base);
