@@ -239,6 +239,26 @@ impl<F: Fs> Broker<F> {
         self.store.state_error().is_some()
     }
 
+    /// What is still out of service after a disk fault.
+    #[cfg(test)]
+    pub(crate) fn outage(&self) -> Option<String> {
+        let store = &self.store;
+        let mut logs = store.partitions.iter().map(|partition| &partition.log);
+        let error = logs
+            .find(|log| log.is_read_only())
+            .map(|log| format!("{}", log.refusal()));
+        let state = store.state_error().map(|error| format!("{error:?}"));
+        let unserved = store.unserved.values().next().cloned();
+        let journal = store
+            .journal
+            .is_kept()
+            .then(|| "the journal is kept".to_owned());
+        let failed = store.durability.failed.iter();
+        let mut failed = failed.filter(|error| error.code == crate::api::ErrorCode::DiskFull);
+        let failed = failed.next().map(|error| format!("SYNC fails: {error}"));
+        error.or(unserved).or(state).or(journal).or(failed)
+    }
+
     #[cfg(test)]
     pub(crate) fn use_small_journal(&mut self, bytes: usize) {
         self.store.use_small_journal(bytes);

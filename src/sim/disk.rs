@@ -48,6 +48,8 @@ pub(super) struct Disk {
     /// A file that the broker misses until the faults end.
     pub(super) hidden_file: Option<HiddenFile>,
     pub(super) has_failed: bool,
+    /// This process has met a fault other than a full disk, which may need a restart.
+    pub(super) is_broken: bool,
     /// [`Self::has_failed`] was true for an earlier process.
     pub(super) had_failed: bool,
     /// A power cut or failed sync has happened since the last start without a fault.
@@ -91,6 +93,8 @@ impl Sim {
         self.sometimes("failed read", operation.is_read());
         if !matches!(kind, FaultKind::Short(_)) {
             self.disk.borrow_mut().has_failed = true;
+            self.disk.borrow_mut().is_broken |=
+                !matches!(kind, FaultKind::NoSpace | FaultKind::NoSpaceAtSync);
             if self.sometimes("failed sync", operation == Operation::Sync) {
                 self.allow_loss();
             }

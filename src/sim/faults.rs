@@ -207,6 +207,7 @@ fn fill_disk(Machine { sim, fs, .. }: &mut Machine) {
 fn turn_read_only(Machine { sim, fs, .. }: &mut Machine) {
     sim.trace(format_args!("FAULT the disk turns read-only"));
     sim.disk.borrow_mut().has_failed = true;
+    sim.disk.borrow_mut().is_broken = true;
     sim.allow_loss();
     fs.arm(Fault {
         at: sim.random(1..10),

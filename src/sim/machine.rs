@@ -21,6 +21,9 @@ const FINISH_STEPS_MAX: Step = 30_000;
 /// The longest step, so that conditions without a deadline are evaluated soon.
 const IDLE_STEP_MS: i64 = 500;
 
+/// The longest time from the end of a full disk until everything works again.
+const OUTAGE_MS_MAX: i64 = 20_000;
+
 pub(super) struct Machine {
     pub(super) sim: Sim,
     pub(super) server: Option<Server<FaultFs<MemFs>, ServerEnd>>,
@@ -104,6 +107,7 @@ impl Machine {
         let misses_file = sim.disk.borrow().hidden_file.is_some();
         let had_failed = std::mem::replace(&mut sim.disk.borrow_mut().has_failed, misses_file);
         sim.disk.borrow_mut().had_failed |= had_failed;
+        sim.disk.borrow_mut().is_broken = misses_file;
         let journal = sim.settings.borrow().data_dir.join("journal.0");
         sim.sometimes(
             "start with a journal",
@@ -237,6 +241,28 @@ impl Machine {
         let is_finished = self.run_for(FINISH_STEPS_MAX);
         let names: Vec<_> = self.tasks.iter().map(|(name, _)| name).collect();
         assert!(is_finished, "clients are stuck without faults: {names:?}");
+    }
+
+    /// Gives a full disk room. Unless it had other faults, the broker must return to full service without a restart.
+    pub(super) fn await_service(&mut self) {
+        let sim = self.sim.clone();
+        sim.disk.borrow_mut().end_faults();
+        if !sim.up.get() || !sim.disk_has_failed() || sim.disk.borrow().is_broken {
+            return;
+        }
+        self.fs.inner().set_capacity(None);
+        let deadline = sim.time() + OUTAGE_MS_MAX;
+        while let Some(outage) = self
+            .server
+            .as_ref()
+            .and_then(|server| server.broker.outage())
+        {
+            assert!(
+                sim.time() < deadline,
+                "{sim:?}: the disk has room, but {outage}"
+            );
+            self.step();
+        }
     }
 
     /// Ends all faults, restarts the broker, and runs clients and checks to their end.

@@ -70,6 +70,7 @@ fn run_seed(seed: u64, workloads: impl FnOnce(&Sim)) -> Report {
         faults.inject(&mut machine);
         machine.step();
     }
+    machine.await_service();
     machine.finish()
 }
 

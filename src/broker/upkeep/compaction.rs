@@ -87,7 +87,7 @@ impl<F: Fs> Cleaner<F> {
         }
     }
 
-    /// The partition's configs changed: whatever kept it from being cleaned is forgotten.
+    /// The partition's configs changed, or its log was reopened: whatever kept it from being cleaned is forgotten.
     pub(in crate::broker) fn release(&mut self, key: PartitionKey) {
         self.quarantined.remove(&key);
         self.starved.remove(&key);

@@ -196,7 +196,7 @@ impl<F: Fs> Store<F> {
             return answer;
         };
         let good_below = partition.log.written_offset();
-        let has_failed = partition.log.has_failed() && !partition.log.is_full();
+        let (is_full, has_failed) = (partition.log.is_full(), partition.log.has_failed());
         let failure = Failure {
             good_below,
             error: answer,
@@ -206,7 +206,9 @@ impl<F: Fs> Store<F> {
             .get_or_insert_with(|| Box::new(failure))
             .error
             .clone();
-        if has_failed {
+        if is_full {
+            self.schedule_reopening(key);
+        } else if has_failed {
             let (topic, number) = self.place(key);
             let lost = errors::of_sync(error, topic, number);
             self.durability.failed.get_or_insert(lost);

@@ -54,6 +54,7 @@ impl<F: Fs> Store<F> {
                 if let Some(error) = offline {
                     self.bring_online(key, &errors::of_system(&error));
                 }
+                self.cleaner.release(key);
                 self.note_moved(key, now.mono);
                 self.waiters.wake(key);
             }

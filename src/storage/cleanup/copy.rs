@@ -207,8 +207,7 @@ impl<F: Fs> Log<F> {
             return waited.ok().map(|()| self.replaced(merge));
         }
         if let Err(error) = self.renames.withdraw(&self.context.fs, &self.dir) {
-            let words = io::Error::other(error.to_string());
-            self.turn_read_only("roll back a segment replacement", &words);
+            self.turn_read_only("roll back a segment replacement", &error.to_io());
             return None;
         }
         for suffix in SEGMENT_SUFFIXES {

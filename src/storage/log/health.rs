@@ -29,7 +29,7 @@ pub(in crate::storage) enum Obstacle {
 pub(in crate::storage) struct Health {
     /// No appends until a restart: the disk may not hold what was written.
     pub(in crate::storage) is_read_only: bool,
-    /// It is read-only because a sync found the disk full, and may take appends again without a restart.
+    /// It is read-only because a sync or a rollback found the disk full, and may take appends again without a restart.
     pub(in crate::storage) is_full: bool,
     /// It is read-only because its file system is: what is there can be read, and nothing of it waits for the disk.
     pub(in crate::storage) is_unwritable: bool,
@@ -53,10 +53,10 @@ impl Health {
         }
     }
 
-    /// A sync failed: no append is taken.
-    pub(in crate::storage) fn note_failed_sync(&mut self, error: &io::Error) {
+    /// A sync or a rollback failed: no append is taken.
+    pub(in crate::storage) fn note_failure(&mut self, error: &io::Error) {
+        self.is_full = is_disk_full(error) && (self.is_full || !self.is_read_only);
         self.is_read_only = true;
-        self.is_full = is_disk_full(error);
     }
 
     /// Takes note of damage that a reader met. Returns whether the broker's log should name it.

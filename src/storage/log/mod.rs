@@ -268,7 +268,7 @@ impl<F: Fs> Log<F> {
         if self.health.is_read_only {
             return self.refusal();
         }
-        self.fail_sync("syncfs", error);
+        self.turn_read_only("syncfs", error);
         let source = std::io::Error::new(error.kind(), error.to_string());
         Error::io("syncfs", &self.dir)(source)
     }
@@ -293,7 +293,7 @@ impl<F: Fs> Log<F> {
 
     pub(super) fn synced(&mut self, result: std::io::Result<()>) -> Result<(), Error> {
         result.map_err(|source| {
-            self.fail_sync("fdatasync", &source);
+            self.turn_read_only("fdatasync", &source);
             let path = segment_file(&self.dir, self.active.base, "log");
             Error::Io {
                 operation: "fdatasync",
@@ -303,10 +303,16 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    pub(super) fn fail_sync(&mut self, operation: &str, error: &std::io::Error) {
-        self.health.note_failed_sync(error);
+    /// The files may differ from what the log knows of them. It takes no appends until it is reopened.
+    pub(super) fn turn_read_only(&mut self, operation: &str, error: &std::io::Error) {
+        self.health.note_failure(error);
+        let until = if self.health.is_full {
+            "the disk has room"
+        } else {
+            "a restart"
+        };
         log::error!(
-            "{} refuses appends: {operation} failed: {error}",
+            "{} refuses appends until {until}: {operation} failed: {error}",
             self.label()
         );
     }
@@ -325,15 +331,6 @@ impl<F: Fs> Log<F> {
             return Error::ReadOnly;
         }
         Error::io("fdatasync", &path)(std::io::ErrorKind::StorageFull.into())
-    }
-
-    pub(super) fn turn_read_only(&mut self, operation: &str, error: &std::io::Error) {
-        // Reopening the log after a full disk would serve the records that a failed rollback has left.
-        (self.health.is_read_only, self.health.is_full) = (true, false);
-        log::error!(
-            "{} is read-only until a restart: {operation} failed: {error}",
-            self.label()
-        );
     }
 
     /// Lets readers see what is written (and, under `always`, durable). The loop calls it after the flush of a turn.

@@ -310,8 +310,7 @@ impl<F: Fs> Log<F> {
         if let Err(error) = &result
             && !self.health.is_read_only
         {
-            let words = io::Error::other(error.to_string());
-            self.turn_read_only("replace cleaned segments", &words);
+            self.turn_read_only("replace cleaned segments", &error.to_io());
         }
         result
     }

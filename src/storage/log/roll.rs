@@ -181,7 +181,7 @@ impl<F: Fs> Log<F> {
 
     /// Removes the files of a segment that could not be opened or whose batch failed. Returns whether there were any. After an error no
     /// record may be appended: the next start would take the segment for a real one.
-    fn remove_segment(&self, base: i64) -> io::Result<bool> {
+    pub(in crate::storage) fn remove_segment(&self, base: i64) -> io::Result<bool> {
         let mut was_there = false;
         for suffix in SEGMENT_SUFFIXES {
             match self
@@ -213,7 +213,7 @@ impl<F: Fs> Log<F> {
 
     fn reopen_savepoint(&mut self, savepoint: &Savepoint, now_ms: i64) -> io::Result<()> {
         let end = self.marks.written().offset;
-        if self.health.is_read_only && !self.health.is_full && end > self.active.base {
+        if self.health.is_read_only && end > self.active.base {
             // A failed roll may have left its segment.
             self.remove_segment(end)?;
             self.context.fs.sync_dir(&self.dir)?;

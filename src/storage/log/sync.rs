@@ -137,12 +137,7 @@ impl<F: Fs> Log<F> {
             && !error.is_out_of_descriptors()
             && !self.health.is_read_only
         {
-            let kind = if error.is_disk_full() {
-                io::ErrorKind::StorageFull
-            } else {
-                io::ErrorKind::Other
-            };
-            self.fail_sync("a sync", &io::Error::new(kind, error.to_string()));
+            self.turn_read_only("a sync", &error.to_io());
         }
         result
     }

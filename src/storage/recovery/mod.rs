@@ -175,7 +175,7 @@ impl<F: Fs> Opening<'_, F> {
 
     fn fail_sync(&mut self, operation: &'static str, path: &Path, error: io::Error) {
         if self.failed_sync.is_none() {
-            self.health.note_failed_sync(&error);
+            self.health.note_failure(&error);
             self.failed_sync = Some(Error::io(operation, path)(error));
         }
     }

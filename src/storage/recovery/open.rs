@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -14,7 +14,8 @@ use crate::storage::context::LogContext;
 use crate::storage::data_dir::UNKNOWN;
 use crate::storage::data_dir::listing::Listing;
 use crate::storage::log::Log;
-use crate::storage::names::segment_file;
+use crate::storage::log::marks::Mark;
+use crate::storage::names::{FileKind, entry_kind, segment_file};
 use crate::storage::{Error, FsyncPolicy, LogConfig};
 
 /// With more that is not synced, a log waits for a restart: the event loop would wait for all of it to be written.
@@ -112,7 +113,7 @@ impl<F: Fs> Log<F> {
         })
     }
 
-    /// Lets a log take appends again in which a sync found the disk full ([`Log::is_full`]), if there is room now.
+    /// Lets a log take appends again in which a sync or a rollback found the disk full ([`Log::is_full`]), if there is room now.
     ///
     /// The system may have dropped what it could not write, and a later sync would not tell. So records that were refused are cut off, and others are written anew.
     /// Then the log is opened as after a crash, from what the disk has. Returns whether acknowledged records are lost. An offline log is only opened, as by a start.
@@ -122,7 +123,11 @@ impl<F: Fs> Log<F> {
     pub fn reopen(&mut self, now_ms: i64) -> Result<bool, Error> {
         let reopened = self
             .write_anew()
-            .and_then(|()| self.wait_for_names())
+            .and_then(|()| match self.wait_for_names() {
+                // The opening completes a segment replacement that has failed.
+                Err(Error::ReadOnly) if self.renames.has_coming() => Ok(()),
+                waited => waited,
+            })
             .and_then(|()| self.open_anew(now_ms));
         if let Err(error) = &reopened
             && !error.is_disk_full()
@@ -137,23 +142,18 @@ impl<F: Fs> Log<F> {
         if self.is_offline() {
             return Ok(());
         }
-        let (durable, active) = (self.marks.durable(), self.active.base);
-        if self.context.fsync == FsyncPolicy::Always {
-            let path = segment_file(&self.dir, active, "log");
-            let log = &self.active.log;
-            // Before a torn end is cut off nothing is appended, and none may go without a copy.
-            let has_refused = durable.base == active && self.pending_cut.is_none();
-            let cut = match log.len() {
-                Ok(len) if has_refused && len > durable.position => log.set_len(durable.position),
-                other => other.map(drop),
-            };
-            return cut
-                .and_then(|()| log.sync_data())
-                .map_err(Error::io("fdatasync", &path));
-        }
-        let first = self.floor_base(durable.offset);
-        let sealed = self.segments.range(first..).map(|(base, _)| *base);
-        let bases: Vec<i64> = sealed.chain([active]).collect();
+        let (durable, written) = (self.marks.durable(), self.marks.written());
+        let is_always = self.context.fsync == FsyncPolicy::Always;
+        let end = if is_always && durable.base == written.base {
+            durable
+        } else {
+            written
+        };
+        self.remove_refused(end)
+            .map_err(Error::io("rollback", &self.dir))?;
+        let first = self.floor_base(durable.offset).min(end.base);
+        let sealed = self.segments.range(first..end.base).map(|(base, _)| *base);
+        let bases: Vec<i64> = sealed.chain([end.base]).collect();
         let mut left = REWRITE_BYTES_MAX;
         for base in bases {
             let path = segment_file(&self.dir, base, "log");
@@ -165,6 +165,27 @@ impl<F: Fs> Log<F> {
             let file = self.context.fs.open(&path, OpenMode::Write);
             file.and_then(|file| rewrite(&file, from, &mut left))
                 .map_err(Error::io("rewrite", &path))?;
+        }
+        Ok(())
+    }
+
+    /// Removes what the files hold after `end`: refused records, and the segments of a roll or a batch that could not be rolled back.
+    fn remove_refused(&self, end: Mark) -> io::Result<()> {
+        let fs = &self.context.fs;
+        let entries = fs.read_dir(&self.dir)?;
+        let bases = entries.iter().filter_map(|entry| match entry_kind(entry) {
+            FileKind::Log(base) if base > end.base => Some(base),
+            _ => None,
+        });
+        // Later segments go first, so that an error or a crash leaves no gap.
+        for base in bases.collect::<BTreeSet<_>>().into_iter().rev() {
+            self.remove_segment(base)?;
+        }
+        fs.sync_dir(&self.dir)?;
+        let log = fs.open(&segment_file(&self.dir, end.base, "log"), OpenMode::Write)?;
+        // Before a torn end is cut off nothing is appended, and none may go without a copy.
+        if self.pending_cut.is_none() && log.len()? > end.position {
+            log.set_len(end.position)?;
         }
         Ok(())
     }
@@ -184,10 +205,9 @@ impl<F: Fs> Log<F> {
         // No offset that a reader has seen is assigned again, so the epoch continues.
         log.epochs = std::mem::take(&mut self.epochs);
         log.segments.take_over_in_use(&mut self.segments);
-        if self.context.fsync == FsyncPolicy::Always {
-            let refused = self.marks.durable().offset;
-            log.producers.await_refused(&self.producers, refused);
-        }
+        let is_always = self.context.fsync == FsyncPolicy::Always;
+        let refused = is_always.then_some(self.marks.durable().offset);
+        log.producers.await_refused(&self.producers, refused);
         // SYNC fails from now on if records are lost, so the partition must not look healthy.
         let has_lost = end.is_some() && report.damaged > 0;
         log.health.is_damaged |= self.health.is_damaged || has_lost;
