@@ -118,9 +118,17 @@ pub(super) fn verify_segments(sim: &Sim) {
 }
 
 /// Reads each segment that has a wrong index. A disk that refuses to write or remove an index leaves it so, and startup opens no synced
-/// segment. The broker must notice and rebuild it at the first use.
+/// segment. The broker must notice and rebuild it at the first use. A missing index needs no reader: the first retention pass rebuilds it.
 pub(super) async fn use_unwritten_indexes(sim: Sim) {
-    for finding in findings(&sim) {
+    let is_missing =
+        |finding: &Finding| matches!(&finding.what, What::Row(row) if row.what == "is missing");
+    if findings(&sim).iter().any(is_missing) {
+        sim.sleep(40_000).await;
+    }
+    for finding in findings(&sim)
+        .into_iter()
+        .filter(|found| !is_missing(found))
+    {
         if let (What::Row(_), Some(topic), Some(partition)) =
             (finding.what, finding.topic, finding.partition)
         {

@@ -150,7 +150,11 @@ impl<F: Fs> Log<F> {
             // The new active segment is empty, and never idle.
             return self.retire_due(now_ms);
         }
-        Ok(Retirement::Nothing)
+        Ok(if self.restore_next_index() {
+            Retirement::Waiting
+        } else {
+            Retirement::Nothing
+        })
     }
 
     /// As [`Self::retire_due`], but only where the oldest segment is below the log start.
@@ -375,6 +379,7 @@ impl<F: Fs> Log<F> {
                 break;
             }
             self.context.handles.forget(self.id, base);
+            self.health.unindexed.insert(base);
             for suffix in ["index", "timeindex"] {
                 let path = segment_file(&self.dir, base, suffix);
                 is_removed |= self.context.fs.remove_file(&path).is_ok();

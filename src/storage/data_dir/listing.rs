@@ -20,6 +20,8 @@ pub(in crate::storage) struct Listing {
     pub(in crate::storage) logs: BTreeMap<i64, u64>,
     /// When each `.log` was last written to, by the file system's clock.
     pub(in crate::storage) written_ms: BTreeMap<i64, i64>,
+    /// Bases of the segments that lack an index file.
+    pub(in crate::storage) unindexed: BTreeSet<i64>,
     /// Bases of the segments that have a `.torn` file.
     pub(in crate::storage) torn: BTreeSet<i64>,
     /// Whether there is a list of what a clean-up replaces that makes no sense.
@@ -75,6 +77,14 @@ impl Listing {
                     );
                 }
                 _ => listing.note(&entry),
+            }
+        }
+        indexes.sort_unstable();
+        let pairs = indexes.chunk_by(|one, other| one.0 == other.0);
+        listing.unindexed.extend(listing.logs.keys());
+        for pair in pairs {
+            if let [(base, _), _] = pair {
+                listing.unindexed.remove(base);
             }
         }
         for (base, name) in indexes {

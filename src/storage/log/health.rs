@@ -2,8 +2,8 @@
 
 #![forbid(unsafe_code)]
 
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use crate::fs::is_disk_full;
@@ -37,6 +37,8 @@ pub(in crate::storage) struct Health {
     pub(in crate::storage) is_damaged: bool,
     /// Why the partition could not be opened.
     pub(in crate::storage) offline_cause: Option<Box<str>>,
+    /// Segments that may lack an index file. The next retention pass rebuilds it.
+    pub(in crate::storage) unindexed: BTreeSet<i64>,
     /// What keeps the log from being compacted.
     pub(in crate::storage) obstacle: Option<Obstacle>,
     /// Damage that the broker's log names already, by segment and position: the first offset lost, and the one behind the last.

@@ -100,7 +100,9 @@ impl<F: Fs> Log<F> {
         times.set_index_checksum(base, (extent.bytes, checksum));
         self.marks.note_written(next_base, 0);
         if self.context.fsync == FsyncPolicy::Always {
-            self.sync_indexes(&active.index, &active.time);
+            if !self.sync_indexes(&active.index, &active.time) {
+                self.health.unindexed.insert(base);
+            }
             self.marks.note_durable();
         } else {
             let Active {

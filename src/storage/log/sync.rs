@@ -101,6 +101,7 @@ impl<F: Fs> Log<F> {
         let bytes = self.segments.get(&base).map_or(0, |sealed| sealed.bytes);
         self.synced(segment.log.finish_writeback(0, bytes))?;
         for (suffix, error) in failed {
+            self.health.unindexed.insert(base);
             self.drop_index(&segment_file(&self.dir, base, suffix), &error);
         }
         self.note_durable_below(segment.next_base);
@@ -191,7 +192,9 @@ impl<F: Fs> Log<F> {
             return Ok(());
         }
         self.synced(segment.log.sync_data())?;
-        self.sync_indexes(&segment.index, &segment.time);
+        if !self.sync_indexes(&segment.index, &segment.time) {
+            self.health.unindexed.insert(segment.base);
+        }
         self.note_durable_below(segment.next_base);
         Ok(())
     }
@@ -204,17 +207,20 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    /// Syncs the indexes of a sealed segment; one that fails is removed, so that it is rebuilt from the log.
+    /// Syncs the indexes of a sealed segment; one that fails is removed, so that it is rebuilt from the log. Returns whether both succeeded.
     pub(in crate::storage) fn sync_indexes(
         &self,
         index: &SparseIndex<F, OffsetRow>,
         time: &SparseIndex<F, TimeRow>,
-    ) {
+    ) -> bool {
+        let mut is_synced = true;
         for (path, result) in [(index.path(), index.sync()), (time.path(), time.sync())] {
             if let Err(error) = result {
                 self.drop_index(path, &error);
+                is_synced = false;
             }
         }
+        is_synced
     }
 
     fn drop_index(&self, path: &Path, error: &io::Error) {

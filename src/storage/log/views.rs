@@ -271,6 +271,26 @@ impl<F: Fs> Log<F> {
         result.is_ok()
     }
 
+    /// Rebuilds the missing indexes of one sealed segment, so that `verify` does not depend on a reader to do it. Returns whether to continue.
+    pub(in crate::storage) fn restore_next_index(&mut self) -> bool {
+        let Some(&base) = self.health.unindexed.first() else {
+            return false;
+        };
+        if self.segments.contains_key(&base) {
+            if self.renames.files_of(base).is_some() {
+                return false;
+            }
+            self.context.handles.forget(self.id, base);
+            let checked = self
+                .open_sealed(base)
+                .and_then(|_| SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base)));
+            if !matches!(checked, Ok(Some(_))) {
+                return false;
+            }
+        }
+        self.health.unindexed.remove(&base)
+    }
+
     fn rebuild_indexes(&self, name: &SealedName<'_>) -> io::Result<SealedFiles<F>> {
         let rebuild = || SealedFiles::rebuild(&self.context.fs, name);
         self.context.files.with_descriptors(rebuild)

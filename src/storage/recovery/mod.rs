@@ -359,6 +359,7 @@ impl<F: Fs> Opening<'_, F> {
                     "{}: indexes of {base:020}.log: {error}; they are rebuilt on demand",
                     self.label()
                 );
+                self.health.unindexed.insert(base);
                 for suffix in ["index", "timeindex"] {
                     match fs.remove_file(&segment_file(&self.dir, base, suffix)) {
                         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -444,6 +445,7 @@ impl<F: Fs> Opening<'_, F> {
             position: last.active.written.bytes,
         };
         let mut health = self.health;
+        health.unindexed.append(&mut listing.unindexed);
         health.obstacle = (listing.has_strange_manifest).then_some(Obstacle::StrangeManifest);
         let mut log = Log {
             context: Rc::clone(context),
