@@ -95,6 +95,16 @@ fn a_check_and_a_start_judge_checkpoints_alike() {
 }
 
 #[test]
+fn only_a_recovery_point_can_be_unknown() {
+    for (name, damaged) in [("recovery-point", 0), ("log-start-offset", 1)] {
+        let fs = directory();
+        put(&fs, "broker.properties", b"format=1\n");
+        put(&fs, name, b"a 0 -1\n");
+        assert_eq!(findings(&fs).unwrap().len(), damaged, "{name}");
+    }
+}
+
+#[test]
 fn a_check_and_a_start_judge_topics_alike() {
     let table: &[(&[u8], bool)] = &[
         (b"partitions=2\n", true),
