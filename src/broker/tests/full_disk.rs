@@ -387,3 +387,66 @@ fn nobody_skips_the_records_that_replace_those_lost_by_an_offline_log() {
     let end = rig.broker.store.end_of_epoch(target_of("a/0"), old_epoch);
     assert_eq!(end.unwrap().unwrap().1, 1);
 }
+
+#[test]
+fn a_gap_that_startup_cannot_record_is_not_reported_as_damage_later() {
+    for at in 0..40 {
+        let mut rig = Rig::new(FsyncPolicy::Never);
+        rig.create("a", 1, &[("segment.bytes", "100")]);
+        let values = ["lost", "kept"].map(|word| word.repeat(15));
+        for value in &values {
+            rig.put("a", value);
+        }
+        let mem = rig.mem.kill();
+        let first = Path::new("/data/a-0/00000000000000000000.log");
+        mem.open(first, OpenMode::Write)
+            .and_then(|log| log.set_len(0))
+            .unwrap();
+        let fs = FaultFs::new(mem);
+        fs.arm(Fault {
+            at,
+            from_then_on: true,
+            kind: FaultKind::NoSpace,
+            reads: false,
+        });
+        let Ok(mut rig) = Rig::start_on(fs, rig.settings.clone(), 1_000_000) else {
+            continue;
+        };
+        rig.fs.disarm();
+        for _ in 0..3 {
+            rig.later(RETRY);
+        }
+        rig.put("a", "next");
+        checkpoint(&mut rig);
+        assert_eq!(rig.killed().values("a"), [&values[1], "next"], "at {at}");
+    }
+}
+
+#[test]
+fn a_roll_that_finds_the_disk_full_needs_no_restart_and_leaves_no_refused_record() {
+    let policies = [FsyncPolicy::Always, FsyncPolicy::Never];
+    for (fsync, at) in (0..30).flat_map(|at| policies.map(|fsync| (fsync, at))) {
+        let mut rig = Rig::new(fsync);
+        rig.create("a", 1, &[("segment.bytes", "100")]);
+        let mut values = ["good", "roll"].map(|word| word.repeat(15)).to_vec();
+        rig.put("a", &values[0]);
+        rig.fs.arm(Fault {
+            at,
+            from_then_on: true,
+            kind: FaultKind::NoSpace,
+            reads: false,
+        });
+        let run = rig.append("a", None, &values[1]);
+        rig.flush();
+        if !run.is_ok_and(|run| is_good(rig.broker.verdict(&run), run.first_offset)) {
+            values.pop();
+        }
+        rig.broker.end_turn();
+        rig.fs.disarm();
+        rig.later(RETRY);
+        rig.put("a", "next");
+        values.push("next".to_owned());
+        assert!(matches!(rig.sync(), Response::Done), "{fsync:?} at {at}");
+        assert_eq!(rig.crashed().values("a"), values, "{fsync:?} at {at}");
+    }
+}
