@@ -203,3 +203,27 @@ fn a_power_cut_in_a_large_write_stops_neither_readers_nor_compaction() {
         assert!(runs.filter(|is_torn| *is_torn).count() > 0, "{fsync:?}");
     }
 }
+
+#[test]
+fn compaction_finishes_in_a_partition_that_waits_for_a_thousand_segments_of_another() {
+    let sim = Sim::new(0);
+    sim.configure("file.delete.delay.ms", "500");
+    sim.configure("log.initial.task.delay.ms", "100");
+    sim.configure("log.cleaner.backoff.ms", "300");
+    sim.spawn("script", async |sim| {
+        let client = &mut sim.connect("script").await;
+        client.must("CREATE a partitions=2 segment.bytes=100").await;
+        for (partition, segments) in [(0, 1000), (1, 2)] {
+            for _ in 0..segments {
+                let value = "x".repeat(60);
+                client.must(&format!("PUT a/{partition}:k {value}")).await;
+            }
+        }
+        let topic = Topic::new(&sim, "a", 2);
+        let finished = super::compaction::check_that_it_finishes(&topic).await;
+        finished.unwrap();
+    });
+    let mut machine = Machine::new(&sim);
+    machine.run_clients();
+    machine.finish();
+}
