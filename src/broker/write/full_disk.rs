@@ -26,8 +26,15 @@ impl<F: Fs> Store<F> {
     /// Opens the log of such a partition anew, if there is room.
     pub(super) fn reopen_log(&mut self, key: PartitionKey, now: Now) {
         self.last_heard = self.last_heard.max(now.mono);
+        if let Some(found) = self
+            .partitions
+            .get(key)
+            .filter(|_| self.cleaner.is_cleaning(key))
+        {
+            self.abort_cleaning(found.topic, now.mono);
+        }
         // Reopening truncates refused records, which a journal entry could bring back over newer ones.
-        let mut must_wait = self.cleaner.is_cleaning(key) || !self.try_close_journal(now.mono);
+        let mut must_wait = !self.try_close_journal(now.mono);
         let Some(partition) = self.partitions.get_mut(key) else {
             return;
         };

@@ -198,7 +198,7 @@ impl<F: Fs> Log<F> {
     ) -> Option<Replaced<F::File>> {
         // This waits for the work.
         drop(merge.work.take());
-        if self.health.is_read_only {
+        if self.health.is_read_only && !self.health.is_full {
             return None;
         }
         if merge.stage == Stage::Conclude {
