@@ -200,12 +200,16 @@ fn preload<F: Fs>(input: &Input<'_>, caller: &mut Caller<'_, F>, budget: Budget)
         })
 }
 
-/// Records count against a quota. Responses that are not named here are short, or are sent in chunks.
+/// Records and schemas count against a quota. Responses that are not named here are short, or are sent in chunks.
 fn profile(method: Method, path: &[&[u8]]) -> Profile {
     let has_records = matches!(path, [b"api", b"topics", _, rest @ ..]
         if rest.iter().any(|segment| matches!(*segment, b"records" | b"lookup")));
     let profile = |growth| Profile::new(Asked::Http, growth);
     match (method, path) {
+        #[cfg(feature = "schemas")]
+        _ if super::registry::owns(path) => {
+            profile(Growth::Bounded).with_quota(super::registry::quota(method, path))
+        }
         (Method::Get, _) if has_records => profile(Growth::Contents).with_quota(Direction::Consume),
         (Method::Get, [b"api", b"security"]) => profile(Growth::Contents),
         _ if has_records => profile(Growth::Bounded).with_quota(Direction::Produce),

@@ -20,6 +20,7 @@ use serde_json::json;
 
 use crate::api::{ErrorCode, RequestError, Verdict};
 use crate::auth::Operation;
+use crate::auth::quota::Direction;
 use crate::broker::SchemaRecord;
 use crate::fs::Fs;
 use crate::protocol::http::{Head, Method, Status};
@@ -65,6 +66,15 @@ pub(in crate::session) struct Registry {
 pub(super) fn owns(path: &[&[u8]]) -> bool {
     path.first()
         .is_some_and(|first| ROOTS.iter().any(|root| root.as_bytes() == *first))
+}
+
+/// Reads are charged their response. Other requests are charged their own size, which includes the schema that they bring.
+pub(super) fn quota(method: Method, path: &[&[u8]]) -> Direction {
+    let path = path.strip_suffix(&[&b""[..]]).unwrap_or(path);
+    match (method, path) {
+        (Method::Get, _) | (_, [.., b"schemas", _, _, b"decode"]) => Direction::Consume,
+        _ => Direction::Produce,
+    }
 }
 
 fn route<F: Fs>(call: &mut Call<'_, F>) -> Handled {
@@ -301,6 +311,8 @@ impl Listing {
 
 impl<F: Fs> Pending<F, Client> for Listing {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        // Each piece is charged, not only the first.
+        context.profile.quota = Some(Direction::Consume);
         let (budget, out) = (context.work, context.out.tail_mut());
         if !context.call.piece(out, |out| self.write(budget, out)) {
             return Step::Continue(self, Event::OutputDrained);

@@ -74,6 +74,42 @@ fn producers_and_consumers_are_slowed_to_their_quota() {
 }
 
 #[test]
+#[cfg(feature = "schemas")]
+fn the_schema_registry_is_slowed_to_the_quota() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann all topic literal * * quota name:ann - producer_byte_rate 10000 quota name:ann - consumer_byte_rate 10000").await;
+        let (mut client, login) = (sim.connect("ann").await, basic("ann", PASSWORD));
+        let schema =
+            serde_json::json!({"type": "fixed", "name": "F", "size": 1, "doc": "x".repeat(10_000)});
+        let body = serde_json::json!({"schema": schema.to_string()}).to_string();
+        let headers = format!(
+            "{login}Content-Type: application/json\r\nContent-Length: {}\r\n",
+            body.len()
+        );
+        for kind in ["register", "by id", "list"] {
+            sim.sleep(20_000).await;
+            let began = sim.time();
+            for n in 0..RECORDS {
+                let response = match kind {
+                    "register" => {
+                        client
+                            .http("POST", &format!("/subjects/s{n}/versions"), &headers, &body)
+                            .await
+                    }
+                    // One list has all the bytes, in many pieces. The next request pays for them.
+                    "list" if n == 0 => client.get_with("/schemas", &login).await,
+                    "list" => client.get_with("/schemas/types", &login).await,
+                    _ => client.get_with("/schemas/ids/1", &login).await,
+                };
+                assert!(response.unwrap().get("error_code").is_none());
+            }
+            let took = sim.time() - began;
+            assert!((25_000..50_000).contains(&took), "{kind}: {took} ms");
+        }
+    });
+}
+
+#[test]
 fn take_locks_no_more_than_the_quota_lets_a_worker_receive() {
     scenario(async |sim, mut root| {
         root.must("SECURITY acl allow User:ann all topic literal t * acl allow User:ann read group literal q * quota name:ann - consumer_byte_rate 1000").await;
