@@ -163,13 +163,13 @@ fn check_certificate(stats: &Stats<'_>, problems: &mut Vec<String>) -> Option<St
     let expiry_ms = stats.get("certificate_expiry_ms").filter(|ms| **ms > 0)?;
     let Some(left_ms) = expiry_ms.checked_sub(SystemClock::new().now().wall_ms.unsigned_abs())
     else {
-        problems.push("the TLS certificate has expired; see the broker's log".to_owned());
+        problems.push("a TLS certificate has expired; see the broker's log".to_owned());
         return None;
     };
     let days = left_ms / DAY_MS;
     (days < WARNING_DAYS).then(|| {
         format!(
-            "the TLS certificate expires in {}; see the broker's log",
+            "a TLS certificate expires in {}; see the broker's log",
             counted(days, "day")
         )
     })

@@ -58,6 +58,12 @@ impl Certificate {
         })
     }
 
+    /// Those of a file that can be parsed.
+    pub(super) fn all_of(pem: &Pem) -> impl Iterator<Item = Self> {
+        let all = pem.certificates().unwrap_or_default();
+        all.into_iter().filter_map(|der| Self::parse(&der))
+    }
+
     pub(super) fn parse(der: &[u8]) -> Option<Self> {
         let (_, parsed) = x509_parser::parse_x509_certificate(der).ok()?;
         let alternatives = parsed.subject_alternative_name().ok().flatten();

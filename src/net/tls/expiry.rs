@@ -1,11 +1,11 @@
-//! Renews the broker's certificate in time, or warns that it expires.
+//! Renews the broker's certificate in time, and warns when it, an issuer in its chain or a client CA expires.
 
 use std::path::Path;
 use std::time::Duration;
 
 use crate::api::{Now, counted};
 
-use super::identity::{IdentityFiles, Validity};
+use super::identity::{Expirations, IdentityFiles, Validity};
 
 pub(crate) const DAY_MS: u64 = 86_400_000;
 
@@ -25,8 +25,8 @@ pub(crate) type Renew = fn(&Path) -> Result<(), String>;
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
     renew: Option<Renew>,
-    /// That of the last check.
-    validity: Option<Validity>,
+    /// Those of the last check.
+    expirations: Option<Expirations>,
     check_at: Duration,
     warn_at: Duration,
 }
@@ -40,14 +40,14 @@ impl Expiry {
     }
 
     pub(super) fn next_deadline(&self, files: &IdentityFiles) -> Option<Duration> {
-        if files.validity() == self.validity {
-            self.validity.map(|_| self.check_at)
+        if files.expirations() == self.expirations.as_ref() {
+            self.expirations.as_ref().map(|_| self.check_at)
         } else {
             Some(Duration::ZERO)
         }
     }
 
-    /// Returns the validity if a check was due; zeros without a certificate.
+    /// Returns the validity that ends first if a check was due; zeros without a certificate.
     pub(super) fn check(&mut self, files: &mut IdentityFiles, now: Now) -> Option<Validity> {
         if self.next_deadline(files).is_none_or(|at| now.mono < at) {
             return None;
@@ -57,33 +57,35 @@ impl Expiry {
             let left_ms = validity.expiry_ms.checked_sub(now.wall_ms.unsigned_abs());
             left_ms.map(|ms| ms / DAY_MS)
         };
-        let is_due = |validity: Option<Validity>, days| {
-            validity.is_some_and(|validity| days_left(validity) < Some(days))
-        };
-        files.current();
         let mut obstacle = None;
-        if let Some(renew) = self
-            .renew
-            .filter(|_| is_due(files.validity(), RENEWAL_DAYS))
+        files.current();
+        if let Some((renew, expirations)) = self.renew.zip(files.expirations())
+            && days_left(expirations.own) < Some(RENEWAL_DAYS)
         {
             obstacle = renew(files.chain()).err();
             files.current();
         }
-        if self.validity != files.validity() {
-            (self.validity, self.warn_at) = (files.validity(), now.mono);
+        if self.expirations.as_ref() != files.expirations() {
+            (self.expirations, self.warn_at) = (files.expirations().cloned(), now.mono);
         }
-        if is_due(self.validity, WARNING_DAYS) && self.warn_at <= now.mono {
+        let Some(Expirations { first, issuer, .. }) = &self.expirations else {
+            return Some(Validity::default());
+        };
+        if days_left(*first) < Some(WARNING_DAYS) && self.warn_at <= now.mono {
             self.warn_at = now.mono + WARNING_INTERVAL;
-            let when = self.validity.and_then(days_left).map_or_else(
+            let when = days_left(*first).map_or_else(
                 || "has expired".to_owned(),
                 |days| format!("expires in {}", counted(days, "day")),
             );
-            log::warn!(
-                "the TLS certificate {} {when}: {}",
-                files.chain().display(),
-                obstacle.as_deref().unwrap_or("replace it")
-            );
+            match issuer {
+                Some(issuer) => log::warn!("the CA certificate {issuer} {when}: replace it"),
+                None => log::warn!(
+                    "the TLS certificate {} {when}: {}",
+                    files.chain().display(),
+                    obstacle.as_deref().unwrap_or("replace it")
+                ),
+            }
         }
-        Some(self.validity.unwrap_or_default())
+        Some(*first)
     }
 }

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::{NamedGroup, ServerConfig, ServerConnection};
+use x509_parser::time::ASN1Time;
 
 use crate::session::tls_info::TlsInfo;
 use crate::tls::{Pem, explain, is_absent, provider};
@@ -44,20 +45,62 @@ pub(super) struct Validity {
     pub(super) lifetime_ms: u64,
 }
 
+impl Validity {
+    fn of(certificate: &Certificate) -> Self {
+        let [start_ms, expiry_ms] = [certificate.not_before, certificate.not_after]
+            .map(|time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000);
+        Self {
+            expiry_ms,
+            lifetime_ms: expiry_ms.saturating_sub(start_ms),
+        }
+    }
+}
+
+/// When the certificates of an identity expire.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Expirations {
+    pub(super) own: Validity,
+    /// Of the certificate that expires first: the broker's own, an issuer in its chain, or a client CA.
+    pub(super) first: Validity,
+    /// Names that certificate and its file, unless it is the broker's own.
+    pub(super) issuer: Option<String>,
+}
+
+impl Expirations {
+    fn new(own: &Certificate, (chain, _, client_ca): &Contents) -> Self {
+        let issuers = Certificate::all_of(chain)
+            .skip(1)
+            .map(|issuer| (issuer, chain));
+        // Beside a valid client CA, an expired one is only left over from a rotation.
+        let client_ca = client_ca
+            .iter()
+            .flat_map(|pem| Certificate::all_of(pem).map(move |ca| (ca, pem)));
+        let client_ca =
+            client_ca.min_by_key(|(ca, _)| (ca.not_after < ASN1Time::now(), ca.not_after));
+        let earlier = issuers
+            .chain(client_ca)
+            .filter(|(issuer, _)| issuer.not_after < own.not_after)
+            .min_by_key(|(issuer, _)| issuer.not_after);
+        Self {
+            own: Validity::of(own),
+            first: Validity::of(earlier.as_ref().map_or(own, |(issuer, _)| issuer)),
+            issuer: earlier.map(|(issuer, pem)| format!("{issuer} in {}", pem.origin)),
+        }
+    }
+}
+
 /// A loaded certificate.
 #[derive(Debug)]
 pub(in crate::net) struct Identity {
     config: Arc<ServerConfig>,
-    validity: Validity,
+    expirations: Expirations,
     /// What is known of a connection before its handshake.
     pub(super) info: TlsInfo,
 }
 
 impl Identity {
-    fn load(
-        (chain, key, client_ca): &Contents,
-        requires_certificate: bool,
-    ) -> Result<Self, String> {
+    fn load(contents: &Contents, requires_certificate: bool) -> Result<Self, String> {
+        let (chain, key, client_ca) = contents;
         let pair = chain.with_key(key)?;
         let verifier: Arc<dyn ClientCertVerifier> = match client_ca {
             Some(ca) => Arc::new(Verifier::new(ca, requires_certificate)?),
@@ -91,14 +134,9 @@ impl Identity {
                 chain.origin
             );
         }
-        let [start_ms, expiry_ms] = [certificate.not_before, *not_after]
-            .map(|time| u64::try_from(time.timestamp()).unwrap_or(0) * 1000);
         Ok(Self {
             config: Arc::new(config),
-            validity: Validity {
-                expiry_ms,
-                lifetime_ms: expiry_ms.saturating_sub(start_ms),
-            },
+            expirations: Expirations::new(&certificate, contents),
             info: TlsInfo {
                 common_host: certificate.common_host().map(Into::into),
                 names: certificate.names.into(),
@@ -162,8 +200,8 @@ impl IdentityFiles {
         self.identity.is_some()
     }
 
-    pub(super) fn validity(&self) -> Option<Validity> {
-        self.identity.as_ref().map(|identity| identity.validity)
+    pub(super) fn expirations(&self) -> Option<&Expirations> {
+        self.identity.as_ref().map(|identity| &identity.expirations)
     }
 
     pub(super) fn chain(&self) -> &Path {

@@ -322,6 +322,62 @@ fn a_certificate_that_is_not_ours_stays_and_its_expiry_is_announced() {
 }
 
 #[test]
+fn the_expiry_of_an_intermediate_or_client_ca_is_announced() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(dir, "mb secure --data-dir data");
+    for (name, days) in [("soon", 30), ("later", 40), ("gone", -1)] {
+        issue(dir, name, &params(&[(DnType::CommonName, name)], days));
+    }
+    succeeds(dir, &format!("cp {SERVER} own.pem"));
+    let client_ca = dir.join("clients.pem");
+    for (issuers, clients, expected) in [
+        ("", "gone.pem admin/ca.pem", None),
+        (
+            "soon.pem",
+            "later.pem",
+            Some(("soon", "server.pem expires in 30 days")),
+        ),
+        (
+            "",
+            "admin/ca.pem later.pem",
+            Some(("later", "clients.pem expires in 40 days")),
+        ),
+        ("", "gone.pem", Some(("gone", "clients.pem has expired"))),
+    ] {
+        succeeds(
+            dir,
+            &format!("cat own.pem {issuers} >{SERVER}; cat {clients} >clients.pem"),
+        );
+        let flags = ["--tls-client-ca", client_ca.to_str().unwrap()];
+        let server = Server::start(&dir.join("data"), &flags);
+        let (_, status) = sh(
+            dir,
+            &format!(
+                "sed 's/^bootstrap.servers=.*/bootstrap.servers={}/' admin/client.conf >admin/now.conf; mb status --connect file:admin/now.conf",
+                server.address
+            ),
+        );
+        let log = final_log(server);
+        let warning = log.lines().find(|line| line.contains("the CA certificate"));
+        assert_eq!(warning.is_some(), expected.is_some(), "{log}");
+        assert_eq!(
+            status.contains("TLS certificate"),
+            expected.is_some(),
+            "{status}"
+        );
+        if let Some((warning, (name, when))) = warning.zip(expected) {
+            assert!(
+                warning.contains(&format!("'CN={name}'")) && warning.contains(when),
+                "{warning}"
+            );
+        }
+        // The broker's own certificate is far from its expiry, so it is not renewed.
+        succeeds(dir, &format!("cat own.pem {issuers} | cmp - {SERVER}"));
+    }
+}
+
+#[test]
 #[ignore = "needs openssl; .ci/run includes it"]
 fn a_key_without_its_public_point_loads_only_with_its_certificate() {
     let dir = tempfile::tempdir().unwrap();

@@ -58,12 +58,12 @@ pub(super) const STATS: &[Metric<&str>] = &[
     gauge(
         "certificate_expiry_ms",
         "mini_broker_certificate_expiry_timestamp_seconds",
-        "When the TLS certificate expires; 0 without one.",
+        "When the first certificate of the TLS chain or client CA expires; 0 without one.",
     ),
     gauge(
         "certificate_lifetime_ms",
         "mini_broker_certificate_lifetime_seconds",
-        "Length of the TLS certificate's validity; 0 without one.",
+        "Length of that certificate's validity; 0 without one.",
     ),
     gauge(
         "schema_id_conflicts",
