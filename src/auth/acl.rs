@@ -213,9 +213,14 @@ impl Acls {
         })
     }
 
-    /// Whether the peer may describe every resource of a type, whatever its name.
-    pub(super) fn describes_all(&self, peer: Peer<'_>, kind: ResourceType) -> bool {
-        let mut has_wildcard = false;
+    /// Whether the peer may describe every resource of a type, whatever its name. With `is_implied`, it needs no allow.
+    pub(super) fn describes_all(
+        &self,
+        peer: Peer<'_>,
+        kind: ResourceType,
+        is_implied: bool,
+    ) -> bool {
+        let mut has_wildcard = is_implied;
         let mut matching = self.matching(peer, Operation::Describe, |acls| {
             equal_range(acls, |acl| acl.kind.cmp(&kind)).iter()
         });

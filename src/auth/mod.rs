@@ -20,7 +20,7 @@ pub(crate) use advice::shell_word;
 pub(crate) use credential::{Credential, Mechanism, random_text, secrets_equal};
 pub(crate) use policy::{Change, Policy, Principal};
 pub(crate) use rights::{
-    GENERATED_ID_PREFIX, HIDDEN_TOPIC, INTERNAL_TOPICS, Named, Operation, Resource,
+    GENERATED_ID_PREFIX, HIDDEN_TOPIC, INTERNAL_TOPICS, Named, Operation, Resource, SCHEMAS_TOPIC,
 };
 
 #[cfg(test)]

@@ -196,16 +196,20 @@ impl Policy {
         }
     }
 
-    /// Whether [`Self::allows`] `describe` on every resource of a type. It depends on no name, so it reveals none.
+    /// Whether listings show every resource of a type. It depends on no name, so it reveals none.
     pub(crate) fn describes_all(
         &self,
         principal: &Principal,
         address: Option<IpAddr>,
         kind: ResourceType,
     ) -> bool {
+        let lists_groups = kind == ResourceType::Group
+            && self.allows(principal, address, Operation::Describe, Resource::Cluster);
         matches!(principal, Principal::Owner | Principal::Monitor)
             || self.user_of(principal).is_some_and(|user| user.is_admin)
-            || self.acls.describes_all(principal.peer(address), kind)
+            || self
+                .acls
+                .describes_all(principal.peer(address), kind, lists_groups)
     }
 
     /// The ACL that decides for a user who is not an admin; without one the request is refused.
@@ -217,7 +221,7 @@ impl Policy {
     ) -> Option<&Acl> {
         let alternative = match (operation, resource) {
             (_, Resource::Topic(name)) if name == HIDDEN_TOPIC.as_bytes() => return None,
-            (Operation::Create, Resource::Topic(_)) => {
+            (Operation::Create, Resource::Topic(_) | Resource::OwnSchemas) => {
                 self.acls.deciding(peer, operation, Resource::Cluster)
             }
             (Operation::IdempotentWrite, Resource::Cluster) => self.acls.any_write(peer),

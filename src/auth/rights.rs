@@ -16,6 +16,9 @@ pub(crate) const GENERATED_ID_PREFIX: &str = "__txn-";
 /// The topics that hold the state of all users' groups and transactions.
 pub(crate) const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
+/// The state of a schema registry, ours or an external one. To clients it is an ordinary topic.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// An enum with a name in text and a code in Kafka's protocol.
 pub(crate) trait Named: Copy + PartialEq + 'static {
     const TABLE: &'static [(Self, &'static str, i8)];
@@ -151,6 +154,8 @@ impl Named for ResourceType {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Resource<'a> {
     Topic(&'a [u8]),
+    /// The topic `_schemas` while it belongs to the built-in registry.
+    OwnSchemas,
     Group(&'a [u8]),
     Cluster,
     TransactionalId(&'a [u8]),
@@ -159,7 +164,7 @@ pub(crate) enum Resource<'a> {
 impl<'a> Resource<'a> {
     pub(crate) fn kind(self) -> ResourceType {
         match self {
-            Self::Topic(_) => ResourceType::Topic,
+            Self::Topic(_) | Self::OwnSchemas => ResourceType::Topic,
             Self::Group(_) => ResourceType::Group,
             Self::Cluster => ResourceType::Cluster,
             Self::TransactionalId(_) => ResourceType::TransactionalId,
@@ -171,6 +176,7 @@ impl<'a> Resource<'a> {
         match self {
             Self::Topic(name) => INTERNAL_TOPICS.iter().any(|topic| topic.as_bytes() == name),
             Self::TransactionalId(name) => name.starts_with(GENERATED_ID_PREFIX.as_bytes()),
+            Self::OwnSchemas => true,
             Self::Group(_) | Self::Cluster => false,
         }
     }
@@ -178,6 +184,7 @@ impl<'a> Resource<'a> {
     pub(crate) fn name(self) -> &'a [u8] {
         match self {
             Self::Topic(name) | Self::Group(name) | Self::TransactionalId(name) => name,
+            Self::OwnSchemas => SCHEMAS_TOPIC.as_bytes(),
             Self::Cluster => CLUSTER_NAME.as_bytes(),
         }
     }

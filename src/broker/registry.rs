@@ -219,9 +219,6 @@ pub(super) fn check_name(name: &[u8]) -> Result<&str, RequestError> {
     ))
 }
 
-/// The state of a schema registry, ours or an external one. To clients it is an ordinary topic.
-pub(super) const SCHEMAS_TOPIC: &str = "_schemas";
-
 /// Whether a topic of that name belongs to the broker. Kafka's clients know the same two names as internal, and use others that begin with `__`.
 #[must_use]
 pub fn is_internal(name: &str) -> bool {

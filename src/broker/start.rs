@@ -77,6 +77,7 @@ impl<F: Fs> Broker<F> {
             fs,
             space: Space::new(settings.min_free_bytes),
             ownership: Ownership::default(),
+            reserves_schemas: false,
             settings,
             data_dir,
             context: Rc::clone(&context),

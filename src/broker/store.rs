@@ -35,6 +35,8 @@ pub(super) struct Store<F: Fs> {
     /// What `defaults` was merged from.
     pub(super) defaults_by_source: Defaults,
     pub(super) topics: Topics,
+    /// Whether the built-in registry takes changes, so that a new `_schemas` belongs to it.
+    pub(super) reserves_schemas: bool,
     /// Topics that are there and could not be opened, with the reason.
     pub(super) unserved: BTreeMap<String, String>,
     /// The target of the append before; cleared when a topic changes or is deleted.

@@ -5,7 +5,8 @@ use std::process::ExitCode;
 
 use crate::api::quoted;
 use crate::auth::{
-    ANONYMOUS, Acl, Change, Named, Operation, Peer, Permission, Policy, Resource, WILDCARD,
+    ANONYMOUS, Acl, Change, Named, Operation, Peer, Permission, Policy, Resource, SCHEMAS_TOPIC,
+    WILDCARD,
 };
 
 use super::failure::{Failure, failed};
@@ -252,6 +253,15 @@ impl Rule {
             } else if let Some(acl) = policy.deciding_acl(peer, operation, resource) {
                 is_allowed &= acl.permission == Permission::Allow;
                 add_row(acl, false, &mut rows);
+                // That depends on the topic, which this command does not see.
+                if acl.is_prefix
+                    && is_allowed
+                    && resource == Resource::Topic(SCHEMAS_TOPIC.as_bytes())
+                {
+                    say(
+                        "this prefix does not apply if _schemas is created under --http-writes; allow the name itself",
+                    );
+                }
                 continue;
             } else {
                 (

@@ -118,6 +118,7 @@ impl<F: Fs> EventLoop<F> {
     /// Lets HTTP requests change things.
     pub(crate) fn http_writes(mut self, has_writes: bool) -> Self {
         self.server.shared.http.has_writes = has_writes;
+        self.server.broker.reserve_schemas(has_writes);
         self
     }
 

@@ -1,7 +1,7 @@
 //! The checks that precede every operation: permissions, and for changes that the data directory is ours and writable.
 
 use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, ResourceType, Run, Verdict};
-use crate::auth::{Operation, Resource};
+use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
 use crate::broker::read::reader::{Reader, ResponseMemory};
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
@@ -19,6 +19,10 @@ pub(crate) struct Gate<'a, F: Fs> {
 impl<F: Fs> Broker<F> {
     pub(crate) fn gate(&mut self, now: Now) -> Gate<'_, F> {
         Gate { broker: self, now }
+    }
+
+    pub(crate) fn reserve_schemas(&mut self, is_reserved: bool) {
+        self.store.reserves_schemas = is_reserved;
     }
 }
 
@@ -143,8 +147,18 @@ impl<'a, F: Fs> Caller<'a, F> {
                 &self.identity.principal,
                 self.identity.address,
                 operation,
-                resource,
+                self.classify(resource),
             )
+    }
+
+    /// The resource as ACLs see it.
+    #[inline]
+    pub(super) fn classify<'r>(&self, resource: Resource<'r>) -> Resource<'r> {
+        if resource == Resource::Topic(SCHEMAS_TOPIC.as_bytes()) && self.broker.store.owns_schemas()
+        {
+            return Resource::OwnSchemas;
+        }
+        resource
     }
 
     /// Refuses a caller that lacks a permission. Operations do this themselves; a handler calls it to get Kafka's order of errors.
@@ -228,19 +242,22 @@ impl<'a, F: Fs> Caller<'a, F> {
             .filter(move |entry| self.sees(resource(entry)))
     }
 
-    /// Whether listings show the resource.
+    /// Whether listings show the resource. `describe` on the cluster shows the groups that no deny hides.
     pub(super) fn sees(&self, resource: Resource<'_>) -> bool {
+        let (policy, identity) = (&self.broker.security.policy, self.identity());
+        let peer = || identity.principal.peer(identity.address);
         self.may(Operation::Describe, resource)
             || matches!(resource, Resource::Group(_))
                 && self.may(Operation::Describe, Resource::Cluster)
+                && policy
+                    .deciding_acl(peer(), Operation::Describe, resource)
+                    .is_none()
     }
 
     /// Whether listings show every resource of a type.
     pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
         let (policy, identity) = (&self.broker.security.policy, self.identity());
-        !policy.is_protected()
-            || policy.describes_all(&identity.principal, identity.address, kind)
-            || kind == ResourceType::Group && self.may(Operation::Describe, Resource::Cluster)
+        !policy.is_protected() || policy.describes_all(&identity.principal, identity.address, kind)
     }
 
     /// Whether listings may omit topics, groups or transactions.

@@ -12,7 +12,7 @@ use crate::api::{
 };
 use crate::auth::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Read};
 use crate::auth::Principal;
-use crate::auth::Resource::{Group, Topic};
+use crate::auth::Resource::{Cluster, Group, Topic};
 use crate::broker::configs::Setting;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::check_name;
@@ -327,6 +327,18 @@ impl<F: Fs> Caller<'_, F> {
             |commit| Group(commit.group),
         )
         .filter(|commit| self.sees(Topic(commit.topic.as_bytes())))
+    }
+
+    /// For `ListGroups`: as in Kafka, `describe` on the cluster lists even the groups that a deny hides.
+    pub(crate) fn kafka_groups_from<'s>(
+        &'s self,
+        group: &'s [u8],
+    ) -> impl Iterator<Item = (&'s [u8], GroupSummary<'s>)> {
+        let (groups, lists_all) = (&self.general().groups, self.may(Describe, Cluster));
+        groups
+            .group_ids(group)
+            .filter(move |id| lists_all || self.sees(Group(id)))
+            .map(|id| (id, groups.group_summary(id)))
     }
 
     pub(crate) fn groups_from<'s>(

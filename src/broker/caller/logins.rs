@@ -90,10 +90,11 @@ impl<F: Fs> Caller<'_, F> {
         self.log_refusal(|| {
             let broker = self.general();
             let exists = broker.store.partition_count(resource.name()).is_some();
-            let advice = broker
-                .security
-                .policy
-                .advice(peer, operation, resource, exists);
+            let advice =
+                broker
+                    .security
+                    .policy
+                    .advice(peer, operation, self.classify(resource), exists);
             format!("is refused: {message}{advice}")
         });
         match principal {

@@ -3,11 +3,10 @@
 use std::ops::Range;
 
 use crate::api::{Browsed, ErrorCode, RequestError, Run, Stretch, Target};
-use crate::auth::{Operation, Resource};
+use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
 use crate::broker::errors;
 use crate::broker::partition::Partition;
 use crate::broker::read::reader::Reader;
-use crate::broker::registry::SCHEMAS_TOPIC;
 use crate::fs::Fs;
 use crate::fs::task::Task;
 use crate::record::{Isolation, PlainRecord};

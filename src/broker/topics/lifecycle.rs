@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::api::{
     ConnectionId, ErrorCode, Now, PartitionKey, Payload, RequestError, Verdict, counted,
 };
+use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::Record;
@@ -31,6 +32,9 @@ pub(in crate::broker) const DELETE_STEPS: usize = 32;
 /// Logs of a deleted topic that one slice closes.
 const CLOSED_PER_SLICE: usize = 64;
 
+/// Begins the id of a `_schemas` that belongs to the built-in registry. The id is stored with the topic, and no request can change it.
+const OWN_SCHEMAS_TAG: &[u8; 6] = b"schema";
+
 /// What is to be made.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::broker) enum Growth {
@@ -49,7 +53,7 @@ impl<F: Fs> Store<F> {
         partitions: u32,
         overrides: Overrides,
     ) -> Result<Outcome, RequestError> {
-        let file = new_topic_file(name, partitions, &overrides)?;
+        let file = self.new_topic_file(name, partitions, &overrides)?;
         let begun = self.data_dir.begin_topic(&file);
         let is_new = begun.map_err(|error| self.refuse_creation(name, &error))?;
         Ok(self.make_slowly(connection, file, overrides, None, is_new))
@@ -94,7 +98,7 @@ impl<F: Fs> Store<F> {
         overrides: Overrides,
         now: Now,
     ) -> Result<TopicId, RequestError> {
-        let file = new_topic_file(name, partitions, &overrides)?;
+        let file = self.new_topic_file(name, partitions, &overrides)?;
         let created = self.data_dir.create_topic(&file);
         created.map_err(|error| self.refuse_creation(name, &error))?;
         let config = self.in_force(Some(&overrides)).log_config();
@@ -412,15 +416,28 @@ impl<F: Fs> Store<F> {
         }
         Ok(())
     }
-}
 
-fn new_topic_file(
-    name: &str,
-    partitions: u32,
-    overrides: &Overrides,
-) -> Result<TopicFile, RequestError> {
-    let uuid = new_topic_id().map_err(|error| errors::of_system(&error))?;
-    Ok(topic_file((name, uuid), partitions, overrides))
+    fn new_topic_file(
+        &self,
+        name: &str,
+        partitions: u32,
+        overrides: &Overrides,
+    ) -> Result<TopicFile, RequestError> {
+        let mut uuid = new_topic_id().map_err(|error| errors::of_system(&error))?;
+        if let Some(start) = uuid
+            .first_chunk_mut()
+            .filter(|_| self.reserves_schemas && name == SCHEMAS_TOPIC)
+        {
+            *start = *OWN_SCHEMAS_TAG;
+        }
+        Ok(topic_file((name, uuid), partitions, overrides))
+    }
+
+    /// Whether `_schemas` belongs to the built-in registry. One that was created without `--http-writes` is an external registry's.
+    pub(in crate::broker) fn owns_schemas(&self) -> bool {
+        self.topic_uuid(SCHEMAS_TOPIC.as_bytes())
+            .map_or(self.reserves_schemas, |id| id.starts_with(OWN_SCHEMAS_TAG))
+    }
 }
 
 pub(in crate::broker) fn topic_file(

@@ -11,9 +11,9 @@ use crate::fs::Fs;
 use crate::storage::data_dir::TOPICS;
 use crate::storage::{Error, FsyncPolicy, Log};
 
+use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::errors;
 use crate::broker::partition::Failure;
-use crate::broker::registry::SCHEMAS_TOPIC;
 
 impl<F: Fs> Store<F> {
     /// Writes every partition that was appended to, syncs as the policy says, and publishes.

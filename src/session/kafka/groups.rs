@@ -202,7 +202,7 @@ pub(super) fn list_groups<F: Fs>(
     context.in_slices(move |context| {
         let (caller, first) = (&context.caller, listing.next.clone());
         let is_done = listing.scan(
-            caller.groups_from(&first),
+            caller.kafka_groups_from(&first),
             || caller.group_count(),
             context.work,
             |id, group, out| {

@@ -425,6 +425,48 @@ fn a_subject_has_the_permissions_of_its_topic() {
 }
 
 #[test]
+fn a_prefix_covers_the_topic_of_an_external_registry_but_not_ours() {
+    let allows = |server: &Server, user: &str, line: &str| {
+        let mut client = server.client();
+        client.ask(&format!("AUTH {user} password"));
+        let response = client.ask(line);
+        assert!(
+            response.starts_with("OK") || response.contains("NOT_AUTHORIZED"),
+            "{response}"
+        );
+        response.starts_with("OK")
+    };
+    let create = "CREATE _schemas cleanup.policy=compact";
+    for is_ours in [true, false] {
+        let (dir, server) = start(if is_ours { WRITES } else { &[] });
+        for user in [
+            "root --admin",
+            "prefix --write '_*' --read '_*'",
+            "exact --read _schemas",
+        ] {
+            let command = format!("users add {user} --password-stdin --data-dir data");
+            run(dir.path(), &server, &command, "password\n");
+        }
+        assert_eq!(allows(&server, "prefix", create), !is_ours);
+        if is_ours {
+            script_as(
+                &server,
+                "root:password",
+                "POST /subjects/s/versions $A => {}",
+            );
+        }
+        server.stop();
+        // The flag of a later start does not change whose topic it is.
+        let server = Server::start(&dir.path().join("data"), if is_ours { &[] } else { WRITES });
+        for line in ["READ _schemas 0", "PUT _schemas:k v"] {
+            assert_eq!(allows(&server, "prefix", line), !is_ours, "{line}");
+        }
+        assert!(allows(&server, "prefix", "PUT _other v"));
+        assert!(allows(&server, "exact", "READ _schemas 0"));
+    }
+}
+
+#[test]
 fn concurrent_registrations_get_distinct_ids_and_a_long_list_is_whole() {
     let (_dir, server) = start(WRITES);
     let mut clients: Vec<_> = (0..60).map(|_| server.client()).collect();

@@ -370,20 +370,16 @@ fn write_omitted<F: Fs>(
     out: &mut Vec<u8>,
 ) {
     let (groups, commits) = caller.lag_counts(limits.commits);
-    let (shown_partitions, shown_commits) = if caller.sees_all(ResourceType::Topic) {
-        (limits.partitions, limits.commits)
-    } else {
-        (
-            caller
-                .partitions_from("", 0)
-                .take(limits.partitions)
-                .count(),
-            caller
-                .commits_from(b"", "", 0, true)
-                .take(limits.commits)
-                .count(),
-        )
-    };
+    let (mut shown_partitions, mut shown_commits, mut shown_groups) =
+        (limits.partitions, limits.commits, limits.commits);
+    if !(caller.sees_all(ResourceType::Topic) && caller.sees_all(ResourceType::Group)) {
+        shown_partitions = caller.partitions_from("", 0).take(shown_partitions).count();
+        shown_commits = caller
+            .commits_from(b"", "", 0, true)
+            .take(shown_commits)
+            .count();
+        shown_groups = caller.groups_from(b"").take(shown_groups).count();
+    }
     metric(OMITTED.name, OMITTED.kind, OMITTED.help, out);
     for (what, count, max) in [
         (
@@ -392,7 +388,7 @@ fn write_omitted<F: Fs>(
             shown_partitions,
         ),
         ("commits", commits, shown_commits),
-        ("groups", groups, limits.commits),
+        ("groups", groups, shown_groups),
     ] {
         let omitted = count.saturating_sub(max);
         number(
