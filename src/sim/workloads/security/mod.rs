@@ -111,9 +111,14 @@ impl Connection {
                 Ok(line) | Err(crate::sim::connection::Error::Text(line)) => {
                     text.extend([&line, "\n"]);
                 }
-                Err(_) => return text,
+                Err(_) => break,
             }
         }
+        // The body of an HTTP response need not end with a line break.
+        while let Ok(byte) = self.read_bytes(1).await {
+            text.push(char::from(byte[0]));
+        }
+        text
     }
 
     async fn auth(&mut self, user: &str, password: &str) -> Result {

@@ -93,9 +93,38 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ("alter-configs on cluster", &["SECURITY quota default - producer_byte_rate 1"]),
 ];
 
+/// The same for the schema registry. Id 2 is in the subject `secret-value`, and a hidden schema looks like a missing one.
+#[rustfmt::skip]
+const REGISTRY: &[(&str, &[&str])] = &[
+    (ANY_USER, &["/subjects", "/schemas", "/schemas/types", "/contexts", "/contexts/./subjects", "/associations/resources/-/named"]),
+    (ANY_USER, &["/schemas/ids/2", "/schemas/ids/2/schema", "/schemas/ids/2/subjects", "/schemas/ids/2/versions", "/schemas/ids/2/decode POST []"]),
+    // The guid of id 2.
+    (ANY_USER, &["/schemas/guids/e06de495-da03-a6a8-c05c-ab154fca52da", "/schemas/guids/e06de495-da03-a6a8-c05c-ab154fca52da/ids", "/schemas/guids/e06de495-da03-a6a8-c05c-ab154fca52da/decode POST []"]),
+    ("describe on topic", &[
+        "/subjects/named-value/versions",
+        "/subjects/named-value/versions/1",
+        "/subjects/named-value/versions/1/schema",
+        "/subjects/named-value/versions/1/referencedby",
+        "/subjects/named-value/metadata",
+        "/contexts/.c/subjects/named-key/versions",
+        r#"/subjects/named-value POST {"schema":"\"int\""}"#,
+        r#"/compatibility/subjects/named-value/versions POST {"schema":"\"long\""}"#,
+        r#"/compatibility/subjects/named-value/versions/1 POST {"schema":"\"long\""}"#,
+        "/config/named-value",
+        r#"/config/named-value PUT {"compatibility":"NONE"}"#,
+        "/mode/named",
+        r#"/mode/named PUT {"mode":"READONLY"}"#,
+    ]),
+    ("write on topic", &[r#"/subjects/named-value/versions POST {"schema":"\"long\""}"#]),
+    ("alter on topic", &["/subjects/named-value/versions/1 DELETE", "/subjects/named-value DELETE", "/config/named-value DELETE", "/mode/named DELETE"]),
+    ("describe on cluster", &["/config", "/mode", "/config/:.c:", r#"/config PUT {"compatibility":"NONE"}"#, r#"/mode PUT {"mode":"READONLY"}"#]),
+    ("alter on cluster", &["/config DELETE", "/mode DELETE"]),
+];
+
 fn requests() -> impl Iterator<Item = (&'static str, &'static str)> {
     REQUESTS
         .iter()
+        .chain(REGISTRY.iter().filter(|_| cfg!(feature = "schemas")))
         .flat_map(|(needs, requests)| requests.iter().map(|request| (*needs, *request)))
 }
 
@@ -115,6 +144,21 @@ async fn populate(root: &mut Connection) {
         "SYNC",
     ] {
         root.must(line).await;
+    }
+    if cfg!(feature = "schemas") {
+        for (request, expected) in [
+            (
+                r#"/subjects/named-value/versions POST {"schema":"\"int\""}"#,
+                r#""id":1"#,
+            ),
+            (
+                r#"/subjects/secret-value/versions POST {"schema":"{\"type\":\"fixed\",\"name\":\"secret\",\"size\":1}"}"#,
+                r#""id":2,"guid":"e06de495-da03-a6a8-c05c-ab154fca52da""#,
+            ),
+        ] {
+            let response = exchange(&root.sim, Some("root"), request).await;
+            assert!(response.contains(expected), "{response}");
+        }
     }
     // Lets checkpoints be written.
     root.sim.sleep(120_000).await;
@@ -306,6 +350,46 @@ fn every_verb_and_path_has_a_row() {
                     .any(|(_, request)| request.split(['/', '?', ' ']).any(|part| part == segment)),
             "{segment}"
         );
+    }
+}
+
+#[test]
+fn every_route_of_the_registry_has_a_row() {
+    let source = include_str!("../../../session/http/registry/mod.rs");
+    // A route is a line with its methods and the slice pattern of its path.
+    let routes = source
+        .lines()
+        .filter(|line| line.trim_start().starts_with('(') && line.contains(", ["));
+    let routes: Vec<_> = routes.filter(|line| !line.contains("b\"")).collect();
+    assert!(routes.len() > 15);
+    for route in routes {
+        let pattern = route.split("=>").next().unwrap();
+        let segments: Vec<_> = pattern.split('"').skip(1).step_by(2).collect();
+        for method in ["Get", "Post", "Put", "Delete"]
+            .into_iter()
+            .filter(|method| pattern.contains(method))
+        {
+            let is_row = |request: &&str| {
+                let parts: Vec<_> = request.split(['/', ' ']).collect();
+                // Alternatives, as in `"config" | "mode"`, are not all in one path.
+                request
+                    .split(' ')
+                    .nth(1)
+                    .unwrap_or("GET")
+                    .eq_ignore_ascii_case(method)
+                    && (segments
+                        .iter()
+                        .filter(|segment| !parts.contains(segment))
+                        .count()
+                        <= pattern.matches("\" | \"").count())
+            };
+            assert!(
+                REGISTRY
+                    .iter()
+                    .any(|(_, requests)| requests.iter().any(is_row)),
+                "{route}"
+            );
+        }
     }
 }
 
@@ -511,5 +595,55 @@ fn a_monitor_gets_the_count_of_what_it_may_not_name() {
                 assert_eq!(metrics.contains(&none), !is_filtered, "{acls}: {series}");
             }
         }
+    });
+}
+
+#[test]
+fn a_deny_hides_a_group_from_a_monitor_except_in_kafkas_list() {
+    scenario(async |sim, mut root| {
+        for line in [
+            "PUT named x",
+            "COMMIT named named 0",
+            "COMMIT secret named 0",
+            "SYNC",
+        ] {
+            root.must(line).await;
+        }
+        root.listing("TAKE secret-queue named").await.unwrap();
+        root.must("SECURITY acl allow User:ann describe cluster literal kafka-cluster * acl allow User:ann describe topic literal * *").await;
+        let listings = [
+            "GROUPS",
+            "LAG",
+            "/api/groups",
+            "/api/topics/named",
+            "/metrics",
+        ];
+        for request in listings {
+            assert!(
+                exchange(&sim, Some("ann"), request)
+                    .await
+                    .contains("secret"),
+                "{request}"
+            );
+        }
+        root.must("SECURITY acl deny User:ann describe group prefix secret *")
+            .await;
+        for request in listings.into_iter().chain(["DIAGNOSE", "/api/clients"]) {
+            let response = exchange(&sim, Some("ann"), request).await;
+            assert!(!response.contains("secret"), "{request}: {response}");
+        }
+        for (request, expected) in [
+            ("DIAGNOSE secret", "ann needs describe on group"),
+            ("LAG secret", "ann needs describe on group"),
+            ("DIAGNOSE named", "\"cause\""),
+            ("/api/groups", "\"filtered\":true"),
+            ("/metrics", "omitted{series_of=\"groups\"} 2\n"),
+        ] {
+            let response = exchange(&sim, Some("ann"), request).await;
+            assert!(response.contains(expected), "{request}: {response}");
+        }
+        let list = APIS.iter().find(|api| api.name == "ListGroups").unwrap();
+        let groups = call_variants(sim.kafka_user("ann").await, list, 0, "").await;
+        assert!(groups.contains("secret"), "{groups}");
     });
 }
