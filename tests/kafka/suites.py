@@ -35,6 +35,7 @@ ALL = {
     "kafka-tools": Suite(tools.run),
     "security": Suite(security.run),
     "schemas-python": Suite(schemas.python),
+    "schemas-external": Suite(schemas.external),
     "schemas-go": Suite(schemas.go),
     "schemas-javascript": Suite(schemas.javascript),
     "schemas-kafkajs": Suite(schemas.kafkajs),
