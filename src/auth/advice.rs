@@ -3,13 +3,18 @@
 use std::borrow::Cow;
 use std::net::IpAddr;
 
-use super::acl::{Acl, Peer, Permission, WILDCARD};
-use super::policy::Policy;
+use crate::api::ResourceType;
+
+use super::acl::{Acl, Peer, Permission};
+use super::policy::{FIELD_BYTES_MAX, Policy};
 use super::rights::Operation::{self, Create, Describe, IdempotentWrite, Read, Write};
 use super::rights::{HIDDEN_TOPIC, Named, Resource};
 
 /// So many denies are named for one purpose.
 const DENIES_MAX: usize = 3;
+
+/// A shell refuses it, so a command that is pasted without replacing it does nothing.
+const PLACEHOLDER: &str = "<NAME>";
 
 impl Policy {
     /// The end of the log line for a refusal. `exists` is false for a topic that a producer would have to create.
@@ -42,7 +47,7 @@ impl Policy {
             (IdempotentWrite, _) => {
                 let user = shell_word(peer.user.as_bytes());
                 return format!(
-                    "; to let it produce: `mini-broker acls allow {user} write --topic NAME`"
+                    "; to let it produce: `mini-broker acls allow {user} write --topic {PLACEHOLDER}`"
                 );
             }
             _ => vec![exactly],
@@ -100,7 +105,7 @@ impl Policy {
         if !missing.is_empty() {
             let name = match resource {
                 Resource::Cluster => String::new(),
-                _ => format!(" {}", shell_word(resource.name())),
+                _ => literal_words(resource.name()),
             };
             commands.push(format!(
                 "`mini-broker acls allow {} {} --{}{name}`",
@@ -115,39 +120,50 @@ impl Policy {
 
 /// The user, operation and resource of an ACL as arguments of `acls`.
 fn rule_words(acl: &Acl) -> String {
-    let user = if &*acl.user == WILDCARD {
-        "'*'".into()
-    } else {
-        shell_word(acl.user.as_bytes())
-    };
-    let starred = |stem: &str| match stem {
-        "" => " '*'".to_owned(),
-        _ => format!(" '{}*'", shell_word(stem.as_bytes()).trim_matches('\'')),
-    };
-    let name = match acl.name.strip_suffix('*') {
-        _ if acl.kind == Resource::Cluster.kind() => String::new(),
-        _ if acl.is_prefix => starred(&acl.name),
-        Some(stem) if acl.has_literal_star() => starred(stem) + " --literal",
-        Some(stem) => starred(stem),
-        None => format!(" {}", shell_word(acl.name.as_bytes())),
+    let name = match acl.kind {
+        ResourceType::Cluster => String::new(),
+        _ if acl.is_prefix => flag_value(format!("{}*", acl.name).as_bytes()),
+        _ if acl.is_wildcard() => " '*'".to_owned(),
+        _ => literal_words(acl.name.as_bytes()),
     };
     format!(
-        "{user} {} --{}{name}",
+        "{} {} --{}{name}",
+        shell_word(acl.user.as_bytes()),
         acl.operation.name(),
         acl.kind.name()
     )
 }
 
-/// A name in a suggested command. One that a shell or `acls` would read as anything else becomes a placeholder.
+/// The arguments of `acls` for exactly this name. No ACL can name a resource `*` alone.
+fn literal_words(name: &[u8]) -> String {
+    match name {
+        b"*" => format!(" {PLACEHOLDER}"),
+        [.., b'*'] => flag_value(name) + " --literal",
+        _ => flag_value(name),
+    }
+}
+
+/// After a space, a value that begins with a dash would be read as another flag.
+fn flag_value(name: &[u8]) -> String {
+    let separator = if name.starts_with(b"-") { '=' } else { ' ' };
+    format!("{separator}{}", shell_word(name))
+}
+
+/// A name in a suggested command, quoted for a shell. One that is not safe to show and paste becomes a placeholder.
 pub(crate) fn shell_word(name: &[u8]) -> Cow<'_, str> {
-    let only = |others: &[u8]| {
-        name.iter()
-            .all(|byte| byte.is_ascii_alphanumeric() || others.contains(byte))
-    };
-    match std::str::from_utf8(name) {
-        _ if !(1..=249).contains(&name.len()) || name.starts_with(b"-") => "NAME".into(),
-        Ok(name) if only(b"._-@:/+,") => name.into(),
-        Ok(name) if only(b"._-@:/+,= ") => format!("'{name}'").into(),
-        _ => "NAME".into(),
+    // Backticks delimit the command in the log.
+    let is_shown = |c: char| !c.is_control() && c.escape_debug().len() <= 2 && c != '`';
+    let name = str::from_utf8(name).unwrap_or_default();
+    // Unlike other shells, fish obeys a backslash before a quote or another backslash.
+    let has_escape = name.ends_with('\\') || name.contains("\\'") || name.contains("\\\\");
+    if !(1..=FIELD_BYTES_MAX).contains(&name.len()) || has_escape || !name.chars().all(is_shown) {
+        PLACEHOLDER.into()
+    } else if name
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "._-@:/+,".contains(c))
+    {
+        name.into()
+    } else {
+        format!("'{}'", name.replace('\'', r"'\''")).into()
     }
 }

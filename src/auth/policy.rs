@@ -16,7 +16,7 @@ use super::rights::{CLUSTER_NAME, HIDDEN_TOPIC, Named, Operation, Resource};
 const ENTRIES_MAX: usize = 20_000;
 
 /// The longest name, host or salt.
-const FIELD_BYTES_MAX: usize = 1024;
+pub(super) const FIELD_BYTES_MAX: usize = 1024;
 
 /// Who makes a request.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -259,3 +259,45 @@ fn an_anonymous_allow_admits_only_its_host() {
         .map(|host| policy.admits(&Principal::Anonymous, host.parse().ok()));
     assert_eq!(admitted, [true, false, false]);
 }
+
+#[test]
+fn advice_quotes_names_and_subjects_for_a_shell() {
+    let subject = r"CN=app,O=Müller\, R&D (EU)";
+    let mut policy = Policy::from_entries("admin root").unwrap();
+    let deny = Acl::new(Permission::Deny, subject, Write, Topic(b"t*"));
+    policy
+        .apply(&Change::AddAcl(deny), &Principal::Owner)
+        .unwrap();
+    let peer = Peer {
+        user: "app",
+        subject: Some(subject),
+        address: None,
+    };
+    let advice = policy.advice(peer, Write, Topic(b"t"), true);
+    assert!(
+        advice.contains(&format!("remove '{subject}' write --topic 't*'`")),
+        "{advice}"
+    );
+    assert!(
+        policy
+            .advice(peer, Read, Group(b"-g"), true)
+            .ends_with("--group=-g`")
+    );
+    for (group, expected) in [
+        ("team#1", "'team#1'"),
+        ("grüppe $x", "'grüppe $x'"),
+        ("o'neil", r"'o'\''neil'"),
+        ("g*", "'g*' --literal"),
+        ("*", "<NAME>"),
+        ("a`b", "<NAME>"),
+        ("a\nb", "<NAME>"),
+        ("a\u{202e}b", "<NAME>"),
+        (r"a\'b", "<NAME>"),
+    ] {
+        let advice = policy.advice(peer, Read, Group(group.as_bytes()), true);
+        assert!(
+            advice.ends_with(&format!("allow app read --group {expected}`")),
+            "{advice}"
+        );
+    }
+}
