@@ -206,10 +206,28 @@ impl Meters {
     }
 
     /// Cancels all turns after a change of quotas, and returns their connections. A changed rate starts without debt.
-    pub(crate) fn cancel_turns(&mut self) -> impl Iterator<Item = ConnectionId> + use<> {
-        for meter in self.by_quota.values_mut() {
+    pub(crate) fn cancel_turns(
+        &mut self,
+        quotas: &Quotas,
+    ) -> impl Iterator<Item = ConnectionId> + use<> {
+        // The key of a meter has a name where its quota may have the default.
+        let origins = |selector: &Selector| match selector {
+            Selector::Name(_) => vec![selector.clone(), Selector::Default],
+            _ => vec![selector.clone()],
+        };
+        self.by_quota.retain(|(key, rate), meter| {
             meter.waiters = 0;
-        }
+            origins(&key.user).into_iter().any(|user| {
+                origins(&key.client).into_iter().any(|client| {
+                    let (user, direction) = (user.clone(), key.direction);
+                    quotas.get(&QuotaKey {
+                        user,
+                        client,
+                        direction,
+                    }) == Some(rate)
+                })
+            })
+        });
         std::mem::take(&mut self.turns)
             .into_keys()
             .map(|(connection, _)| connection)

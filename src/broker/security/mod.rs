@@ -95,7 +95,7 @@ impl<F: Fs> Broker<F> {
         store::save(&mut policy, &self.store.data_dir)?;
         self.security.passwords.prune(&policy);
         if policy.quotas() != self.security.policy.quotas() {
-            for connection in self.security.meters.cancel_turns() {
+            for connection in self.security.meters.cancel_turns(policy.quotas()) {
                 self.security.pauses.set(connection, Duration::ZERO);
             }
         }

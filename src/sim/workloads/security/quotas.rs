@@ -356,3 +356,42 @@ fn removing_a_kind_of_quota_that_cannot_be_set_succeeds() {
         }
     });
 }
+
+#[test]
+fn a_debt_ends_with_its_rate_but_outlasts_a_change_of_another_quota() {
+    scenario(async |sim, mut root| {
+        root.must("SECURITY acl allow User:ann all topic literal t * quota default - producer_byte_rate 1000").await;
+        let mut ann = sim.text_user("ann").await;
+        for (changes, keeps_debt) in [
+            (
+                [
+                    "default - producer_byte_rate 2000",
+                    "default - producer_byte_rate 1000",
+                ],
+                false,
+            ),
+            (
+                [
+                    "default - producer_byte_rate 0",
+                    "default - producer_byte_rate 1000",
+                ],
+                false,
+            ),
+            (
+                [
+                    "name:bob - producer_byte_rate 1000",
+                    "default - consumer_byte_rate 1",
+                ],
+                true,
+            ),
+        ] {
+            ann.must(&format!("PUT t {}", "x".repeat(40_000))).await;
+            for change in changes {
+                root.must(&format!("SECURITY quota {change}")).await;
+            }
+            let began = sim.time();
+            ann.must("PUT t x").await;
+            assert_eq!(sim.time() - began > 20_000, keeps_debt, "{changes:?}");
+        }
+    });
+}
