@@ -3,7 +3,7 @@
 use super::Caller;
 use crate::api::share::ShareProgress;
 use crate::api::{ErrorCode, GroupKind, GroupState, RequestError, quoted};
-use crate::auth::Operation::{Describe, DescribeConfigs, Read};
+use crate::auth::Operation::{AlterConfigs, Describe, DescribeConfigs, Read};
 use crate::auth::Resource::Group;
 use crate::broker::configs::Setting;
 use crate::broker::groups::check_name;
@@ -25,7 +25,12 @@ impl<F: Fs> Caller<'_, F> {
         changes: &[(&str, &str)],
     ) -> Result<Vec<Setting>, RequestError> {
         let (name, group) = (queue.as_bytes(), Group(queue.as_bytes()));
-        let broker = self.view(Describe, group)?;
+        let needed = if changes.is_empty() {
+            Describe
+        } else {
+            AlterConfigs
+        };
+        let broker = self.view(needed, group)?;
         broker.store.check_commits()?;
         check_name(name)?;
         let summary = broker.groups.group_summary(name);
@@ -47,7 +52,7 @@ impl<F: Fs> Caller<'_, F> {
         if !changes.is_empty() {
             self.alter_group_configs(queue, changes, false)?;
         }
-        let mut settings = self.view(Describe, group)?.groups.configs.settings(queue);
+        let mut settings = self.view(needed, group)?.groups.configs.settings(queue);
         let is_allowed = self.may(Read, group) || self.may(DescribeConfigs, group);
         settings.retain(|setting| is_allowed && is_queue_config(setting.name));
         Ok(settings)

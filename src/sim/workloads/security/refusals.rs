@@ -76,6 +76,7 @@ const REQUESTS: &[(&str, &[&str])] = &[
     ("alter-configs on topic", &["ALTER named retention.ms=1"]),
     ("read on group", &["CONSUME named named", "TAKE named named", "COMMIT named named 0"]),
     ("describe on group", &["COMMITTED named named", "LAG named", "DIAGNOSE named", "QUEUE named", "/api/groups/named", "/api/groups?name=named"]),
+    ("alter-configs on group", &["QUEUE named share.delivery.count.limit=3"]),
     ("delete on group", &["FORGET named"]),
     ("write on transactional-id", &["TXN BEGIN id=named", "TXN ABORT id=named"]),
     ("describe on cluster", &["STATS", "SECURITY", "/metrics"]),
