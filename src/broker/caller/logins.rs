@@ -204,9 +204,16 @@ impl<F: Fs> Caller<'_, F> {
         // An unknown name may be a password in the wrong field.
         let known = self.general().security.policy.principal(user);
         let name = known.map_or_else(|| "an unknown user".to_owned(), |_| quoted(user));
+        self.defer(
+            format!("peer={} failed to log in as {name}", self.identity().host()),
+            stage,
+        );
+    }
+
+    fn defer(&mut self, failure: String, stage: Stage) {
         let login = Login {
             address: self.identity().address,
-            failure: format!("peer={} failed to log in as {name}", self.identity().host()),
+            failure,
             stage,
         };
         let connection = self.connection();
@@ -215,6 +222,21 @@ impl<F: Fs> Caller<'_, F> {
             .logins
             .pending
             .insert(connection, login);
+    }
+
+    /// Fails a login that has no valid form. On a protected broker, that takes as long as a wrong password.
+    pub(crate) fn refuse_malformed_login(&mut self, reason: &str) -> Poll<RequestError> {
+        if !self.is_protected() {
+            return Poll::Ready(self.refuse_login(reason));
+        }
+        if ready!(self.login_turn(b"")).is_err() {
+            return Poll::Ready(RequestError::new(Code::AuthFailed, reason));
+        }
+        let failure = format!("peer={} failed to log in: {reason}", self.identity().host());
+        let (connection, now) = (self.connection(), self.now().mono);
+        self.defer(failure, Stage::Verifying);
+        self.own_state().security.fail_login(connection, now, now);
+        Poll::Pending
     }
 
     /// Fails a login at once, for a reason other than its password.

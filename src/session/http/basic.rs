@@ -38,10 +38,10 @@ pub(super) fn authenticate<F: Fs>(
         _ => {}
     }
     if let Some(field) = head.fields.authorization {
-        let (user, password) = credentials(field).ok_or_else(|| {
-            caller
-                .refuse_login("the Authorization field must be Basic, with user:password in base64")
-        })?;
+        let Some((user, password)) = credentials(field) else {
+            let reason = "the Authorization field must be Basic, with user:password in base64";
+            return caller.refuse_malformed_login(reason).map(Err);
+        };
         caller.identity_mut().principal = ready!(caller.check_password(&user, &password))?;
     }
     Poll::Ready(caller.check_admitted())

@@ -225,9 +225,8 @@ impl Exchange {
                 .check_password(user, password)
                 .map_ok(|principal| (String::new(), Some(principal)));
         }
-        Poll::Ready(Err(caller.refuse_login(
-            "authentication failed: the SASL message is malformed, or its authorization id is not the user",
-        )))
+        let reason = "authentication failed: the SASL message is malformed, or its authorization id is not the user";
+        caller.refuse_malformed_login(reason).map(Err)
     }
 }
 

@@ -42,7 +42,10 @@ pub(super) fn scram<F: Fs>(
                 return Step::Done;
             }
         };
-        return refuse_login(caller.refuse_login(cause), context);
+        return match caller.refuse_malformed_login(cause) {
+            Poll::Pending => Step::Retry(Event::Unpause),
+            Poll::Ready(error) => refuse_login(error, context),
+        };
     };
     match caller.finish_scram(scram, message) {
         Poll::Pending => Step::Retry(Event::Unpause),

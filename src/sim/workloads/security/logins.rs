@@ -22,6 +22,31 @@ fn an_unknown_user_fails_like_a_wrong_password_and_both_wait() {
 }
 
 #[test]
+fn a_malformed_login_waits_like_a_wrong_password() {
+    scenario(async |sim, _| {
+        for method in ["Bearer x", "Basic !!", "SCRAM", "PLAIN", "SCRAM-SHA-256"] {
+            sim.sleep(1000).await;
+            let (mut client, began) = (sim.connect("guess").await, sim.time());
+            let result = if method.contains(' ') {
+                let field = format!("Authorization: {method}\r\n");
+                client.get_with("/api/groups", &field).await.map(drop)
+            } else if method == "SCRAM" {
+                client.command("SCRAM SCRAM-SHA-256 junk").await.map(drop)
+            } else {
+                client.handshake(1, method).await.unwrap();
+                client.authenticate("junk").await.map(drop)
+            };
+            let error = result.unwrap_err();
+            assert!(
+                error.is("AUTH_FAILED", ErrorCode::SASL_AUTHENTICATION_FAILED),
+                "{error:?}"
+            );
+            assert!((300..600).contains(&(sim.time() - began)), "{method}");
+        }
+    });
+}
+
+#[test]
 fn requests_after_auth_run_only_if_it_succeeds() {
     scenario(async |sim, mut root| {
         root.must("SECURITY acl allow User:ann all topic literal t *")
