@@ -64,15 +64,10 @@ fn sorted_strings(value: &Value) -> String {
 
 impl fmt::Display for Guid {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, byte) in self.0.iter().enumerate() {
-            let dash = if matches!(index, 4 | 6 | 8 | 10) {
-                "-"
-            } else {
-                ""
-            };
-            write!(f, "{dash}{byte:02x}")?;
-        }
-        Ok(())
+        let digits = format!("{:032x}", u128::from_be_bytes(self.0));
+        let groups =
+            [0..8, 8..12, 12..16, 16..20, 20..32].map(|at| digits.get(at).unwrap_or_default());
+        f.write_str(&groups.join("-"))
     }
 }
 

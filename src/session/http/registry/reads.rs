@@ -51,11 +51,12 @@ impl<'a, F: Fs> Call<'a, F> {
         if rest == ["schema"] {
             return Ok(Reply::Body(text.as_bytes().to_vec()));
         }
-        let highest = self.state.highest_ids.get(version.context());
-        let mut body = Vec::new();
+        let mut body = Vec::with_capacity(version.bytes);
         json::object(&mut body, |object| {
             version.write(&text, object);
-            if let Some(id) = highest.filter(|_| self.flag("fetchMaxId")) {
+            if self.flag("fetchMaxId")
+                && let Some(id) = self.state.highest_ids.get(version.context())
+            {
                 object.number("maxId", *id);
             }
         });
@@ -125,42 +126,39 @@ impl<'a, F: Fs> Call<'a, F> {
         let is_near = |version: &&Version| version.context() == context;
         let is_visible = |version: &&Version| self.sees(&version.subject);
         // The consumer of a copied topic knows only the plain name of its subject.
-        let may_be_copy = context == DEFAULT_CONTEXT
-            && !name.is_empty()
-            && state.versions(&subject, true).next().is_none();
-        let copies = state.with_id(id).take_while(|_| may_be_copy);
+        let copy = || {
+            let may_be_copy = context == DEFAULT_CONTEXT
+                && !name.is_empty()
+                && state.versions(&subject, true).next().is_none();
+            let copies = may_be_copy.then(|| state.with_id(id))?;
+            copies
+                .filter(|copy| split(&copy.subject).1 == name)
+                .find(is_visible)
+        };
         let version = state
             .versions(&subject, true)
             .rfind(|version| version.id == id)
             .filter(is_visible)
-            .or_else(|| {
-                copies
-                    .filter(|copy| split(&copy.subject).1 == name)
-                    .find(is_visible)
-            })
+            .or_else(copy)
             .or_else(|| state.with_id(id).filter(is_near).find(is_visible))
             .ok_or_else(|| self.not_found(text, state.with_id(id).find(is_near)))?;
+        if !matches!(rest, ["subjects" | "versions"]) {
+            return self.show(version, rest);
+        }
         let with_deleted = self.flag("deleted");
         let users = state.with_id(id).filter(|user| {
             user.context() == version.context()
                 && (with_deleted || !user.is_deleted)
                 && is_visible(user)
         });
-        match rest {
-            ["subjects"] => {
-                let mut subjects: Vec<_> = users.map(|user| user.subject.to_string()).collect();
-                subjects.dedup();
-                self.list(subjects.into_iter(), plain)
-            }
-            ["versions"] => self.list(
+        if rest == ["versions"] {
+            return self.list(
                 users.map(|user| json!({"subject": *user.subject, "version": user.number})),
                 plain,
-            ),
-            _ => {
-                drop(users);
-                self.show(version, rest)
-            }
+            );
         }
+        let subjects: BTreeSet<_> = users.map(|user| user.subject.to_string()).collect();
+        self.list(subjects.into_iter(), plain)
     }
 
     pub(super) fn by_guid(&mut self, text: &str, rest: &[&str]) -> Handled {
