@@ -11,6 +11,9 @@ pub(crate) const IMPORTS_MAX: usize = 256;
 /// The texts of those references together.
 const IMPORT_BYTES_MAX: usize = 4 << 20;
 
+/// Values in an Avro or JSON schema and its references together. Each takes up to 200 bytes of memory.
+const VALUES_MAX: usize = 200_000;
+
 /// Levels of JSON, of a record, or of a comparison. An Avro record inside another takes up to five levels of JSON.
 pub(super) const NESTING_MAX: usize = 128;
 
@@ -83,6 +86,19 @@ pub(super) fn check_size(text: &str, imports: &[Import]) -> Result<(), Error> {
     check(imports.len(), IMPORTS_MAX, "references")?;
     let bytes = imports.iter().map(|import| import.text.len()).sum();
     check(bytes, IMPORT_BYTES_MAX, "bytes in the referenced schemas")
+}
+
+/// Counts the signs that can precede a JSON value, so that nothing is parsed first.
+pub(super) fn check_values(text: &str, imports: &[Import]) -> Result<(), Error> {
+    let texts = imports.iter().map(|import| import.text).chain([text]);
+    let values = texts
+        .map(|text| text.matches([',', '[', '{']).count())
+        .sum();
+    check(
+        values,
+        VALUES_MAX,
+        "commas and opening brackets in the schema and its references",
+    )
 }
 
 pub(super) fn check_nesting(depth: usize) -> Result<(), Error> {

@@ -74,6 +74,9 @@ impl Schema {
     /// Parses a schema that is already registered. Other registries accept Avro defaults of the wrong type, so this does too.
     pub(crate) fn load(language: Language, text: &str, imports: &[Import]) -> Result<Self, Error> {
         limits::check_size(text, imports)?;
+        if language != Language::Protobuf {
+            limits::check_values(text, imports)?;
+        }
         let (parsed, [stored, normalized]) = match language {
             Language::Avro => {
                 let (types, texts) = avro::parse(text, imports)?;

@@ -19,8 +19,11 @@ const KNOWN: &str = include_str!("known.txt");
 
 const CONFLUENT_OPTIONS: &str = "confluent/meta.proto";
 
-/// Tokens in a file, which bounds the memory of the parser: about 40,000 fields.
-const TOKENS_MAX: usize = 200_000;
+/// Tokens in a file and its references together: about 10,000 fields. Compiling takes up to 700 bytes of memory for each.
+const TOKENS_MAX: usize = 50_000;
+
+/// A map declares a hidden message with two fields, so its keyword counts for that many tokens.
+const MAP_TOKENS: usize = 15;
 
 /// Bytes of a descriptor that can begin an element, which bounds the memory to decode it: about 300 KB of a real one.
 const DESCRIPTOR_TAGS_MAX: usize = 100_000;
@@ -72,6 +75,7 @@ pub(in crate::schema) fn parse(
 struct Compiler {
     pool: DescriptorPool,
     public_imports: usize,
+    tokens: usize,
 }
 
 impl Compiler {
@@ -101,13 +105,23 @@ impl Compiler {
         self.add_text(ROOT, &spelled)
     }
 
+    /// The tokens so far and those of the text, if that is within the limit.
+    fn tokens_with(&self, text: &str) -> Result<usize, Error> {
+        let weight = |token| if token == "map" { MAP_TOKENS } else { 1 };
+        let tokens = self.tokens + options::tokens(text).map(weight).sum::<usize>();
+        let what = "tokens in the schema and its references; leave out the messages that records do not use";
+        limits::check(tokens, TOKENS_MAX, what).map(|()| tokens)
+    }
+
     /// Returns the file and its stored text.
     fn add_text(&mut self, name: &str, text: &str) -> Result<(FileDescriptor, String), Error> {
+        self.tokens_with(text)?;
         let mut file = parse_text(text)?;
         if is_descriptor_proto(&file) {
             return self.add_file(name, file);
         }
         let stored = print::file(&file, Order::Given)?;
+        self.tokens = self.tokens_with(&stored)?;
         if stored.is_empty() {
             refuse!("the schema is empty");
         } else if stored != text {
@@ -188,7 +202,6 @@ pub(super) fn shortened(error: &dyn std::fmt::Display) -> String {
 fn parse_text(text: &str) -> Result<FileDescriptorProto, Error> {
     let mut ranges = None;
     for (index, token) in options::tokens(text).enumerate() {
-        limits::check(index, TOKENS_MAX, "tokens in the schema")?;
         match token {
             "edition" if index == 0 => refuse!("editions are not supported; use proto2 or proto3"),
             "extensions" => ranges = ranges.or(Some(0)),

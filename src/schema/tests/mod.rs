@@ -185,3 +185,34 @@ fn size_nesting_and_references_are_limited() {
         assert_refused(language, &nested(129), "more than 128 levels");
     }
 }
+
+#[test]
+fn a_schema_and_its_references_share_the_limit_on_what_is_parsed() {
+    // The import has 4 + 4 * 100 tokens, and the schema 4 + 4 more than its empty statements.
+    let messages: Vec<_> = (0..100).map(|n| format!("message M{n} {{}}")).collect();
+    let proto = format!("syntax = \"proto3\"; {}", messages.concat());
+    let proto_with = |n: usize| {
+        format!(
+            "syntax = \"proto3\"; message A {{}} {}",
+            ";".repeat(n - 412)
+        )
+    };
+    // Each has three signs besides the commas in its array.
+    let json = |n: usize| format!(r#"{{"type":"null","x":[{}0]}}"#, "0,".repeat(n - 3));
+    for (language, import, texts) in [
+        (Language::Protobuf, proto, [50_000, 50_001].map(proto_with)),
+        (Language::Avro, json(100_000), [100_000, 100_001].map(json)),
+        (Language::Json, json(100_000), [100_000, 100_001].map(json)),
+    ] {
+        let imports = [Import {
+            name: "other",
+            text: &import,
+        }];
+        let [within, above] = texts.map(|text| Schema::parse(language, &text, &imports).map(drop));
+        assert_eq!(within, Ok(()), "{language:?}");
+        assert!(
+            matches!(above, Err(Error::TooLarge(_))),
+            "{language:?}: {above:?}"
+        );
+    }
+}

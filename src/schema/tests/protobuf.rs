@@ -223,7 +223,14 @@ fn invalid_and_excessive_schemas_are_refused() {
             format!("message M {{ extensions {numbers} [a = 1]; }}"),
             "options on extension ranges",
         ),
-        (";".repeat(200_001), "200000 tokens"),
+        (";".repeat(50_001), "50000 tokens"),
+        (
+            format!(
+                "message M {{ {} }}",
+                "map<int32, int32> a = 1;".repeat(2100)
+            ),
+            "50000 tokens",
+        ),
         (
             format!(
                 "package {}; {}",
