@@ -23,6 +23,13 @@ pub(super) type Position = (String, u32, i64);
 /// COMMITs that are sent before their answers are read: few enough for both to fit between the two.
 const COMMITS_AT_ONCE: usize = 256;
 
+/// The broker closes the connection after these refusals.
+const CLOSING: [ErrorCode; 3] = [
+    ErrorCode::TooManyConnections,
+    ErrorCode::Framing,
+    ErrorCode::LineTooLong,
+];
+
 /// What the broker needs to make a partition, at the most.
 const PARTITION_TIME: Duration = Duration::from_millis(20);
 
@@ -170,14 +177,7 @@ impl Admin {
         let result = ask(self.open()?);
         let is_sound = match &result {
             Ok(_) | Err(Error::Usage(_)) => true,
-            // The broker closes the connection behind these.
-            Err(error @ Error::Refused(_)) => ![
-                ErrorCode::TooManyConnections,
-                ErrorCode::Framing,
-                ErrorCode::LineTooLong,
-            ]
-            .iter()
-            .any(|code| error.is_refusal(*code)),
+            Err(error @ Error::Refused(_)) => !error.is_any_refusal(&CLOSING),
             Err(_) => false,
         };
         if !is_sound {

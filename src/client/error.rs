@@ -135,6 +135,11 @@ impl Error {
         matches!(self, Self::Refused(refusal) if refusal.message.contains(messages::OFFLINE))
     }
 
+    /// Whether the broker refused with one of these codes.
+    pub(super) fn is_any_refusal(&self, codes: &[ErrorCode]) -> bool {
+        codes.iter().any(|code| self.is_refusal(*code))
+    }
+
     /// The report that an operation on a whole topic continues without a partition.
     pub(crate) fn skipped_offline(topic: &str, partition: u32) -> Self {
         Self::Refused(Refusal {
@@ -143,6 +148,11 @@ impl Error {
                 "{topic}/{partition} is offline and is skipped; the broker's log has the cause"
             ),
         })
+    }
+
+    pub(super) fn timed_out(after: Duration, last: Option<Self>) -> Self {
+        let last = last.map(Box::new);
+        Self::TimedOut { after, last }
     }
 
     /// The refusal in a line that begins with `ERR `.
@@ -176,10 +186,7 @@ impl fmt::Display for Error {
             }
             Self::TimedOut { after, last } => {
                 write!(f, "timed out after {} ms", after.as_millis())?;
-                match last {
-                    Some(last) => write!(f, ": {last}"),
-                    None => Ok(()),
-                }
+                last.iter().try_for_each(|last| write!(f, ": {last}"))
             }
             Self::Refused(refusal) => write!(f, "{} {}", refusal.word, refusal.message),
             Self::Corrupt {

@@ -11,7 +11,9 @@ use std::time::Instant;
 
 use crate::format::batch::{BatchBuilder, records};
 use crate::format::compression::Codec;
+use crate::record::{self, Record};
 
+use super::super::Error;
 use super::message::Message;
 use super::receipt::Receipt;
 
@@ -47,10 +49,7 @@ pub(super) struct Open {
 #[derive(Debug)]
 pub(super) struct Batch {
     pub(super) kind: Kind,
-    /// Shared with the thread that writes it.
-    bytes: Arc<Vec<u8>>,
-    /// Where the request begins.
-    start: usize,
+    pub(super) request: Outgoing,
     /// Where each PRODUCE ends; empty for a BATCH.
     ends: Vec<usize>,
     /// Index of its first record in the receipt.
@@ -64,7 +63,7 @@ pub(super) struct Batch {
 }
 
 /// Bytes to write: shared with the batch that may have to be sent again.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Outgoing {
     bytes: Arc<Vec<u8>>,
     start: usize,
@@ -134,64 +133,57 @@ impl Open {
         (self.count - 1, self.bytes.len() - before)
     }
 
-    /// Ends it.
+    /// Ends it, and writes the line of a BATCH into the room before the payload.
     pub(super) fn seal(mut self, target: &str) -> Batch {
-        self.receipt.seal(self.count);
-        if let Some(builder) = self.builder.take() {
+        if let Some(builder) = self.builder {
             builder.finish(Codec::None, &mut Vec::new(), &mut self.bytes);
         }
-        let mut batch = Batch {
+        let (mut start, size) = (LINE_ROOM, self.bytes.len() - LINE_ROOM);
+        if self.kind != Kind::Counted {
+            let version = if self.kind == Kind::Plain {
+                ""
+            } else {
+                " version=3"
+            };
+            let line = format!("BATCH {target} {} {size}{version}\n", self.count);
+            // The name of a topic that the broker knows is short enough.
+            if let Some(at) = LINE_ROOM.checked_sub(line.len()) {
+                start = at;
+                self.bytes.splice(start..LINE_ROOM, line.into_bytes());
+            }
+            self.bytes.push(b'\n');
+        }
+        let bytes = Arc::new(self.bytes);
+        Batch {
             kind: self.kind,
-            bytes: Arc::default(),
-            start: LINE_ROOM,
+            request: Outgoing { bytes, start },
             ends: self.ends,
             first: 0,
             count: self.count,
             receipt: self.receipt,
             opened: self.opened,
-            size: self.bytes.len() - LINE_ROOM,
-        };
-        batch.finish(self.bytes, target);
-        batch
+            size,
+        }
     }
 }
 
 impl Batch {
-    /// Takes the bytes, with the line of a BATCH in the room before them.
-    fn finish(&mut self, mut bytes: Vec<u8>, target: &str) {
-        if self.kind != Kind::Counted {
-            let version = match self.kind {
-                Kind::Encoded { .. } => " version=3",
-                Kind::Plain | Kind::Counted => "",
-            };
-            let line = format!("BATCH {target} {} {}{version}\n", self.count, self.size);
-            // The name of a topic that the broker knows is short enough.
-            if let Some(start) = LINE_ROOM.checked_sub(line.len()) {
-                self.start = start;
-                if let Some(room) = bytes.get_mut(start..LINE_ROOM) {
-                    room.copy_from_slice(line.as_bytes());
-                }
-            }
-            bytes.push(b'\n');
-        }
-        self.bytes = Arc::new(bytes);
-    }
-
-    pub(super) fn outgoing(&self) -> Outgoing {
-        Outgoing {
-            bytes: Arc::clone(&self.bytes),
-            start: self.start,
-        }
-    }
-
     /// Whether it can be sent again in parts that may fare better than the whole.
     pub(super) fn can_split(&self) -> bool {
         self.count > 1 || matches!(self.kind, Kind::Encoded { .. })
     }
 
+    /// Fails the records after the first `decided` ones.
+    pub(super) fn fail_from(&self, decided: u32, error: &Error) {
+        if decided < self.count {
+            let (first, count) = (self.first + decided, self.count - decided);
+            self.receipt.decide(first, count, Err(error.clone()));
+        }
+    }
+
     /// Its buffer, for the next one, where nobody else holds it.
     pub(super) fn into_buffer(self) -> Option<Vec<u8>> {
-        Arc::try_unwrap(self.bytes).ok()
+        Arc::try_unwrap(self.request.bytes).ok()
     }
 
     /// Leaves out the first records, which are decided; `None` where that is all of them. Only of counted ones.
@@ -199,87 +191,54 @@ impl Batch {
         if decided >= self.count {
             return None;
         }
-        if let Some(last) = decided.checked_sub(1) {
-            let passed = usize::try_from(decided).unwrap_or(usize::MAX);
-            self.start = usize::try_from(last)
-                .ok()
-                .and_then(|last| self.ends.get(last).copied())
-                .unwrap_or(self.start);
-            self.ends.drain(..passed.min(self.ends.len()));
-            self.first += decided;
-            self.count -= decided;
+        if let Some(end) = self.ends.drain(..decided as usize).next_back() {
+            self.request.start = end;
         }
+        self.first += decided;
+        self.count -= decided;
         Some(self)
     }
 
     /// Its records apart: each in a PRODUCE where they were encoded, else so many in each BATCH. Not of counted ones.
-    pub(super) fn split(self, target: &str, records: u32) -> Vec<Self> {
-        if let Kind::Encoded { is_timed } = self.kind {
-            return vec![self.decode(target, is_timed)];
-        }
-        let end = LINE_ROOM + self.size;
-        let mut rest = self.bytes.get(LINE_ROOM..end).unwrap_or_default();
-        let mut parts = Vec::new();
-        let mut done = 0;
-        while done < self.count {
-            let count = records.clamp(1, self.count - done);
-            let mut len = 0;
-            for _ in 0..count {
-                let behind = rest.get(len..).unwrap_or_default();
-                len += payload_len(behind).unwrap_or(behind.len());
-            }
-            let (payloads, behind) = rest.split_at_checked(len).unwrap_or((rest, &[]));
-            rest = behind;
-            let mut bytes = vec![0; LINE_ROOM];
-            bytes.extend_from_slice(payloads);
-            let mut part = Self {
-                kind: Kind::Plain,
-                bytes: Arc::default(),
-                start: LINE_ROOM,
-                ends: Vec::new(),
-                first: self.first + done,
-                count,
-                receipt: Arc::clone(&self.receipt),
-                opened: self.opened,
-                size: payloads.len(),
+    pub(super) fn split(self, target: &str, part_records: u32) -> Vec<Self> {
+        let bytes = self.request.bytes.get(LINE_ROOM..).unwrap_or_default();
+        if self.kind != Kind::Plain {
+            let mut scratch = Vec::new();
+            let Ok(stored) = records(bytes, &mut scratch, usize::MAX) else {
+                // It was made here, so it can be read.
+                return vec![self];
             };
-            part.finish(bytes, target);
-            parts.push(part);
-            done += count;
+            let mut apart = self.part(Kind::Counted, 0, stored.map(|s| s.record), target);
+            apart.size = self.size;
+            return vec![apart];
         }
-        parts
+        let (count, has_key) = (self.count, true);
+        let mut rest = record::Batch {
+            count,
+            bytes,
+            has_key,
+        }
+        .records(0);
+        let step = part_records as usize;
+        let part = |skipped| self.part(Kind::Plain, skipped, rest.by_ref().take(step), target);
+        (0..count).step_by(step).map(part).collect()
     }
 
-    /// The records of an encoded one as counted PRODUCEs.
-    fn decode(self, target: &str, is_timed: bool) -> Self {
-        let mut scratch = Vec::new();
-        let encoded = self.bytes.get(LINE_ROOM..).unwrap_or_default();
-        let Ok(records) = records(encoded, &mut scratch, usize::MAX) else {
-            // It was made here, so it can be read.
-            return self;
-        };
-        let mut apart = Open::new(
-            Kind::Counted,
-            Vec::new(),
-            Arc::clone(&self.receipt),
-            self.opened,
-        );
-        for stored in records {
-            apart.push(&Message::of(&stored.record, is_timed), target);
+    /// A batch of `records`, which follow the first `skipped` ones of this one.
+    fn part<'r>(
+        &self,
+        kind: Kind,
+        skipped: u32,
+        records: impl Iterator<Item = Record<'r>>,
+        target: &str,
+    ) -> Self {
+        let is_timed = self.kind == Kind::Encoded { is_timed: true };
+        let mut open = Open::new(kind, Vec::new(), Arc::clone(&self.receipt), self.opened);
+        for record in records {
+            open.push(&Message::of(&record, is_timed), target);
         }
-        Self {
-            size: self.size,
-            ..apart.seal(target)
-        }
+        let mut part = open.seal(target);
+        part.first = self.first + skipped;
+        part
     }
-}
-
-/// Bytes of the payload at the start: two fields, each with its length.
-fn payload_len(bytes: &[u8]) -> Option<usize> {
-    let mut at = 0;
-    for _ in 0..2 {
-        let (len, _) = bytes.get(at..)?.split_first_chunk::<4>()?;
-        at += 4 + usize::try_from(i32::from_be_bytes(*len)).unwrap_or(0);
-    }
-    Some(at)
 }

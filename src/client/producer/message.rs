@@ -2,6 +2,8 @@
 
 #![forbid(unsafe_code)]
 
+use std::borrow::Cow;
+
 use crate::api::counted;
 use crate::record::{NO_TIMESTAMP, Record};
 
@@ -23,12 +25,12 @@ const HEADERS_MAX: usize = u16::MAX as usize;
 #[derive(Debug, Clone)]
 pub struct Message<'a> {
     pub(super) topic: &'a str,
-    pub(super) partition: Option<u32>,
+    pub(crate) partition: Option<u32>,
     pub(crate) key: Option<&'a [u8]>,
     pub(crate) value: Option<&'a [u8]>,
-    pub(super) timestamp: Option<i64>,
+    pub(crate) timestamp: Option<i64>,
     /// In the record layout's own encoding.
-    pub(super) headers: Vec<u8>,
+    pub(in crate::client) headers: Vec<u8>,
     header_count: usize,
 }
 
@@ -91,22 +93,21 @@ impl<'a> Message<'a> {
         self
     }
 
-    /// Its headers in the record layout's own encoding.
-    pub(in super::super) fn into_headers(self) -> Vec<u8> {
-        self.headers
-    }
-
     /// A record that was encoded before: its timestamp is left out where it has none of its own.
     pub(super) fn of(record: &Record<'a>, is_timed: bool) -> Self {
         Self {
-            topic: "",
-            partition: None,
             key: record.key,
             value: record.value,
             timestamp: is_timed.then_some(record.timestamp),
             headers: record.headers.to_vec(),
-            header_count: 0,
+            ..Self::to("")
         }
+    }
+
+    /// `topic`, or `topic/partition`.
+    pub(super) fn target(&self) -> Cow<'_, str> {
+        let named = |partition| format!("{}/{partition}", self.topic).into();
+        self.partition.map_or(self.topic.into(), named)
     }
 
     pub(super) fn record(&self) -> Record<'_> {
@@ -159,7 +160,7 @@ impl<'a> Message<'a> {
     }
 
     /// Appends it as a counted PRODUCE.
-    pub(super) fn put_request(&self, target: &str, out: &mut Vec<u8>) {
+    pub(crate) fn put_request(&self, target: &str, out: &mut Vec<u8>) {
         out.extend_from_slice(b"PRODUCE ");
         out.extend_from_slice(target.as_bytes());
         for field in [self.key, self.value] {

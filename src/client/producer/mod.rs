@@ -14,7 +14,6 @@ mod batch;
 mod flight;
 mod message;
 mod receipt;
-mod refusals;
 mod sender;
 mod state;
 #[cfg(test)]
@@ -34,10 +33,10 @@ pub use receipt::{Delivery, Placed};
 pub use transaction::{Transaction, TransactionOptions};
 
 use super::wire::{Connection, after};
-use super::words::{numbers, topic_word};
+use super::words::topic_word;
 use super::{Admin, Error};
 use receipt::Receipt;
-use state::{State, Taken};
+use state::{Refusals, State, Taken};
 use topic::largest_batch;
 
 /// How a producer works. `Default` is right for most.
@@ -199,13 +198,8 @@ impl Producer {
         let mut state = self.shared.lock();
         let until = after(Instant::now(), state.options.delivery_timeout);
         loop {
-            let (taken, is_news) = state.take(message, &self.shared);
-            if is_news {
-                self.shared.work.notify_one();
-            }
-            match taken {
+            match state.take(message, &self.shared) {
                 Taken::Done(delivery) => return Ok(delivery),
-                Taken::Refused(error) => return Err(error),
                 Taken::Full => {
                     // What makes it full may be batches that still wait for company.
                     state.seal_open();
@@ -229,16 +223,15 @@ impl Producer {
         until: Instant,
     ) -> Result<MutexGuard<'s, State>, Error> {
         state.room_is_wanted = true;
-        while state.room_is_wanted {
-            let left = until.saturating_duration_since(Instant::now());
-            if left.is_zero() {
-                return Err(Error::TimedOut {
-                    after: state.options.delivery_timeout,
-                    last: state.trouble.clone().map(Box::new),
-                });
-            }
-            let woken = self.shared.room.wait_timeout(state, left);
-            state = woken.unwrap_or_else(PoisonError::into_inner).0;
+        let (room, left) = (
+            &self.shared.room,
+            until.saturating_duration_since(Instant::now()),
+        );
+        let woken = room.wait_timeout_while(state, left, |state| state.room_is_wanted);
+        let (state, _) = woken.unwrap_or_else(PoisonError::into_inner);
+        if state.room_is_wanted {
+            let timeout = state.options.delivery_timeout;
+            return Err(Error::timed_out(timeout, state.trouble.clone()));
         }
         Ok(state)
     }
@@ -252,25 +245,19 @@ impl Producer {
         admin.set_limit(Some(until));
         loop {
             // Another thread may have been here before.
-            if self.shared.lock().knows(message.topic, message.partition) {
+            if self.shared.lock().knows(message) {
                 return Ok(None);
             }
             let error = match self.look_up(&mut admin, message, until) {
                 Err(error) if error.is_retryable() => error,
                 result => {
-                    if result.is_ok() {
-                        self.shared.lock().refusals.end();
-                    }
-                    return result;
+                    return result.inspect(|_| self.shared.lock().refusals = Refusals::default());
                 }
             };
             let now = Instant::now();
             self.shared.lock().refusals.note(&error, now);
             if after(now, options.backoff) >= until {
-                return Err(Error::TimedOut {
-                    after: options.delivery_timeout,
-                    last: Some(Box::new(error)),
-                });
+                return Err(Error::timed_out(options.delivery_timeout, Some(error)));
             }
             thread::sleep(options.backoff);
         }
@@ -306,9 +293,9 @@ impl Producer {
             .and_then(|described| admin.offline_in(message.topic, &described.partitions).ok());
         admin.set_limit(Some(until));
         let mut state = self.shared.lock();
-        state.learn(message.topic, partitions, encoded_max, Instant::now());
+        let topic = state.learn(message.topic, partitions, encoded_max, Instant::now());
         if let Some(offline) = offline {
-            state.set_offline(message.topic, &offline);
+            topic.set_offline(&offline);
         }
         drop(state);
         match (first, message.partition) {
@@ -322,18 +309,9 @@ impl Producer {
 
     /// Writes the first record of a topic by itself: only then is it known how many partitions the broker gave it.
     fn first_record(&self, admin: &mut Admin, message: &Message<'_>) -> Result<Delivery, Error> {
-        let target = match message.partition {
-            Some(partition) => format!("{}/{partition}", message.topic),
-            None => message.topic.to_owned(),
-        };
         let mut request = Vec::new();
-        message.put_request(&target, &mut request);
-        let placed = admin.with(|connection| {
-            let reply = connection.ask_long(&request)?;
-            let [partition, offset] = numbers(&reply)?;
-            let partition = u32::try_from(partition).map_err(|_| Error::unexpected(&reply))?;
-            Ok(Placed { partition, offset })
-        })?;
+        message.put_request(&message.target(), &mut request);
+        let placed = admin.with(|connection| Placed::parse(&connection.ask_long(&request)?))?;
         let receipt = Arc::new(Receipt::new(Arc::clone(&self.shared), usize::MAX));
         receipt.seal(1);
         receipt.decide(0, 1, Ok(placed));
@@ -350,10 +328,7 @@ impl Producer {
         for receipt in receipts {
             receipt.wait_all();
         }
-        match self.shared.lock().take_failure() {
-            Some(error) => Err(error),
-            None => Ok(()),
-        }
+        self.shared.lock().failure.take().map_or(Ok(()), Err)
     }
 
     /// Flushes and ends. Dropping a producer does the same, and a failure is then seen by nobody but the log.

@@ -3,9 +3,10 @@
 #![forbid(unsafe_code)]
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::super::Error;
+use super::super::words::numbers;
 use super::Shared;
 
 /// Where a record is.
@@ -15,6 +16,21 @@ pub struct Placed {
     pub partition: u32,
     /// Its offset.
     pub offset: i64,
+}
+
+impl Placed {
+    /// Parses the `OK` of a PRODUCE, or of a BATCH for its first record.
+    pub(super) fn parse(line: &[u8]) -> Result<Self, Error> {
+        let [partition, offset] = numbers(line)?;
+        let partition = u32::try_from(partition).map_err(|_| Error::unexpected(line))?;
+        Ok(Self { partition, offset })
+    }
+
+    /// The place so many records later.
+    fn plus(self, records: u32) -> Self {
+        let offset = self.offset + i64::from(records);
+        Self { offset, ..self }
+    }
 }
 
 /// What became of a run of records with neighbouring indexes.
@@ -72,22 +88,12 @@ impl Receipt {
         // Where a batch was sent again in parts, a later one may be decided before an earlier one.
         let at = results.pieces.partition_point(|piece| piece.first < first);
         let before = at.checked_sub(1).and_then(|at| results.pieces.get_mut(at));
-        let joins = match (before, &result) {
-            (Some(piece), Ok(placed)) => {
-                let follows = piece.result.as_ref().is_ok_and(|before| {
-                    before.partition == placed.partition
-                        && before.offset + i64::from(piece.count) == placed.offset
-                });
-                if follows && piece.first + piece.count == first {
-                    piece.count += count;
-                    true
-                } else {
-                    false
-                }
-            }
-            (None, _) | (Some(_), Err(_)) => false,
-        };
-        if !joins {
+        if let Some(piece) = before
+            && piece.first + piece.count == first
+            && matches!((&piece.result, &result), (Ok(start), Ok(next)) if start.plus(piece.count) == *next)
+        {
+            piece.count += count;
+        } else {
             let piece = Piece {
                 first,
                 count,
@@ -101,13 +107,8 @@ impl Receipt {
 
     /// Waits until all of its records are decided.
     pub(super) fn wait_all(&self) {
-        let mut results = self.lock();
-        while results.total != Some(results.decided) {
-            results = self
-                .news
-                .wait(results)
-                .unwrap_or_else(PoisonError::into_inner);
-        }
+        let is_open = |results: &mut Results| results.total != Some(results.decided);
+        drop(self.news.wait_while(self.lock(), is_open));
     }
 }
 
@@ -116,12 +117,7 @@ impl Results {
         let behind = self.pieces.partition_point(|piece| piece.first <= index);
         let piece = self.pieces.get(behind.checked_sub(1)?)?;
         let distance = index - piece.first;
-        (distance < piece.count).then(|| {
-            piece.result.clone().map(|placed| Placed {
-                offset: placed.offset + i64::from(distance),
-                ..placed
-            })
-        })
+        (distance < piece.count).then(|| Ok(piece.result.clone()?.plus(distance)))
     }
 }
 
@@ -157,22 +153,9 @@ impl Delivery {
             return Some(result);
         }
         self.receipt.shared.hurry(&self.receipt);
-        let until = Instant::now().checked_add(timeout);
-        let mut results = self.receipt.lock();
-        loop {
-            if let Some(result) = results.of(self.index) {
-                return Some(result);
-            }
-            let left = match until {
-                Some(until) => until.saturating_duration_since(Instant::now()),
-                None => Duration::from_hours(1),
-            };
-            if left.is_zero() {
-                return None;
-            }
-            let waited = self.receipt.news.wait_timeout(results, left);
-            results = waited.unwrap_or_else(PoisonError::into_inner).0;
-        }
+        let (news, results) = (&self.receipt.news, self.receipt.lock());
+        drop(news.wait_timeout_while(results, timeout, |all| all.of(self.index).is_none()));
+        self.peek()
     }
 
     /// The broker's answer, where it is there already.

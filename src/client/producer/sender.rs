@@ -97,11 +97,7 @@ fn sleep<'s>(
     until: Option<Instant>,
     now: Instant,
 ) -> MutexGuard<'s, State> {
-    let Some(until) = until else {
-        let woken = shared.work.wait(state);
-        return woken.unwrap_or_else(PoisonError::into_inner);
-    };
-    let left = until.saturating_duration_since(now);
+    let left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(now));
     let woken = shared.work.wait_timeout(state, left);
     woken.unwrap_or_else(PoisonError::into_inner).0
 }
@@ -192,10 +188,9 @@ fn read(shared: &Shared, mut connection: Connection) {
             }
             // The sender may be held up by a broker that reads nothing.
             Ok(false) => match state.silence(now) {
-                Some(silence) if silence >= REPLY_TIMEOUT => Err(Error::TimedOut {
-                    after: REPLY_TIMEOUT,
-                    last: None,
-                }),
+                Some(silence) if silence >= REPLY_TIMEOUT => {
+                    Err(Error::timed_out(REPLY_TIMEOUT, None))
+                }
                 Some(silence) if silence >= SILENCE && !is_told => {
                     is_told = true;
                     log::warn!(

@@ -4,28 +4,31 @@
 //! left behind it. While something of a queue is to be sent again, nothing more of it leaves until all that is under way has been
 //! answered. So the last copies of a partition's records are in the order in which they were handed over; earlier copies may stand before them.
 
-#![forbid(unsafe_code)]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "topics and queues are never removed, so their indexes stay valid"
+)]
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::Instant;
-
-use crate::murmur2::partition_of;
+use std::time::{Duration, Instant};
 
 use super::super::Error;
 use super::super::wire::after;
 use super::batch::{Batch, Kind, Open};
 use super::message::Message;
 use super::receipt::{Delivery, Receipt};
-use super::refusals::Refusals;
 use super::topic::Topic;
 use super::{Options, Shared};
 
 /// Buffers that are kept for the next batches.
 const SPARES_MAX: usize = 64;
 
+/// Retriable refusals are logged once they have lasted so long.
+const PATIENCE: Duration = Duration::from_secs(1);
+
 /// What is on its way to one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Queue {
     pub(super) topic: usize,
     pub(super) partition: u32,
@@ -44,41 +47,56 @@ pub(super) struct Queue {
     pub(super) is_held_back: bool,
 }
 
+impl Queue {
+    /// Removes the oldest batch that is not in flight, if `is_over` selects it by the time it was opened.
+    pub(super) fn pop_if_opened(&mut self, is_over: impl Fn(Instant) -> bool) -> Option<Batch> {
+        let waiting = if self.again.is_empty() {
+            &mut self.sealed
+        } else {
+            &mut self.again
+        };
+        waiting.pop_front_if(|batch| is_over(batch.opened))
+    }
+}
+
 /// What the broker owes an answer to.
 #[derive(Debug)]
 pub(super) struct InFlight {
     pub(super) what: Asked,
-    /// Answers that came.
-    pub(super) answered: u32,
     pub(super) sent: Instant,
-}
-
-impl InFlight {
-    pub(super) fn new(what: Asked, now: Instant) -> Self {
-        Self {
-            what,
-            answered: 0,
-            sent: now,
-        }
-    }
 }
 
 #[derive(Debug)]
 pub(super) enum Asked {
-    Batch {
-        queue: usize,
-        batch: Batch,
-        /// What of it is to be sent again.
-        again: Option<Again>,
-        /// Whether its time was over before its answer came: its records have failed.
-        is_given_up: bool,
-    },
+    Batch(SentBatch),
+    /// The OFFSETS of a topic: a line with the number of partitions, then one for each.
     Topic {
         topic: usize,
-        /// Lines still to come, once the head is there.
-        lines: Option<u32>,
+        lines: u32,
         count: u32,
     },
+}
+
+#[derive(Debug)]
+pub(super) struct SentBatch {
+    pub(super) batch: Batch,
+    /// Responses that arrived.
+    pub(super) answered: u32,
+    /// What of it is to be sent again.
+    pub(super) again: Option<Again>,
+    /// Whether its time was over before its answer came: its records have failed.
+    pub(super) is_given_up: bool,
+}
+
+impl SentBatch {
+    /// How many of its records are decided.
+    pub(super) fn decided(&self) -> u32 {
+        match (self.batch.kind, self.again) {
+            (Kind::Plain | Kind::Encoded { .. }, _) => 0,
+            (Kind::Counted, Some(Again::From(from))) => from,
+            (Kind::Counted, _) => self.answered,
+        }
+    }
 }
 
 /// What of a batch is to be sent again.
@@ -90,8 +108,26 @@ pub(super) enum Again {
     Apart,
 }
 
+/// Refusals since something was stored last.
+#[derive(Debug, Default)]
+pub(super) struct Refusals {
+    since: Option<Instant>,
+    is_told: bool,
+}
+
+impl Refusals {
+    /// Something was refused, and is sent again.
+    pub(super) fn note(&mut self, error: &Error, now: Instant) {
+        let since = *self.since.get_or_insert(now);
+        if !self.is_told && now.saturating_duration_since(since) >= PATIENCE {
+            self.is_told = true;
+            log::warn!("{error}; trying again");
+        }
+    }
+}
+
 /// See the module.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) options: Options,
     pub(super) topics: Vec<Topic>,
@@ -139,55 +175,27 @@ pub(super) enum Taken {
     Unknown,
     /// Others have to leave first.
     Full,
-    Refused(Error),
 }
 
 impl State {
     pub(super) fn new(options: Options) -> Self {
         Self {
             options,
-            topics: Vec::new(),
-            by_name: HashMap::new(),
-            last: 0,
-            queues: Vec::new(),
-            first: 0,
-            ready: VecDeque::new(),
-            opened: VecDeque::new(),
-            to_look_up: VecDeque::new(),
-            in_flight: VecDeque::new(),
-            held: VecDeque::new(),
-            expiry: None,
-            answered: None,
-            buffered: 0,
-            room_is_wanted: false,
-            failure: None,
-            trouble: None,
-            refusals: Refusals::default(),
-            is_closing: false,
-            broken: None,
-            answers: 0,
-            spares: Vec::new(),
+            ..Self::default()
         }
     }
 
     /// The topic, where it is known.
     fn topic(&mut self, name: &str) -> Option<usize> {
-        let is_last = self
-            .topics
-            .get(self.last)
-            .is_some_and(|topic| topic.name == name);
-        if !is_last {
+        if self.topics.get(self.last)?.name != name {
             self.last = *self.by_name.get(name)?;
         }
-        let is_known = self.topics.get(self.last)?.is_known;
-        is_known.then_some(self.last)
+        self.topics[self.last].is_known.then_some(self.last)
     }
 
-    pub(super) fn knows(&mut self, name: &str, partition: Option<u32>) -> bool {
-        let topic = self.topic(name);
-        topic
-            .and_then(|topic| self.topics.get(topic))
-            .is_some_and(|topic| partition.is_none_or(|partition| partition < topic.active))
+    pub(super) fn knows(&mut self, message: &Message<'_>) -> bool {
+        let topic = self.topic(message.topic);
+        topic.is_some_and(|at| self.topics[at].queue_of(message).is_some())
     }
 
     /// Takes down what is known of a topic: its partitions, and the largest record batch that it takes.
@@ -197,39 +205,18 @@ impl State {
         partitions: u32,
         encoded_max: Option<usize>,
         now: Instant,
-    ) {
-        let at = self.by_name.get(name).copied().unwrap_or_else(|| {
-            self.topics.push(Topic::new(name, now));
-            let topic = self.topics.len() - 1;
-            self.by_name.insert(name.to_owned(), topic);
-            topic
+    ) -> &mut Topic {
+        let at = *self.by_name.entry(name.to_owned()).or_insert_with(|| {
+            self.topics.push(Topic::new(name));
+            self.topics.len() - 1
         });
-        if let Some(topic) = self.topics.get_mut(at) {
-            topic.encoded_max = encoded_max;
-        }
+        self.topics[at].encoded_max = encoded_max;
         self.set_partitions(at, partitions, now);
-    }
-
-    /// `offline` is ascending.
-    pub(super) fn set_offline(&mut self, name: &str, offline: &[u32]) {
-        if let Some(topic) = self
-            .by_name
-            .get(name)
-            .and_then(|&at| self.topics.get_mut(at))
-        {
-            topic
-                .offline
-                .retain(|partition| offline.binary_search(partition).is_ok());
-            for &partition in offline {
-                topic.add_offline(partition);
-            }
-        }
+        &mut self.topics[at]
     }
 
     pub(super) fn set_partitions(&mut self, at: usize, partitions: u32, now: Instant) {
-        let Some(topic) = self.topics.get_mut(at) else {
-            return;
-        };
+        let topic = &mut self.topics[at];
         topic.set_partitions(partitions, now);
         for partition in u32::try_from(topic.queues.len()).unwrap_or(u32::MAX)..partitions {
             topic.queues.push(self.queues.len());
@@ -237,131 +224,90 @@ impl State {
                 topic: at,
                 partition,
                 target: format!("{}/{partition}", topic.name),
-                open: None,
-                serial: 0,
-                sealed: VecDeque::new(),
-                in_flight: 0,
-                again: VecDeque::new(),
-                backs_off: false,
-                is_held_back: false,
+                ..Queue::default()
             });
         }
     }
 
-    /// Takes a record into an open batch. Returns whether the sender has something new to do beside.
-    pub(super) fn take(&mut self, message: &Message<'_>, shared: &Arc<Shared>) -> (Taken, bool) {
-        if self.is_closing {
-            return (Taken::Refused(Error::Closed), false);
-        }
+    /// Takes a record into an open batch, and wakes the sender if that gives it something to do.
+    pub(super) fn take(&mut self, message: &Message<'_>, shared: &Arc<Shared>) -> Taken {
         let Some(topic) = self.topic(message.topic) else {
-            return (Taken::Unknown, false);
+            return Taken::Unknown;
         };
         if self.buffered >= self.options.buffer_bytes {
-            return (Taken::Full, false);
+            return Taken::Full;
         }
-        let Some(mut queue) = self.queue_of(topic, message) else {
-            return (Taken::Unknown, false);
+        let Some(mut at) = self.topics[topic].queue_of(message) else {
+            return Taken::Unknown;
         };
-        let bytes = message.payload_bytes();
-        let batch_bytes = self.options.batch_bytes;
-        let (kind, batch_bytes) = match self.topics.get(topic) {
-            Some(topic) => topic.kind_of(message, bytes, batch_bytes),
-            None => return (Taken::Unknown, false),
-        };
+        let (bytes, batch_bytes) = (message.payload_bytes(), self.options.batch_bytes);
+        let (kind, batch_bytes) = self.topics[topic].kind_of(message, bytes, batch_bytes);
         let mut is_news = false;
-        while let Some(open) = self.queues.get(queue).and_then(|queue| queue.open.as_ref())
-            && !open.takes(kind, bytes, batch_bytes)
-        {
-            self.seal(queue);
-            is_news = true;
-            // Without a key, it goes where the next batch does.
-            queue = self.queue_of(topic, message).unwrap_or(queue);
-        }
-        let mut fresh = None;
-        if self
-            .queues
-            .get(queue)
-            .is_none_or(|queue| queue.open.is_none())
-        {
-            fresh = Some(self.open(queue, kind, shared));
-            // With others open before it, the sender wakes in time anyway.
-            is_news |= self.opened.len() == 1;
-        }
-        let Some(Queue { open, target, .. }) = self.queues.get_mut(queue) else {
-            return (Taken::Unknown, false);
-        };
-        let open = match fresh {
-            Some(fresh) => open.insert(fresh),
-            None => match open {
-                Some(open) => open,
-                None => return (Taken::Unknown, false),
-            },
+        let (open, target) = loop {
+            let queue = &mut self.queues[at];
+            match &mut queue.open {
+                Some(open) if open.takes(kind, bytes, batch_bytes) => break (open, &queue.target),
+                Some(_) => {
+                    self.seal(at);
+                    is_news = true;
+                    // Without a key, it goes where the next batch does.
+                    at = self.topics[topic].queue_of(message).unwrap_or(at);
+                }
+                None => {
+                    self.open(at, kind, shared);
+                    // With others open before it, the sender wakes in time anyway.
+                    is_news |= self.opened.len() == 1;
+                }
+            }
         };
         let (index, grown) = open.push(message, target);
         let delivery = Delivery::new(Arc::clone(&open.receipt), index);
         let is_full = open.is_full(batch_bytes);
         self.buffered += grown;
         if is_full {
-            self.seal(queue);
+            self.seal(at);
         }
-        (Taken::Done(delivery), is_news || is_full)
+        if is_news || is_full {
+            shared.work.notify_one();
+        }
+        Taken::Done(delivery)
     }
 
-    /// The queue that a record belongs to; `None` where it names a partition that is not known.
-    fn queue_of(&self, topic: usize, message: &Message<'_>) -> Option<usize> {
-        let topic = self.topics.get(topic)?;
-        let partition = match (message.partition, message.key) {
-            (Some(partition), _) => partition,
-            (None, Some(key)) => partition_of(key, topic.active),
-            (None, None) => topic.sticky,
-        };
-        if partition >= topic.active {
-            return None;
-        }
-        topic.queues.get(usize::try_from(partition).ok()?).copied()
-    }
-
-    fn open(&mut self, queue: usize, kind: Kind, shared: &Arc<Shared>) -> Open {
-        let now = Instant::now();
+    fn open(&mut self, at: usize, kind: Kind, shared: &Arc<Shared>) {
+        let (now, options) = (Instant::now(), self.options);
         let spare = self.spares.pop();
-        let room = self.options.batch_bytes + self.options.batch_bytes / 8;
+        let room = options.batch_bytes + options.batch_bytes / 8;
         let bytes = spare.unwrap_or_else(|| Vec::with_capacity(room));
-        let receipt = Arc::new(Receipt::new(Arc::clone(shared), queue));
-        if let Some(entry) = self.queues.get_mut(queue) {
-            entry.serial += 1;
-            // A batch that lingered for all its time would never be sent.
-            let timeout = self.options.delivery_timeout;
-            let due = after(now, self.options.linger.min(timeout / 2));
-            self.expiry.get_or_insert(after(now, timeout));
-            self.opened.push_back((due, queue, entry.serial));
-            let topic = entry.topic;
-            if let Some(topic_entry) = self.topics.get_mut(topic)
-                && !topic_entry.is_being_looked_up
-                && now.saturating_duration_since(topic_entry.looked_up) > self.options.refresh
-            {
-                topic_entry.is_being_looked_up = true;
-                self.to_look_up.push_back(topic);
-            }
+        let receipt = Arc::new(Receipt::new(Arc::clone(shared), at));
+        let queue = &mut self.queues[at];
+        queue.open = Some(Open::new(kind, bytes, receipt, now));
+        queue.serial += 1;
+        // A batch that lingered for all its time would never be sent.
+        let timeout = options.delivery_timeout;
+        let due = after(now, options.linger.min(timeout / 2));
+        self.expiry.get_or_insert(after(now, timeout));
+        self.opened.push_back((due, at, queue.serial));
+        let topic = &mut self.topics[queue.topic];
+        let is_old = |at| now.saturating_duration_since(at) > options.refresh;
+        if !topic.is_being_looked_up && topic.looked_up.is_none_or(is_old) {
+            topic.is_being_looked_up = true;
+            self.to_look_up.push_back(queue.topic);
         }
-        Open::new(kind, bytes, receipt, now)
     }
 
     /// Ends the open batch of a queue. Records without a key go on with another partition.
     fn seal(&mut self, at: usize) {
-        let Some(queue) = self.queues.get_mut(at) else {
-            return;
-        };
+        let queue = &mut self.queues[at];
         let Some(open) = queue.open.take() else {
             return;
         };
         let batch = open.seal(&queue.target);
+        batch.receipt.seal(batch.count);
         queue.sealed.push_back(batch);
         self.ready.push_back(at);
-        let (topic, partition) = (queue.topic, queue.partition);
-        if let Some(topic) = self.topics.get_mut(topic)
-            && topic.sticky == partition
-        {
-            topic.stick_from(partition + 1);
+        let topic = &mut self.topics[queue.topic];
+        if topic.sticky == queue.partition {
+            topic.stick_from(queue.partition + 1);
         }
     }
 
@@ -386,23 +332,17 @@ impl State {
     /// Ends every open batch; the receipts of all that is not decided.
     pub(super) fn seal_all(&mut self) -> Vec<Arc<Receipt>> {
         self.seal_open();
-        let flying = self.in_flight.iter().filter_map(|entry| match &entry.what {
-            Asked::Batch { batch, .. } => Some(batch),
-            Asked::Topic { .. } => None,
-        });
-        let waiting = self
-            .queues
-            .iter()
-            .flat_map(|queue| queue.again.iter().chain(&queue.sealed));
-        flying
-            .chain(waiting)
-            .map(|batch| Arc::clone(&batch.receipt))
-            .collect()
+        let queues = self.queues.iter();
+        let waiting = queues.flat_map(|queue| queue.again.iter().chain(&queue.sealed));
+        let all = self.sent_batches().map(|sent| &sent.batch).chain(waiting);
+        all.map(|batch| Arc::clone(&batch.receipt)).collect()
     }
 
-    /// The first failure since this was asked last.
-    pub(super) fn take_failure(&mut self) -> Option<Error> {
-        self.failure.take()
+    pub(super) fn sent_batches(&self) -> impl Iterator<Item = &SentBatch> {
+        self.in_flight.iter().filter_map(|entry| match &entry.what {
+            Asked::Batch(sent) => Some(sent),
+            Asked::Topic { .. } => None,
+        })
     }
 
     /// Whether the producer is closed and nothing is left to do.
@@ -418,10 +358,7 @@ impl State {
     /// Ends the open batches whose time has come, lets go those that waited to be sent again; returns when the next is due.
     pub(super) fn advance(&mut self, now: Instant) -> Option<Instant> {
         while let Some(&(due, queue, serial)) = self.opened.front() {
-            let is_open = self
-                .queues
-                .get(queue)
-                .is_some_and(|queue| queue.serial == serial && queue.open.is_some());
+            let is_open = self.queues[queue].serial == serial && self.queues[queue].open.is_some();
             if is_open && due > now {
                 break;
             }
@@ -430,10 +367,7 @@ impl State {
                 self.seal(queue);
             }
         }
-        while let Some(&(due, queue)) = self.held.front()
-            && due <= now
-        {
-            self.held.pop_front();
+        while let Some((_, queue)) = self.held.pop_front_if(|(due, _)| *due <= now) {
             self.release(queue);
         }
         if self.expiry.is_some_and(|due| due <= now) {
@@ -446,9 +380,7 @@ impl State {
 
     /// Puts what is to be sent again before what was not sent yet.
     pub(super) fn release(&mut self, at: usize) {
-        let Some(queue) = self.queues.get_mut(at) else {
-            return;
-        };
+        let queue = &mut self.queues[at];
         queue.is_held_back = false;
         while let Some(batch) = queue.again.pop_back() {
             queue.sealed.push_front(batch);
@@ -456,14 +388,6 @@ impl State {
         // Some of them are in `ready` already; named twice, they do no harm.
         let waiting = queue.sealed.len();
         self.ready.extend(std::iter::repeat_n(at, waiting));
-    }
-
-    pub(super) fn fail(&mut self, batch: Batch, error: &Error) {
-        self.failure.get_or_insert_with(|| error.clone());
-        batch
-            .receipt
-            .decide(batch.first, batch.count, Err(error.clone()));
-        self.finish(batch);
     }
 
     /// Gives back what a batch holds.

@@ -6,6 +6,8 @@ use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Instant;
 
+use crate::murmur2::partition_of;
+
 use super::super::Description;
 use super::batch::{Kind, LINE_ROOM};
 use super::message::Message;
@@ -18,7 +20,7 @@ pub(super) fn largest_batch(topic: &Description) -> Option<usize> {
 }
 
 /// A topic as far as it is known.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Topic {
     pub(super) name: String,
     /// False where the next record has to look it up.
@@ -35,30 +37,35 @@ pub(super) struct Topic {
     /// Records without a key avoid these partitions.
     pub(super) offline: BTreeSet<u32>,
     /// When it was looked up.
-    pub(super) looked_up: Instant,
+    pub(super) looked_up: Option<Instant>,
     pub(super) is_being_looked_up: bool,
 }
 
 impl Topic {
-    pub(super) fn new(name: &str, now: Instant) -> Self {
+    pub(super) fn new(name: &str) -> Self {
         Self {
             name: name.to_owned(),
-            is_known: false,
-            queues: Vec::new(),
-            active: 0,
-            encoded_max: None,
             // Many short-lived producers must not all begin with the same one.
             sticky: any_number(),
-            offline: BTreeSet::new(),
-            looked_up: now,
-            is_being_looked_up: false,
+            ..Self::default()
         }
+    }
+
+    /// The queue that a record belongs to; `None` if it names a partition that is not known.
+    pub(super) fn queue_of(&self, message: &Message<'_>) -> Option<usize> {
+        let partition = match (message.partition, message.key) {
+            (Some(partition), _) => partition,
+            (None, Some(key)) => partition_of(key, self.active),
+            (None, None) => self.sticky,
+        };
+        let queue = self.queues.get(partition as usize).copied();
+        queue.filter(|_| partition < self.active)
     }
 
     pub(super) fn set_partitions(&mut self, partitions: u32, now: Instant) {
         self.is_known = partitions > 0;
         self.active = partitions;
-        self.looked_up = now;
+        self.looked_up = Some(now);
         self.is_being_looked_up = false;
         self.stick_from(self.sticky % partitions.max(1));
     }
@@ -69,6 +76,15 @@ impl Topic {
         self.sticky = candidates
             .find(|partition| !self.offline.contains(partition))
             .unwrap_or(0);
+    }
+
+    /// `offline` is ascending.
+    pub(super) fn set_offline(&mut self, offline: &[u32]) {
+        self.offline
+            .retain(|old| offline.binary_search(old).is_ok());
+        for &partition in offline {
+            self.add_offline(partition);
+        }
     }
 
     pub(super) fn add_offline(&mut self, partition: u32) {

@@ -123,11 +123,8 @@ impl Transaction<'_> {
     pub fn send(&mut self, message: &Message<'_>) -> Result<(), Error> {
         self.add(|buffer| {
             message.check()?;
-            let topic = topic_word(message.topic)?;
-            match message.partition {
-                Some(partition) => message.put_request(&format!("{topic}/{partition}"), buffer),
-                None => message.put_request(topic, buffer),
-            }
+            topic_word(message.topic)?;
+            message.put_request(&message.target(), buffer);
             Ok(())
         })
     }
@@ -192,7 +189,6 @@ impl Transaction<'_> {
     }
 
     /// The number of the request that the broker refused, from 1.
-    #[cfg(feature = "cli")]
     pub(crate) fn refused_request(&self) -> Option<u64> {
         matches!(&self.connection, Err(Error::Refused(refusal)) if refusal.word != "TXN_ABORTED")
             .then_some(self.answered)
