@@ -116,16 +116,9 @@ impl Connection {
             is_patient: false,
             is_told: false,
         };
-        connection
-            .stream
-            .socket
-            .set_read_timeout(Some(SLICE))
-            .and_then(|()| {
-                connection
-                    .stream
-                    .socket
-                    .set_write_timeout(Some(REPLY_TIMEOUT))
-            })
+        let socket = &connection.stream.socket;
+        let set = socket.set_read_timeout(Some(SLICE));
+        set.and_then(|()| socket.set_write_timeout(Some(REPLY_TIMEOUT)))
             .map_err(|e| connection.lost(e))?;
         connection.set_limit(Some(deadline));
         login::log_in(&mut connection, endpoint)?;
@@ -291,22 +284,18 @@ impl Connection {
 
     /// Reads what is there, at least one byte; false where none came by then.
     fn fill(&mut self, until: Option<Instant>) -> Result<bool, Error> {
-        self.make_room();
-        let mut input = std::mem::take(&mut self.input);
-        let read = self.read(input.get_mut(self.end..).unwrap_or_default(), until);
-        self.input = input;
-        let read = read?;
-        self.end += read;
-        Ok(read > 0)
-    }
-
-    fn make_room(&mut self) {
         self.input.copy_within(self.taken..self.end, 0);
         self.end -= self.taken;
         self.taken = 0;
         if self.input.len() < self.end + CHUNK_BYTES {
             self.input.resize(self.end + CHUNK_BYTES, 0);
         }
+        let mut input = std::mem::take(&mut self.input);
+        let read = self.read(input.get_mut(self.end..).unwrap_or_default(), until);
+        self.input = input;
+        let read = read?;
+        self.end += read;
+        Ok(read > 0)
     }
 
     /// Reads at least one byte; 0 where none came by then.
@@ -317,7 +306,10 @@ impl Connection {
             });
             self.set_timeout(left)?;
             match self.stream.read(target) {
-                Ok(0) => return Err(self.lost(closed())),
+                Ok(0) => {
+                    let closed = "the broker closed the connection";
+                    return Err(self.lost(io::Error::new(io::ErrorKind::UnexpectedEof, closed)));
+                }
                 Ok(read) => {
                     self.is_told = false;
                     return Ok(read);
@@ -355,20 +347,7 @@ impl Connection {
 
     /// Reads what is there; false where nothing is. Only while the connection does not block.
     pub(crate) fn fill_now(&mut self) -> Result<bool, Error> {
-        self.make_room();
-        loop {
-            let target = self.input.get_mut(self.end..).unwrap_or_default();
-            match self.stream.read(target) {
-                Ok(0) => return Err(self.lost(closed())),
-                Ok(read) => {
-                    self.end += read;
-                    return Ok(true);
-                }
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => return Ok(false),
-                Err(e) => return Err(self.lost(e)),
-            }
-        }
+        self.fill(Some(Instant::now()))
     }
 
     /// Sends a line and gives the first line of its reply, which is an OK.
@@ -437,13 +416,6 @@ impl AsFd for Connection {
 /// How long so many bytes may take, beside a time-out.
 pub(super) fn time_of(bytes: usize) -> Duration {
     Duration::from_millis((bytes / BYTES_PER_MS_MIN) as u64)
-}
-
-fn closed() -> io::Error {
-    io::Error::new(
-        io::ErrorKind::UnexpectedEof,
-        "the broker closed the connection",
-    )
 }
 
 fn is_time_over(error: &io::Error) -> bool {

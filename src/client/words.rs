@@ -21,7 +21,7 @@ pub(super) fn numbers<const N: usize>(line: &[u8]) -> Result<[i64; N], Error> {
 }
 
 /// A number in decimal.
-pub(super) fn number_of<T: std::str::FromStr>(field: &[u8]) -> Option<T> {
+pub(crate) fn number_of<T: std::str::FromStr>(field: &[u8]) -> Option<T> {
     std::str::from_utf8(field).ok()?.parse().ok()
 }
 

@@ -6,9 +6,12 @@
 //!
 //! What is refused for one partition is told by one poll, and the others go on: that partition then counts as read to its end.
 
-#![forbid(unsafe_code)]
+#![expect(
+    clippy::indexing_slicing,
+    reason = "the index of a slot is valid until a response is stale"
+)]
 
-mod epochs;
+mod commits;
 mod replies;
 
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -20,7 +23,7 @@ use crate::api::OffsetSpec;
 use crate::client::Endpoint;
 
 use super::super::wire::{Connection, REPLY_TIMEOUT, after};
-use super::super::words::offset_words;
+use super::super::words::{numbers, offset_words};
 use super::super::{Admin, Error};
 use super::Options;
 use super::records::{Pool, Records};
@@ -62,18 +65,47 @@ impl Slot {
     fn offset(&self) -> Option<i64> {
         match self.position {
             OffsetSpec::Offset(offset) => Some(offset),
-            OffsetSpec::Earliest
-            | OffsetSpec::Latest
-            | OffsetSpec::Last(_)
-            | OffsetSpec::Time(_) => None,
+            _ => None,
         }
     }
 
     fn is_fetchable(&self) -> bool {
-        !self.is_paused
-            && self
-                .offline_at
-                .is_none_or(|at| at.elapsed() >= OFFLINE_RETRY)
+        let is_due = |at: Instant| at.elapsed() >= OFFLINE_RETRY;
+        !self.is_paused && self.offline_at.is_none_or(is_due)
+    }
+
+    /// Continues at an offset, where there may be records.
+    fn move_to(&mut self, offset: i64) {
+        self.position = OffsetSpec::Offset(offset);
+        self.is_idle = false;
+    }
+
+    /// Moves past records that no longer exist, and returns the error that reports it.
+    fn reset(&mut self, from: i64, to: i64) -> Error {
+        self.move_to(to);
+        Error::Reset {
+            topic: self.topic.to_string(),
+            partition: self.partition,
+            from,
+            to,
+        }
+    }
+
+    fn epoch_line(&self) -> String {
+        match self.epoch {
+            Some(epoch) => format!("EPOCH {}/{} {epoch}", self.topic, self.partition),
+            None => "EPOCH".to_owned(),
+        }
+    }
+
+    /// Reads the response to [`Self::epoch_line`]: the current epoch, and the end of the slot's epoch if that is over.
+    fn epoch_end(&self, response: &[u8]) -> Result<(i64, Option<i64>), Error> {
+        let [current] = numbers(response)?;
+        if self.epoch.is_none_or(|epoch| epoch == current) {
+            return Ok((current, None));
+        }
+        let [_, end] = numbers(response)?;
+        Ok((current, Some(end).filter(|end| *end >= 0)))
     }
 }
 
@@ -97,7 +129,10 @@ pub(super) struct Assigned {
     connection: Option<Connection>,
     /// The broker's leader epoch, once it is known on this connection.
     epoch: Option<i64>,
-    admin: Admin,
+    pub(super) admin: Admin,
+    /// Where commits go.
+    pub(super) group: Option<String>,
+    committed: Instant,
     slots: Vec<Slot>,
     /// The index in `slots` of each topic and partition.
     indexes: HashMap<Arc<str>, HashMap<u32, usize>>,
@@ -109,9 +144,9 @@ pub(super) struct Assigned {
     /// When it was seen last which idle partitions have something.
     looked: Instant,
     /// Since when the oldest answer is waited for.
-    silent_since: Option<Instant>,
+    pub(super) silent_since: Option<Instant>,
     /// Whether a poll may give nothing though the broker has not said yet that there is nothing.
-    is_impatient: bool,
+    pub(super) is_impatient: bool,
     pool: Pool,
 }
 
@@ -121,6 +156,8 @@ impl Assigned {
             connection: Some(Connection::open(&endpoint)?),
             epoch: None,
             admin: Admin::lazy(endpoint.clone()),
+            group: None,
+            committed: Instant::now(),
             endpoint,
             options,
             slots: Vec::new(),
@@ -136,27 +173,10 @@ impl Assigned {
         })
     }
 
-    /// From here on, a poll that gives nothing says nothing of what there is.
-    pub(super) fn be_impatient(&mut self) {
-        self.is_impatient = true;
-    }
-
-    pub(super) fn is_answer_due(&self) -> bool {
-        self.silent_since.is_some()
-    }
-
     /// The partitions that are skipped because they are offline.
-    #[cfg(feature = "cli")]
     pub(super) fn offline(&self) -> Vec<u32> {
-        self.slots
-            .iter()
-            .filter(|slot| slot.offline_at.is_some())
-            .map(|slot| slot.partition)
-            .collect()
-    }
-
-    pub(super) fn admin(&mut self) -> &mut Admin {
-        &mut self.admin
+        let offline = self.slots.iter().filter(|slot| slot.offline_at.is_some());
+        offline.map(|slot| slot.partition).collect()
     }
 
     pub(super) fn assign(&mut self, topic: &str, partitions: &[u32], from: OffsetSpec) {
@@ -190,8 +210,9 @@ impl Assigned {
         self.generation += 1;
     }
 
-    pub(super) fn assignment(&self) -> impl Iterator<Item = (&str, u32)> {
-        self.slots.iter().map(|slot| (&*slot.topic, slot.partition))
+    pub(super) fn assignment(&self) -> Vec<(String, u32)> {
+        let named = |slot: &Slot| (slot.topic.to_string(), slot.partition);
+        self.slots.iter().map(named).collect()
     }
 
     fn index(&self, topic: &str, partition: u32) -> Option<usize> {
@@ -237,23 +258,14 @@ impl Assigned {
         Ok(())
     }
 
-    /// Where the partitions are that were read from.
-    pub(super) fn positions(&self) -> impl Iterator<Item = (&str, u32, i64)> {
-        let slots = self.slots.iter();
-        slots.filter_map(|slot| Some((&*slot.topic, slot.partition, slot.offset()?)))
-    }
-
     pub(super) fn position(&self, topic: &str, partition: u32) -> Option<i64> {
         self.slots.get(self.index(topic, partition)?)?.offset()
     }
 
     pub(super) fn poll(&mut self, timeout: Duration) -> Result<Records, Error> {
+        self.commit_when_due()?;
         let result = self.try_poll(timeout);
-        let is_broken = matches!(
-            result,
-            Err(Error::Connect { .. } | Error::Lost { .. } | Error::Protocol(_))
-        );
-        if is_broken {
+        if let Err(Error::Connect { .. } | Error::Lost { .. } | Error::Protocol(_)) = result {
             self.connection = None;
             self.epoch = None;
             for slot in &mut self.slots {
@@ -274,10 +286,7 @@ impl Assigned {
             self.look_for_news()?;
         }
         loop {
-            let left = match until {
-                Some(until) => until.saturating_duration_since(Instant::now()),
-                None => WAIT_MAX,
-            };
+            let left = until.map_or(WAIT_MAX, |at| at.saturating_duration_since(Instant::now()));
             if self.asked.is_empty() && !self.ask_first(left)? {
                 if left.is_zero() {
                     return Ok(Records::none());
@@ -306,13 +315,9 @@ impl Assigned {
 
     /// Waits for the answer to the oldest request; false where it did not come and the poll is impatient.
     fn is_answered(&mut self, asked: &Asked, until: Option<Instant>) -> Result<bool, Error> {
-        let Some(connection) = &mut self.connection else {
-            return Ok(true);
-        };
+        let connection = Connection::reopen(&mut self.connection, &self.endpoint)?;
         let begin = Instant::now();
-        let since = *self
-            .silent_since
-            .get_or_insert_with(|| after(begin, asked.wait));
+        let since = *self.silent_since.get_or_insert(after(begin, asked.wait));
         let end = after(since, REPLY_TIMEOUT);
         let poll_end = until
             .filter(|_| self.is_impatient)
@@ -338,37 +343,32 @@ impl Assigned {
     /// Asks for more where nothing is asked for. False where there is nothing to ask for, or no time to wait for it.
     fn ask_first(&mut self, left: Duration) -> Result<bool, Error> {
         if let Some(slot) = self.next_slot(false) {
-            return self.ask(slot, Duration::ZERO).map(|()| true);
+            return self.ask(slot, None, Duration::ZERO).map(|()| true);
         }
         let Some(slot) = self.next_slot(true) else {
             return Ok(false);
         };
         let active = self.slots.iter().filter(|slot| !slot.is_paused).count();
         if active == 1 {
-            return self.ask(slot, left.min(WAIT_MAX)).map(|()| true);
+            return self.ask(slot, None, left.min(WAIT_MAX)).map(|()| true);
         }
         self.look_for_news()?;
         if let Some(slot) = self.next_slot(false) {
-            return self.ask(slot, Duration::ZERO).map(|()| true);
+            return self.ask(slot, None, Duration::ZERO).map(|()| true);
         }
         if left.is_zero() {
             return Ok(false);
         }
         let slice = self.slice.min(left);
         self.slice = (self.slice * 2).min(SLICE_MAX);
-        self.ask(slot, slice).map(|()| true)
+        self.ask(slot, None, slice).map(|()| true)
     }
 
     /// The slot whose turn it is, of those that are not paused: the idle ones, or those that may have something.
     fn next_slot(&self, is_idle: bool) -> Option<usize> {
         let count = self.slots.len();
-        (0..count)
-            .map(|step| (self.turn + step) % count)
-            .find(|&at| {
-                self.slots
-                    .get(at)
-                    .is_some_and(|slot| slot.is_fetchable() && slot.is_idle == is_idle)
-            })
+        let mut in_turn = (0..count).map(|step| (self.turn + step) % count);
+        in_turn.find(|&at| self.slots[at].is_fetchable() && self.slots[at].is_idle == is_idle)
     }
 
     /// Sees which of the idle partitions have something.
@@ -387,24 +387,17 @@ impl Assigned {
                 .map(|found| (found.partition, OffsetSpec::Offset(found.latest)))
                 .collect();
             for (partition, &index) in self.indexes.get(&topic).into_iter().flatten() {
-                if let Some(slot) = self.slots.get_mut(index) {
-                    // One that is gone is asked for too, and refused then.
-                    slot.is_idle &= latest.get(partition) == Some(&slot.position);
-                }
+                let slot = &mut self.slots[index];
+                // One that is gone is asked for too, and refused then.
+                slot.is_idle &= latest.get(partition) == Some(&slot.position);
             }
         }
         Ok(())
     }
 
-    fn ask(&mut self, at: usize, wait: Duration) -> Result<(), Error> {
-        self.ask_from(at, None, wait)
-    }
-
     /// Sends a FETCH, from the slot's position where no other offset is given, or the EPOCH that must precede it.
-    fn ask_from(&mut self, at: usize, from: Option<i64>, wait: Duration) -> Result<(), Error> {
-        let Some(slot) = self.slots.get(at) else {
-            return Ok(());
-        };
+    fn ask(&mut self, at: usize, from: Option<i64>, wait: Duration) -> Result<(), Error> {
+        let slot = &self.slots[at];
         let from = from.map_or(slot.position, OffsetSpec::Offset);
         let is_epoch = self.epoch.is_none() || slot.epoch.is_some() && slot.epoch != self.epoch;
         let (mut line, wait) = if is_epoch {
@@ -413,12 +406,7 @@ impl Assigned {
             (self.fetch_line(slot, from, wait)?, wait)
         };
         line.push('\n');
-        if self.connection.is_none() {
-            self.connection = Some(Connection::open(&self.endpoint)?);
-        }
-        if let Some(connection) = &mut self.connection {
-            connection.send(line.as_bytes())?;
-        }
+        Connection::reopen(&mut self.connection, &self.endpoint)?.send(line.as_bytes())?;
         self.turn = at + 1;
         self.asked.push_back(Asked {
             is_epoch,
@@ -431,13 +419,9 @@ impl Assigned {
     }
 
     fn fetch_line(&self, slot: &Slot, from: OffsetSpec, wait: Duration) -> Result<String, Error> {
-        let mut line = format!(
-            "FETCH {}/{} {} max_bytes={}",
-            slot.topic,
-            slot.partition,
-            offset_words(from)?,
-            self.options.fetch_bytes
-        );
+        let (topic, partition) = (&slot.topic, slot.partition);
+        let (from, bytes) = (offset_words(from)?, self.options.fetch_bytes);
+        let mut line = format!("FETCH {topic}/{partition} {from} max_bytes={bytes}");
         line += self.endpoint.isolation_option();
         if slot.takes_batches {
             line += " version=3";
@@ -452,12 +436,8 @@ impl Assigned {
 
     /// Asks for what comes next, while a reply is still being read.
     fn ask_ahead(&mut self, current: usize, next: i64) -> Result<(), Error> {
-        if !self.asked.is_empty() {
-            return Ok(());
-        }
-        match self.next_slot(false) {
-            Some(at) if at == current => self.ask_from(at, Some(next), Duration::ZERO),
-            Some(at) => self.ask(at, Duration::ZERO),
+        match self.next_slot(false).filter(|_| self.asked.is_empty()) {
+            Some(at) => self.ask(at, (at == current).then_some(next), Duration::ZERO),
             None => Ok(()),
         }
     }

@@ -39,12 +39,12 @@ type Ack = (u32, i64);
 pub(super) struct Member {
     endpoint: Endpoint,
     group: String,
-    topic: Arc<str>,
+    pub(super) topic: Arc<str>,
     options: GroupOptions,
     /// `None` after it was lost.
     connection: Option<Connection>,
     /// `None` until the broker said which, on this connection.
-    assigned: Option<Vec<u32>>,
+    pub(super) assigned: Option<Vec<u32>>,
     /// What the polls gave and no ACK was sent for.
     given: Last,
     /// Those that were not answered yet.
@@ -110,7 +110,6 @@ impl Member {
         rest += self.endpoint.isolation_option();
         connection.ask(group_line("CONSUME", &self.group, &rest))?;
         self.connection = Some(connection);
-        self.assigned = None;
         // Of what was not acknowledged, another may have it by now; it comes again.
         self.given.clear();
         self.owed.clear();
@@ -126,14 +125,6 @@ impl Member {
         self.connection = None;
         self.assigned = None;
         self.waiting.clear();
-    }
-
-    pub(super) fn topic(&self) -> &str {
-        &self.topic
-    }
-
-    pub(super) fn assigned(&self) -> Option<&[u32]> {
-        self.assigned.as_deref()
     }
 
     /// The next offset of a partition that a poll will give, as far as anything came of it. What no poll told yet lies before it.
@@ -183,23 +174,13 @@ impl Member {
     }
 
     fn send_acks(&mut self, acks: impl IntoIterator<Item = Ack>) -> Result<(), Error> {
-        let mut lines = String::new();
-        for (partition, offset) in acks {
-            lines += "ACK ";
-            lines += &partition.to_string();
-            lines.push(' ');
-            lines += &offset.to_string();
-            lines.push('\n');
+        let line = |(partition, offset)| {
             self.owed.push_back((partition, offset));
-        }
-        let sent = match &mut self.connection {
-            Some(connection) if !lines.is_empty() => connection.send(lines.as_bytes()),
-            Some(_) | None => Ok(()),
+            format!("ACK {partition} {offset}\n")
         };
-        if sent.is_err() {
-            self.lose();
-        }
-        sent
+        let lines = acks.into_iter().map(line).collect::<Vec<_>>().concat();
+        let sent = self.connection.as_mut().map(|to| to.send(lines.as_bytes()));
+        sent.unwrap_or(Ok(())).inspect_err(|_| self.lose())
     }
 
     /// Without a connection nothing can be acknowledged, neither what was polled nor what else is wanted: another consumer may be further by now.
@@ -235,10 +216,11 @@ impl Member {
             )));
         }
         self.check_place(next > 0)?;
-        let Some(last) = next.checked_sub(1).filter(|last| *last >= 0) else {
+        if next == 0 {
             // Nothing stands below the first offset.
             return Ok(());
-        };
+        }
+        let last = next - 1;
         self.send_acks([(partition, last)])?;
         let mut refused = self.wait_for_answers()?.into_iter();
         let is_told =
@@ -254,32 +236,26 @@ impl Member {
 
     /// Waits until every ACK is answered; those that were refused. Records that come meanwhile wait for the next polls.
     fn wait_for_answers(&mut self) -> Result<Vec<(Ack, Error)>, Error> {
-        let (mut chunk, mut last) = (self.pool.take(), Last::new());
-        let mut refused = Vec::new();
+        let mut received = self.received();
         while !self.owed.is_empty() {
             // Records may stand before the answers for as long as they come.
-            match self.next_line(None, &mut chunk)? {
-                Came::Record(partition, offset) => {
-                    last.insert(partition, offset);
-                }
-                Came::Refused(ack, error) => refused.push((ack, error)),
-                Came::Other => {}
-                Came::Nothing => {
-                    self.lose();
-                    return Err(Error::TimedOut {
-                        after: REPLY_TIMEOUT,
-                        last: None,
-                    });
-                }
+            if !self.next_line(None, &mut received)? {
+                self.lose();
+                return Err(Error::timed_out(REPLY_TIMEOUT, None));
             }
         }
-        if last.is_empty() {
-            self.pool.give_back(chunk);
-        } else {
-            let records = self.pool.share(&self.topic, chunk);
-            self.waiting.push_back((records, last));
+        let records = self.pool.share(&self.topic, received.chunk);
+        if received.count > 0 {
+            self.waiting.push_back((records, received.last));
         }
-        Ok(refused)
+        Ok(received.refused)
+    }
+
+    fn received(&mut self) -> Received {
+        Received {
+            chunk: self.pool.take(),
+            ..Received::default()
+        }
     }
 
     /// The next records; what the polls before gave is acknowledged first, where that is wanted.
@@ -293,39 +269,23 @@ impl Member {
             return Ok(records);
         }
         let until = Instant::now().checked_add(timeout);
-        let (mut chunk, mut last) = (self.pool.take(), Last::new());
-        let mut count = 0;
-        while count < POLL_RECORDS_MAX {
-            if let Some(trouble) = self.troubles.pop_front() {
-                if count == 0 {
-                    self.pool.give_back(chunk);
-                    return Err(self.tell(trouble));
-                }
-                self.troubles.push_front(trouble);
-                break;
-            }
+        let mut received = self.received();
+        while received.count < POLL_RECORDS_MAX
+            && self.troubles.is_empty()
             // With records at hand, only what came already joins them.
-            let is_there = count == 0 || self.has_line_at_hand();
-            if !is_there {
-                break;
-            }
-            match self.next_line(until, &mut chunk) {
-                Ok(Came::Record(partition, offset)) => {
-                    last.insert(partition, offset);
-                    count += 1;
-                }
-                Ok(Came::Refused(_, error)) if is_of_a_partition(&error) => {}
-                Ok(Came::Refused(_, error)) => self.troubles.push_back(error),
-                Ok(Came::Other) => {}
-                Ok(Came::Nothing) => break,
-                Err(error) => {
-                    self.pool.give_back(chunk);
-                    return Err(error);
-                }
-            }
+            && (received.count == 0 || self.has_line_at_hand())
+            && self.next_line(until, &mut received)?
+        {
+            let refused = received.refused.pop().map(|(_, error)| error);
+            self.troubles
+                .extend(refused.filter(|error| !is_of_a_partition(error)));
         }
-        self.given.extend(last);
-        Ok(self.pool.share(&self.topic, chunk))
+        let records = self.pool.share(&self.topic, received.chunk);
+        self.given.extend(received.last);
+        match self.troubles.pop_front_if(|_| received.count == 0) {
+            Some(trouble) => Err(self.tell(trouble)),
+            None => Ok(records),
+        }
     }
 
     fn has_line_at_hand(&self) -> bool {
@@ -373,39 +333,26 @@ impl Member {
         }
     }
 
-    /// Takes the next line, where one comes in time. An error means that the place in the group is lost.
-    fn next_line(&mut self, until: Option<Instant>, chunk: &mut Chunk) -> Result<Came, Error> {
-        if !self.has_line_at_hand() {
-            match self.wait_for_line(until) {
-                Ok(true) => {}
-                Ok(false) => return Ok(Came::Nothing),
-                Err(error) => {
-                    self.lose();
-                    return Err(error);
-                }
-            }
-        }
-        let line = match self.connection.as_mut().and_then(Connection::buffered_line) {
-            Some(line) => read(line, &self.topic, chunk),
-            None => return Ok(Came::Nothing),
-        };
-        let line = match line {
-            Ok(Line::Refused(error)) if self.owed.is_empty() || !answers_an_ack(&error) => {
-                Err(error)
-            }
-            line => line,
-        };
-        if line.is_err() {
-            self.lose();
-        }
-        Ok(self.take_line(line?))
+    /// Takes the next line; false if none arrives in time. After an error the membership is lost.
+    fn next_line(&mut self, until: Option<Instant>, into: &mut Received) -> Result<bool, Error> {
+        self.take_line(until, into).inspect_err(|_| self.lose())
     }
 
-    fn take_line(&mut self, line: Line) -> Came {
-        match line {
+    fn take_line(&mut self, until: Option<Instant>, into: &mut Received) -> Result<bool, Error> {
+        if !self.has_line_at_hand() && !self.wait_for_line(until)? {
+            return Ok(false);
+        }
+        let Some(line) = self.connection.as_mut().and_then(Connection::buffered_line) else {
+            return Ok(false);
+        };
+        match read(line, &self.topic, &mut into.chunk)? {
             Line::Record(partition, offset) => {
                 self.positions.insert(partition, offset + 1);
-                return Came::Record(partition, offset);
+                into.last.insert(partition, offset);
+                into.count += 1;
+            }
+            Line::Refused(error) if self.owed.is_empty() || !answers_an_ack(&error) => {
+                return Err(error);
             }
             Line::Acknowledged => {
                 self.owed.pop_front();
@@ -417,7 +364,7 @@ impl Member {
                     let given = self.given.entry(ack.0).or_insert(ack.1);
                     *given = ack.1.max(*given);
                 }
-                return Came::Refused(ack, error);
+                into.refused.push((ack, error));
             }
             Line::Assigned(partitions) => {
                 let is_ours = |partition: &u32| partitions.contains(partition);
@@ -433,17 +380,16 @@ impl Member {
             }
             Line::Other => {}
         }
-        Came::Other
+        Ok(true)
     }
 }
 
-/// What a wait for a line gave.
-#[derive(Debug)]
-enum Came {
-    Record(u32, i64),
-    /// An ACK was refused; the CONSUME goes on.
-    Refused(Ack, Error),
-    Other,
-    /// The time was over.
-    Nothing,
+/// What arrived during one poll or commit.
+#[derive(Debug, Default)]
+struct Received {
+    chunk: Chunk,
+    last: Last,
+    count: usize,
+    /// The ACKs that were refused; the CONSUME goes on.
+    refused: Vec<(Ack, Error)>,
 }

@@ -112,7 +112,7 @@ pub(super) fn answers_an_ack(error: &Error) -> bool {
         ErrorCode::DiskFull,
         ErrorCode::ReadOnly,
     ];
-    is_of_a_partition(error) || of_an_ack.iter().any(|code| error.is_refusal(*code))
+    is_of_a_partition(error) || error.is_any_refusal(&of_an_ack)
 }
 
 /// A line that begins with `#`; `None` where it is not as it should be.
@@ -163,29 +163,20 @@ impl Fields<'_> {
     fn put(&self, chunk: &mut Chunk) -> Option<()> {
         let key = bytes(self.key.as_ref(), self.key_base64.as_ref())?;
         let value = bytes(self.value.as_ref(), self.value_base64.as_ref())?;
-        let headers = self.header_block()?;
-        let record = Record {
-            timestamp: self.timestamp,
-            key: key.as_deref(),
-            value: value.as_deref(),
-            headers: &headers,
-        };
-        chunk.push(self.partition, self.offset, &record);
-        Some(())
-    }
-
-    fn header_block(&self) -> Option<Vec<u8>> {
-        if self.headers.is_empty() {
-            return Some(Vec::new());
-        }
         let mut message = Message::to("");
         for fields in &self.headers {
             let field = |at: usize| fields.get(at).and_then(Option::as_ref);
             let name = std::str::from_utf8(&field(0)?.0).ok()?;
-            let value = bytes(field(1), field(2))?;
-            message = message.header(name, value.as_deref());
+            message = message.header(name, bytes(field(1), field(2))?.as_deref());
         }
-        Some(message.into_headers())
+        let record = Record {
+            timestamp: self.timestamp,
+            key: key.as_deref(),
+            value: value.as_deref(),
+            headers: &message.headers,
+        };
+        chunk.push(self.partition, self.offset, &record);
+        Some(())
     }
 }
 

@@ -9,15 +9,14 @@ mod lines;
 pub(super) mod queue;
 mod records;
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::api::{ErrorCode, OffsetSpec, StartAt};
+use crate::api::{OffsetSpec, StartAt};
 use crate::client::Endpoint;
 
 pub use records::{Fetched, Records};
 
 use super::Error;
-use super::admin::Position;
 use super::words::{group_name, offset_words, topic_word};
 use assigned::Assigned;
 use group::Member;
@@ -117,17 +116,8 @@ pub struct Consumer {
 
 #[derive(Debug)]
 enum Source {
-    Assigned(Box<Chosen>),
+    Assigned(Box<Assigned>),
     Group(Box<Member>),
-}
-
-/// Partitions that the program chose, and where commits go.
-#[derive(Debug)]
-struct Chosen {
-    options: Options,
-    assigned: Assigned,
-    group: Option<String>,
-    committed: Instant,
 }
 
 impl Consumer {
@@ -158,14 +148,8 @@ impl Consumer {
                 options.fetch_bytes
             )));
         }
-        Ok(Self {
-            source: Source::Assigned(Box::new(Chosen {
-                options,
-                assigned: Assigned::connect(endpoint, options)?,
-                group: None,
-                committed: Instant::now(),
-            })),
-        })
+        let source = Source::Assigned(Box::new(Assigned::connect(endpoint, options)?));
+        Ok(Self { source })
     }
 
     /// Takes a share of a topic: its partitions are spread over the consumers of the group, and each goes on where the group is.
@@ -199,7 +183,7 @@ impl Consumer {
         })
     }
 
-    fn chosen(&mut self) -> Result<&mut Chosen, Error> {
+    fn chosen(&mut self) -> Result<&mut Assigned, Error> {
         match &mut self.source {
             Source::Assigned(chosen) => Ok(chosen),
             Source::Group(_) => Err(Error::Usage(
@@ -221,7 +205,7 @@ impl Consumer {
     ) -> Result<(), Error> {
         topic_word(topic)?;
         offset_words(from)?;
-        self.chosen()?.assigned.assign(topic, partitions, from);
+        self.chosen()?.assign(topic, partitions, from);
         Ok(())
     }
 
@@ -230,7 +214,7 @@ impl Consumer {
     /// # Errors
     /// As [`Consumer::assign`]; an unknown topic, or the broker cannot be reached.
     pub fn assign_all(&mut self, topic: &str, from: OffsetSpec) -> Result<(), Error> {
-        let offsets = self.chosen()?.assigned.admin().offsets(topic)?;
+        let offsets = self.chosen()?.admin.offsets(topic)?;
         let partitions: Vec<u32> = offsets.iter().map(|ends| ends.partition).collect();
         self.assign(topic, &partitions, from)
     }
@@ -240,7 +224,7 @@ impl Consumer {
     /// # Errors
     /// [`Error::Usage`] in a group, which is left by dropping the consumer.
     pub fn unassign(&mut self) -> Result<(), Error> {
-        self.chosen()?.assigned.unassign();
+        self.chosen()?.unassign();
         Ok(())
     }
 
@@ -257,17 +241,11 @@ impl Consumer {
     #[must_use]
     pub fn assignment(&self) -> Vec<(String, u32)> {
         match &self.source {
-            Source::Assigned(chosen) => {
-                let assignment = chosen.assigned.assignment();
-                assignment
-                    .map(|(topic, partition)| (topic.to_owned(), partition))
-                    .collect()
-            }
+            Source::Assigned(chosen) => chosen.assignment(),
             Source::Group(member) => {
-                let partitions = member.assigned().unwrap_or_default().iter();
-                partitions
-                    .map(|partition| (member.topic().to_owned(), *partition))
-                    .collect()
+                let partitions = member.assigned.iter().flatten();
+                let named = |&partition| (member.topic.to_string(), partition);
+                partitions.map(named).collect()
             }
         }
     }
@@ -275,33 +253,26 @@ impl Consumer {
     /// Lets polls of assigned partitions end in time though the broker does not answer: that one gave nothing says nothing then.
     pub(crate) fn be_impatient(&mut self) {
         if let Source::Assigned(chosen) = &mut self.source {
-            chosen.assigned.be_impatient();
+            chosen.is_impatient = true;
         }
     }
 
     /// Whether the last poll gave nothing because the broker still owes it an answer.
     pub(crate) fn is_answer_due(&self) -> bool {
-        match &self.source {
-            Source::Assigned(chosen) => chosen.assigned.is_answer_due(),
-            Source::Group(_) => false,
-        }
+        matches!(&self.source, Source::Assigned(chosen) if chosen.silent_since.is_some())
     }
 
     /// The assigned partitions that polls have found offline.
-    #[cfg(feature = "cli")]
     pub(crate) fn offline(&self) -> Vec<u32> {
         match &self.source {
-            Source::Assigned(chosen) => chosen.assigned.offline(),
+            Source::Assigned(chosen) => chosen.offline(),
             Source::Group(_) => Vec::new(),
         }
     }
 
     /// Whether it is known what is read: in a group, a poll hears of it.
     pub(crate) fn is_placed(&self) -> bool {
-        match &self.source {
-            Source::Assigned(_) => true,
-            Source::Group(member) => member.assigned().is_some(),
-        }
+        !matches!(&self.source, Source::Group(member) if member.assigned.is_none())
     }
 
     /// The next offset of a partition that a poll will give, or one below it that is not there any more; `None` before the first poll found
@@ -309,8 +280,8 @@ impl Consumer {
     #[must_use]
     pub fn position(&self, topic: &str, partition: u32) -> Option<i64> {
         match &self.source {
-            Source::Assigned(chosen) => chosen.assigned.position(topic, partition),
-            Source::Group(member) if member.topic() == topic => member.position(partition),
+            Source::Assigned(chosen) => chosen.position(topic, partition),
+            Source::Group(member) if *member.topic == *topic => member.position(partition),
             Source::Group(_) => None,
         }
     }
@@ -322,10 +293,7 @@ impl Consumer {
     /// See [`Consumer`].
     pub fn poll(&mut self, timeout: Duration) -> Result<Records, Error> {
         match &mut self.source {
-            Source::Assigned(chosen) => {
-                chosen.commit_when_due()?;
-                chosen.assigned.poll(timeout)
-            }
+            Source::Assigned(chosen) => chosen.poll(timeout),
             Source::Group(member) => member.poll(timeout),
         }
     }
@@ -353,10 +321,10 @@ impl Consumer {
     pub fn commit_offset(&mut self, topic: &str, partition: u32, next: i64) -> Result<(), Error> {
         match &mut self.source {
             Source::Assigned(chosen) => chosen.commit_one(topic, partition, next),
-            Source::Group(member) if member.topic() == topic => member.commit_one(partition, next),
+            Source::Group(member) if *member.topic == *topic => member.commit_one(partition, next),
             Source::Group(member) => Err(Error::Usage(format!(
                 "this consumer reads {} and not {topic}",
-                member.topic()
+                member.topic
             ))),
         }
     }
@@ -366,7 +334,7 @@ impl Consumer {
     /// # Errors
     /// [`Error::Usage`] where the partition is not assigned, that is no offset, or in a group.
     pub fn seek(&mut self, topic: &str, partition: u32, to: OffsetSpec) -> Result<(), Error> {
-        self.chosen()?.assigned.seek(topic, partition, to)
+        self.chosen()?.seek(topic, partition, to)
     }
 
     /// Polls give nothing of that partition until [`Consumer::resume`].
@@ -374,7 +342,7 @@ impl Consumer {
     /// # Errors
     /// [`Error::Usage`] where the partition is not assigned, or in a group.
     pub fn pause(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
-        self.chosen()?.assigned.set_paused(topic, partition, true)
+        self.chosen()?.set_paused(topic, partition, true)
     }
 
     /// Ends a pause.
@@ -382,76 +350,6 @@ impl Consumer {
     /// # Errors
     /// [`Error::Usage`] where the partition is not assigned, or in a group.
     pub fn resume(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
-        self.chosen()?.assigned.set_paused(topic, partition, false)
+        self.chosen()?.set_paused(topic, partition, false)
     }
-}
-
-impl Chosen {
-    /// Commits where the interval is over. What is refused for the sake of one partition keeps no poll from the others: the polls tell of a place
-    /// or a topic that is gone.
-    fn commit_when_due(&mut self) -> Result<(), Error> {
-        let is_due = self.group.is_some()
-            && self.options.auto_commit
-            && self.committed.elapsed() >= self.options.auto_commit_interval;
-        if !is_due {
-            return Ok(());
-        }
-        let told = [
-            ErrorCode::OffsetOutOfRange,
-            ErrorCode::UnknownTopic,
-            ErrorCode::UnknownPartition,
-        ];
-        let is_told = |refusal: &Error| told.iter().any(|code| refusal.is_refusal(*code));
-        let mut refusals = self.commit_positions()?.into_iter();
-        refusals
-            .find(|refusal| !is_told(refusal) && !refusal.is_offline())
-            .map_or(Ok(()), Err)
-    }
-
-    fn commit(&mut self) -> Result<(), Error> {
-        let first = self.commit_positions()?.into_iter().next();
-        first.map_or(Ok(()), Err)
-    }
-
-    /// Commits every position; returns what was refused.
-    fn commit_positions(&mut self) -> Result<Vec<Error>, Error> {
-        let group = self.group.clone().ok_or_else(no_group)?;
-        let mut positions: Vec<Position> = self
-            .assigned
-            .positions()
-            .map(|(topic, partition, offset)| (topic.to_owned(), partition, offset))
-            .collect();
-        self.assigned.limit_to_log(&mut positions)?;
-        let refused = self.assigned.admin().commit_all(&group, &positions)?;
-        self.committed = Instant::now();
-        let mut refusals = Vec::new();
-        for ((topic, partition, next), refusal) in refused {
-            let is_overtaken = refusal.is_refusal(ErrorCode::OffsetOutOfRange)
-                && self.is_overtaken(topic, *partition, *next)?;
-            if !is_overtaken {
-                refusals.push(refusal);
-            }
-        }
-        Ok(refusals)
-    }
-
-    /// Whether everything below that offset is gone from the partition: then a group has nothing of it to be given again, whatever it committed.
-    fn is_overtaken(&mut self, topic: &str, partition: u32, next: i64) -> Result<bool, Error> {
-        let offsets = self.assigned.admin().offsets(topic)?;
-        let mut ends = offsets.iter().filter(|ends| ends.partition == partition);
-        Ok(ends.any(|ends| next < ends.earliest))
-    }
-
-    fn commit_one(&mut self, topic: &str, partition: u32, next: i64) -> Result<(), Error> {
-        let group = self.group.as_ref().ok_or_else(no_group)?;
-        let mut position = [(topic.to_owned(), partition, next)];
-        self.assigned.limit_to_log(&mut position)?;
-        let [(_, _, next)] = position;
-        let next = OffsetSpec::Offset(next);
-        self.assigned.admin().commit(group, topic, partition, next)
-    }
-}
-
-fn no_group() -> Error {
-    Error::Usage("this consumer has no group to commit to: commit_to names one".to_owned())
 }

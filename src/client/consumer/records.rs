@@ -84,10 +84,6 @@ impl Chunk {
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.runs.is_empty()
-    }
-
     /// Checks the records in the first `len` bytes of the buffer, their checksums only where `crcs` says so, and takes those that are good; of a batch
     /// only the records from `from` on. Returns the offset of the last good one, and what is wrong with the next, if something is.
     pub(super) fn check(
@@ -260,22 +256,14 @@ impl Records {
                     }
                 }
             };
-            stored.map(|stored| {
-                let Record {
-                    timestamp,
-                    key,
-                    value,
-                    headers,
-                } = stored.record;
-                Fetched {
-                    topic: &self.topic,
-                    partition: run.partition,
-                    offset: stored.offset,
-                    timestamp,
-                    key,
-                    value,
-                    header_block: headers,
-                }
+            stored.map(|StoredRecord { offset, record, .. }| Fetched {
+                topic: &self.topic,
+                partition: run.partition,
+                offset,
+                timestamp: record.timestamp,
+                key: record.key,
+                value: record.value,
+                header_block: record.headers,
             })
         })
     }
@@ -289,7 +277,7 @@ impl Records {
     /// Whether there is none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.len() == 0
+        self.chunk.runs.is_empty()
     }
 
     /// Bytes that the records have as they are stored.

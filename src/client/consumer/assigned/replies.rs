@@ -1,113 +1,82 @@
-//! What a reply to a FETCH means: records, or where to go on.
+//! What a response to a FETCH or EPOCH means: records, or where to go on.
+//!
+//! A log that lost its end assigns those offsets again, so after a restart of the broker a position is valid only up to the end of the
+//! leader epoch in which it was read.
 
-#![forbid(unsafe_code)]
-
-use std::ops::Range;
-use std::sync::Arc;
 use std::time::Instant;
 
 use crate::api::{ErrorCode, OffsetSpec};
-use crate::client::Error;
+use crate::client::wire::Connection;
 use crate::client::words::{corrupt_range, numbers};
+use crate::client::{Error, Refusal};
 
 use super::super::Reset;
-use super::super::records::{Chunk, Records};
-use super::epochs::NO_EPOCHS;
+use super::super::records::Records;
 use super::{Asked, Assigned};
 
-impl Assigned {
-    /// Whether a reply is of no use any more.
-    pub(super) fn is_stale(&self, asked: &Asked) -> bool {
-        asked.generation != self.generation
-            || self
-                .slots
-                .get(asked.slot)
-                .is_none_or(|slot| slot.is_paused || slot.position != asked.from)
-    }
+/// Stands for the response of a broker without EPOCH. After an upgrade, its records are those of epoch 0.
+const NO_EPOCHS: &[u8] = b"OK 0 -1";
 
+impl Assigned {
     /// Reads the reply to a request; `None` where nothing is there, or nobody wants it any more.
     pub(super) fn reply(&mut self, asked: &Asked) -> Result<Option<Records>, Error> {
-        let Some(connection) = &mut self.connection else {
-            return Ok(None);
-        };
-        let head = match connection.reply() {
-            Ok(head) if asked.is_epoch => return self.validate(asked, &head).map(|()| None),
-            Ok(head) => head,
-            Err(error) if error.is_refusal(ErrorCode::UnknownVerb) && asked.is_epoch => {
-                return self.validate(asked, NO_EPOCHS).map(|()| None);
-            }
-            Err(error @ Error::Refused(_)) if self.is_stale(asked) => {
+        let at = asked.slot;
+        let is_stale = asked.generation != self.generation
+            || self.slots[at].is_paused
+            || self.slots[at].position != asked.from;
+        match Connection::reopen(&mut self.connection, &self.endpoint)?.reply() {
+            Ok(head) if !asked.is_epoch => return self.read_records(at, &head, is_stale),
+            Ok(_) if is_stale => {}
+            Ok(head) => self.validate(at, &head)?,
+            Err(error @ Error::Refused(_)) if is_stale => {
                 log::debug!("a fetch that is no longer needed was refused: {error}");
-                return Ok(None);
             }
-            Err(error)
-                if error.is_refusal(ErrorCode::BadArgument) && self.stop_taking_batches(asked) =>
-            {
-                return Ok(None);
+            Err(error) if asked.is_epoch && error.is_refusal(ErrorCode::UnknownVerb) => {
+                self.validate(at, NO_EPOCHS)?;
             }
-            Err(error) if error.is_offline() && self.slots.len() > 1 => {
-                return self.skip_offline(asked).map_or(Ok(None), Err);
-            }
-            Err(error @ Error::Refused(_)) => return Err(self.refused(asked, error)),
+            Err(error @ Error::Refused(_)) => self.refused(at, error)?,
             Err(error) => return Err(error),
-        };
-        let [bytes, first, next, latest] = numbers(&head)?;
-        let len = usize::try_from(bytes).map_err(|_| Error::unexpected(&head))?;
-        let is_stale = self.is_stale(asked);
-        if !is_stale && let Some(slot) = self.slots.get_mut(asked.slot) {
+        }
+        Ok(None)
+    }
+
+    /// Reads and checks the body of a response, and moves the slot past what is good of it.
+    fn read_records(
+        &mut self,
+        at: usize,
+        head: &[u8],
+        is_stale: bool,
+    ) -> Result<Option<Records>, Error> {
+        let [bytes, first, next, latest] = numbers(head)?;
+        let len = usize::try_from(bytes).map_err(|_| Error::unexpected(head))?;
+        if !is_stale {
+            let slot = &mut self.slots[at];
             slot.offline_at = None;
             slot.epoch = self.epoch;
             slot.is_idle = next >= latest;
             if len == 0 {
                 slot.position = OffsetSpec::Offset(next);
             } else {
-                self.ask_ahead(asked.slot, next)?;
+                self.ask_ahead(at, next)?;
             }
         }
         if len == 0 {
             return Ok(None);
         }
         let mut chunk = self.pool.take();
-        if let Some(connection) = &mut self.connection {
-            connection.body(len, chunk.buffer())?;
-        }
+        Connection::reopen(&mut self.connection, &self.endpoint)?.body(len, chunk.buffer())?;
         if is_stale {
             self.pool.give_back(chunk);
             return Ok(None);
         }
-        let has_records = self.take(asked, first..next, len, &mut chunk)?;
-        let Some(slot) = self.slots.get(asked.slot).filter(|_| has_records) else {
-            self.pool.give_back(chunk);
-            return Ok(None);
-        };
-        let topic = Arc::clone(&slot.topic);
-        Ok(Some(self.pool.share(&topic, chunk)))
-    }
-
-    /// Checks what came, and moves the slot behind what is good of it. Returns whether that has records.
-    fn take(
-        &mut self,
-        asked: &Asked,
-        offsets: Range<i64>,
-        len: usize,
-        chunk: &mut Chunk,
-    ) -> Result<bool, Error> {
-        let Some(slot) = self.slots.get_mut(asked.slot) else {
-            return Ok(false);
-        };
-        let Range { start: first, end } = offsets;
-        let (last, wrong) = chunk.check(slot.partition, len, first, self.options.check_crcs);
-        match (last, wrong) {
-            (Some(_), None) => slot.position = OffsetSpec::Offset(end),
+        let slot = &mut self.slots[at];
+        match chunk.check(slot.partition, len, first, self.options.check_crcs) {
+            (Some(_), None) => slot.position = OffsetSpec::Offset(next),
             // The next fetch begins at the bad one, and the broker says how far the damage goes.
-            (Some(last), Some(_)) => {
-                slot.position = OffsetSpec::Offset(last + 1);
-                slot.is_idle = false;
-            }
+            (Some(last), Some(_)) => slot.move_to(last + 1),
             (None, Some(_)) if slot.takes_batches => {
                 slot.takes_batches = false;
-                slot.position = OffsetSpec::Offset(first);
-                slot.is_idle = false;
+                slot.move_to(first);
             }
             (None, wrong) => {
                 return Err(Error::Protocol(format!(
@@ -119,71 +88,74 @@ impl Assigned {
             }
         }
         // Compaction may have left nothing in these batches.
-        Ok(!chunk.is_empty())
+        let records = self.pool.share(&slot.topic, chunk);
+        Ok(Some(records).filter(|records| !records.is_empty()))
     }
 
-    /// From here on, the partition is asked for single records; false where it was already.
-    fn stop_taking_batches(&mut self, asked: &Asked) -> bool {
-        let slot = self.slots.get_mut(asked.slot);
-        slot.is_some_and(|slot| std::mem::take(&mut slot.takes_batches))
-    }
-
-    /// Returns the error to report, unless the partition was offline before.
-    fn skip_offline(&mut self, asked: &Asked) -> Option<Error> {
-        let slot = self.slots.get_mut(asked.slot)?;
-        slot.is_idle = false;
-        let is_new = slot.offline_at.replace(Instant::now()).is_none();
-        is_new.then(|| Error::skipped_offline(&slot.topic, slot.partition))
-    }
-
-    /// What a refusal of a FETCH means for a consumer.
-    fn refused(&mut self, asked: &Asked, error: Error) -> Error {
-        let Some(slot) = self.slots.get_mut(asked.slot) else {
-            return error;
-        };
+    /// Handles the refusal of a request. Returns the error to report, if there is one.
+    fn refused(&mut self, at: usize, error: Error) -> Result<(), Error> {
+        let has_others = self.slots.len() > 1;
+        let slot = &mut self.slots[at];
+        // From here on, the partition is asked for single records.
+        if error.is_refusal(ErrorCode::BadArgument) && std::mem::take(&mut slot.takes_batches) {
+            return Ok(());
+        }
+        if error.is_offline() && has_others {
+            slot.is_idle = false;
+            return match slot.offline_at.replace(Instant::now()) {
+                None => Err(Error::skipped_offline(&slot.topic, slot.partition)),
+                Some(_) => Ok(()),
+            };
+        }
         if error.is_refusal(ErrorCode::Corrupt)
             && let Some((offset, next)) = corrupt_range(&error)
         {
             slot.position = OffsetSpec::Offset(next);
-            return Error::Corrupt {
+            return Err(Error::Corrupt {
                 topic: slot.topic.to_string(),
                 partition: slot.partition,
                 offset,
                 next,
-            };
+            });
         }
-        if let OffsetSpec::Offset(from) = slot.position
+        if let Some(from) = slot.offset()
             && error.is_refusal(ErrorCode::OffsetOutOfRange)
             && self.options.reset == Reset::Nearest
         {
-            return match self.reset(asked.slot, from) {
-                Ok(reset) => reset,
-                Err(error) => error,
-            };
+            let offsets = self.admin.offsets(&slot.topic)?;
+            let ends = offsets.iter().find(|ends| ends.partition == slot.partition);
+            let ends = ends.ok_or_else(|| {
+                Error::Usage(format!("{}/{} was deleted", slot.topic, slot.partition))
+            })?;
+            return Err(slot.reset(from, from.min(ends.latest).max(ends.earliest)));
         }
         // The others have their turn before this one is refused again.
         slot.is_idle = true;
-        error
+        Err(error)
     }
 
-    /// Moves a slot to the end of the partition that is nearer, and says so.
-    fn reset(&mut self, at: usize, from: i64) -> Result<Error, Error> {
-        let Some(slot) = self.slots.get_mut(at) else {
-            return Err(Error::Closed);
-        };
-        let offsets = self.admin.offsets(&slot.topic)?;
-        let ends = offsets.iter().find(|ends| ends.partition == slot.partition);
-        let ends = ends.ok_or_else(|| {
-            Error::Usage(format!("{}/{} was deleted", slot.topic, slot.partition))
-        })?;
-        let to = from.clamp(ends.earliest, ends.latest.max(ends.earliest));
-        slot.position = OffsetSpec::Offset(to);
+    /// Takes the response to an EPOCH, and reports a position that the log has lost.
+    fn validate(&mut self, at: usize, response: &[u8]) -> Result<(), Error> {
+        let slot = &mut self.slots[at];
+        let (current, end) = slot.epoch_end(response)?;
+        self.epoch = Some(current);
+        let lost = slot.offset().zip(end).filter(|(from, to)| from > to);
+        if let Some((from, to)) = lost
+            && self.options.reset == Reset::Fail
+        {
+            slot.is_idle = true;
+            return Err(Error::Refused(Refusal {
+                word: ErrorCode::OffsetOutOfRange.word().to_owned(),
+                message: format!(
+                    "{}/{} lost its end, and with it offset {from}: seek to {to}, where new records begin",
+                    slot.topic, slot.partition
+                ),
+            }));
+        }
+        slot.epoch = slot.epoch.and(self.epoch);
         slot.is_idle = false;
-        Ok(Error::Reset {
-            topic: slot.topic.to_string(),
-            partition: slot.partition,
-            from,
-            to,
-        })
+        // The slot keeps its turn for the FETCH.
+        self.turn = at;
+        lost.map_or(Ok(()), |(from, to)| Err(slot.reset(from, to)))
     }
 }
