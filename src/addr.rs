@@ -7,7 +7,7 @@
 
 use std::fmt;
 use std::io::{self, Read, Write};
-use std::net::{Shutdown, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
@@ -118,6 +118,11 @@ impl Address {
             }
             Self::Unix(path) => UnixStream::connect(path).map(Stream::Unix),
         }
+    }
+
+    /// The IP address and port, unless the host is a name.
+    pub(crate) fn socket_addr(&self) -> Option<SocketAddr> {
+        self.to_string().parse().ok()
     }
 
     /// The path, of a Unix socket.

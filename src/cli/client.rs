@@ -5,22 +5,9 @@
 use std::time::Duration;
 
 use crate::api::counted;
-use crate::client::Endpoint;
-use crate::client::wire::Connection;
+use crate::client::words::number_of;
 use crate::protocol::line::payload_bytes;
-use crate::protocol::line::table::{self, Shape};
-
-use super::failure::Failure;
-
-/// Connects for a person, who sees how long a reply takes.
-///
-/// # Errors
-/// What to do about it.
-pub(super) fn connect(endpoint: &Endpoint) -> Result<Connection, Failure> {
-    let mut connection = Connection::open(endpoint)?;
-    connection.wait_patiently();
-    Ok(connection)
-}
+use crate::protocol::line::table::{self, Shape, VerbSpec};
 
 /// Whether a line is empty or a remark: the broker would not answer it.
 pub(super) fn is_idle(line: &[u8]) -> bool {
@@ -36,22 +23,23 @@ fn words(line: &[u8]) -> impl Iterator<Item = &[u8]> {
 
 /// The verb that a line begins with, where it is one.
 pub(super) fn verb(line: &[u8]) -> Option<&'static str> {
-    table::find(words(line).next()?).ok().map(|verb| verb.name)
+    find_verb(line).map(|verb| verb.name)
+}
+
+fn find_verb(line: &[u8]) -> Option<&'static VerbSpec> {
+    table::find(words(line).next()?).ok()
 }
 
 /// Whether a line may contain a password, which the shell's history must not keep.
 pub(super) fn has_password(line: &str) -> bool {
-    let mut words = line.split_whitespace();
-    words
-        .next()
-        .is_some_and(|verb| verb.eq_ignore_ascii_case("AUTH"))
+    let verb = line.split_whitespace().next();
+    verb.is_some_and(|verb| verb.eq_ignore_ascii_case("AUTH"))
 }
 
 /// How long the broker may hold back the reply to a line, because the line says so.
 pub(super) fn held_back(line: &[u8]) -> Duration {
     let wait = words(line).find_map(|word| word.strip_prefix(b"wait="));
-    let ms = wait.and_then(|wait| std::str::from_utf8(wait).ok()?.parse().ok());
-    Duration::from_millis(ms.unwrap_or(0))
+    Duration::from_millis(wait.and_then(number_of).unwrap_or(0))
 }
 
 /// The payload that a PRODUCE or BATCH announces, out of the lines that follow it. It belongs to its request whatever it reads like.
@@ -124,22 +112,12 @@ pub(super) enum Rest {
 
 /// What follows the reply `first` to the request `line`.
 pub(super) fn rest_of(line: &[u8], first: &[u8]) -> Rest {
-    let reply: Vec<&[u8]> = words(first).collect();
-    let number = |at: usize| {
-        reply
-            .get(at)
-            .and_then(|word| std::str::from_utf8(word).ok()?.parse().ok())
-            .unwrap_or(0)
-    };
-    if reply.first().is_none_or(|word| *word != b"OK") {
+    let number = |at| words(first).nth(at).and_then(number_of).unwrap_or(0);
+    if words(first).next() != Some(b"OK") {
         return Rest::Lines(0);
     }
-    let shape = words(line)
-        .next()
-        .and_then(|verb| table::find(verb).ok())
-        .map(|verb| verb.shape);
     let are_values = words(line).any(|word| word == b"as=value");
-    match shape {
+    match find_verb(line).map(|verb| verb.shape) {
         None | Some(Shape::Line) => Rest::Lines(0),
         Some(Shape::Records) if are_values => Rest::Bytes(number(4)),
         Some(Shape::Lines | Shape::Records) => Rest::Lines(number(1)),

@@ -110,23 +110,17 @@ pub fn man(args: &ManArgs) -> Result<ExitCode, Failure> {
     // Gives the subcommands the names that their pages have.
     command.build();
     for name in &args.subcommand {
-        let found = command.find_subcommand(name).cloned();
-        command = found.ok_or_else(|| {
-            let names: Vec<&str> = command
-                .get_subcommands()
-                .map(clap::Command::get_name)
-                .collect();
-            Failure::Usage(match names[..] {
-                [] => format!(
-                    "{name:?} is not a subcommand: {} has none",
-                    command.get_name()
-                ),
-                _ => format!(
-                    "{name:?} is not a subcommand: there are {}",
-                    names.join(", ")
-                ),
-            })
-        })?;
+        let Some(found) = command.find_subcommand(name) else {
+            let names = command.get_subcommands().map(clap::Command::get_name);
+            let choice = match names.collect::<Vec<_>>()[..] {
+                [] => format!("{} has none", command.get_name()),
+                ref names => format!("there are {}", names.join(", ")),
+            };
+            return Err(Failure::Usage(format!(
+                "{name:?} is not a subcommand: {choice}"
+            )));
+        };
+        command = found.clone();
     }
     let page =
         page(command).map_err(|e| Failure::Failed(format!("cannot generate the man page: {e}")))?;

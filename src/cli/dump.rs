@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use crate::dump::Error;
 use crate::dump::print::{self, Style};
-use crate::dump::rows::{self, RowFault, Rows};
+use crate::dump::rows::{self, RowFault};
 use crate::dump::segment::{Segment, Summary};
 use crate::dump::transactions::index_faults;
 use crate::fs::disk::DiskFs;
 use crate::fs::{Fs, OpenMode};
 use crate::storage::{Aborted, Row, TXN_ENTRY_BYTES};
 
-use super::Failure;
+use super::failure::{Failure, failed};
 
 /// How long to wait for a broker that may be writing what was just read.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -70,7 +70,7 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         line: Vec::new(),
         damaged: 0,
     };
-    finish(dump.files(&args.files), || dump.damaged)
+    finish(dump.files(&args.files), dump.damaged)
 }
 
 /// Waits a moment.
@@ -79,16 +79,12 @@ pub(super) fn pause() {
 }
 
 /// The end of a command that prints: a reader who went away is content, damage is exit code 1.
-pub(super) fn finish(
-    result: Result<(), Error>,
-    damaged: impl FnOnce() -> u64,
-) -> Result<ExitCode, Failure> {
+pub(super) fn finish(result: Result<(), Error>, damaged: u64) -> Result<ExitCode, Failure> {
     match result {
-        Ok(()) => {}
         Err(Error::Write(error)) if error.kind() == io::ErrorKind::BrokenPipe => {}
-        Err(error) => return Err(Failure::Failed(error.to_string())),
+        result => result.map_err(failed)?,
     }
-    Ok(ExitCode::from(u8::from(damaged() > 0)))
+    Ok(ExitCode::from(u8::from(damaged > 0)))
 }
 
 /// What is wrong with a path that does not look like a file of a partition.
@@ -135,18 +131,24 @@ impl<W: Write> Dump<W> {
         self.out.flush().map_err(Error::Write)
     }
 
+    /// Prints the line that `write` makes.
+    fn print(&mut self, write: impl FnOnce(Style, &mut Vec<u8>)) -> Result<(), Error> {
+        self.line.clear();
+        write(self.style, &mut self.line);
+        self.out.write_all(&self.line).map_err(Error::Write)
+    }
+
+    fn print_fault(&mut self, fault: &RowFault) -> Result<(), Error> {
+        self.print(|style, line| print::fault(style, fault, line))
+    }
+
     fn log(&mut self, path: &Path) -> Result<(), Error> {
         let segment = Segment {
             path: path.to_owned(),
             ..Segment::of_file(&DiskFs, path)?
         };
-        let Self {
-            style, out, line, ..
-        } = self;
         let summary = segment.check(&DiskFs, &pause, &mut |event| {
-            line.clear();
-            print::event(*style, &event, line);
-            out.write_all(line).map_err(Error::Write)
+            self.print(|style, line| print::event(style, &event, line))
         })?;
         self.damaged += summary.damaged;
         Ok(())
@@ -180,42 +182,25 @@ impl<W: Write> Dump<W> {
             fault =
                 index_faults(&DiskFs, &path.with_file_name("."), &pause).remove(&base.unwrap_or(0));
         }
-        self.line.clear();
-        if let Some(what) = fault {
-            self.damaged += 1;
-            print::fault(self.style, &RowFault { row: 0, what }, &mut self.line);
-        }
-        self.out.write_all(&self.line).map_err(Error::Write)
+        self.damaged += u64::from(fault.is_some());
+        fault.map_or(Ok(()), |what| self.print_fault(&RowFault { row: 0, what }))
     }
 
+    /// Prints an index, and what is wrong with it: by itself, and with --verify against its log.
     fn index<R: Row>(
         &mut self,
         path: &Path,
         print: fn(Style, i64, R, &mut Vec<u8>),
-        faults: fn(Summary) -> Vec<RowFault>,
+        choose: fn(Summary) -> Vec<RowFault>,
     ) -> Result<(), Error> {
-        let file = DiskFs
-            .open(path, OpenMode::Read)
-            .map_err(Error::read(path))?;
-        let rows = rows::read(&file).map_err(Error::read(path))?;
+        let file = DiskFs.open(path, OpenMode::Read);
+        let rows = file.and_then(|file| rows::read(&file));
+        let rows = rows.map_err(Error::read(path))?;
         let segment = Segment::of_file(&DiskFs, path)?;
         let base = segment.base.unwrap_or(0);
         for row in &rows.rows {
-            self.line.clear();
-            print(self.style, base, *row, &mut self.line);
-            self.out.write_all(&self.line).map_err(Error::Write)?;
+            self.print(|style, line| print(style, base, *row, line))?;
         }
-        self.faults(rows, path, &segment, faults)
-    }
-
-    /// Prints what is wrong with an index: by itself, and with --verify against its log.
-    fn faults<R>(
-        &mut self,
-        rows: Rows<R>,
-        path: &Path,
-        segment: &Segment,
-        choose: fn(Summary) -> Vec<RowFault>,
-    ) -> Result<(), Error> {
         let mut faults = rows.faults;
         if self.verify {
             if segment.base.is_none() {
@@ -235,9 +220,7 @@ impl<W: Write> Dump<W> {
             faults = choose(summary);
         }
         for fault in &faults {
-            self.line.clear();
-            print::fault(self.style, fault, &mut self.line);
-            self.out.write_all(&self.line).map_err(Error::Write)?;
+            self.print_fault(fault)?;
         }
         self.damaged += faults.len() as u64;
         Ok(())

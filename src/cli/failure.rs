@@ -107,11 +107,6 @@ impl Stop {
         }
         Self::Failed(Failure::Failed(format!("cannot write to stdout: {error}")))
     }
-
-    /// What a failed read of stdin means.
-    pub(super) fn stdin(error: &io::Error) -> Self {
-        Self::Failed(Failure::Failed(format!("cannot read stdin: {error}")))
-    }
 }
 
 /// Replaces the broker's advice, which is about the protocol, in an error or `ERR` line.

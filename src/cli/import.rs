@@ -2,16 +2,15 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, Write};
-use std::path::PathBuf;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, Payload, Request, Response, Run, Target, counted};
 use crate::broker::{Broker, Outcome, Settings};
-use crate::client::Endpoint;
 use crate::client::wire::Connection;
-use crate::client::{Admin, Error};
+use crate::client::{Endpoint, Error, Message};
 use crate::clock::{Clock, SystemClock};
 use crate::config::DATA_DIR;
 use crate::dump::flat::{self, Flat, Next};
@@ -19,12 +18,12 @@ use crate::format::DecodeError;
 use crate::fs::disk::DiskFs;
 use crate::record::Record;
 
-use super::failure::with_cli_advice;
-use super::old_records::OldRecords;
-use super::online::{Progress, with_environment};
+use super::failure::{failed, with_cli_advice};
+use super::old_records::{OldRecords, topic_config};
+use super::online::{Progress, print_out, with_environment};
 use super::stored::Stored;
 use super::target::{parse_target, write_as_owner};
-use super::{Failure, start_words};
+use super::{Failure, say, start_words};
 
 /// Records between two syncs of an import into a data directory.
 const BATCH_RECORDS: u64 = 4096;
@@ -74,100 +73,66 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     let (topic, partition) = parse_target(&args.target)?;
     let unreadable =
         |e: io::Error| Failure::Failed(format!("cannot read {}: {e}", args.file.display()));
-    let file = flat::open(&DiskFs, &args.file).map_err(|e| Failure::Failed(e.to_string()))?;
+    let file = flat::open(&DiskFs, &args.file).map_err(failed)?;
     let mut records = Flat::new(&file).map_err(unreadable)?;
     let mut sink: Box<dyn Sink> = match &args.connect {
-        Some(endpoint) => Box::new(Online::new(
-            with_environment(endpoint.clone())?,
-            &args.target,
-        )?),
+        Some(endpoint) => Box::new(Online::new(endpoint, &args.target)?),
         None => Box::new(Offline::new(&args.data_dir, topic, partition)?),
     };
     let progress = Progress::new(Some(records.len()), "byte", true);
     let mut old = OldRecords::default();
-    let mut damage = None;
-    let mut done = Ok(());
-    loop {
-        let next = match records.next_record() {
-            Ok(next) => next,
-            Err(error) => {
-                done = Err(unreadable(error));
-                break;
-            }
-        };
-        match next {
-            Next::End => break,
-            Next::Damage(position, error) => {
-                damage = Some((position, error));
-                break;
-            }
+    // Returns the damage that ends the file early.
+    let mut copy = || loop {
+        match records.next_record().map_err(unreadable)? {
+            Next::End => return Ok(None),
+            Next::Damage(position, error) => return Ok(Some((position, error))),
             Next::Record(position, stored) => {
-                if let Err(error) = sink.append(&stored.record) {
-                    done = Err(error);
-                    break;
-                }
+                sink.append(&stored.record)?;
                 old.note(stored.record.timestamp, |name| sink.config(topic, name));
                 progress.reach(position);
             }
         }
-    }
+    };
+    let copied: Result<_, Failure> = copy();
     drop(progress);
     let finished = sink.finish();
     if finished.is_ok()
         && let Some(words) = old.warning(topic, |name| sink.config(topic, name))
     {
-        // A reader who has gone away missed nothing.
-        let _ = writeln!(super::stdio::stderr(), "mini-broker: {words}");
+        say(&format!("mini-broker: {words}"));
     }
     let finished = finished.and(sink.close());
-    report(args, sink.stored(), damage, done.and(finished))
-}
-
-/// The topic, and the data directory where that is written to: somebody may have thought of a running broker.
-fn place(args: &Args) -> String {
-    match args.connect {
-        Some(_) => args.target.clone(),
-        None => format!(
-            "{} in the data directory {}",
-            args.target,
-            args.data_dir.display()
-        ),
-    }
+    let done = copied.and_then(|damage| finished.map(|()| damage));
+    report(args, sink.stored(), done)
 }
 
 /// Says how it went.
 fn report(
     args: &Args,
     stored: &Stored,
-    damage: Option<(u64, DecodeError)>,
-    done: Result<(), Failure>,
+    done: Result<Option<(u64, DecodeError)>, Failure>,
 ) -> Result<ExitCode, Failure> {
-    let file = args.file.display();
-    if let Err(failure) = done {
-        let (Failure::Usage(words) | Failure::Failed(words)) = failure;
-        return Err(Failure::Failed(format!(
-            "{words}; these records of {file} were imported: {stored}"
-        )));
+    let (file, count) = (args.file.display(), counted(stored.count, "record"));
+    let mut place = args.target.clone();
+    if args.connect.is_none() {
+        // Somebody may have thought of a running broker.
+        place = format!("{place} in the data directory {}", args.data_dir.display());
     }
-    let count = stored.count;
+    let damage = done.map_err(|failure| {
+        let imported = format!("these records of {file} were imported: {stored}");
+        failed(format!("{}; {imported}", failure.message()))
+    })?;
     if let Some((position, error)) = damage {
         let reason = match error {
             DecodeError::Incomplete(_) => "a record is incomplete".to_owned(),
             DecodeError::Corrupt(reason) => reason.to_string(),
         };
         return Err(Failure::Failed(format!(
-            "{file} is damaged at position {position} ({reason}); imported before it: {} into {}",
-            counted(count, "record"),
-            place(args)
+            "{file} is damaged at position {position} ({reason}); imported before it: {count} into {place}"
         )));
     }
     // A reader who has gone away missed nothing.
-    let _ = writeln!(
-        super::stdio::stdout(),
-        "imported {} of {file} into {}",
-        counted(count, "record"),
-        place(args)
-    );
+    let _ = print_out(format!("imported {count} of {file} into {place}\n").as_bytes());
     Ok(ExitCode::SUCCESS)
 }
 
@@ -189,19 +154,14 @@ trait Sink {
 struct Offline<'t> {
     broker: Broker<DiskFs>,
     clock: SystemClock,
-    topic: &'t str,
-    partition: Option<u32>,
+    target: Target<'t>,
     undecided: Vec<Run>,
     undecided_bytes: usize,
     stored: Stored,
 }
 
 impl<'t> Offline<'t> {
-    fn new(
-        data_dir: &std::path::Path,
-        topic: &'t str,
-        partition: Option<u32>,
-    ) -> Result<Self, Failure> {
+    fn new(data_dir: &Path, topic: &'t str, partition: Option<u32>) -> Result<Self, Failure> {
         write_as_owner(data_dir)?;
         let clock = SystemClock::new();
         let broker = Broker::open(DiskFs, Settings::new(data_dir), &clock, || Ok(()));
@@ -212,15 +172,37 @@ impl<'t> Offline<'t> {
                 ))
             })?,
             clock,
-            topic,
-            partition,
+            target: Target {
+                topic: topic.as_bytes(),
+                partition,
+            },
             undecided: Vec::new(),
             undecided_bytes: 0,
             stored: Stored::default(),
         })
     }
+}
 
-    fn decide(&mut self) -> Result<(), Failure> {
+impl Sink for Offline<'_> {
+    fn append(&mut self, record: &Record<'_>) -> Result<(), Failure> {
+        let payload = Payload::Record {
+            timestamp: Some(record.timestamp),
+            key: record.key,
+            value: record.value,
+            headers: record.headers,
+        };
+        let run = self.broker.append(self.target, &payload, self.clock.now());
+        let number = self.stored.decided + self.undecided.len() as u64 + 1;
+        self.undecided
+            .push(run.map_err(|e| Failure::Failed(format!("record {number} was refused: {e}")))?);
+        self.undecided_bytes += record.payload_bytes();
+        if self.undecided.len() as u64 >= BATCH_RECORDS || self.undecided_bytes >= BATCH_BYTES {
+            self.finish()?;
+        }
+        Ok(())
+    }
+
+    fn finish(&mut self) -> Result<(), Failure> {
         self.broker.flush(&self.clock);
         let mut result = Ok(());
         for run in self.undecided.drain(..) {
@@ -228,13 +210,10 @@ impl<'t> Offline<'t> {
             let is_good = run.first_offset < verdict.good_below;
             self.stored.note(run.count.into(), is_good);
             if !is_good && result.is_ok() {
-                let words = verdict
-                    .error
-                    .as_ref()
-                    .map_or_else(String::new, ToString::to_string);
-                result = Err(Failure::Failed(format!(
-                    "record {} could not be stored: {words}",
-                    self.stored.decided
+                let words = verdict.error.as_ref().map(ToString::to_string);
+                let (record, words) = (self.stored.decided, words.unwrap_or_default());
+                result = Err(failed(format!(
+                    "record {record} could not be stored: {words}"
                 )));
             }
         }
@@ -242,46 +221,10 @@ impl<'t> Offline<'t> {
         self.undecided_bytes = 0;
         result
     }
-}
-
-impl Sink for Offline<'_> {
-    fn append(&mut self, record: &Record<'_>) -> Result<(), Failure> {
-        let target = Target {
-            topic: self.topic.as_bytes(),
-            partition: self.partition,
-        };
-        let Record {
-            timestamp,
-            key,
-            value,
-            headers,
-        } = *record;
-        let payload = Payload::Record {
-            timestamp: Some(timestamp),
-            key,
-            value,
-            headers,
-        };
-        let run = self.broker.append(target, &payload, self.clock.now());
-        let number = self.stored.decided + self.undecided.len() as u64 + 1;
-        self.undecided
-            .push(run.map_err(|e| Failure::Failed(format!("record {number} was refused: {e}")))?);
-        self.undecided_bytes += record.payload_bytes();
-        if self.undecided.len() as u64 >= BATCH_RECORDS || self.undecided_bytes >= BATCH_BYTES {
-            self.decide()?;
-        }
-        Ok(())
-    }
-
-    fn finish(&mut self) -> Result<(), Failure> {
-        self.decide()
-    }
 
     fn config(&mut self, topic: &str, name: &str) -> Option<String> {
-        let request = Request::Describe(topic.as_bytes());
-        let outcome = self
-            .broker
-            .handle(ConnectionId(0), &request, self.clock.now());
+        let (request, now) = (Request::Describe(topic.as_bytes()), self.clock.now());
+        let outcome = self.broker.handle(ConnectionId(0), &request, now);
         let Outcome::Reply(Response::Described { configs, .. }) = outcome else {
             return None;
         };
@@ -310,7 +253,8 @@ struct Online<'t> {
 }
 
 impl<'t> Online<'t> {
-    fn new(endpoint: Endpoint, target: &'t str) -> Result<Self, Failure> {
+    fn new(endpoint: &Endpoint, target: &'t str) -> Result<Self, Failure> {
+        let endpoint = with_environment(endpoint.clone())?;
         Ok(Self {
             client: Connection::open(&endpoint)?,
             endpoint,
@@ -324,35 +268,26 @@ impl<'t> Online<'t> {
     /// Sends what is there, and reads replies until so many requests are on the way; all of them, once one was refused: those on the way behind
     /// it may be stored, and nothing is sent any more.
     fn settle(&mut self, in_flight_max: u64) -> Result<(), Failure> {
-        let requests = std::mem::take(&mut self.requests);
-        self.client
-            .send(&requests)
-            .map_err(|lost| self.unanswered(lost))?;
-        self.requests = requests;
+        let sent = self.client.send(&self.requests);
+        sent.map_err(|lost| self.unanswered(lost))?;
         self.requests.clear();
         let mut refusal: Option<Failure> = None;
         while self.in_flight > if refusal.is_none() { in_flight_max } else { 0 } {
             self.client.expect(Duration::ZERO);
             let reply = match self.client.line() {
                 Ok(line) => line.to_vec(),
+                // The broker may close the connection because of what it refused.
                 Err(lost) => {
-                    let lost = self.unanswered(lost);
-                    // The broker may close the connection because of what it refused.
-                    return Err(match refusal {
-                        Some(refusal) => refusal.and(lost),
-                        None => lost,
-                    });
+                    return Failure::all(refusal.into_iter().chain([self.unanswered(lost)]));
                 }
             };
             self.in_flight -= 1;
             let is_stored = reply.starts_with(b"OK");
             self.stored.note(1, is_stored);
-            if !is_stored {
+            if !is_stored && refusal.is_none() {
                 let words = with_cli_advice(&String::from_utf8_lossy(&reply));
                 let record = self.stored.decided;
-                refusal.get_or_insert_with(|| {
-                    Failure::Failed(format!("record {record} was refused: {words}"))
-                });
+                refusal = Some(failed(format!("record {record} was refused: {words}")));
             }
         }
         refusal.map_or(Ok(()), Err)
@@ -360,7 +295,7 @@ impl<'t> Online<'t> {
 
     /// What a lost connection leaves open.
     fn unanswered(&self, error: Error) -> Failure {
-        let (Failure::Usage(words) | Failure::Failed(words)) = error.into();
+        let words = Failure::from(error).message();
         let first = self.stored.decided + 1;
         let last = self.stored.decided + self.in_flight;
         Failure::Failed(format!(
@@ -371,21 +306,9 @@ impl<'t> Online<'t> {
 
 impl Sink for Online<'_> {
     fn append(&mut self, record: &Record<'_>) -> Result<(), Failure> {
-        let length =
-            |field: Option<&[u8]>| field.map_or("-1".to_owned(), |field| field.len().to_string());
-        let line = format!(
-            "PRODUCE {} {} {} ts={}\n",
-            self.target,
-            length(record.key),
-            length(record.value),
-            record.timestamp
-        );
-        self.requests.extend_from_slice(line.as_bytes());
-        self.requests
-            .extend_from_slice(record.key.unwrap_or_default());
-        self.requests
-            .extend_from_slice(record.value.unwrap_or_default());
-        self.requests.push(b'\n');
+        let mut message = Message::to(self.target).timestamp(record.timestamp);
+        (message.key, message.value) = (record.key, record.value);
+        message.put_request(self.target, &mut self.requests);
         self.in_flight += 1;
         if self.requests.len() >= SEND_BYTES || self.in_flight >= IN_FLIGHT_MAX {
             self.settle(IN_FLIGHT_MAX / 2)?;
@@ -401,10 +324,7 @@ impl Sink for Online<'_> {
     }
 
     fn config(&mut self, topic: &str, name: &str) -> Option<String> {
-        let mut admin = Admin::connect_to(self.endpoint.clone()).ok()?;
-        let configs = admin.describe(topic).ok()?.configs;
-        let found = configs.into_iter().find(|config| config.name == name);
-        found.map(|config| config.value)
+        topic_config(&self.endpoint, topic, name)
     }
 
     fn close(&mut self) -> Result<(), Failure> {

@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-use super::failure::Failure;
+use super::failure::{Failure, failed};
 use super::online::{self, Progress, Rows};
 use crate::mirror::{self, Bootstrap, Options, Report};
 
@@ -69,22 +69,17 @@ fn pattern(text: &str) -> Result<String, String> {
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     super::start_words();
+    let name = args.name.as_ref().or(args.prefix.as_ref());
     let options = Options {
         from: args.from.clone(),
         to: args.to.clone(),
         topics: args.topic.clone(),
         prefix: args.prefix.clone().unwrap_or_default(),
-        name: args
-            .name
-            .as_deref()
-            .or(args.prefix.as_deref())
-            .unwrap_or("default")
-            .to_owned(),
+        name: name.map_or("default", String::as_str).to_owned(),
         groups: args.groups,
         follow: args.follow && !args.dry_run,
         finish: args.finish,
     };
-    let failed = |error: mirror::Error| Failure::Failed(error.to_string());
     let mut rows = Rows::new(args.json);
     if args.dry_run {
         let (plans, report) = mirror::plan(&options).map_err(failed)?;

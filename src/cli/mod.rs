@@ -27,7 +27,6 @@ pub mod repair;
 pub mod retention;
 mod run;
 mod schemas;
-mod screen;
 mod secrets;
 mod secure;
 mod security;
@@ -231,11 +230,7 @@ fn print_help_of(args: &[OsString]) -> ExitCode {
     ExitCode::from(2)
 }
 
-/// Starts the log on stderr: what `RUST_LOG` says, else that level.
-pub(crate) fn start_log(level: log::LevelFilter) {
-    log_builder(level).init();
-}
-
+/// The log on stderr: what `RUST_LOG` says, else that level.
 fn log_builder(level: log::LevelFilter) -> env_logger::Builder {
     let environment = env_logger::Env::default().default_filter_or(level.as_str());
     let mut builder = env_logger::Builder::from_env(environment);
@@ -245,12 +240,11 @@ fn log_builder(level: log::LevelFilter) -> env_logger::Builder {
 
 /// Starts the log of a command that talks to a broker: what a person has to know while it runs, a line each. `RUST_LOG` makes it a log with times.
 pub(crate) fn start_words() {
-    if std::env::var_os("RUST_LOG").is_some() {
-        return start_log(log::LevelFilter::Warn);
+    let mut builder = log_builder(log::LevelFilter::Warn);
+    if std::env::var_os("RUST_LOG").is_none() {
+        builder.format(|out, record| writeln!(out, "mini-broker: {}", record.args()));
     }
-    log_builder(log::LevelFilter::Warn)
-        .format(|out, record| writeln!(out, "mini-broker: {}", record.args()))
-        .init();
+    builder.init();
 }
 
 /// Prints `--help` or `--version`.

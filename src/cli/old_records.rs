@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use crate::api::counted;
+use crate::client::{Admin, Endpoint};
 use crate::clock::{Clock, SystemClock};
 use crate::record::NO_TIMESTAMP;
 
@@ -65,6 +66,12 @@ impl OldRecords {
             self.retention_ms
         ))
     }
+}
+
+/// A config of a topic, if the broker tells it.
+pub(super) fn topic_config(endpoint: &Endpoint, topic: &str, name: &str) -> Option<String> {
+    let mut admin = Admin::connect_to(endpoint.clone()).ok()?;
+    Some(admin.describe(topic).ok()?.config(name)?.to_owned())
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@
 mod ledger;
 mod transaction;
 
-use std::borrow::Cow;
 use std::fs;
 use std::io::{self, IsTerminal};
 use std::path::PathBuf;
@@ -16,13 +15,13 @@ use std::time::Duration;
 use memchr::memmem;
 
 use crate::api::quoted;
-use crate::client::{Admin, Endpoint, Message, Producer, ProducerOptions};
+use crate::client::{Endpoint, Message, Producer, ProducerOptions};
 use crate::protocol::json_record::JsonRecord;
 use crate::protocol::line::offsets::other_unit;
 use crate::text::without_mark;
 
-use super::failure::with_cli_advice;
-use super::old_records::OldRecords;
+use super::failure::{failed, with_cli_advice};
+use super::old_records::{OldRecords, topic_config};
 use super::online::{Connect, Progress};
 use super::schemas::records::Encoder;
 use super::spoken::TERMINAL_LINE_BYTES;
@@ -30,17 +29,6 @@ use super::target::parse_target;
 use super::{Failure, signals, start_words};
 use ledger::{Ledger, Place};
 use transaction::Atomic;
-
-/// One batch at a time: behind a line that is refused, nothing is stored that would be sent again.
-const OPTIONS: ProducerOptions = ProducerOptions {
-    batch_bytes: 512 * 1024,
-    linger: Duration::from_millis(5),
-    in_flight: 1,
-    buffer_bytes: 16 << 20,
-    delivery_timeout: Duration::from_mins(2),
-    backoff: Duration::from_millis(100),
-    refresh: Duration::from_mins(1),
-};
 
 /// Records between two looks at what the broker answered, at most.
 const SETTLE_RECORDS: usize = 1024;
@@ -124,13 +112,19 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     let (topic, partition) = parse_target(&args.target)?;
     let endpoint = args.connect.endpoint()?;
-    let mut producer = Producer::connect_to(endpoint.clone(), OPTIONS)?;
+    let options = ProducerOptions {
+        batch_bytes: 512 * 1024,
+        // One batch at a time: after a line that is refused, nothing is stored that would be sent again.
+        in_flight: 1,
+        ..ProducerOptions::default()
+    };
+    let mut producer = Producer::connect_to(endpoint.clone(), options)?;
     let output = if args.transaction {
         Output::Atomic(Box::new(Atomic::begin(&mut producer)?))
     } else {
         Output::Plain(&producer)
     };
-    let mut sink = Sink::open(args, (topic, partition), endpoint, output)?;
+    let mut sink = Sink::open(args, topic, partition, endpoint, output)?;
     let read = if args.file.is_empty() {
         sink.lines(args)
     } else {
@@ -150,7 +144,6 @@ enum Output<'p> {
 struct Sink<'t> {
     output: Output<'t>,
     topic: &'t str,
-    partition: Option<u32>,
     /// What all records have in common.
     common: Message<'t>,
     /// Of keys and of values.
@@ -170,7 +163,8 @@ struct Sink<'t> {
 impl<'t> Sink<'t> {
     fn open(
         args: &'t Args,
-        (topic, partition): (&'t str, Option<u32>),
+        topic: &'t str,
+        partition: Option<u32>,
         endpoint: Endpoint,
         output: Output<'t>,
     ) -> Result<Self, Failure> {
@@ -208,7 +202,6 @@ impl<'t> Sink<'t> {
         Ok(Self {
             output,
             topic,
-            partition,
             common: common_fields(args, topic, partition),
             encoders,
             ledger,
@@ -227,8 +220,8 @@ impl<'t> Sink<'t> {
             let Some(line) = lines.next()? else { break };
             match self.line(args, Place::Line(number), line) {
                 // The end of this command would hand whatever else is typed or pasted to the shell, which carries it out.
-                Err(Failure::Usage(words) | Failure::Failed(words)) if self.is_typed => {
-                    self.progress.tell(&words);
+                Err(failure) if self.is_typed => {
+                    self.progress.tell(&failure.message());
                     self.mistyped += 1;
                 }
                 result => result?,
@@ -252,21 +245,15 @@ impl<'t> Sink<'t> {
                 "{place} may be cut off: a terminal passes at most {TERMINAL_LINE_BYTES} bytes of a line. `mini-broker shell` and files take longer ones"
             )));
         }
+        let is_blank = (args.json || args.schema.is_some()) && line.trim_ascii().is_empty();
+        if is_blank || args.key_separator.is_some() && line.is_empty() {
+            lock(&self.ledger).add(place, None);
+            return Ok(());
+        }
         match &args.key_separator {
-            Some(_) if line.is_empty() => {
-                lock(&self.ledger).add(place, None);
-                Ok(())
-            }
-            _ if (args.json || args.schema.is_some()) && line.trim_ascii().is_empty() => {
-                lock(&self.ledger).add(place, None);
-                Ok(())
-            }
             _ if args.json => self.json(place, line),
             Some(separator) => self.keyed(place, line, separator.as_bytes()),
-            None => {
-                let message = self.common.clone().value(line);
-                self.send(place, &message)
-            }
+            None => self.send(place, self.common.clone().value(line)),
         }
     }
 
@@ -274,8 +261,7 @@ impl<'t> Sink<'t> {
         for path in files {
             let value = fs::read(path)
                 .map_err(|e| Failure::Failed(format!("cannot read {}: {e}", path.display())))?;
-            let message = self.common.clone().value(&value);
-            self.send(Place::File(path.clone()), &message)?;
+            self.send(Place::File(path.clone()), self.common.clone().value(&value))?;
         }
         Ok(())
     }
@@ -291,44 +277,32 @@ impl<'t> Sink<'t> {
         };
         let (key, rest) = line.split_at(at);
         let value = rest.get(separator.len()..).unwrap_or_default();
-        let message = self.common.clone().key(key).value(value);
-        self.send(place, &message)
+        self.send(place, self.common.clone().key(key).value(value))
     }
 
     /// A line that is a record in JSON.
     fn json(&mut self, place: Place, line: &[u8]) -> Result<(), Failure> {
-        let words = |what: String| {
-            Failure::Failed(format!(
-                "{place} is not a JSON record ({what}): '{}'",
-                quoted(line)
-            ))
-        };
         let record = JsonRecord::parse(line).map_err(|mut reason| {
             if reason.starts_with("unknown field ") {
                 reason.push_str("; without --json, each line is one value");
             }
-            words(reason)
+            let line = quoted(line);
+            failed(format!("{place} is not a JSON record ({reason}): '{line}'"))
         })?;
-        let mut message = self.common.clone();
-        if let (None, Some(partition)) = (self.partition, record.partition) {
-            message = message.partition(partition);
-        }
         if let Some(ms) = record.timestamp {
-            message = message.timestamp(ms);
             self.check_unit(&place, ms);
-            let (endpoint, topic) = (&self.endpoint, self.topic);
-            self.old.note(ms, |name| config(endpoint, topic, name));
+            let config = |name: &str| topic_config(&self.endpoint, self.topic, name);
+            self.old.note(ms, config);
         }
-        if let Some(key) = &record.key {
-            message = message.key(key);
-        }
-        if let Some(value) = &record.value {
-            message = message.value(value);
-        }
+        let mut message = self.common.clone();
+        message.partition = message.partition.or(record.partition);
+        message.timestamp = record.timestamp;
+        message.key = record.key.as_deref().or(message.key);
+        message.value = record.value.as_deref();
         for (name, value) in &record.headers {
             message = message.header(name, value.as_deref());
         }
-        self.send(place, &message)
+        self.send(place, message)
     }
 
     /// Tells, once, of a timestamp that is rather one in another unit: retention would soon delete what seems to be of 1970.
@@ -342,7 +316,7 @@ impl<'t> Sink<'t> {
         }
     }
 
-    fn send(&mut self, place: Place, message: &Message<'_>) -> Result<(), Failure> {
+    fn send(&mut self, place: Place, message: Message<'_>) -> Result<(), Failure> {
         let encode = |name: &str, encoder: Option<&Encoder>, json: Option<&[u8]>| {
             let bytes = encoder.zip(json).map(|(with, json)| with.encode(json));
             let failure = |reason| Failure::Failed(format!("{place}: the {name} {reason}"));
@@ -350,13 +324,9 @@ impl<'t> Sink<'t> {
         };
         let key = encode("key", self.encoders[0].as_ref(), message.key)?;
         let value = encode("value", self.encoders[1].as_ref(), message.value)?;
-        let mut message = Cow::Borrowed(message);
-        if let Some(key) = &key {
-            message.to_mut().key = Some(key);
-        }
-        if let Some(value) = &value {
-            message.to_mut().value = Some(value);
-        }
+        let mut message = message;
+        message.key = key.as_deref().or(message.key);
+        message.value = value.as_deref().or(message.value);
         let producer = match &mut self.output {
             Output::Plain(producer) => producer,
             Output::Atomic(atomic) => {
@@ -379,25 +349,21 @@ impl<'t> Sink<'t> {
     }
 
     /// Waits for what is on its way. Of what went wrong, the first line is told: whatever was read before reading ended stands before that.
-    fn close(mut self, read: Result<(), Failure>) -> Result<ExitCode, Failure> {
+    fn close(self, read: Result<(), Failure>) -> Result<ExitCode, Failure> {
         let done = match self.output {
             Output::Atomic(atomic) => atomic.finish(read),
             Output::Plain(producer) => {
                 // Failures are told by their records, which know their lines.
                 let _ = producer.flush();
                 let mut ledger = lock(&self.ledger);
-                ledger.finish().and(read).map_err(
-                    |(Failure::Usage(words) | Failure::Failed(words))| {
-                        Failure::Failed(ledger.words(&words))
-                    },
-                )
+                let done = ledger.finish().and(read);
+                done.map_err(|failure| Failure::Failed(ledger.words(&failure.message())))
             }
         };
-        let old = std::mem::take(&mut self.old);
+        let config = |name: &str| topic_config(&self.endpoint, self.topic, name);
         // Who was told of another unit knows why they are old.
         if !self.is_warned
-            && let Some(words) =
-                old.warning(self.topic, |name| config(&self.endpoint, self.topic, name))
+            && let Some(words) = self.old.warning(self.topic, config)
         {
             self.progress.tell(&words);
         }
@@ -407,30 +373,19 @@ impl<'t> Sink<'t> {
 
 fn common_fields<'a>(args: &'a Args, topic: &'a str, partition: Option<u32>) -> Message<'a> {
     let mut message = Message::to(topic);
-    if let Some(partition) = partition {
-        message = message.partition(partition);
-    }
-    if let Some(key) = &args.key {
-        message = message.key(key);
-    }
-    args.header
-        .iter()
-        .fold(message, |message, header| match header.split_once('=') {
+    message.partition = partition;
+    message.key = args.key.as_deref().map(str::as_bytes);
+    for header in &args.header {
+        message = match header.split_once('=') {
             Some((name, value)) => message.header(name, Some(value.as_bytes())),
             None => message.header(header, None),
-        })
+        };
+    }
+    message
 }
 
 fn lock(ledger: &Mutex<Ledger>) -> MutexGuard<'_, Ledger> {
     ledger.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// A config of a topic, if that can be told.
-fn config(endpoint: &Endpoint, topic: &str, name: &str) -> Option<String> {
-    let mut admin = Admin::connect_to(endpoint.clone()).ok()?;
-    let configs = admin.describe(topic).ok()?.configs;
-    let found = configs.into_iter().find(|config| config.name == name);
-    found.map(|config| config.value)
 }
 
 /// The lines of stdin, as a clean text file would have them.

@@ -20,8 +20,8 @@ use crate::storage::recovery::repair::{
 };
 use crate::storage::{Error, FsyncPolicy, LogContext, journal};
 
-use super::Failure;
-use super::target::{check_directory, write_as_owner};
+use super::failure::{Failure, failed};
+use super::target::{check_data_directory, write_as_owner};
 use super::verify::{config_faults, note_journal};
 
 /// Show how a data directory would be repaired; repair it with --yes.
@@ -56,17 +56,11 @@ const NOTHING_ELSE: &str = "nothing else to repair\n";
 /// # Errors
 /// It is no data directory, a broker owns it, or the system refuses something.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
-    check_directory(&args.dir)?;
-    if !args.dir.join("topics").is_dir() {
-        return Err(Failure::Failed(format!(
-            "{} is not a data directory, because it has no topics/; give the directory that the broker uses (--data-dir)",
-            args.dir.display()
-        )));
-    }
+    check_data_directory(&args.dir)?;
     if args.yes {
         write_as_owner(&args.dir)?;
     }
-    let by_hand = by_hand(&args.dir).map_err(|error| Failure::Failed(error.to_string()))?;
+    let by_hand = by_hand(&args.dir).map_err(failed)?;
     let name = format!("repair-{}.txt", SystemClock::new().now().wall_ms);
     let mut report = Report {
         path: args.dir.join(name),
@@ -79,15 +73,12 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         look(&args.dir, &by_hand, &mut report.text)
     };
     if report.kept > 0 {
+        let path = report.path.display();
         // Writing into a string does not fail.
-        let _ = writeln!(
-            report.text,
-            "this report is kept in {}",
-            report.path.display()
-        );
+        let _ = writeln!(report.text, "this report is kept in {path}");
     }
     let printed = super::online::print_out(report.text.as_bytes());
-    let code = result.map_err(|error| Failure::Failed(error.to_string()))?;
+    let code = result.map_err(failed)?;
     printed.map(|()| code)
 }
 
@@ -337,7 +328,7 @@ fn offsets(from: i64, next: i64) -> String {
     }
 }
 
-fn describe_losses(place: &str, segment: &SegmentPlan, was: &str, out: &mut String) {
+fn describe_losses(segment: &SegmentPlan, was: &str, line: &mut impl FnMut(String)) {
     for loss in &segment.losses {
         let (id, first, offset) = (loss.txn.producer.id, loss.txn.first_offset, loss.offset);
         let what = match loss.restore {
@@ -349,15 +340,14 @@ fn describe_losses(place: &str, segment: &SegmentPlan, was: &str, out: &mut Stri
                 format!("lost its marker: an abort {was} restored at offset {offset}")
             }
         };
-        let _ = writeln!(
-            out,
-            "{place} the transaction of producer {id} from offset {first} {what}"
-        );
+        line(format!(
+            "the transaction of producer {id} from offset {first} {what}"
+        ));
     }
 }
 
 fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {
-    // Writing into a string does not fail.
+    let mut line = |text: String| out.extend([place, " ", &text, "\n"]);
     for segment in &plan.segments {
         let base = segment.base;
         for range in &segment.damaged {
@@ -366,57 +356,49 @@ fn describe(place: &str, plan: &PartitionPlan, was: &str, out: &mut String) {
             } else {
                 offsets(range.offset, range.next_offset)
             };
-            let _ = writeln!(
-                out,
-                "{place} {base:020}.log: damaged {lost}, bytes {} to {}: {was} moved aside",
+            line(format!(
+                "{base:020}.log: damaged {lost}, bytes {} to {}: {was} moved aside",
                 range.position, range.next_position
-            );
+            ));
         }
-        describe_losses(place, segment, was, out);
+        describe_losses(segment, was, &mut line);
         if segment.damaged.is_empty() && (segment.indexes_are_wrong || segment.has_bad_txn_index) {
             let were = if was == "was" { "were" } else { was };
-            let _ = writeln!(
-                out,
-                "{place} {base:020}: indexes are wrong: they {were} rebuilt"
-            );
+            line(format!(
+                "{base:020}: indexes are wrong: they {were} rebuilt"
+            ));
         }
     }
     for (base, from, next) in &plan.gaps {
-        let _ = writeln!(
-            out,
-            "{place} {base:020}.log: {} no longer exist: {was} skipped",
+        line(format!(
+            "{base:020}.log: {} no longer exist: {was} skipped",
             offsets(*from, *next)
-        );
+        ));
     }
     if let Some(base) = plan.goes_on_at {
-        let _ = writeln!(
-            out,
-            "{place} lacks records below offset {base} that were on disk: the log {was} continued at {base}"
-        );
+        line(format!(
+            "lacks records below offset {base} that were on disk: the log {was} continued at {base}"
+        ));
     }
     for name in &plan.directories {
-        let _ = writeln!(
-            out,
-            "{place} {name}: is a directory with the name of a broker file: {was} renamed to .directory"
-        );
+        line(format!(
+            "{name}: is a directory with the name of a broker file: {was} renamed to .directory"
+        ));
     }
     for (_, name) in &plan.strange {
-        let _ = writeln!(
-            out,
-            "{place} {name}: is damaged, and no compaction needs it: {was} renamed to .damaged"
-        );
+        line(format!(
+            "{name}: is damaged, and no compaction needs it: {was} renamed to .damaged"
+        ));
     }
     if plan.has_bad_producers {
-        let _ = writeln!(
-            out,
-            "{place} producers: is damaged: {was} removed; the next startup rebuilds it from the log"
-        );
+        line(format!(
+            "producers: is damaged: {was} removed; the next startup rebuilds it from the log"
+        ));
     }
     if plan.is_interrupted {
-        let _ = writeln!(
-            out,
-            "{place} has an interrupted compaction: {was} finished first"
-        );
+        line(format!(
+            "has an interrupted compaction: {was} finished first"
+        ));
     }
 }
 

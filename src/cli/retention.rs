@@ -19,7 +19,9 @@ use crate::storage::cleanup::forecast::{Forecast, forecast, forecast_total};
 use crate::storage::cleanup::retention::{Reason, SegmentFacts};
 use crate::storage::data_dir::{Checkpoints, partition_dir_name, topics_of};
 
-use super::target::check_directory;
+use super::failure::failed;
+use super::online::{borrowed, print_out};
+use super::target::check_data_directory;
 use super::{Failure, say};
 
 /// List the segments that retention would delete now, and why.
@@ -70,15 +72,9 @@ struct Line {
 /// # Errors
 /// It is no data directory, or cannot be read.
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
-    let failed = |error: Error| Failure::Failed(error.to_string());
-    check_directory(&args.dir)?;
-    if !args.dir.join("topics").is_dir() {
-        return Err(Failure::Failed(format!(
-            "{} is not a data directory, because it has no topics/; give the directory that the broker uses (--data-dir)",
-            args.dir.display()
-        )));
-    }
-    let defaults = Defaults::load(&DiskFs, &args.dir, overrides(&args.config)?);
+    check_data_directory(&args.dir)?;
+    let flags = Overrides::of_broker(borrowed(&args.config)).map_err(|e| failed(e.message))?;
+    let defaults = Defaults::load(&DiskFs, &args.dir, flags);
     let broker = defaults.map_err(Failure::Failed)?.merged();
     let checkpoints = Checkpoints::load(DiskFs, &args.dir);
     let now_ms = SystemClock::new().now().wall_ms;
@@ -106,20 +102,16 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
         }
     }
     found.apply_total(args.retention_total_bytes);
-    let mut out: String = found
-        .lines
-        .iter()
-        .map(|line| line.text(args.json) + "\n")
-        .collect();
+    let (mut out, count) = (String::new(), found.lines.len());
+    out.extend(found.lines.iter().map(|line| line.text(args.json) + "\n"));
     if !args.json {
         let total: u64 = found.lines.iter().map(|line| line.bytes).sum();
         let _ = writeln!(
             out,
-            "segments that retention would delete: {}, bytes: {total}",
-            found.lines.len()
+            "segments that retention would delete: {count}, bytes: {total}"
         );
     }
-    super::online::print_out(out.as_bytes())?;
+    print_out(out.as_bytes())?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -173,21 +165,10 @@ impl Line {
         if json {
             return serde_json::to_string(self).unwrap_or_default();
         }
-        let Self {
-            topic,
-            partition,
-            segment,
-            bytes,
-            reason,
-        } = self;
-        let bytes = counted(bytes, "byte");
-        format!("{topic}/{partition} segment {segment:020}.log: {bytes}, {reason}")
+        let bytes = counted(self.bytes, "byte");
+        format!(
+            "{}/{} segment {:020}.log: {bytes}, {}",
+            self.topic, self.partition, self.segment, self.reason
+        )
     }
-}
-
-fn overrides(configs: &[(String, String)]) -> Result<Overrides, Failure> {
-    let pairs = configs
-        .iter()
-        .map(|(name, value)| (name.as_str(), value.as_str()));
-    Overrides::of_broker(pairs).map_err(|error| Failure::Failed(error.message))
 }

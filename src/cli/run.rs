@@ -82,9 +82,7 @@ impl Drop for Supervisor {
 
 /// The first TCP address, as a client on this machine reaches it.
 fn reachable(addresses: &[Address]) -> Option<SocketAddr> {
-    let mut address: SocketAddr = addresses
-        .iter()
-        .find_map(|address| address.to_string().parse().ok())?;
+    let mut address = addresses.iter().find_map(Address::socket_addr)?;
     if address.ip().is_unspecified() {
         address.set_ip(match address {
             SocketAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),

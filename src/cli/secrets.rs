@@ -45,33 +45,24 @@ pub(super) fn parse<T>(
     args: &[OsString],
     parser: impl Fn(&[OsString]) -> Result<T, clap::Error>,
 ) -> Result<T, clap::Error> {
-    parser(args).map_err(|error| {
-        let mask = |arg: &OsString| masked(&arg.to_string_lossy()).into();
-        let safe: Vec<OsString> = args.iter().map(mask).collect();
-        let mut error = if safe
-            .iter()
-            .zip(args)
-            .all(|(safe, arg)| safe.to_string_lossy() == arg.to_string_lossy())
-        {
-            error
-        } else {
-            parser(&safe)
+    parser(args).map_err(|mut error| {
+        let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
+        let safe: Vec<String> = words.iter().map(|word| masked(word)).collect();
+        if safe != words {
+            let safe: Vec<OsString> = safe.into_iter().map(OsString::from).collect();
+            error = parser(&safe)
                 .err()
-                .unwrap_or_else(|| clap::Error::new(error.kind()))
-        };
+                .unwrap_or(clap::Error::new(error.kind()));
+        }
         // As in `users add NAME PASSWORD`.
+        let invalid = error.get(ContextKind::InvalidArg);
         if error.kind() == ErrorKind::UnknownArgument
-            && args
+            && words
                 .get(1)
                 .is_some_and(|command| command == "users" || command == "secure")
-            && error
-                .get(ContextKind::InvalidArg)
-                .is_some_and(|arg| !arg.to_string().starts_with('-'))
+            && invalid.is_some_and(|arg| !arg.to_string().starts_with('-'))
         {
-            error.insert(
-                ContextKind::InvalidArg,
-                ContextValue::String(MASK.to_owned()),
-            );
+            error.insert(ContextKind::InvalidArg, ContextValue::String(MASK.into()));
         }
         error
     })

@@ -170,14 +170,8 @@ pub(super) fn as_owner<T>(directory: &File, call: impl FnOnce() -> T) -> Result<
 fn lock(dir: &Path, handle: &File) -> Result<DataDir<DiskFs>, storage::Error> {
     // The owner may have no access to a parent, such as systemd's /var/lib/private.
     let by_handle = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
-    DataDir::lock(
-        DiskFs,
-        if fs::metadata(dir).is_ok() {
-            dir
-        } else {
-            &by_handle
-        },
-    )
+    let is_reachable = fs::metadata(dir).is_ok();
+    DataDir::lock(DiskFs, if is_reachable { dir } else { &by_handle })
 }
 
 /// A connection on which `SECURITY` is sent.

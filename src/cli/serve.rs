@@ -335,10 +335,8 @@ fn check_advertised(args: &Args) -> Result<(), Failure> {
             "--advertise {address}: Kafka clients reach a broker by <host>:<port> only"
         )));
     }
-    let (given, listening) = (
-        args.advertise.len(),
-        args.listen.iter().filter(is_tcp).count(),
-    );
+    let given = args.advertise.len();
+    let listening = args.listen.iter().filter(is_tcp).count();
     if given > listening {
         return Err(Failure::Usage(format!(
             "--advertise is given {} for {} of --listen: one for each, in their order",
@@ -357,10 +355,7 @@ fn advertised(advertise: &[Address], listening: &[Address]) -> Vec<(SocketAddr, 
         let host = host.trim_matches(['[', ']']).to_owned();
         Some((host, port.parse::<u16>().ok()?))
     };
-    let sockets = listening
-        .iter()
-        .filter(|address| address.unix_path().is_none())
-        .filter_map(|address| address.to_string().parse().ok());
+    let sockets = listening.iter().filter_map(Address::socket_addr);
     sockets.zip(advertise.iter().filter_map(split)).collect()
 }
 

@@ -5,25 +5,26 @@
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io::{self, BufWriter, IsTerminal, Write};
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use rustyline::DefaultEditor;
 use rustyline::error::ReadlineError;
 
-use crate::api::{counted, escape};
+use crate::api::counted;
 use crate::client::Endpoint;
 use crate::client::wire::Connection;
+use crate::client::words::escaped;
 use crate::protocol::http::{First, first_line};
 use crate::protocol::line::table::{self, VerbSpec};
 
-use super::client::{Payload, Rest, connect, has_password, held_back, is_idle, rest_of, verb};
-use super::failure::{Failure, Stop, with_cli_advice};
+use super::client::{Payload, Rest, has_password, held_back, is_idle, rest_of, verb};
+use super::failure::{Failure, Stop, failed, with_cli_advice};
 use super::online::Connect;
 use super::spoken::{Argument, Spoken, Stdin, Takes};
-use super::start_words;
-use super::tail::{Interrupt, Stream, println_quietly};
+use super::tail::{End, Interrupt, Stream, print_line};
+use super::{say, start_words};
 
 /// Bytes of a FETCH that a terminal gets in a line.
 const FETCH_LINE_BYTES: usize = 64;
@@ -59,24 +60,24 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     start_words();
     check_quotes(&args.commands)?;
     let endpoint = args.connect.endpoint()?;
-    let client = connect(&endpoint)?;
-    let mut source = Source::of(args)?;
+    let mut client = Connection::open(&endpoint)?;
+    client.wait_patiently();
+    let source = Source::of(&args.commands)?;
+    let is_interactive = source.editor.is_some();
     // Behind the editor, which takes Ctrl-C for itself when it is made.
-    let interrupt =
-        Interrupt::new().map_err(|e| Failure::Failed(format!("cannot catch Ctrl-C: {e}")))?;
+    let interrupt = Interrupt::new().map_err(|e| failed(format!("cannot catch Ctrl-C: {e}")))?;
     let mut shell = Shell {
         client,
+        source,
         interrupt,
         out: BufWriter::new(super::stdio::stdout()),
-        is_terminal: io::stdout().is_terminal(),
         had_error: false,
         next: None,
     };
-    let is_interactive = matches!(source, Source::Editor(..));
     let done = if is_interactive {
-        shell.interact(&mut source, &endpoint)
+        shell.interact(&endpoint)
     } else {
-        shell.lines(&mut source)
+        shell.lines()
     };
     match done {
         Err(Stop::Failed(failure)) => Err(failure),
@@ -101,139 +102,99 @@ fn check_quotes(commands: &[OsString]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Where lines come from.
-#[derive(Debug)]
-enum Source {
-    Arguments(VecDeque<Argument>, Stdin, Inside),
-    Stdin(Stdin),
-    Editor(Box<DefaultEditor>, Stdin),
+/// Where lines come from: the arguments if there are any, otherwise the editor on a terminal, otherwise stdin.
+#[derive(Debug, Default)]
+struct Source {
+    arguments: Option<VecDeque<Argument>>,
+    /// Whether the next line stands in the same argument as the one before.
+    is_in_argument: bool,
+    editor: Option<DefaultEditor>,
+    stdin: Stdin,
 }
 
 impl Source {
-    /// Where the arguments say.
-    fn of(args: &Args) -> Result<Self, Failure> {
-        if !args.commands.is_empty() {
-            let lines = args.commands.iter().flat_map(|command| {
-                let bytes = command.clone().into_vec();
-                let lines = bytes.split(|byte| *byte == b'\n');
-                let argument = |line: &[u8]| Argument {
-                    line: line.to_vec(),
-                    is_last: false,
-                };
-                let mut lines: Vec<Argument> = lines.map(argument).collect();
-                if let Some(last) = lines.last_mut() {
-                    last.is_last = true;
-                }
-                lines
-            });
-            return Ok(Self::Arguments(
-                lines.collect(),
-                Stdin::default(),
-                Inside(false),
-            ));
+    fn of(commands: &[OsString]) -> Result<Self, Failure> {
+        let mut source = Self::default();
+        for command in commands {
+            let mut lines = command.as_bytes().split(|byte| *byte == b'\n').peekable();
+            while let Some(line) = lines.next() {
+                let (line, is_last) = (line.to_vec(), lines.peek().is_none());
+                let arguments = source.arguments.get_or_insert_default();
+                arguments.push_back(Argument { line, is_last });
+            }
         }
-        if !io::stdin().is_terminal() {
-            return Ok(Self::Stdin(Stdin::default()));
+        if commands.is_empty() && io::stdin().is_terminal() {
+            let unusable = |e| failed(format!("cannot use the terminal: {e}"));
+            source.editor = Some(DefaultEditor::new().map_err(unusable)?);
         }
-        let editor = DefaultEditor::new()
-            .map_err(|e| Failure::Failed(format!("cannot use the terminal: {e}")))?;
-        Ok(Self::Editor(Box::new(editor), Stdin::default()))
+        Ok(source)
     }
 
     /// The next line; `None` at the end.
-    fn next(&mut self, prompt: &str) -> Result<Option<Vec<u8>>, Stop> {
-        match self {
-            Self::Arguments(lines, _, inside) => {
-                let next = lines.pop_front();
-                *inside = Inside(next.as_ref().is_some_and(|argument| !argument.is_last));
-                Ok(next.map(|argument| argument.line))
-            }
-            Self::Stdin(stdin) => stdin.line(),
-            // What was typed ahead, while a stream ran.
-            Self::Editor(_, stdin) if stdin.has_line() => stdin.line(),
-            Self::Editor(editor, _) => loop {
-                match editor.readline(prompt) {
-                    Ok(line) => {
-                        if !line.lines().any(has_password) {
-                            // A history that cannot be kept is no reason to stop.
-                            let _ = editor.add_history_entry(line.as_str());
-                        }
-                        return Ok(Some(line.into_bytes()));
+    fn next(&mut self, prompt: &str) -> Result<Option<Vec<u8>>, Failure> {
+        if let Some(arguments) = &mut self.arguments {
+            let next = arguments.pop_front();
+            self.is_in_argument = next.as_ref().is_some_and(|argument| !argument.is_last);
+            return Ok(next.map(|argument| argument.line));
+        }
+        // What was typed ahead, while a stream ran, comes first.
+        let Some(editor) = self.editor.as_mut().filter(|_| !self.stdin.has_line()) else {
+            return self.stdin.line();
+        };
+        loop {
+            match editor.readline(prompt) {
+                Ok(line) => {
+                    if !line.lines().any(has_password) {
+                        // A history that cannot be kept is no reason to stop.
+                        let _ = editor.add_history_entry(line.as_str());
                     }
-                    Err(ReadlineError::Interrupted | ReadlineError::Signal(_)) => {}
-                    Err(ReadlineError::Eof) => return Ok(None),
-                    Err(error) => {
-                        return Err(
-                            Failure::Failed(format!("cannot read the terminal: {error}")).into(),
-                        );
-                    }
+                    return Ok(Some(line.into_bytes()));
                 }
-            },
+                Err(ReadlineError::Interrupted | ReadlineError::Signal(_)) => {}
+                Err(ReadlineError::Eof) => return Ok(None),
+                Err(error) => return Err(failed(format!("cannot read the terminal: {error}"))),
+            }
         }
     }
 
     /// After a QUIT: commands that follow it can no longer be sent.
-    fn check_end(&self) -> Result<(), Stop> {
-        let Self::Arguments(lines, ..) = self else {
+    fn check_end(&self) -> Result<(), Failure> {
+        let arguments = self.arguments.iter().flatten();
+        let mut left = arguments.filter(|argument| !is_idle(&argument.line));
+        let Some(first) = left.next().map(|argument| escaped(&argument.line)) else {
             return Ok(());
         };
-        let lines = lines.iter().map(|argument| &argument.line);
-        let mut left = lines.filter(|line| !is_idle(line));
-        let Some(first) = left.next() else {
-            return Ok(());
-        };
-        let mut shown = Vec::new();
-        escape(first, &mut shown);
         let more = match left.count() {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
         Err(Failure::Failed(format!(
-            "QUIT ended the connection, and what follows it was not sent: {}{more}; put QUIT last",
-            String::from_utf8_lossy(&shown)
-        ))
-        .into())
+            "QUIT ended the connection, and what follows it was not sent: {first}{more}; put QUIT last"
+        )))
     }
 
     /// Who speaks while a stream runs, beside Ctrl-C. A TAIL that stands in the arguments is ended by no stdin: it may have none.
     fn spoken(&mut self, takes: Takes) -> Spoken<'_> {
-        let (arguments, stdin) = match self {
-            Self::Arguments(lines, stdin, _) => (
-                Some(lines),
-                Some(stdin).filter(|_| takes == Takes::Requests),
-            ),
-            Self::Stdin(stdin) => (None, Some(stdin)),
-            Self::Editor(_, stdin) => {
-                stdin.reopen();
-                (None, Some(stdin))
-            }
-        };
+        if self.editor.is_some() {
+            self.stdin.reopen();
+        }
+        let reads_stdin = self.arguments.is_none() || takes == Takes::Requests;
         Spoken {
-            arguments,
-            stdin,
+            arguments: self.arguments.as_mut(),
+            stdin: reads_stdin.then_some(&mut self.stdin),
             is_typed: io::stdin().is_terminal(),
             takes,
             begun: None,
         }
     }
-
-    /// Whether the next line stands in the same argument as the one before.
-    fn is_in_argument(&self) -> bool {
-        matches!(self, Self::Arguments(_, _, Inside(true)))
-    }
 }
-
-/// Whether an argument was begun and not ended.
-#[derive(Debug, Clone, Copy)]
-struct Inside(bool);
 
 /// A conversation.
 struct Shell<W: Write> {
     client: Connection,
+    source: Source,
     interrupt: Interrupt,
     out: W,
-    /// Whether a person looks at the output.
-    is_terminal: bool,
     had_error: bool,
     /// A line that ended a TAIL and is to be carried out now.
     next: Option<Vec<u8>>,
@@ -247,35 +208,31 @@ enum Next {
 }
 
 impl<W: Write> Shell<W> {
-    fn interact(&mut self, source: &mut Source, endpoint: &Endpoint) -> Result<(), Stop> {
+    fn interact(&mut self, endpoint: &Endpoint) -> Result<(), Stop> {
         let history = history_file();
-        if let (Source::Editor(editor, _), Some(path)) = (&mut *source, &history) {
+        if let (Some(editor), Some(path)) = (&mut self.source.editor, &history) {
             // A missing history is an empty one.
             let _ = editor.load_history(path);
         }
-        println_quietly(&format!(
+        say(&format!(
             "{endpoint}: HELP lists the verbs, HELP <verb> says more, Ctrl-D ends"
         ));
-        let done = self.lines(source);
-        if let (Source::Editor(editor, _), Some(path)) = (&mut *source, &history) {
-            let kept = path.parent().map_or(Ok(()), std::fs::create_dir_all);
-            if let Err(error) = kept
-                .map_err(ReadlineError::from)
-                .and_then(|()| editor.save_history(path))
-            {
-                println_quietly(&format!(
-                    "the history was not saved to {}: {error}",
-                    path.display()
-                ));
+        let done = self.lines();
+        if let (Some(editor), Some(path)) = (&mut self.source.editor, &history) {
+            let made = path.parent().map_or(Ok(()), std::fs::create_dir_all);
+            let made = made.map_err(ReadlineError::from);
+            if let Err(error) = made.and_then(|()| editor.save_history(path)) {
+                let path = path.display();
+                say(&format!("the history was not saved to {path}: {error}"));
             }
         }
         done
     }
 
-    fn lines(&mut self, source: &mut Source) -> Result<(), Stop> {
-        while let Some(line) = self.next(source, "mini-broker> ")? {
-            if self.line(&line, source)? == Next::End {
-                return source.check_end();
+    fn lines(&mut self) -> Result<(), Stop> {
+        while let Some(line) = self.next("mini-broker> ")? {
+            if !is_idle(&line) && self.line(&line)? == Next::End {
+                return Ok(self.source.check_end()?);
             }
         }
         Ok(())
@@ -283,27 +240,24 @@ impl<W: Write> Shell<W> {
 
     /// The next line. While the editor has the terminal, an interrupt is its business: ending the process would leave the terminal
     /// without echo.
-    fn next(&mut self, source: &mut Source, prompt: &str) -> Result<Option<Vec<u8>>, Stop> {
+    fn next(&mut self, prompt: &str) -> Result<Option<Vec<u8>>, Failure> {
         if let Some(line) = self.next.take() {
             return Ok(Some(line));
         }
-        self.interrupt
-            .set_caught(matches!(source, Source::Editor(..)));
-        let line = source.next(prompt);
+        self.interrupt.set_caught(self.source.editor.is_some());
+        let line = self.source.next(prompt);
         self.interrupt.set_caught(false);
         line
     }
 
     /// Sends a line, with its payload where it has one, and prints the reply.
-    fn line(&mut self, line: &[u8], source: &mut Source) -> Result<Next, Stop> {
-        if is_idle(line) {
-            return Ok(Next::Line);
-        }
+    fn line(&mut self, line: &[u8]) -> Result<Next, Stop> {
         let mut request = [line, b"\n"].concat();
-        if let Some(payload) = Payload::of(line) {
-            match self.payload(payload, source)? {
+        if let Some(mut payload) = Payload::of(line) {
+            self.read_payload(&mut payload)?;
+            match payload.finish() {
                 Ok(payload) => request.extend_from_slice(&payload),
-                Err(words) => return self.wrong_payload(words, source),
+                Err(words) => return self.wrong_payload(words),
             }
         }
         if first_line(&request) == First::Http {
@@ -316,102 +270,80 @@ impl<W: Write> Shell<W> {
         // What is neither is no reply of this protocol: the connection ends with it.
         self.had_error |= !reply.starts_with(b"OK");
         match std::str::from_utf8(&reply) {
-            Ok(text) => self.print(with_cli_advice(&text).as_bytes())?,
-            Err(_) => self.print(&reply)?,
+            Ok(text) => print_line(&mut self.out, with_cli_advice(&text).as_bytes())?,
+            Err(_) => print_line(&mut self.out, &reply)?,
         }
-        self.rest(rest_of(line, &reply), line, source)
-    }
-
-    fn rest(&mut self, rest: Rest, line: &[u8], source: &mut Source) -> Result<Next, Stop> {
-        match rest {
+        let mut is_quit = verb(line) == Some("QUIT");
+        match rest_of(line, &reply) {
             Rest::Lines(lines) => {
                 for _ in 0..lines {
-                    let line = self.client.line()?.to_vec();
-                    self.print(&line)?;
+                    print_line(&mut self.out, self.client.line()?)?;
                 }
             }
             Rest::Bytes(bytes) => self.bytes(bytes, verb(line) == Some("FETCH"))?,
-            Rest::Stream { are_values } => {
-                self.out.flush().map_err(Stop::stdout)?;
-                let Self {
-                    client,
-                    interrupt,
-                    out,
-                    ..
-                } = self;
-                let takes = match verb(line) {
-                    Some("CONSUME") => Takes::Requests,
-                    Some(_) | None => Takes::Nothing,
-                };
-                let stream = Stream::new(client, are_values, out);
-                let ended = stream.follow(source.spoken(takes), interrupt)?;
-                self.had_error |= ended.was_error;
-                self.next = ended.next;
-                self.out.flush().map_err(Stop::stdout)?;
-                return Ok(if ended.is_quit { Next::End } else { Next::Line });
-            }
+            Rest::Stream { are_values } => match self.follow(line, are_values)? {
+                End::Error => {}
+                End::Stop(next) => self.next = next,
+                End::Quit => is_quit = true,
+            },
         }
         self.out.flush().map_err(Stop::stdout)?;
-        Ok(if verb(line) == Some("QUIT") {
-            Next::End
-        } else {
-            Next::Line
-        })
+        Ok(if is_quit { Next::End } else { Next::Line })
     }
 
-    /// The payload that a line announces, from the lines that follow, and in an argument to its end.
-    fn payload(
-        &mut self,
-        mut payload: Payload,
-        source: &mut Source,
-    ) -> Result<Result<Vec<u8>, String>, Stop> {
-        loop {
-            let missing = payload.missing();
-            if missing.is_none() && !source.is_in_argument() {
-                break;
-            }
-            let left = missing.unwrap_or(0);
+    /// Prints the stream that `line` has started.
+    fn follow(&mut self, line: &[u8], are_values: bool) -> Result<End, Stop> {
+        self.out.flush().map_err(Stop::stdout)?;
+        let takes = match verb(line) {
+            Some("CONSUME") => Takes::Requests,
+            Some(_) | None => Takes::Nothing,
+        };
+        let stream = Stream {
+            client: &mut self.client,
+            are_values,
+            out: &mut self.out,
+            owed: 0,
+            pongs: 0,
+            had_error: &mut self.had_error,
+        };
+        stream.follow(self.source.spoken(takes), &self.interrupt)
+    }
+
+    /// Reads the payload that a line announces from the lines that follow, and in an argument to its end.
+    fn read_payload(&mut self, payload: &mut Payload) -> Result<(), Failure> {
+        while let Some(left) = payload
+            .missing()
+            .or(self.source.is_in_argument.then_some(0))
+        {
             let prompt = format!("payload, {}; Ctrl-D cancels> ", counted(left, "byte"));
-            let Some(line) = self.next(source, &prompt)? else {
+            let Some(line) = self.next(&prompt)? else {
                 break;
             };
             payload.push(&line);
         }
-        Ok(payload.finish())
+        Ok(())
     }
 
     /// Where the payload is not as long as its request says, nobody can tell where the next request of a file begins.
-    fn wrong_payload(&mut self, words: String, source: &Source) -> Result<Next, Stop> {
-        if matches!(source, Source::Stdin(_)) {
+    fn wrong_payload(&mut self, words: String) -> Result<Next, Stop> {
+        if self.source.arguments.is_none() && self.source.editor.is_none() {
             let more = "; nor was anything after it, which may belong to the payload";
             return Err(Failure::Failed(words + more).into());
         }
         self.had_error = true;
-        println_quietly(&words);
+        say(&words);
         Ok(Next::Line)
-    }
-
-    fn print(&mut self, line: &[u8]) -> Result<(), Stop> {
-        self.out
-            .write_all(line)
-            .and_then(|()| self.out.write_all(b"\n"))
-            .map_err(Stop::stdout)
     }
 
     /// Prints counted bytes: as they stand, but stored records on a terminal with escapes.
     fn bytes(&mut self, bytes: u64, are_records: bool) -> Result<(), Stop> {
         let Self { client, out, .. } = self;
-        if !(are_records && self.is_terminal) {
+        if !(are_records && io::stdout().is_terminal()) {
             return client.pass(bytes, &mut |part| out.write_all(part).map_err(Stop::stdout));
         }
-        let mut text = Vec::new();
         client.pass(bytes, &mut |part| {
-            text.clear();
-            for line in part.chunks(FETCH_LINE_BYTES) {
-                escape(line, &mut text);
-                text.push(b'\n');
-            }
-            out.write_all(&text).map_err(Stop::stdout)
+            let mut lines = part.chunks(FETCH_LINE_BYTES).map(escaped);
+            lines.try_for_each(|line| print_line(out, line.as_bytes()))
         })
     }
 }

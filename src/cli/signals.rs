@@ -5,7 +5,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -35,10 +35,7 @@ fn ends() -> Arc<AtomicBool> {
 /// Prepares a process that has just started.
 pub(super) fn prepare() {
     if let Err(e) = try_prepare() {
-        let _ = writeln!(
-            super::stdio::stderr(),
-            "mini-broker: signals may be lost: {e}"
-        );
+        super::say(&format!("mini-broker: signals may be lost: {e}"));
     }
 }
 

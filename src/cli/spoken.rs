@@ -10,7 +10,7 @@ use memchr::memchr;
 use crate::text::without_mark;
 
 use super::client::{Payload, is_idle, verb};
-use super::failure::{Failure, Stop};
+use super::failure::{Failure, failed};
 
 /// Bytes of stdin read at once: so many that std's own buffer is passed by, and nothing waits in it unseen.
 const STDIN_CHUNK_BYTES: usize = 64 * 1024;
@@ -28,36 +28,26 @@ pub(super) struct Stdin {
 
 impl Stdin {
     /// The next line without its LF; `None` at the end. A last line without an LF is one, too.
-    pub(super) fn line(&mut self) -> Result<Option<Vec<u8>>, Stop> {
-        loop {
-            if let Some(end) = memchr(b'\n', &self.bytes) {
-                let mut line: Vec<u8> = self.bytes.drain(..=end).collect();
-                line.pop();
-                return self.checked(line).map(Some);
-            }
-            if self.is_at_end {
-                let rest = std::mem::take(&mut self.bytes);
-                if rest.is_empty() {
-                    return Ok(None);
-                }
-                return self.checked(rest).map(Some);
-            }
+    pub(super) fn line(&mut self) -> Result<Option<Vec<u8>>, Failure> {
+        while !self.is_at_end && !self.has_line() {
             self.fill()?;
         }
-    }
-
-    /// The line; the first without the mark that some editors put before it.
-    fn checked(&mut self, line: Vec<u8>) -> Result<Vec<u8>, Stop> {
-        if std::mem::replace(&mut self.is_begun, true) {
-            return Ok(line);
+        if self.bytes.is_empty() {
+            return Ok(None);
         }
-        match without_mark(&line) {
-            Ok(text) => Ok(text.to_vec()),
-            Err(encoding) => Err(Failure::Failed(format!(
+        let len = memchr(b'\n', &self.bytes).map_or(self.bytes.len(), |end| end + 1);
+        let mut line: Vec<u8> = self.bytes.drain(..len).collect();
+        line.pop_if(|last| *last == b'\n');
+        if std::mem::replace(&mut self.is_begun, true) {
+            return Ok(Some(line));
+        }
+        // Some editors put a byte-order mark before the first line.
+        let text = without_mark(&line).map_err(|encoding| {
+            Failure::Failed(format!(
                 "stdin is {encoding} and not UTF-8: `iconv -f UTF-16 -t UTF-8` converts it"
             ))
-            .into()),
-        }
+        })?;
+        Ok(Some(text.to_vec()))
     }
 
     pub(super) fn has_line(&self) -> bool {
@@ -69,7 +59,7 @@ impl Stdin {
         self.is_at_end = false;
     }
 
-    fn fill(&mut self) -> Result<(), Stop> {
+    fn fill(&mut self) -> Result<(), Failure> {
         let len = self.bytes.len();
         self.bytes.resize(len + STDIN_CHUNK_BYTES, 0);
         let result = super::stdio::stdin().read(self.bytes.get_mut(len..).unwrap_or_default());
@@ -78,7 +68,7 @@ impl Stdin {
         match result {
             Ok(filled) => self.is_at_end |= filled == 0,
             Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-            Err(e) => return Err(Stop::stdin(&e)),
+            Err(e) => return Err(failed(format!("cannot read stdin: {e}"))),
         }
         Ok(())
     }
@@ -127,21 +117,18 @@ pub(super) enum Said {
 
 impl Spoken<'_> {
     /// The next thing that was said. With `is_ready`, stdin is read once where nothing of it is left.
-    pub(super) fn next(&mut self, is_ready: bool) -> Result<Option<Said>, Stop> {
-        while let Some(argument) = self.arguments.as_mut().and_then(|lines| lines.pop_front()) {
+    pub(super) fn next(&mut self, is_ready: bool) -> Result<Option<Said>, Failure> {
+        while let Some(arguments) = &mut self.arguments
+            && let Some(next) = arguments.front()
+        {
             // Behind a TAIL, whatever is no end of it waits for Ctrl-C.
-            if self.takes == Takes::Nothing && is_idle(&argument.line) {
-                continue;
-            }
-            let is_meant = self.takes == Takes::Requests
-                || matches!(verb(&argument.line), Some("STOP" | "QUIT"));
-            if !is_meant {
-                if let Some(lines) = &mut self.arguments {
-                    lines.push_front(argument);
-                }
+            let is_meant =
+                self.takes == Takes::Requests || matches!(verb(&next.line), Some("STOP" | "QUIT"));
+            let Some(argument) = arguments.pop_front_if(|next| is_meant || is_idle(&next.line))
+            else {
                 return Ok(None);
-            }
-            if let Some(said) = self.say(argument.line, false) {
+            };
+            if is_meant && let Some(said) = self.say(argument.line, false) {
                 return Ok(Some(said));
             }
         }

@@ -63,9 +63,8 @@ pub(super) fn start_log(level: LevelFilter, format: LogFormat) {
     let mut builder = log_builder(level);
     if *FORMAT.get_or_init(|| format) == LogFormat::Json {
         builder.format(|out, record| {
-            out.write_all(
-                json_line(record.level(), record.target(), &record.args().to_string()).as_bytes(),
-            )
+            let line = json_line(record.level(), record.target(), &record.args().to_string());
+            out.write_all(line.as_bytes())
         });
     }
     if !is_file() {
@@ -158,12 +157,8 @@ impl Queue {
             let mut waiting = self.lock();
             waiting.is_writing = false;
             self.changed.notify_all();
-            while waiting.bytes.is_empty() {
-                waiting = self
-                    .changed
-                    .wait(waiting)
-                    .unwrap_or_else(PoisonError::into_inner);
-            }
+            let woken = self.changed.wait_while(waiting, |now| now.bytes.is_empty());
+            let mut waiting = woken.unwrap_or_else(PoisonError::into_inner);
             waiting.is_writing = true;
             let bytes = std::mem::take(&mut waiting.bytes);
             let dropped = std::mem::take(&mut waiting.dropped);

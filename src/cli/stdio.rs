@@ -1,7 +1,8 @@
 //! The standard streams, as every command uses them.
 //!
 //! A parent process (Node.js, or another program on the same terminal) may have made them non-blocking. Clearing that flag would change it for
-//! the parent too, so these wrappers wait instead. Control characters are escaped where the stream is a terminal.
+//! the parent too, so these wrappers wait instead. Control characters are escaped where the stream is a terminal, so that no record can rewrite the
+//! screen. Files and pipes get every byte as it is.
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::AsFd;
@@ -9,7 +10,7 @@ use std::os::fd::AsFd;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::io::retry_on_intr;
 
-use super::screen::Screen;
+use crate::text::printable;
 
 pub(super) fn stdin() -> Blocking<io::Stdin> {
     Blocking(io::stdin())
@@ -24,8 +25,11 @@ pub(super) fn stderr() -> Screen<Blocking<io::Stderr>> {
 }
 
 fn screen<W: Write + AsFd + io::IsTerminal>(stream: W) -> Screen<Blocking<W>> {
-    let is_terminal = stream.is_terminal();
-    Screen::new(Blocking(stream), is_terminal)
+    Screen {
+        is_terminal: stream.is_terminal(),
+        out: Blocking(stream),
+        begun: Vec::new(),
+    }
 }
 
 /// A stream that never fails with `WouldBlock`.
@@ -72,5 +76,82 @@ impl<S: Write + AsFd> Write for Blocking<S> {
 
     fn flush(&mut self) -> io::Result<()> {
         self.retry(PollFlags::OUT, Write::flush)
+    }
+}
+
+/// The longest character in UTF-8.
+const CHARACTER_BYTES_MAX: usize = 4;
+
+/// Stdout or stderr.
+#[derive(Debug)]
+pub(super) struct Screen<W> {
+    out: W,
+    is_terminal: bool,
+    /// The beginning of a character whose end did not come yet.
+    begun: Vec<u8>,
+}
+
+impl<W: Write> Write for Screen<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if !self.is_terminal {
+            return self.out.write(bytes);
+        }
+        let mut text = std::mem::take(&mut self.begun);
+        text.extend_from_slice(bytes);
+        let end = text.len() - begun_bytes(&text);
+        self.begun = text.split_off(end);
+        self.out.write_all(&printable(&text))?;
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let begun = std::mem::take(&mut self.begun);
+        self.out.write_all(&printable(&begun))?;
+        self.out.flush()
+    }
+}
+
+/// Bytes at the end that may be the beginning of a character.
+fn begun_bytes(text: &[u8]) -> usize {
+    let last = text.rchunks(CHARACTER_BYTES_MAX - 1).next();
+    let chunk = last.unwrap_or_default().utf8_chunks().last();
+    let tail = chunk.map(|chunk| chunk.invalid()).unwrap_or_default();
+    // What cannot be gone on with is no beginning.
+    let is_begun = std::str::from_utf8(tail).is_err_and(|error| error.error_len().is_none());
+    if is_begun { tail.len() } else { 0 }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    fn shown(parts: &[&[u8]], is_terminal: bool) -> Vec<u8> {
+        let mut out = Vec::new();
+        let mut screen = Screen {
+            out: &mut out,
+            is_terminal,
+            begun: Vec::new(),
+        };
+        for part in parts {
+            screen.write_all(part).unwrap();
+        }
+        screen.flush().unwrap();
+        out
+    }
+
+    #[test]
+    fn characters_are_whole_however_they_are_cut_and_pipes_get_the_bytes() {
+        let text = "\u{1b}[2Ka\u{e4}\u{d55c}\u{1f600}\n".as_bytes();
+        let expected = "\\x1b[2Ka\u{e4}\u{d55c}\u{1f600}\n".as_bytes();
+        for at in 0..text.len() {
+            let (before, behind) = text.split_at(at);
+            assert_eq!(shown(&[before, behind], true), expected, "{at}");
+        }
+        let bytes: Vec<&[u8]> = text.chunks(1).collect();
+        assert_eq!(shown(&bytes, true), expected);
+        assert_eq!(shown(&bytes, false), text);
+        assert_eq!(shown(&[b"\xe2\x82", b"x\xff"], true), b"\\xe2\\x82x\\xff");
+        assert_eq!(shown(&[b"\xe2\x82"], true), b"\\xe2\\x82");
     }
 }

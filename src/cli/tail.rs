@@ -20,8 +20,8 @@ use crate::client::wire::Connection;
 use super::client::verb;
 use super::failure::{Failure, Stop};
 use super::online::check_reader;
-use super::signals;
 use super::spoken::{Said, Spoken};
+use super::{say, signals};
 
 const SOCKET: Token = Token(0);
 const STDIN: Token = Token(1);
@@ -34,53 +34,28 @@ const OWED_MAX: usize = 64;
 const READER_POLL: Duration = Duration::from_millis(200);
 
 /// How a stream ended.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) struct Ended {
-    /// The broker said ERR, to a line or to all.
-    pub(super) was_error: bool,
-    /// By a QUIT.
-    pub(super) is_quit: bool,
-    /// By a request, which is to be carried out.
-    pub(super) next: Option<Vec<u8>>,
-}
-
-/// A stream that runs.
-pub(super) struct Stream<'s> {
-    client: &'s mut Connection,
-    are_values: bool,
-    out: &'s mut dyn Write,
-    /// Answers to requests that did not come yet; of those, to PING.
-    owed: usize,
-    pongs: usize,
-    had_error: bool,
-}
-
-/// Why nothing more is to be watched.
-enum Seen {
+pub(super) enum End {
+    /// The broker ended it with an ERR.
     Error,
-    Enough {
-        is_quit: bool,
-        next: Option<Vec<u8>>,
-    },
+    /// The user stopped it, perhaps with a request that is to be carried out now.
+    Stop(Option<Vec<u8>>),
+    Quit,
 }
 
-impl<'s> Stream<'s> {
-    /// What the broker pushes on a connection; whether it is values as they stand.
-    pub(super) fn new(
-        client: &'s mut Connection,
-        are_values: bool,
-        out: &'s mut dyn Write,
-    ) -> Self {
-        Self {
-            client,
-            are_values,
-            out,
-            owed: 0,
-            pongs: 0,
-            had_error: false,
-        }
-    }
+/// What the broker pushes on a connection.
+pub(super) struct Stream<'s> {
+    pub(super) client: &'s mut Connection,
+    /// Whether it is values as they stand.
+    pub(super) are_values: bool,
+    pub(super) out: &'s mut dyn Write,
+    /// Answers to requests that did not come yet; of those, to PING.
+    pub(super) owed: usize,
+    pub(super) pongs: usize,
+    /// Set when the broker says ERR, to a line or to all.
+    pub(super) had_error: &'s mut bool,
+}
 
+impl Stream<'_> {
     /// Prints what is pushed until it ends.
     ///
     /// # Errors
@@ -89,64 +64,47 @@ impl<'s> Stream<'s> {
         mut self,
         mut spoken: Spoken<'_>,
         interrupt: &Interrupt,
-    ) -> Result<Ended, Stop> {
-        self.set_nonblocking(true)?;
+    ) -> Result<End, Stop> {
+        self.client.set_nonblocking(true)?;
         interrupt.clear();
         interrupt.set_caught(true);
         let watched = self.watch(&mut spoken, interrupt);
         interrupt.set_caught(false);
-        self.set_nonblocking(false)?;
-        let (is_quit, next) = match watched? {
-            Seen::Error => (false, None),
-            Seen::Enough { is_quit, next } => {
-                self.stop(is_quit)?;
-                (is_quit, next)
-            }
-        };
-        Ok(Ended {
-            was_error: self.had_error,
-            is_quit,
-            next,
-        })
+        self.client.set_nonblocking(false)?;
+        match watched {
+            Ok(End::Stop(_)) => self.stop()?,
+            Ok(End::Quit) => self.quit()?,
+            Ok(End::Error) | Err(_) => {}
+        }
+        watched
     }
 
-    fn set_nonblocking(&self, is_on: bool) -> Result<(), Failure> {
-        Ok(self.client.set_nonblocking(is_on)?)
-    }
-
-    fn watch(&mut self, spoken: &mut Spoken<'_>, interrupt: &Interrupt) -> Result<Seen, Stop> {
+    fn watch(&mut self, spoken: &mut Spoken<'_>, interrupt: &Interrupt) -> Result<End, Stop> {
         let failed = |e: io::Error| Failure::Failed(format!("cannot wait for lines: {e}"));
         let mut poll = Poll::new().map_err(failed)?;
-        let socket = self.client.as_fd().as_raw_fd();
-        let signal = interrupt.receiver.as_raw_fd();
-        for (descriptor, token) in [(socket, SOCKET), (signal, SIGNAL)] {
-            poll.registry()
-                .register(&mut SourceFd(&descriptor), token, Interest::READABLE)
-                .map_err(failed)?;
-        }
+        let register = |descriptor, token| {
+            let source = &mut SourceFd(&descriptor);
+            poll.registry().register(source, token, Interest::READABLE)
+        };
+        register(self.client.as_fd().as_raw_fd(), SOCKET).map_err(failed)?;
+        register(interrupt.receiver.as_raw_fd(), SIGNAL).map_err(failed)?;
         let stdin = io::stdin().as_raw_fd();
         // A plain file cannot be waited for: it is always ready.
-        let is_file = spoken.stdin.is_some()
-            && poll
-                .registry()
-                .register(&mut SourceFd(&stdin), STDIN, Interest::READABLE)
-                .is_err();
+        let is_file = spoken.stdin.is_some() && register(stdin, STDIN).is_err();
         let mut events = Events::with_capacity(8);
         let mut is_ready = is_file;
         loop {
             if self.print_what_came()? {
-                return Ok(Seen::Error);
+                return Ok(End::Error);
             }
-            if let Some(seen) = self.hear(spoken, is_ready, is_file)? {
-                return Ok(seen);
+            if let Some(end) = self.hear(spoken, is_ready, is_file)? {
+                return Ok(end);
             }
             if is_ready && !is_file && !spoken.is_at_end() {
                 // Where more of it is there, that is told anew.
-                let mut source = SourceFd(&stdin);
-                let again = poll
-                    .registry()
-                    .reregister(&mut source, STDIN, Interest::READABLE);
-                again.map_err(failed)?;
+                poll.registry()
+                    .reregister(&mut SourceFd(&stdin), STDIN, Interest::READABLE)
+                    .map_err(failed)?;
             }
             let is_waiting = self.owed < OWED_MAX && is_file && !spoken.is_at_end();
             let timeout = (!is_waiting).then_some(READER_POLL);
@@ -155,8 +113,7 @@ impl<'s> Stream<'s> {
                 result => result.map_err(failed)?,
             }
             if events.iter().any(|event| event.token() == SIGNAL) {
-                let (is_quit, next) = (false, None);
-                return Ok(Seen::Enough { is_quit, next });
+                return Ok(End::Stop(None));
             }
             check_reader()?;
             is_ready = is_file || events.iter().any(|event| event.token() == STDIN);
@@ -169,25 +126,20 @@ impl<'s> Stream<'s> {
         spoken: &mut Spoken<'_>,
         is_ready: bool,
         is_file: bool,
-    ) -> Result<Option<Seen>, Stop> {
+    ) -> Result<Option<End>, Stop> {
         // A second read might wait for what nobody typed.
         let mut may_read = is_ready;
         while self.owed < OWED_MAX || self.are_values {
-            let (is_quit, next) = match spoken.next(is_file || std::mem::take(&mut may_read))? {
-                Some(Said::Request(line)) => {
-                    self.request(&line)?;
-                    continue;
-                }
+            match spoken.next(is_file || std::mem::take(&mut may_read))? {
+                Some(Said::Request(line)) => self.request(&line)?,
                 Some(Said::Wrong(words)) => {
-                    self.had_error = true;
-                    println_quietly(&words);
-                    continue;
+                    *self.had_error = true;
+                    say(&words);
                 }
-                Some(Said::Stop(next)) => (false, next),
-                Some(Said::Quit) => (true, None),
+                Some(Said::Stop(next)) => return Ok(Some(End::Stop(next))),
+                Some(Said::Quit) => return Ok(Some(End::Quit)),
                 None => break,
-            };
-            return Ok(Some(Seen::Enough { is_quit, next }));
+            }
         }
         Ok(None)
     }
@@ -196,7 +148,7 @@ impl<'s> Stream<'s> {
     fn print_what_came(&mut self) -> Result<bool, Stop> {
         loop {
             while let Some(line) = self.client.buffered_line().map(<[u8]>::to_vec) {
-                self.print(&line)?;
+                print_line(self.out, &line)?;
                 if !self.are_values && self.is_end(&line) {
                     return Ok(true);
                 }
@@ -215,7 +167,7 @@ impl<'s> Stream<'s> {
         if !is_error && line != b"OK" && !line.starts_with(b"OK ") {
             return false;
         }
-        self.had_error |= is_error;
+        *self.had_error |= is_error;
         self.pongs -= usize::from(line == b"OK PONG" && self.pongs > 0);
         if self.owed == 0 {
             return is_error;
@@ -226,57 +178,52 @@ impl<'s> Stream<'s> {
 
     fn request(&mut self, line: &[u8]) -> Result<(), Stop> {
         // A line is written as a whole, or it would end in the middle where the socket is full for a moment.
-        self.set_nonblocking(false)?;
+        self.client.set_nonblocking(false)?;
         self.client.send(&[line, b"\n"].concat())?;
-        self.set_nonblocking(true)?;
+        self.client.set_nonblocking(true)?;
         self.owed += 1;
         self.pongs += usize::from(verb(line) == Some("PING"));
         Ok(())
     }
 
-    fn print(&mut self, line: &[u8]) -> Result<(), Stop> {
-        self.out
-            .write_all(line)
-            .and_then(|()| self.out.write_all(b"\n"))
-            .map_err(Stop::stdout)
+    /// Ends the connection, and prints up to the OK that says so.
+    fn quit(&mut self) -> Result<(), Stop> {
+        self.client.expect(Duration::ZERO);
+        self.client.send(b"QUIT\n")?;
+        loop {
+            let line = self.client.line()?.to_vec();
+            print_line(self.out, &line)?;
+            if (line == b"OK" && self.owed == 0) || self.is_end(&line) {
+                return Ok(());
+            }
+        }
     }
 
     /// Ends the stream and prints up to the OK that says so. A value may read like that OK, and answers may stand before it: the answer to a
     /// second request tells them apart.
-    fn stop(&mut self, is_quit: bool) -> Result<(), Stop> {
+    fn stop(&mut self) -> Result<(), Stop> {
         self.client.expect(Duration::ZERO);
-        if is_quit {
-            self.client.send(b"QUIT\n")?;
-            loop {
-                let line = self.client.line()?.to_vec();
-                self.print(&line)?;
-                if (line == b"OK" && self.owed == 0) || self.is_end(&line) {
-                    return Ok(());
-                }
-            }
-        }
         self.client.send(b"STOP\nPING\n")?;
         let mut before: Option<Vec<u8>> = None;
         loop {
             let line = self.client.line()?.to_vec();
             let is_last = line == b"OK PONG" && (self.are_values || self.pongs == 0);
             if is_last && before.as_deref() == Some(&b"OK"[..]) {
-                return self.print(b"OK");
+                return print_line(self.out, b"OK");
             }
             if !self.are_values {
                 self.is_end(&line);
             }
             if let Some(before) = before.replace(line) {
-                self.print(&before)?;
+                print_line(self.out, &before)?;
             }
         }
     }
 }
 
-/// A word to the person, beside the replies.
-pub(super) fn println_quietly(text: &str) {
-    // Nobody there to read it is no reason to stop.
-    let _ = writeln!(super::stdio::stderr(), "{text}");
+pub(super) fn print_line(out: &mut dyn Write, line: &[u8]) -> Result<(), Stop> {
+    let written = out.write_all(line).and_then(|()| out.write_all(b"\n"));
+    written.map_err(Stop::stdout)
 }
 
 /// Ctrl-C as something that can be waited for during a tail; otherwise it ends the process, as ever.

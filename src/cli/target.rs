@@ -108,3 +108,15 @@ pub(super) fn check_directory(dir: &Path) -> Result<(), Failure> {
         "{wrong}; give the directory that the broker uses (--data-dir)"
     )))
 }
+
+/// As [`check_directory`], and that it has topics.
+pub(super) fn check_data_directory(dir: &Path) -> Result<(), Failure> {
+    check_directory(dir)?;
+    if dir.join("topics").is_dir() {
+        return Ok(());
+    }
+    Err(Failure::Failed(format!(
+        "{} is not a data directory, because it has no topics/; give the directory that the broker uses (--data-dir)",
+        dir.display()
+    )))
+}

@@ -1,6 +1,5 @@
 //! The TLS flags of `serve`.
 
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use crate::addr::Address;
@@ -82,9 +81,7 @@ impl TlsFlags {
 
     /// Warns once that a broker without users serves everyone beyond loopback.
     pub(super) fn warn_if_exposed(&self, listening: &[Address]) {
-        let mut sockets = listening
-            .iter()
-            .filter_map(|address| address.to_string().parse::<SocketAddr>().ok());
+        let mut sockets = listening.iter().filter_map(Address::socket_addr);
         if !self.require_client_cert
             && let Some(address) =
                 sockets.find(|address| !address.ip().to_canonical().is_loopback())

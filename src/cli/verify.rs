@@ -15,8 +15,9 @@ use crate::fs::disk::DiskFs;
 use crate::storage::data_dir::{Checkpoints, TopicFile};
 use crate::storage::journal::{Contents, DAMAGED};
 
-use super::Failure;
 use super::dump::{finish, pause};
+use super::failure::{Failure, failed};
+use super::say;
 use super::target::check_directory;
 
 /// Check a data directory and list every damaged record.
@@ -46,35 +47,27 @@ Examples:
 pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
     Defaults::load(&DiskFs, &args.dir, Overrides::default()).map_err(Failure::Failed)?;
-    let has_damaged_journal =
-        note_journal(&args.dir).map_err(|error| Failure::Failed(error.to_string()))?;
+    let has_damaged_journal = note_journal(&args.dir).map_err(failed)?;
     if has_damaged_journal {
-        // The exit code reports it too, so a closed stderr is no error.
-        let _ = writeln!(std::io::stderr(), "{DAMAGED}");
+        say(DAMAGED);
     }
     let mut out = BufWriter::new(super::stdio::stdout());
     let mut damaged = u64::from(has_damaged_journal);
     let result = check(args, &mut out, &mut damaged);
-    finish(result, || damaged)
+    finish(result, damaged)
 }
 
 /// Says on stderr if the segments lack records that the journal has. That is not damage. Returns whether the journal is damaged.
 pub(super) fn note_journal(root: &Path) -> Result<bool, crate::storage::Error> {
-    let (journal, checkpoints) = (
-        Contents::read(&DiskFs, root)?,
-        Checkpoints::load(DiskFs, root),
-    );
+    let journal = Contents::read(&DiskFs, root)?;
+    let checkpoints = Checkpoints::load(DiskFs, root);
     let partitions = journal.partitions(&checkpoints);
-    let count = partitions
-        .filter(|redo| redo.is_needed(false).unwrap_or(false))
-        .count();
-    if count > 0 {
-        // The note is optional, so a closed stderr is no error.
-        let _ = writeln!(
-            std::io::stderr(),
+    let needed = partitions.filter(|redo| redo.is_needed(false).unwrap_or(false));
+    if let count @ 1.. = needed.count() {
+        say(&format!(
             "the newest records of {} are only in the journal and are not checked; the next startup or `mini-broker repair --yes` restores them",
-            crate::api::counted(count as u64, "partition")
-        );
+            crate::api::counted(count, "partition")
+        ));
     }
     // A running broker can overtake one read, which then looks like damage.
     Ok(journal.has_synced_damage() && Contents::read(&DiskFs, root)?.has_synced_damage())

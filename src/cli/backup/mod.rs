@@ -54,9 +54,7 @@ const RESPONSE_TIMEOUTS_MS: [u64; 4] = [200, 2000, 2000, 2000];
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
     check_directory(&args.dir)?;
-    let partial = args
-        .prepare()
-        .map_err(|error| Failure::Failed(error.to_string()))?;
+    let partial = args.prepare().map_err(super::failure::failed)?;
     let failed = |error: io::Error| {
         Failure::Failed(format!(
             "{error}; {} is not a complete backup",

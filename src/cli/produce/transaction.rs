@@ -74,27 +74,21 @@ impl<'p> Atomic<'p> {
 
     fn failure(&self, error: &Error) -> Failure {
         let refused = self.transaction.refused_request();
-        let found = (self.confirmed + 1..)
-            .zip(&self.unconfirmed)
-            .find(|(number, _)| Some(*number) == refused);
-        Failure::Failed(found.map_or_else(
-            || with_cli_advice(error),
-            |(_, place)| format!("{place}: {}", with_cli_advice(error)),
-        ))
+        let mut places = (self.confirmed + 1..).zip(&self.unconfirmed);
+        Failure::Failed(match places.find(|(number, _)| Some(*number) == refused) {
+            Some((_, place)) => format!("{place}: {}", with_cli_advice(error)),
+            None => with_cli_advice(error),
+        })
     }
 
     /// Commits if all input was read.
     pub(super) fn finish(mut self, read: Result<(), Failure>) -> Result<(), Failure> {
-        if let Err(Failure::Usage(words) | Failure::Failed(words)) =
-            read.and_then(|()| self.flush())
-        {
-            return Err(Failure::Failed(self.status.describe(&words)));
-        }
+        read.and_then(|()| self.flush())
+            .map_err(|failure| Failure::Failed(self.status.describe(&failure.message())))?;
         self.status.0.store(true, Ordering::SeqCst);
         self.transaction.commit().map_err(|error| {
-            self.status
-                .0
-                .store(matches!(error, Error::Lost { .. }), Ordering::SeqCst);
+            let is_unknown = matches!(error, Error::Lost { .. });
+            self.status.0.store(is_unknown, Ordering::SeqCst);
             Failure::Failed(self.status.describe(&with_cli_advice(&error)))
         })
     }
