@@ -1,10 +1,11 @@
 # In the repository's root: docker build -f docs/deploy/Dockerfile -t mini-broker .
-FROM rust:1.95-alpine AS build
-RUN apk add --no-cache gcc musl-dev busybox-static
+FROM rust:1.95-slim-bookworm AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends musl-tools busybox-static bash-static \
+ && rustup target add "$(uname -m)-unknown-linux-musl"
 WORKDIR /source
 COPY . .
-RUN cargo build --profile archive --locked \
- && docs/deploy/tree /image target/archive/mini-broker /bin/busybox.static
+RUN target="$(uname -m)-unknown-linux-musl" && cargo build --profile archive --locked --target "$target" \
+ && docs/deploy/tree /image "target/$target/archive/mini-broker" /bin/busybox /bin/bash-static
 
 FROM scratch
 COPY --from=build /image /
@@ -17,5 +18,5 @@ ENV PATH=/bin
 USER 10001:10001
 VOLUME /data
 EXPOSE 9092
-HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["mini-broker", "shell", "PING"]
+HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["healthcheck"]
 CMD ["/etc/kafka/docker/run"]
