@@ -82,7 +82,7 @@ pub struct Args {
 
     /// When to sync records to disk: always (before OK), at an interval of 1ms to 1h, or never (left to the kernel)
     #[arg(long, value_name = "always|never|<n>ms", default_value = "always")]
-    fsync: FsyncPolicy,
+    pub(super) fsync: FsyncPolicy,
 
     /// Format of the log on stderr
     #[arg(long, value_name = "text|json", default_value = "text")]

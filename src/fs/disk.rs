@@ -10,6 +10,7 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::sys::{self, Advice, RawMap};
 use crate::work;
@@ -19,6 +20,23 @@ pub use map::DiskMap;
 use super::fault::LoseDirty;
 use super::task::Task;
 use super::{DirEntry, File, Fs, OpenMode, ReadAt, is_out_of_descriptors, is_read_only};
+
+/// See [`skip_syncs`].
+static SKIPS_SYNCS: AtomicBool = AtomicBool::new(false);
+
+/// Makes every later sync of this process succeed at once. For a process whose files are deleted when it ends.
+#[cfg(feature = "cli")]
+pub(crate) fn skip_syncs() {
+    SKIPS_SYNCS.store(true, Ordering::Relaxed);
+}
+
+fn run_sync(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+    if SKIPS_SYNCS.load(Ordering::Relaxed) {
+        return Ok(());
+    }
+    work::charge(work::SYNC);
+    sync()
+}
 
 /// The file system of this machine.
 #[derive(Debug, Clone, Copy, Default)]
@@ -150,8 +168,7 @@ impl Fs for DiskFs {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        work::charge(work::SYNC);
-        sync_opened(path, fs::File::sync_all)
+        run_sync(|| sync_opened(path, fs::File::sync_all))
     }
 
     fn exists(&self, path: &Path) -> io::Result<bool> {
@@ -178,8 +195,7 @@ impl Fs for DiskFs {
     }
 
     fn sync_all(&self, path: &Path) -> io::Result<()> {
-        work::charge(work::SYNC);
-        sync_opened(path, |dir| sys::sync_filesystem(dir.as_fd()))
+        run_sync(|| sync_opened(path, |dir| sys::sync_filesystem(dir.as_fd())))
     }
 
     fn is_synced_with(&self, path: &Path, other: &Path) -> io::Result<bool> {
@@ -351,8 +367,7 @@ impl File for DiskFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        work::charge(work::SYNC);
-        self.file.sync_data()
+        run_sync(|| self.file.sync_data())
     }
 
     fn start_writeback(&self, position: u64, len: u64) {

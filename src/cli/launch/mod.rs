@@ -22,6 +22,8 @@ use crate::broker::configs::{Defaults, InForce, Overrides};
 use crate::broker::policy_store;
 use crate::fs::disk::DiskFs;
 
+use crate::storage::FsyncPolicy;
+
 use super::online::Rows;
 use super::{Failure, secrets, serve, usage_line};
 use plan::{Origin, Plan, Rank, is_true};
@@ -99,6 +101,10 @@ pub(super) fn run(
     let mut plan = launch.plan(plan, matches).map_err(Failure::Usage)?;
     let args = parse(&plan)?;
     serve::check(&args)?;
+    if is_temporary && args.fsync == FsyncPolicy::Never {
+        // Topics and settings are synced under every policy, which delays each test on a busy disk.
+        crate::fs::disk::skip_syncs();
+    }
     let data_dir = plan.data_dir();
     refuse_kafka_directory(&data_dir).map_err(Failure::Failed)?;
     args.check_protection(plan.needs_users.as_deref(), plan.needs_tls.as_deref())?;
