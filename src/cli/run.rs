@@ -42,7 +42,7 @@ impl Supervisor {
         let (Some((program, arguments)), Some(address)) =
             (words.split_first(), reachable(addresses))
         else {
-            let message = "run needs a command, and a TCP address in --listen";
+            let message = "run needs a TCP address in --listen, such as 127.0.0.1:0";
             return Err(Failure::Usage(message.to_owned()));
         };
         let mut command = Command::new(program);

@@ -11,7 +11,9 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, LazyLock};
 use std::thread;
 
-use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGXFSZ};
+use signal_hook::consts::{
+    SIGALRM, SIGCHLD, SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGUSR1, SIGUSR2, SIGXFSZ,
+};
 use signal_hook::flag;
 use signal_hook::iterator::SignalsInfo;
 use signal_hook::iterator::exfiltrator::WithOrigin;
@@ -80,7 +82,7 @@ pub(super) fn catch_stops() -> io::Result<UnixStream> {
 /// Catches SIGCHLD, and the signals that are meant for a child. One that is ignored stays so, for the child too.
 pub(super) fn catch_for_child() -> io::Result<SignalsInfo<WithOrigin>> {
     let signals = SignalsInfo::<WithOrigin>::new([SIGCHLD])?;
-    for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2] {
+    for signal in [SIGINT, SIGTERM, SIGHUP, SIGQUIT, SIGUSR1, SIGUSR2, SIGALRM] {
         if !sys::is_ignored(signal)? {
             signals.add_signal(signal)?;
         }

@@ -61,16 +61,19 @@ fn the_command_gets_a_broker_with_its_topics_and_only_its_own_output_and_code_re
 
 #[test]
 fn a_signal_reaches_the_command_while_the_broker_still_serves() {
-    let directory = tempfile::tempdir().unwrap();
-    let script = r#"trap '"$B" shell PING; trap - TERM; kill $$' TERM; echo ready; read -r line"#;
-    let args = ["run", "sh", "-c", script];
-    let mut child = command(directory.path(), &args).spawn().unwrap();
-    assert_eq!(line(&mut child), "ready");
-    kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
-    let rest = read_to_string(child.stdout.take().unwrap()).unwrap();
-    assert_eq!(rest, "OK PONG\n");
-    assert_eq!(child.wait().unwrap().code(), Some(143));
-    assert!(is_empty(directory.path()));
+    for (signal, code) in [(Signal::TERM, 143), (Signal::ALARM, 142)] {
+        let directory = tempfile::tempdir().unwrap();
+        let script =
+            r#"trap '"$B" shell PING; trap - $0; kill -$0 $$' $0; echo ready; read -r line"#;
+        let args = ["run", "sh", "-c", script, &signal.as_raw().to_string()];
+        let mut child = command(directory.path(), &args).spawn().unwrap();
+        assert_eq!(line(&mut child), "ready");
+        kill_process(Pid::from_child(&child), signal).unwrap();
+        let rest = read_to_string(child.stdout.take().unwrap()).unwrap();
+        assert_eq!(rest, "OK PONG\n");
+        assert_eq!(child.wait().unwrap().code(), Some(code));
+        assert!(is_empty(directory.path()));
+    }
 }
 
 #[test]
