@@ -222,11 +222,9 @@ impl<F: Fs> Caller<'_, F> {
     pub(crate) fn is_offset_staged(&self, group: &str, topic: &str, partition: u32) -> bool {
         let group = group.as_bytes();
         self.if_visible(Group(group)).is_some_and(|broker| {
-            broker.transactions.is_staged(Place {
-                group,
-                topic,
-                partition,
-            })
+            broker
+                .transactions
+                .is_staged(Place::new(group, topic, partition))
         })
     }
 

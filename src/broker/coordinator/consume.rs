@@ -212,11 +212,7 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let topic = self.store.topic_name(target.topic)?;
         self.groups.set_time(now.wall_ms);
-        let place = Place {
-            group,
-            topic: &topic,
-            partition,
-        };
+        let place = Place::new(group, &topic, partition);
         self.commit_plainly(place, Commit::at(offset))?;
         let is_contested = self.groups.contest(place) || self.groups.has_kafka_members(group);
         let answer = if is_contested {

@@ -1,10 +1,10 @@
 //! When groups and their offsets expire.
 
+use super::Coordinator;
 use crate::api::{GroupKind, GroupState, Now, quoted};
 use crate::broker::configs::Config;
-use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::EMPTY_GROUP_RETENTION;
-use crate::broker::groups::committed::offset_record::Place;
+use crate::broker::groups::committed::offset_record::OffsetKey;
 use crate::fs::Fs;
 
 /// The most timeouts of members that one call handles.
@@ -48,22 +48,20 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// Deletes the old offsets of topics that a stable Kafka group does not subscribe to.
     fn expire_unsubscribed(&mut self, group: &[u8], is_old: impl Fn(i64) -> bool) {
-        let mut old = self.groups.committed.older(group, is_old);
+        let mut old = self.groups.committed.older(group, is_old).peekable();
         let stable = self
             .groups
             .group_view(group)
-            .filter(|view| !old.is_empty() && view.summary().state == GroupState::Stable);
+            .filter(|view| old.peek().is_some() && view.summary().state == GroupState::Stable);
         let Some(subscribed) = stable.and_then(|view| view.subscribed()) else {
             return;
         };
-        old.retain(|&(ref topic, partition)| {
-            !subscribed.contains(&**topic)
-                && !self.transactions.is_staged(Place {
-                    group,
-                    topic,
-                    partition,
-                })
-        });
+        let old: Vec<_> = old
+            .filter(|&place| {
+                !subscribed.contains(place.topic) && !self.transactions.is_staged(place)
+            })
+            .map(OffsetKey::new)
+            .collect();
         if !old.is_empty() {
             log::info!(
                 "group={} offsets={} expired in topics that it no longer reads",
@@ -71,12 +69,8 @@ impl<F: Fs> Coordinator<'_, F> {
                 old.len()
             );
         }
-        for (topic, partition) in old {
-            self.groups.committed.forget(Place {
-                group,
-                topic: &topic,
-                partition,
-            });
+        for key in old {
+            self.groups.committed.forget(key.place());
         }
     }
 
@@ -107,16 +101,9 @@ impl<F: Fs> Coordinator<'_, F> {
                 .as_ref()
                 .is_none_or(|topics| topics.contains(topic))
         };
-        if let Some((topic, partition, commit)) = self.groups.committed.newest(group, accepts) {
+        if let Some((key, commit)) = self.groups.committed.newest(group, accepts) {
             // The entry exists, so it needs no room.
-            drop(self.groups.committed.commit(
-                Place {
-                    group,
-                    topic: &topic,
-                    partition,
-                },
-                commit,
-            ));
+            drop(self.groups.committed.commit(key.place(), commit));
         }
     }
 

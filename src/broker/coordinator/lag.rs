@@ -30,11 +30,7 @@ impl<F: Fs> Broker<F> {
         topic: &'a str,
         partition: u32,
     ) -> impl Iterator<Item = CommitFigures<'a>> {
-        let from = Place {
-            group,
-            topic,
-            partition,
-        };
+        let from = Place::new(group, topic, partition);
         let commits = self.groups.committed.from(from);
         commits.map(|(place, offset)| CommitFigures {
             group: place.group,
@@ -60,11 +56,7 @@ impl<F: Fs> Broker<F> {
             partition: Some(number),
         };
         let (key, partition) = self.store.find_partition(target)?;
-        let place = Place {
-            group,
-            topic,
-            partition,
-        };
+        let place = Place::new(group, topic, partition);
         Ok(self.progress_at(key, place))
     }
 
@@ -106,11 +98,7 @@ impl<F: Fs> Broker<F> {
             .0
             .entry(keys.first().copied())
             .or_insert_with(|| keys.iter().map(|key| lag(key, None)).sum());
-        let offsets = self.groups.committed.from(Place {
-            group,
-            topic,
-            partition: 0,
-        });
+        let offsets = self.groups.committed.from(Place::new(group, topic, 0));
         let consumed = offsets
             .take_while(|(place, _)| (place.group, place.topic) == (group, topic))
             .filter_map(|(place, offset)| {
@@ -130,14 +118,7 @@ impl<F: Fs> Broker<F> {
         let keys = self.store.partition_keys(topic).iter().skip(first as usize);
         keys.zip(first..).map(move |(&key, partition)| {
             work::charge(2 * work::ITEM);
-            let progress = self.progress_at(
-                key,
-                Place {
-                    group,
-                    topic,
-                    partition,
-                },
-            );
+            let progress = self.progress_at(key, Place::new(group, topic, partition));
             CommitFigures {
                 group,
                 topic,
@@ -159,11 +140,8 @@ impl<F: Fs> Broker<F> {
                 .topics_of_group(group)
                 .filter(move |&topic| (group, topic) >= from);
             topics.flat_map(move |topic| {
-                self.lags_in(
-                    group,
-                    topic,
-                    if (group, topic) == from { partition } else { 0 },
-                )
+                let first = if (group, topic) == from { partition } else { 0 };
+                self.lags_in(group, topic, first)
             })
         })
     }
@@ -338,14 +316,7 @@ impl<F: Fs> Broker<F> {
             .into_iter()
             .filter_map(|key| {
                 let partition = self.store.partitions.get(key)?.number;
-                let progress = self.progress_at(
-                    key,
-                    Place {
-                        group,
-                        topic: &topic.name,
-                        partition,
-                    },
-                );
+                let progress = self.progress_at(key, Place::new(group, &topic.name, partition));
                 let owner = view
                     .as_ref()
                     .and_then(|view| view.owner((&topic.name, topic.uuid), partition));

@@ -9,9 +9,8 @@ use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, RequestError, Target, quoted};
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Pending;
-use crate::broker::groups::committed::offset_record::{self, Commit, Place, TOPIC};
-use crate::broker::groups::deletions::Deletions;
-use crate::broker::groups::{Groups, Ticket, check_name, configs, heartbeat, metadata};
+use crate::broker::groups::committed::offset_record::{self, Commit, OffsetKey, Place, TOPIC};
+use crate::broker::groups::{Deletions, Groups, Ticket, check_name, configs, heartbeat, metadata};
 use crate::broker::store::Store;
 use crate::broker::write::state_log::StateLog;
 use crate::clock::Clock;
@@ -49,21 +48,28 @@ impl<F: Fs> Coordinator<'_, F> {
             drop(self.append_tombstone(&key, now));
         }
         for pending in &mut commits {
-            let key = pending
-                .place()
-                .and_then(|at| self.store.partition_key(at.topic, at.partition));
-            let log = key.and_then(|key| self.store.log(key));
+            let Some(place) = pending.place() else {
+                continue;
+            };
+            let partition = self.store.partition_key(place.topic, place.partition);
+            let log = partition.and_then(|key| self.store.log(key));
+            let key = offset_record::key(place);
             pending.commit.is_ahead =
                 log.is_some_and(|log| pending.commit.offset > log.log_end_offset());
-            if let Some(key) = pending.place().map(offset_record::key) {
-                let value = offset_record::value(&pending.commit);
-                drop(
-                    self.store
-                        .append_state(OFFSETS, &key, Some(value.as_bytes()), now),
-                );
-            }
+            drop(self.append_value(&key, &offset_record::value(&pending.commit), now));
         }
         commits
+    }
+
+    /// Returns the offset after the record.
+    pub(super) fn append_value(
+        &mut self,
+        key: &[u8],
+        value: &str,
+        now: Now,
+    ) -> Result<i64, RequestError> {
+        self.store
+            .append_state(OFFSETS, key, Some(value.as_bytes()), now)
     }
 
     pub(super) fn append_tombstone(&mut self, key: &[u8], now: Now) -> Result<(), RequestError> {
@@ -122,13 +128,9 @@ impl<F: Fs> Coordinator<'_, F> {
     ) -> Result<Ticket, RequestError> {
         let (_, partition) = self.store.find_partition(target)?;
         self.groups.set_time(now.wall_ms);
-        let commit = as_commit(committed);
-        let place = Place {
-            group: group.as_bytes(),
-            topic: &String::from_utf8_lossy(target.topic),
-            partition,
-        };
-        self.commit_plainly(place, commit)?;
+        let topic = String::from_utf8_lossy(target.topic);
+        let place = Place::new(group.as_bytes(), &topic, partition);
+        self.commit_plainly(place, as_commit(committed))?;
         Ok(Ticket::after_flush(CommitAnswer::Done))
     }
 
@@ -233,9 +235,9 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let deletions = &mut self.groups.deletions;
         deletions.groups.insert(group.into());
-        for (topic, partition, _) in self.groups.committed.of_group(group) {
+        for (place, _) in self.groups.committed.of_group(group) {
             work::charge(work::CALL);
-            deletions.add_offset(group, topic, partition);
+            deletions.offsets.insert(OffsetKey::new(place));
         }
     }
 
@@ -247,7 +249,8 @@ impl<F: Fs> Coordinator<'_, F> {
     ) -> Result<(), RequestError> {
         let (_, partition) = self.store.find_partition(target)?;
         let topic = String::from_utf8_lossy(target.topic);
-        self.groups.deletions.add_offset(group, &topic, partition);
+        let key = OffsetKey::new(Place::new(group, &topic, partition));
+        self.groups.deletions.offsets.insert(key);
         Ok(())
     }
 
@@ -255,9 +258,11 @@ impl<F: Fs> Coordinator<'_, F> {
     pub(in crate::broker) fn sync_deletions(&mut self, now: Now) -> Result<(), RequestError> {
         let deletions = std::mem::take(&mut self.groups.deletions);
         self.store_deletions(&deletions, now)?;
-        self.transactions
-            .drop_offsets(|place| deletions.contains(place));
-        for place in deletions.offsets() {
+        self.transactions.drop_offsets(|place| {
+            deletions.groups.contains(place.group)
+                || deletions.offsets.contains(&OffsetKey::new(place))
+        });
+        for place in deletions.offsets.iter().map(OffsetKey::place) {
             self.groups.committed.remove(place);
         }
         for group in &deletions.groups {
@@ -280,7 +285,7 @@ impl<F: Fs> Coordinator<'_, F> {
     }
 
     fn append_tombstones(&mut self, deletions: &Deletions, now: Now) -> Result<(), RequestError> {
-        for place in deletions.offsets() {
+        for place in deletions.offsets.iter().map(OffsetKey::place) {
             if self.groups.committed.get(place).is_some() {
                 self.append_tombstone(&offset_record::key(place), now)?;
             }
@@ -331,20 +336,16 @@ impl Groups {
         topic: &str,
         partition: u32,
     ) -> Option<CommittedOffset> {
-        let commit = self.committed.get(Place {
-            group: group.as_bytes(),
-            topic,
-            partition,
-        })?;
-        Some(as_committed(commit))
+        let place = Place::new(group.as_bytes(), topic, partition);
+        self.committed.get(place).map(as_committed)
     }
 
     /// Everything that a group has committed.
     pub(in crate::broker) fn committed_offsets(&self, group: &str) -> CommittedOffsets {
         let mut topics = CommittedOffsets::new();
-        for (topic, partition, commit) in self.committed.of_group(group.as_bytes()) {
-            let of_topic = topics.entry(topic.to_owned()).or_default();
-            of_topic.insert(partition, as_committed(commit));
+        for (place, commit) in self.committed.of_group(group.as_bytes()) {
+            let of_topic = topics.entry(place.topic.to_owned()).or_default();
+            of_topic.insert(place.partition, as_committed(commit));
         }
         topics
     }

@@ -11,7 +11,6 @@
 pub(super) mod classic;
 pub(super) mod committed;
 pub(super) mod configs;
-pub(super) mod deletions;
 pub(super) mod events;
 pub(super) mod heartbeat;
 mod line;
@@ -30,7 +29,7 @@ use slab::Slab;
 use crate::api::share::REPLAY_GROUP_SUFFIX;
 use crate::api::{CommitAnswer, ConnectionId, ErrorCode, RequestError, counted, quoted};
 use committed::Committed;
-use committed::offset_record::Place;
+use committed::offset_record::{OffsetKey, Place};
 use configs::GroupConfigs;
 use line::rebalance::Underway;
 use ownership::Ownership;
@@ -102,11 +101,7 @@ impl Subscription {
 
     /// One of its partitions, as committed offsets name it.
     pub(super) fn place(&self, partition: u32) -> Place<'_> {
-        Place {
-            group: &self.group,
-            topic: &self.topic,
-            partition,
-        }
+        Place::new(&self.group, &self.topic, partition)
     }
 }
 
@@ -140,6 +135,14 @@ pub(super) enum Leave {
     TimedOut,
 }
 
+/// The groups and offsets that the current request deletes. Empty between requests.
+#[derive(Debug, Default)]
+pub(super) struct Deletions {
+    pub(super) groups: BTreeSet<Box<[u8]>>,
+    /// Includes the committed offsets of `groups`.
+    pub(super) offsets: BTreeSet<OffsetKey>,
+}
+
 /// All groups.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
@@ -165,7 +168,7 @@ pub(super) struct Groups {
     pub(super) configs: configs::GroupConfigs,
     /// Group metadata that is not stored yet.
     pub(super) backlog: metadata::Backlog,
-    pub(super) deletions: deletions::Deletions,
+    pub(super) deletions: Deletions,
     /// Of the members of CONSUME.
     events: events::Events,
     /// Members that can go on from the next turn on.

@@ -29,8 +29,7 @@ impl Size {
     }
 
     pub(super) fn of_offset(place: Place<'_>, commit: &Commit) -> Self {
-        let text =
-            place.group.len() + place.topic.len() + commit.metadata.as_deref().map_or(0, str::len);
+        let text = place.group.len() + place.topic.len() + commit.metadata_bytes();
         Self {
             record: ENTRY_BYTES + text,
             memory: 700 + text,

@@ -18,11 +18,11 @@ use crate::api::{
     ConnectionId, Now, PartitionKey, RequestError, TxnDescription, TxnError, TxnMetrics, TxnState,
     quoted,
 };
-use crate::broker::groups::committed::offset_record::{Commit, Place};
+use crate::broker::groups::committed::offset_record::{Commit, OffsetKey, Place};
 use crate::clock::{Warnings, earliest};
 use crate::record::TxnOutcome;
 use limits::id_memory;
-use transaction::{OffsetKey, Size, Staged};
+use transaction::{Size, Staged};
 
 pub(in crate::broker) use requests::generated_id;
 pub(in crate::broker) use transaction::{Decision, Transaction};
@@ -409,9 +409,8 @@ impl Transactions {
         now: Now,
     ) -> Result<(), RequestError> {
         let key = OffsetKey::new(place);
-        let metadata = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
         let old = self.get(id).and_then(|txn| txn.offsets.get(&key));
-        if old.is_none_or(|old| metadata(&old.commit) < metadata(&commit)) {
+        if old.is_none_or(|old| old.commit.metadata_bytes() < commit.metadata_bytes()) {
             self.reserve(id, Size::of_offset(place, &commit), now)?;
         }
         self.staged

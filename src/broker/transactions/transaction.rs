@@ -13,37 +13,11 @@ use std::time::Duration;
 
 use crate::api::word::{escape, unescape};
 use crate::api::{ConnectionId, RequestError, TxnError, TxnState};
-use crate::broker::groups::committed::offset_record::{self, Commit, Place};
+use crate::broker::groups::committed::offset_record::{self, Commit, OffsetKey, Place};
 use crate::record::{ProducerEpoch, TxnOutcome};
 
 /// The last epoch that a producer gets. The next one is reserved for the marker that fences it.
 const EPOCH_MAX: i16 = i16::MAX - 1;
-
-/// An owned [`Place`].
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(in crate::broker) struct OffsetKey {
-    group: Rc<[u8]>,
-    topic: Rc<str>,
-    partition: u32,
-}
-
-impl OffsetKey {
-    pub(super) fn new(place: Place<'_>) -> Self {
-        Self {
-            group: place.group.into(),
-            topic: place.topic.into(),
-            partition: place.partition,
-        }
-    }
-
-    pub(in crate::broker) fn place(&self) -> Place<'_> {
-        Place {
-            group: &self.group,
-            topic: &self.topic,
-            partition: self.partition,
-        }
-    }
-}
 
 /// An offset that is committed if its transaction is.
 #[derive(Debug, PartialEq, Eq)]
@@ -272,11 +246,7 @@ impl Transaction {
                 b"offset" => {
                     let group = unescape(words.next()?)?;
                     let topic: String = parse(words)?;
-                    let key = OffsetKey::new(Place {
-                        group: &group,
-                        topic: &topic,
-                        partition: parse(words)?,
-                    });
+                    let key = OffsetKey::new(Place::new(&group, &topic, parse(words)?));
                     let commit = offset_record::parse_value(&unescape(words.next()?)?)?;
                     txn.offsets.insert(
                         key,

@@ -178,9 +178,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let mut end = 0;
         for (_, partition) in &new {
             let (key, value) = (partition.record_key(0), partition.record_value([]));
-            end = self
-                .store
-                .append_state(OFFSETS, &key, Some(value.as_bytes()), now)?;
+            end = self.append_value(&key, &value, now)?;
         }
         self.store.sync_state(OFFSETS, end, now)?;
         for (key, partition) in new {
@@ -278,10 +276,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let budget = Budget::new(work::PHASE / 4);
         for id in self.groups.shares.take_dirty() {
             if let Some((key, value)) = self.groups.shares.next_record(id, budget) {
-                drop(
-                    self.store
-                        .append_state(OFFSETS, &key, Some(value.as_bytes()), now),
-                );
+                drop(self.append_value(&key, &value, now));
             }
         }
         true

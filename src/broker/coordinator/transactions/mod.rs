@@ -162,11 +162,7 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         let (_, partition) = self.store.find_partition(target)?;
         let topic = &String::from_utf8_lossy(target.topic);
-        let place = Place {
-            group,
-            topic,
-            partition,
-        };
+        let place = Place::new(group, topic, partition);
         let commit = as_commit(offset);
         self.groups.committed.check(place, &commit)?;
         self.transactions.stage(id, place, commit, now)

@@ -60,11 +60,7 @@ impl Forgotten {
             match entries.pop_first() {
                 Some((partition, entry)) if entry.commit.is_some() => {
                     work::charge(work::CALL / 2);
-                    taken.push(offset_record::key(Place {
-                        group,
-                        topic,
-                        partition,
-                    }));
+                    taken.push(offset_record::key(Place::new(group, topic, partition)));
                 }
                 Some(_) => {}
                 None => drop(groups.pop()),

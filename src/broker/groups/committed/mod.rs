@@ -15,7 +15,7 @@ use std::rc::Rc;
 use super::topic_index::TopicIndex;
 use crate::api::{ErrorCode, RequestError, counted, quoted};
 use forgotten::Forgotten;
-use offset_record::{Commit, Place};
+use offset_record::{Commit, OffsetKey, Place};
 
 /// Committed offsets of all groups together, at most: they are in memory.
 const COMMITS_MAX: usize = 1_000_000;
@@ -33,19 +33,14 @@ const METADATA_TOTAL_MAX: usize = 256 * 1024 * 1024;
 #[derive(Debug)]
 pub(in crate::broker) struct Pending {
     /// Group, topic and partition; `None` once they are forgotten.
-    place: Option<(Rc<[u8]>, Rc<str>, u32)>,
+    place: Option<OffsetKey>,
     pub(in crate::broker) commit: Commit,
 }
 
 impl Pending {
     /// Where it belongs; `None` once that is forgotten.
     pub(in crate::broker) fn place(&self) -> Option<Place<'_>> {
-        let (group, topic, partition) = self.place.as_ref()?;
-        Some(Place {
-            group,
-            topic,
-            partition: *partition,
-        })
+        self.place.as_ref().map(OffsetKey::place)
     }
 }
 
@@ -94,14 +89,17 @@ impl Committed {
     pub(in crate::broker) fn of_group(
         &self,
         group: &[u8],
-    ) -> impl Iterator<Item = (&str, u32, &Commit)> {
-        let topics = self.groups.get(group).into_iter();
-        let topics = topics.flat_map(|offsets| &offsets.topics);
-        topics.flat_map(|(topic, partitions)| {
-            let entries = partitions.iter();
-            entries.filter_map(|(&partition, entry)| {
-                let commit = entry.commit.as_ref()?;
-                Some((&**topic, partition, commit))
+    ) -> impl Iterator<Item = (Place<'_>, &Commit)> {
+        self.entries_of(group)
+            .filter_map(|(place, entry)| Some((place, entry.commit.as_ref()?)))
+    }
+
+    fn entries_of(&self, group: &[u8]) -> impl Iterator<Item = (Place<'_>, &Entry)> {
+        let found = self.groups.get_key_value(group).into_iter();
+        found.flat_map(|(group, offsets)| {
+            offsets.topics.iter().flat_map(move |(topic, entries)| {
+                let entries = entries.iter();
+                entries.map(move |(&number, entry)| (Place::new(group, topic, number), entry))
             })
         })
     }
@@ -150,7 +148,7 @@ impl Committed {
     /// The same for a commit that passed [`Self::check`] earlier and can no longer be refused.
     pub(in crate::broker) fn commit_checked(&mut self, place: Place<'_>, commit: Commit) {
         let next = self.pending.len();
-        let (group, topic, entry) = self.entry_or_new(place);
+        let (key, entry) = self.entry_or_new(place);
         let at = *entry.pending.get_or_insert(next);
         if let Some(before) = self.pending.get_mut(at) {
             before.commit = commit;
@@ -158,7 +156,7 @@ impl Committed {
             // For the flush that writes it.
             crate::work::charge(crate::work::CALL);
             self.pending.push(Pending {
-                place: Some((group, topic, place.partition)),
+                place: Some(key),
                 commit,
             });
         }
@@ -170,8 +168,7 @@ impl Committed {
         place: Place<'_>,
         commit: &Commit,
     ) -> Result<(), RequestError> {
-        let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
-        let metadata = length(commit);
+        let metadata = commit.metadata_bytes();
         if metadata > METADATA_BYTES_MAX {
             return Err(refusal(format!(
                 "the metadata of a committed offset has {}; at most {METADATA_BYTES_MAX} are kept",
@@ -179,7 +176,7 @@ impl Committed {
             )));
         }
         if self.metadata_bytes + metadata > METADATA_TOTAL_MAX
-            && metadata > self.get(place).map_or(0, length)
+            && metadata > self.get(place).map_or(0, Commit::metadata_bytes)
         {
             return Err(refusal(format!(
                 "the metadata of all committed offsets has {METADATA_TOTAL_MAX} bytes already; commit without metadata"
@@ -231,13 +228,12 @@ impl Committed {
 
     /// Puts an offset in force that the disk has, whatever the limits.
     pub(in crate::broker) fn set(&mut self, place: Place<'_>, commit: Commit, at_ms: i64) {
-        let length = |commit: &Commit| commit.metadata.as_deref().map_or(0, str::len);
-        let added = length(&commit);
+        let added = commit.metadata_bytes();
         let (.., entry) = self.entry_or_new(place);
         entry.committed_ms = at_ms;
         let before = entry.commit.replace(commit);
         self.metadata_bytes += added;
-        self.metadata_bytes -= before.as_ref().map_or(0, length);
+        self.metadata_bytes -= before.as_ref().map_or(0, Commit::metadata_bytes);
         if let Some(offsets) = self.groups.get_mut(place.group) {
             offsets.used_ms = offsets.used_ms.max(at_ms);
             offsets.noted_ms = offsets.noted_ms.max(at_ms);
@@ -250,30 +246,17 @@ impl Committed {
     /// writes that; one without a log is forgotten.
     pub(in crate::broker) fn compare(&mut self, end_of: impl Fn(&str, u32) -> Option<i64>) {
         let mut wrong = Vec::new();
-        for (group, offsets) in &self.groups {
-            for (topic, partitions) in &offsets.topics {
-                for (&partition, entry) in partitions {
-                    let end = end_of(topic, partition);
-                    let offset = entry
-                        .commit
-                        .as_ref()
-                        .filter(|commit| !commit.is_ahead)
-                        .map(|commit| commit.offset);
-                    if end.is_none_or(|end| offset.is_some_and(|offset| offset > end)) {
-                        wrong.push((Rc::clone(group), Rc::clone(topic), partition, end));
-                    }
-                }
+        for (place, entry) in self.groups.keys().flat_map(|group| self.entries_of(group)) {
+            let end = end_of(place.topic, place.partition);
+            let commit = entry.commit.as_ref().filter(|commit| !commit.is_ahead);
+            if end.is_none_or(|end| commit.is_some_and(|commit| commit.offset > end)) {
+                wrong.push((OffsetKey::new(place), end));
             }
         }
-        for (group, topic, partition, end) in wrong {
-            let place = Place {
-                group: &group,
-                topic: &topic,
-                partition,
-            };
+        for (key, end) in wrong {
             match end {
-                Some(end) => self.set_lost(place, end),
-                None => self.forget(place),
+                Some(end) => self.set_lost(key.place(), end),
+                None => self.forget(key.place()),
             }
         }
     }
@@ -309,24 +292,9 @@ impl Committed {
 
     /// Forgets all offsets of a group, on the disk as well.
     pub(in crate::broker) fn forget_group(&mut self, group: &[u8]) {
-        let offsets = self.groups.get(group);
-        let topics = offsets.map(|offsets| offsets.topics.keys().cloned().collect::<Vec<_>>());
-        for topic in topics.into_iter().flatten() {
-            self.forget_pair(group, &topic);
-        }
-    }
-
-    fn forget_pair(&mut self, group: &[u8], topic: &str) {
-        let offsets = self.groups.get(group);
-        let partitions = offsets.and_then(|offsets| offsets.topics.get(topic));
-        let partitions = partitions.map(|partitions| partitions.keys().copied().collect());
-        let partitions: Vec<u32> = partitions.unwrap_or_default();
-        for partition in partitions {
-            self.forget(Place {
-                group,
-                topic,
-                partition,
-            });
+        let places = self.entries_of(group).map(|(place, _)| place);
+        for key in places.map(OffsetKey::new).collect::<Vec<_>>() {
+            self.forget(key.place());
         }
     }
 
@@ -362,7 +330,7 @@ impl Committed {
     }
 
     /// A partition's entry, and the names of its group and topic as the table has them.
-    fn entry_or_new(&mut self, place: Place<'_>) -> (Rc<[u8]>, Rc<str>, &mut Entry) {
+    fn entry_or_new(&mut self, place: Place<'_>) -> (OffsetKey, &mut Entry) {
         let known = self.groups.get_key_value(place.group);
         let group = known.map_or_else(|| place.group.into(), |(group, _)| Rc::clone(group));
         let offsets = self.groups.entry(Rc::clone(&group));
@@ -379,11 +347,17 @@ impl Committed {
             self.by_topic.insert(&topic, &group);
             BTreeMap::new()
         });
-        let entry = partitions.entry(place.partition).or_insert_with(|| {
+        let partition = place.partition;
+        let entry = partitions.entry(partition).or_insert_with(|| {
             self.entries += 1;
             Entry::default()
         });
-        (group, topic, entry)
+        let key = OffsetKey {
+            group,
+            topic,
+            partition,
+        };
+        (key, entry)
     }
 
     /// Takes an offset out of the table, and its topic and group where it was their last.
@@ -406,8 +380,7 @@ impl Committed {
         if offsets.topics.is_empty() {
             self.groups.remove(place.group);
         }
-        let metadata = entry.commit.and_then(|commit| commit.metadata);
-        self.metadata_bytes -= metadata.map_or(0, |metadata| metadata.len());
+        self.metadata_bytes -= entry.commit.as_ref().map_or(0, Commit::metadata_bytes);
         let pending = entry.pending.and_then(|at| self.pending.get_mut(at));
         if let Some(pending) = pending {
             pending.place = None;
@@ -433,11 +406,7 @@ impl Committed {
                 let first_partition = if is_first { from.partition } else { 0 };
                 let entries = partitions.range(first_partition..);
                 entries.filter_map(move |(&partition, entry)| {
-                    let place = Place {
-                        group,
-                        topic,
-                        partition,
-                    };
+                    let place = Place::new(group, topic, partition);
                     Some((place, entry.commit.as_ref()?.offset))
                 })
             })
@@ -463,20 +432,10 @@ impl Committed {
         &self,
         group: &[u8],
         is_old: impl Fn(i64) -> bool,
-    ) -> Vec<(Rc<str>, u32)> {
-        let mut found = Vec::new();
-        for (topic, entries) in self
-            .groups
-            .get(group)
-            .into_iter()
-            .flat_map(|offsets| &offsets.topics)
-        {
-            let old = entries
-                .iter()
-                .filter(|(_, entry)| entry.pending.is_none() && is_old(entry.committed_ms));
-            found.extend(old.map(|(&partition, _)| (Rc::clone(topic), partition)));
-        }
-        found
+    ) -> impl Iterator<Item = Place<'_>> {
+        self.entries_of(group)
+            .filter(move |(_, entry)| entry.pending.is_none() && is_old(entry.committed_ms))
+            .map(|(place, _)| place)
     }
 
     /// A topic has new partitions. The groups that have offsets in it begin at their first records, whatever their members ask for: those may be away while
@@ -484,11 +443,7 @@ impl Committed {
     pub(in crate::broker) fn begin_partitions(&mut self, topic: &str, partitions: Range<u32>) {
         for group in self.by_topic.groups_in(topic) {
             for partition in partitions.clone() {
-                let place = Place {
-                    group: &group,
-                    topic,
-                    partition,
-                };
+                let place = Place::new(&group, topic, partition);
                 if self.latest(place).is_some() {
                     continue;
                 }
@@ -513,10 +468,8 @@ impl Committed {
             self.pairs -= 1;
             self.entries -= entries.len();
             if self.metadata_bytes > 0 {
-                let metadata = entries
-                    .values()
-                    .filter_map(|entry| entry.commit.as_ref()?.metadata.as_deref());
-                self.metadata_bytes -= metadata.map(str::len).sum::<usize>();
+                let commits = entries.values().filter_map(|entry| entry.commit.as_ref());
+                self.metadata_bytes -= commits.map(Commit::metadata_bytes).sum::<usize>();
             }
             deleted.push((group, entries));
             if offsets.get().topics.is_empty() {
@@ -524,7 +477,7 @@ impl Committed {
             }
         }
         for pending in &mut self.pending {
-            pending.place.take_if(|(_, name, _)| **name == *topic);
+            pending.place.take_if(|key| *key.topic == *topic);
         }
         self.forgotten.insert_topic(topic, deleted);
     }
@@ -557,21 +510,12 @@ impl Committed {
         &self,
         group: &[u8],
         accepts: impl Fn(&str) -> bool,
-    ) -> Option<(Rc<str>, u32, Commit)> {
-        let (topic, partition, entry) = self
-            .groups
-            .get(group)?
-            .topics
-            .iter()
-            .filter(|(topic, _)| accepts(topic))
-            .flat_map(|(topic, entries)| {
-                entries
-                    .iter()
-                    .map(move |(&number, entry)| (topic, number, entry))
-            })
-            .filter(|(.., entry)| entry.pending.is_none())
-            .min_by_key(|(.., entry)| std::cmp::Reverse(entry.committed_ms))?;
-        Some((Rc::clone(topic), partition, entry.commit.clone()?))
+    ) -> Option<(OffsetKey, Commit)> {
+        let (place, entry) = self
+            .entries_of(group)
+            .filter(|(place, entry)| entry.pending.is_none() && accepts(place.topic))
+            .min_by_key(|(_, entry)| std::cmp::Reverse(entry.committed_ms))?;
+        Some((OffsetKey::new(place), entry.commit.clone()?))
     }
 
     /// Forgets the groups that nobody used for `retention_ms`, but for those that are known otherwise. `age_ms` gives the age of a time. Returns their names.

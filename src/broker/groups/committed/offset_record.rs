@@ -7,6 +7,7 @@
 //! - `metadata=<text>`: the client's note, up to the end of the value.
 
 use std::borrow::Cow;
+use std::rc::Rc;
 
 use crate::api::word::{escape, unescape};
 
@@ -27,6 +28,38 @@ pub(in crate::broker) struct Place<'a> {
     pub(in crate::broker) group: &'a [u8],
     pub(in crate::broker) topic: &'a str,
     pub(in crate::broker) partition: u32,
+}
+
+impl<'a> Place<'a> {
+    pub(in crate::broker) fn new(group: &'a [u8], topic: &'a str, partition: u32) -> Self {
+        Self {
+            group,
+            topic,
+            partition,
+        }
+    }
+}
+
+/// An owned [`Place`].
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::broker) struct OffsetKey {
+    pub(super) group: Rc<[u8]>,
+    pub(super) topic: Rc<str>,
+    pub(super) partition: u32,
+}
+
+impl OffsetKey {
+    pub(in crate::broker) fn new(place: Place<'_>) -> Self {
+        Self {
+            group: place.group.into(),
+            topic: place.topic.into(),
+            partition: place.partition,
+        }
+    }
+
+    pub(in crate::broker) fn place(&self) -> Place<'_> {
+        Place::new(&self.group, &self.topic, self.partition)
+    }
 }
 
 /// A committed offset.
@@ -52,6 +85,10 @@ impl Commit {
             ..Self::default()
         }
     }
+
+    pub(in crate::broker) fn metadata_bytes(&self) -> usize {
+        self.metadata.as_deref().map_or(0, str::len)
+    }
 }
 
 /// The key of a partition's offset.
@@ -72,18 +109,13 @@ pub(in crate::broker) fn parse_key(key: &[u8]) -> Option<(Cow<'_, [u8]>, &str, u
 
 /// The value of an offset.
 pub(in crate::broker) fn value(commit: &Commit) -> String {
+    let sign = if commit.is_ahead { "+" } else { "" };
+    let metadata = commit.metadata.as_ref();
     let parts = [
-        Some(format!(
-            "{}{}",
-            if commit.is_ahead { "+" } else { "" },
-            commit.offset
-        )),
+        Some(format!("{sign}{}", commit.offset)),
         commit.lost.map(|lost| format!("lost={lost}")),
         commit.leader_epoch.map(|epoch| format!("epoch={epoch}")),
-        commit
-            .metadata
-            .as_ref()
-            .map(|text| format!("metadata={text}")),
+        metadata.map(|text| format!("metadata={text}")),
     ];
     parts.into_iter().flatten().collect::<Vec<_>>().join(" ")
 }
@@ -121,11 +153,7 @@ mod tests {
     use super::*;
 
     fn place(group: &[u8]) -> Place<'_> {
-        Place {
-            group,
-            topic: "orders",
-            partition: 7,
-        }
+        Place::new(group, "orders", 7)
     }
 
     #[test]

@@ -49,7 +49,7 @@ fn a_commit_is_in_force_once_it_was_written() {
     assert_eq!(committed.latest(PLACE), Some(6));
     assert_eq!(committed.used_ms(PLACE.group), Some(10));
     let all: Vec<_> = committed.of_group(PLACE.group).collect();
-    assert_eq!(all, [("orders", 1, &noted(6))]);
+    assert_eq!(all, [(PLACE, &noted(6))]);
 }
 
 #[test]
