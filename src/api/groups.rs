@@ -277,9 +277,10 @@ pub enum GroupFault {
 }
 
 /// Where a group stands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum GroupState {
     /// No members; offsets may be committed.
+    #[default]
     Empty,
     /// Members are joining.
     Joining,

@@ -22,7 +22,7 @@ use crate::storage::data_dir::TopicUuid;
 pub(super) type Answers = Vec<(ConnectionId, MemberAnswer)>;
 
 /// A group.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Group {
     pub(super) name: Rc<str>,
     pub(super) state: GroupState,
@@ -45,29 +45,18 @@ pub(super) struct Group {
     /// The memory of `owners`.
     pub(super) owners_bytes: usize,
     pub(super) stored: Stored,
-    /// Until [`super::Classic`] collects them.
+    /// These two wait until [`super::Classic`] collects them, at the end of each request.
     pub(super) events: events::Events,
+    pub(super) answers: Answers,
 }
 
 impl Group {
     pub(super) fn new(name: &str, kind: &str, mono: Duration) -> Self {
         Self {
-            state: GroupState::Empty,
-            generation: 0,
-            kind: kind.into(),
-            protocol: "".into(),
-            leader: "".into(),
-            members: Members::default(),
-            joining_until: None,
-            delayed_until: None,
-            counted: 0,
-            counted_bytes: 0,
             name: name.into(),
+            kind: kind.into(),
             empty_since: mono,
-            owners: BTreeMap::new(),
-            owners_bytes: 0,
-            stored: Stored::default(),
-            events: events::Events::default(),
+            ..Self::default()
         }
     }
 
@@ -125,13 +114,18 @@ impl Group {
     }
 
     /// Takes a member out; a request of its that is parked is answered.
-    pub(super) fn remove(&mut self, id: &str, reason: &str, answers: &mut Answers) {
+    pub(super) fn remove(&mut self, id: &str, reason: &str) {
         let Some(member) = self.members.take(id) else {
             return;
         };
         self.events
             .left(self.name.as_bytes(), id, &member.host, reason);
-        refuse(id, member.parked, GroupFault::UnknownMember, answers);
+        refuse(
+            id,
+            member.parked,
+            GroupFault::UnknownMember,
+            &mut self.answers,
+        );
     }
 
     /// Nobody waits for the answer to a parked request any more. A member that was
@@ -149,12 +143,10 @@ impl Group {
             return false;
         };
         if member.is_new || member.is_joining() && member.instance.is_none() {
+            let reason = "it disconnected or lost its permission while it was joining";
+            self.remove(id, reason);
             // Its request needs no response.
-            self.remove(
-                id,
-                "it disconnected or lost its permission while it was joining",
-                &mut Vec::new(),
-            );
+            self.answers.clear();
             return true;
         }
         self.members.update(id, |member| {
@@ -165,7 +157,7 @@ impl Group {
     }
 
     /// Everybody is to join again.
-    pub(super) fn begin_joining(&mut self, reason: &str, mono: Duration, answers: &mut Answers) {
+    pub(super) fn begin_joining(&mut self, reason: &str, mono: Duration) {
         events::rebalancing(self.name.as_bytes(), self.members.len(), reason);
         self.members.update_all(|id, member| {
             member.has_synced = false;
@@ -174,7 +166,12 @@ impl Group {
                 member.assignment = Rc::from([]);
             }
             if let Some(Parked::Sync(_)) = member.parked {
-                refuse(id, member.parked.take(), GroupFault::Rebalancing, answers);
+                refuse(
+                    id,
+                    member.parked.take(),
+                    GroupFault::Rebalancing,
+                    &mut self.answers,
+                );
                 member.renew(mono);
             }
         });
@@ -188,12 +185,7 @@ impl Group {
     }
 
     /// Begins the next generation where everybody has joined, or where those who have not are waited for no longer.
-    pub(super) fn complete_joining(
-        &mut self,
-        is_over: bool,
-        mono: Duration,
-        answers: &mut Answers,
-    ) {
+    pub(super) fn complete_joining(&mut self, is_over: bool, mono: Duration) {
         if self.state != GroupState::Joining {
             return;
         }
@@ -206,11 +198,7 @@ impl Group {
         // One with an instance name keeps its place until its session is over.
         let is_late = |member: &Member| !member.is_joining() && member.instance.is_none();
         for id in self.members.ids(is_late) {
-            self.remove(
-                &id,
-                "it did not rejoin within the rebalance timeout",
-                answers,
-            );
+            self.remove(&id, "it did not rejoin within the rebalance timeout");
         }
         if self.members.is_empty() {
             self.state = GroupState::Empty;
@@ -244,7 +232,8 @@ impl Group {
             let joined = self.joined(&id);
             self.members.update(&id, |member| {
                 if let Some(Parked::Join(connection)) = member.parked.take() {
-                    answers.push((connection, MemberAnswer::Joined(Ok(joined))));
+                    self.answers
+                        .push((connection, MemberAnswer::Joined(Ok(joined))));
                 }
                 member.is_new = false;
                 member.renew(mono);
@@ -291,7 +280,7 @@ impl Group {
     }
 
     /// Removes the members whose session timed out or that did not sync in time. Returns whether there were any.
-    pub(super) fn expire(&mut self, mono: Duration, answers: &mut Answers) -> bool {
+    pub(super) fn expire(&mut self, mono: Duration) -> bool {
         let mut lost = self.members.expired(mono);
         lost.retain(|id| !self.members.remove_pending(id));
         let mut reason = "its session timed out";
@@ -303,7 +292,7 @@ impl Group {
             reason = "it did not sync within the rebalance timeout";
         }
         for id in &lost {
-            self.remove(id, reason, answers);
+            self.remove(id, reason);
         }
         !lost.is_empty()
     }

@@ -25,14 +25,6 @@ const INDEX_BYTES: usize = 700;
 /// Estimated overhead of a group, mostly the first nodes of its trees.
 const GROUP_BYTES: usize = 3500;
 
-/// How the join of a member is to go on.
-enum Next {
-    /// It is parked until the others have joined, too.
-    Park,
-    /// Nothing has changed: it gets the generation that stands.
-    Tell,
-}
-
 impl Classic {
     /// A client joins a group. `None`: the answer comes through [`Classic::take_answers`].
     pub(in crate::broker) fn join(
@@ -41,18 +33,9 @@ impl Classic {
         join: &Join<'_>,
         mono: Duration,
     ) -> Option<Result<Joined, JoinRefusal>> {
-        let result = match check_join(join).and_then(|()| self.check_join_room(join)) {
-            Ok(()) => self.admit(connection, join, mono),
-            Err(fault) => Err((fault, None)),
-        };
+        let result = self.admit(connection, join, mono);
         self.schedule(join.group);
-        match result {
-            Ok(joined) => joined.map(Ok),
-            Err((fault, id)) => Some(Err(JoinRefusal {
-                fault,
-                member: id.unwrap_or_else(|| join.member.into()),
-            })),
-        }
+        result.transpose()
     }
 
     /// The joined generation, or `None` where the request is parked.
@@ -61,8 +44,13 @@ impl Classic {
         connection: ConnectionId,
         join: &Join<'_>,
         mono: Duration,
-    ) -> Result<Option<Joined>, (GroupFault, Option<Rc<str>>)> {
-        let refused = |fault| (fault, None);
+    ) -> Result<Option<Joined>, JoinRefusal> {
+        let refused = |fault| JoinRefusal {
+            fault,
+            member: join.member.into(),
+        };
+        check_join(join).map_err(refused)?;
+        self.check_join_room(join).map_err(refused)?;
         if !self.groups.contains_key(join.group) {
             if !join.member.is_empty() {
                 return Err(refused(GroupFault::UnknownMember));
@@ -78,50 +66,41 @@ impl Classic {
         if !group.supports(join.kind, &join.protocols) {
             return Err(refused(GroupFault::InconsistentProtocol));
         }
-        let (id, next) = if join.member.is_empty() {
-            let static_id = join
-                .instance
-                .and_then(|instance| group.members.of_instance(instance));
-            if let Some(before) = static_id {
-                let skip = group.replace(&before, &new_id, join, mono, &mut self.answers);
-                if let Some(joined) = skip {
-                    return Ok(Some(joined));
-                }
-                (new_id, Next::Park)
-            } else if is_full {
-                return Err(refused(GroupFault::Full));
-            } else if join.asks_for_id && join.instance.is_none() {
-                let until = mono.saturating_add(join.session);
-                group.members.add_pending(Rc::clone(&new_id), until);
-                return Err((GroupFault::IdRequired, Some(new_id)));
-            } else {
-                group.delay(mono.saturating_add(self.initial_delay));
-                group.add(&new_id, self.ids, join, mono, &mut self.answers);
-                (new_id, Next::Park)
-            }
-        } else if group.members.remove_pending(join.member) {
+        let delayed_until = mono.saturating_add(self.initial_delay);
+        let (id, current) = if group.members.remove_pending(join.member) {
             let id: Rc<str> = join.member.into();
-            group.delay(mono.saturating_add(self.initial_delay));
-            group.add(&id, self.ids, join, mono, &mut self.answers);
-            (id, Next::Park)
-        } else {
+            group.add(&id, self.ids, join, mono, delayed_until);
+            (id, None)
+        } else if !join.member.is_empty() {
             let id = group.resolve(join.member, join.instance).map_err(refused)?;
-            let next = group.join_again(&id, join, mono, &mut self.answers);
-            (id, next)
+            let current = group.join_again(&id, join, mono);
+            (id, current)
+        } else if let Some(before) = join.instance.and_then(|id| group.members.of_instance(id)) {
+            let current = group.replace(&before, &new_id, join, mono);
+            (new_id, current)
+        } else if is_full {
+            return Err(refused(GroupFault::Full));
+        } else if join.asks_for_id && join.instance.is_none() {
+            let until = mono.saturating_add(join.session);
+            group.members.add_pending(Rc::clone(&new_id), until);
+            return Err(JoinRefusal {
+                fault: GroupFault::IdRequired,
+                member: new_id,
+            });
+        } else {
+            group.add(&new_id, self.ids, join, mono, delayed_until);
+            (new_id, None)
         };
-        match next {
-            Next::Tell => Ok(Some(group.joined(&id))),
-            Next::Park => {
-                group.members.update(&id, |member| {
-                    // A client that lost its connection may ask again before the first one is seen to be gone.
-                    let earlier = member.parked.replace(Parked::Join(connection));
-                    refuse(&id, earlier, GroupFault::UnknownMember, &mut self.answers);
-                });
-                self.parked.insert(connection, (Rc::clone(&group.name), id));
-                group.complete_joining(false, mono, &mut self.answers);
-                Ok(None)
-            }
+        if current.is_none() {
+            group.members.update(&id, |member| {
+                // A client that lost its connection may ask again before the first one is seen to be gone.
+                let earlier = member.parked.replace(Parked::Join(connection));
+                refuse(&id, earlier, GroupFault::UnknownMember, &mut group.answers);
+            });
+            self.parked.insert(connection, (Rc::clone(&group.name), id));
+            group.complete_joining(false, mono);
         }
+        Ok(current)
     }
 
     /// A member id that was never used before.
@@ -171,7 +150,7 @@ impl Classic {
         group.members.update(&id, |member| {
             member.has_synced = true;
             let earlier = member.parked.replace(Parked::Sync(connection));
-            refuse(&id, earlier, GroupFault::Rebalancing, &mut self.answers);
+            refuse(&id, earlier, GroupFault::Rebalancing, &mut group.answers);
         });
         self.parked.insert(connection, (Rc::clone(&group.name), id));
         if *group.leader == *membership.member {
@@ -183,7 +162,8 @@ impl Classic {
                     member.parked = None;
                     member.renew(mono);
                     let share = Rc::clone(&member.assignment);
-                    self.answers
+                    group
+                        .answers
                         .push((connection, MemberAnswer::Synced(Ok(share))));
                 }
             });
@@ -243,70 +223,50 @@ fn check_join(join: &Join<'_>) -> Result<(), GroupFault> {
 }
 
 impl Group {
-    /// Starts or extends the wait of an empty group for its first members.
-    fn delay(&mut self, until: Duration) {
-        if self.state == GroupState::Empty || self.delayed_until.is_some() {
-            self.delayed_until = Some(until);
-        }
-    }
-
-    /// Adds a member; the others are to join again.
+    /// Adds a member; the others must rejoin. A group that was empty waits for more members until `delayed_until`.
     fn add(
         &mut self,
         id: &Rc<str>,
         number: u64,
         join: &Join<'_>,
         mono: Duration,
-        answers: &mut super::group::Answers,
+        delayed_until: Duration,
     ) {
+        if self.state == GroupState::Empty || self.delayed_until.is_some() {
+            self.delayed_until = Some(delayed_until);
+        }
         if self.members.is_empty() {
             self.kind = join.kind.into();
         }
         let mut member = Member {
             number,
             instance: join.instance.map(Rc::from),
-            client: join.client.into(),
-            host: join.host.into(),
-            session: join.session,
-            rebalance: join.rebalance,
-            protocols: Vec::new(),
-            assignment: Rc::from([]),
-            expires: Duration::ZERO,
-            parked: None,
             is_new: true,
-            has_synced: false,
+            ..Member::default()
         };
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
         self.events.joined(self.name.as_bytes(), id, join.host);
         if self.state != GroupState::Joining {
-            self.begin_joining("a member joined", mono, answers);
+            self.begin_joining("a member joined", mono);
         }
     }
 
     /// A member joins again. Where the generation stands and nothing is new, it is told that generation.
-    fn join_again(
-        &mut self,
-        id: &Rc<str>,
-        join: &Join<'_>,
-        mono: Duration,
-        answers: &mut super::group::Answers,
-    ) -> Next {
+    fn join_again(&mut self, id: &Rc<str>, join: &Join<'_>, mono: Duration) -> Option<Joined> {
         let is_leader = *id == self.leader;
-        let Some(mut member) = self.members.take(id) else {
-            return Next::Park;
-        };
+        let mut member = self.members.take(id)?;
         let is_same = member.says(join);
         member.update(join, mono);
         self.members.insert(Rc::clone(id), member);
         match self.state {
-            GroupState::Stable if is_same && !is_leader => return Next::Tell,
-            GroupState::Assigning if is_same => return Next::Tell,
+            GroupState::Stable if is_same && !is_leader => return Some(self.joined(id)),
+            GroupState::Assigning if is_same => return Some(self.joined(id)),
             GroupState::Joining => {}
-            _ if is_same => self.begin_joining("the leader rejoined", mono, answers),
-            _ => self.begin_joining("a member changed its metadata", mono, answers),
+            _ if is_same => self.begin_joining("the leader rejoined", mono),
+            _ => self.begin_joining("a member changed its metadata", mono),
         }
-        Next::Park
+        None
     }
 
     /// A client with the instance name of a member takes that member's place, under a new id. Where the group is stable and shares as before,
@@ -317,10 +277,14 @@ impl Group {
         id: &Rc<str>,
         join: &Join<'_>,
         mono: Duration,
-        answers: &mut super::group::Answers,
     ) -> Option<Joined> {
         let mut member = self.members.take(before)?;
-        refuse(before, member.parked.take(), GroupFault::Fenced, answers);
+        refuse(
+            before,
+            member.parked.take(),
+            GroupFault::Fenced,
+            &mut self.answers,
+        );
         let names = member.protocols.iter().map(|(name, _)| &**name);
         let votes_as_before = names.eq(join.protocols.iter().map(|(name, _)| *name));
         self.rename_owner(&member.assignment, before, id);
@@ -353,7 +317,7 @@ impl Group {
             return Some(joined);
         }
         if self.state != GroupState::Joining {
-            self.begin_joining("a static member rejoined", mono, answers);
+            self.begin_joining("a static member rejoined", mono);
         }
         None
     }

@@ -20,7 +20,7 @@ pub(super) enum Parked {
 }
 
 /// A member.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Member {
     /// The order of joining; the first member is the leader.
     pub(super) number: u64,

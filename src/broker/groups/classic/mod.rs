@@ -45,7 +45,7 @@ pub(in crate::broker) struct Classic {
     /// When each group is to be looked at next.
     deadlines: Deadlines<Rc<str>>,
     /// Answers to parked requests.
-    answers: Vec<(ConnectionId, MemberAnswer)>,
+    answers: group::Answers,
     /// The group and member of each connection's parked request.
     parked: BTreeMap<ConnectionId, (Rc<str>, Rc<str>)>,
     /// Makes ids of members differ from those before a restart.
@@ -146,7 +146,7 @@ impl Classic {
                 .ok_or(GroupFault::UnknownMember)?;
             if !group.members.remove_pending(id) {
                 let id = group.resolve(id, instance)?;
-                group.remove(&id, "it sent LeaveGroup", &mut self.answers);
+                group.remove(&id, "it sent LeaveGroup");
                 has_left = true;
             }
             Ok(())
@@ -172,10 +172,10 @@ impl Classic {
     fn go_on(&mut self, name: &str, has_left: bool, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
             if has_left && matches!(group.state, GroupState::Assigning | GroupState::Stable) {
-                group.begin_joining("a member left", mono, &mut self.answers);
+                group.begin_joining("a member left", mono);
             }
             let is_over = group.joining_until.is_some_and(|until| until <= mono);
-            group.complete_joining(is_over, mono, &mut self.answers);
+            group.complete_joining(is_over, mono);
         }
         self.schedule(name);
     }
@@ -191,7 +191,7 @@ impl Classic {
         if let Some(name) = self.deadlines.pop_due(mono)
             && let Some(group) = self.groups.get_mut(&name)
         {
-            let has_left = group.expire(mono, &mut self.answers);
+            let has_left = group.expire(mono);
             self.go_on(&name, has_left, mono);
         }
         self.deadlines.first_due(mono).is_some()
@@ -212,6 +212,7 @@ impl Classic {
             None => self.deadlines.remove(&group.name),
         }
         self.events.append(&mut group.events);
+        self.answers.extend(std::mem::take(&mut group.answers));
         // An id that was given out costs as much as a member.
         let count = group.members.len() + group.members.pending_count();
         self.members += count;

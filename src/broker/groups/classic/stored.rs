@@ -42,7 +42,6 @@ impl MemberRecord {
         let session = Duration::from_millis(self.session_timeout_ms);
         let protocols = self.protocols.into_iter();
         Some(Member {
-            number: 0,
             instance: self.instance.map(Into::into),
             client: self.client.into(),
             host: self.host.into(),
@@ -53,9 +52,8 @@ impl MemberRecord {
                 .collect::<Option<_>>()?,
             assignment: decode(self.assignment)?,
             expires: mono.saturating_add(session),
-            parked: None,
-            is_new: false,
             has_synced: true,
+            ..Member::default()
         })
     }
 }
@@ -127,11 +125,7 @@ impl Classic {
             if record.stable && has_assignments && record.members == group.members.len() {
                 group.state = GroupState::Stable;
             } else if !group.members.is_empty() {
-                group.begin_joining(
-                    "the broker restarted during a rebalance",
-                    mono,
-                    &mut self.answers,
-                );
+                group.begin_joining("the broker restarted during a rebalance", mono);
             }
             group.stored.record = record;
             group.index_owners();
@@ -170,7 +164,7 @@ impl Classic {
     pub(in crate::broker) fn evict(&mut self, name: &str, reason: &str, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
             for id in group.members.ids(|_| true) {
-                group.remove(&id, reason, &mut self.answers);
+                group.remove(&id, reason);
             }
             self.go_on(name, true, mono);
         }
