@@ -108,6 +108,18 @@ impl From<HeartbeatFault> for Code {
     }
 }
 
+impl From<ShareFault> for Code {
+    fn from(fault: ShareFault) -> Self {
+        Self::Share(fault)
+    }
+}
+
+impl From<GroupFault> for Code {
+    fn from(fault: GroupFault) -> Self {
+        Self::Group(fault)
+    }
+}
+
 impl PartialEq<ErrorCode> for Code {
     fn eq(&self, code: &ErrorCode) -> bool {
         *self == Self::Api(*code)

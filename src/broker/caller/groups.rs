@@ -396,10 +396,7 @@ impl<F: Fs> Caller<'_, F> {
                 quoted(group.as_bytes()),
                 kind.name()
             );
-            return Err(RequestError::new(
-                Code::Group(GroupFault::UnknownGroup),
-                message,
-            ));
+            return Err(RequestError::new(GroupFault::UnknownGroup, message));
         }
         let mut details = broker.groups.heartbeat.details(group, summary);
         // The group itself notices a deleted topic only at the next heartbeat.

@@ -9,7 +9,7 @@ use super::Caller;
 use crate::api::share::{
     Ack, Jobs, PartitionId, Receipt, SessionKey, ShareFetch, ShareFetched, ShareProgress, Take,
 };
-use crate::api::{Code, ErrorCode, GroupFault, RequestError, Target, quoted};
+use crate::api::{ErrorCode, GroupFault, RequestError, Target, quoted};
 use crate::auth::Operation::{Create, Delete, Read, Write};
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::groups::share::PendingTake;
@@ -253,10 +253,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.view(Delete, resource)?;
         if broker.groups.as_share(group.as_bytes()).is_none() {
             let message = format!("there is no share group {}", quoted(group.as_bytes()));
-            return Err(RequestError::new(
-                Code::Group(GroupFault::UnknownGroup),
-                message,
-            ));
+            return Err(RequestError::new(GroupFault::UnknownGroup, message));
         }
         let mut allowed = Vec::new();
         let results = topics.iter().map(|&topic| {

@@ -103,8 +103,11 @@ impl<F: Fs> Coordinator<'_, F> {
             let log = self.store.log(key);
             if let Some(latest) = log.map(|log| log.read_end(isolation)) {
                 let first = self.groups.start_of(subscription, number, latest);
-                if self.groups.latest(subscription, number).is_none() {
-                    self.groups.commit_start(subscription, number, first);
+                // If that fails, the group's next members still begin there until the broker stops.
+                if self.groups.latest(subscription, number).is_none()
+                    && let Err(error) = self.groups.commit(subscription, number, first)
+                {
+                    log::warn!("a group's initial offset was not committed: {error}");
                 }
             }
         }

@@ -21,6 +21,7 @@ mod topic_index;
 pub(super) mod view;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -254,10 +255,8 @@ impl Groups {
                 ),
             ));
         }
-        let name: Rc<[u8]> = match self.by_name.get_key_value(group) {
-            Some((name, _)) => Rc::clone(name),
-            None => group.into(),
-        };
+        let known = self.by_name.get_key_value(group);
+        let name = known.map_or_else(|| group.into(), |(name, _)| Rc::clone(name));
         let topic: Rc<str> = topic.into();
         let id = SubscriptionId(self.subscriptions.insert(Subscription {
             group: Rc::clone(&name),
@@ -301,12 +300,28 @@ impl Groups {
 
     /// Whether connections CONSUME in the group.
     pub(super) fn has_consumers(&self, group: &[u8]) -> bool {
-        let group = self.by_name.get(group);
-        let mut subscriptions = group.iter().flat_map(|group| group.subscriptions.values());
-        subscriptions.any(|id| {
-            self.get(*id)
-                .is_some_and(|subscription| !subscription.members.is_empty())
-        })
+        self.subscriptions_of(group)
+            .any(|subscription| !subscription.members.is_empty())
+    }
+
+    fn subscription_ids(&self, group: &[u8]) -> impl Iterator<Item = SubscriptionId> {
+        let group = self.by_name.get(group).into_iter();
+        group.flat_map(|group| group.subscriptions.values().copied())
+    }
+
+    fn subscriptions_of(&self, group: &[u8]) -> impl Iterator<Item = &Subscription> {
+        self.subscription_ids(group).filter_map(|id| self.get(id))
+    }
+
+    fn drop_subscriptions(&mut self, group: &[u8]) {
+        for id in self.subscription_ids(group).collect::<Vec<_>>() {
+            self.drop_subscription(id);
+        }
+    }
+
+    fn part_mut(&mut self, id: SubscriptionId, partition: u32) -> Option<&mut Part> {
+        let subscription = self.subscriptions.get_mut(id.0)?;
+        subscription.parts.get_mut(partition as usize)
     }
 
     pub(super) fn member(&self, connection: ConnectionId) -> Option<&Member> {
@@ -328,23 +343,19 @@ impl Groups {
         let member = self.members.get(&connection)?;
         let subscription = self.subscriptions.get(member.subscription.0)?;
         let is_open = |number: u32| {
-            let place = usize::try_from(number).unwrap_or(usize::MAX);
-            subscription
-                .parts
-                .get(place)
-                .is_some_and(|part| part.is_open(turn))
-                && subscription
-                    .ownership
-                    .is_free_for((member.id, connection), ((), number))
+            let (part, holder) = (
+                subscription.parts.get(number as usize),
+                (member.id, connection),
+            );
+            part.is_some_and(|part| part.is_open(turn))
+                && subscription.ownership.is_free_for(holder, ((), number))
         };
         member.next(from, |held| has_more(held) && is_open(held.number))
     }
 
     /// Where the members of a subscription began in a partition without a commit; the first of them decides.
     pub(super) fn start_of(&mut self, id: SubscriptionId, partition: u32, first: i64) -> i64 {
-        let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        let subscription = self.subscriptions.get_mut(id.0);
-        let part = subscription.and_then(|subscription| subscription.parts.get_mut(place));
+        let part = self.part_mut(id, partition);
         part.map_or(first, |part| *part.start.get_or_insert(first))
     }
 
@@ -383,13 +394,7 @@ impl Groups {
         if let Some(name) = self.as_share(group) {
             self.shares.remove(name, None);
         }
-        let subscriptions = self.by_name.get(group);
-        let subscriptions =
-            subscriptions.map(|group| group.subscriptions.values().copied().collect());
-        let subscriptions: Vec<SubscriptionId> = subscriptions.unwrap_or_default();
-        for subscription in subscriptions {
-            self.drop_subscription(subscription);
-        }
+        self.drop_subscriptions(group);
     }
 
     /// When [`Groups::expire`] wants to be called.
@@ -400,26 +405,16 @@ impl Groups {
 
     /// Takes note of when each group with committed offsets had members last ([`Committed::note_members`]).
     pub(in crate::broker) fn note_members(&mut self, slack_ms: i64) -> Vec<Rc<[u8]>> {
-        let (by_name, subscriptions, wall_ms) = (&self.by_name, &self.subscriptions, self.wall_ms);
-        let has_others = |name: &[u8]| {
-            std::str::from_utf8(name)
-                .is_ok_and(|id| self.classic.has_members(id) || self.heartbeat.has_members(id))
-        };
-        self.committed.note_members(slack_ms, |name| {
-            let group = by_name.get(name);
-            let mut ids = group
-                .into_iter()
-                .flat_map(|group| group.subscriptions.values());
-            let has_members = |id: &SubscriptionId| {
-                let subscription = subscriptions.get(id.0);
-                subscription.is_some_and(|subscription| !subscription.members.is_empty())
-            };
-            if ids.any(has_members) || has_others(name) {
-                wall_ms
-            } else {
-                group.map_or(i64::MIN, |group| group.used_ms)
-            }
-        })
+        let mut committed = std::mem::take(&mut self.committed);
+        let stale = committed.note_members(slack_ms, |name| match self.live_kind(name) {
+            Some(_) => self.wall_ms,
+            None => self
+                .by_name
+                .get(name)
+                .map_or(i64::MIN, |found| found.used_ms),
+        });
+        self.committed = committed;
+        stale
     }
 
     /// Forgets the groups without members in which nobody came, went or committed for `retention_ms`. `age_ms` gives the age of a time. Returns their names.
@@ -433,13 +428,7 @@ impl Groups {
         let mut expired = BTreeSet::new();
         let mut unused = Vec::new();
         for (name, group) in &self.by_name {
-            let subscriptions = || {
-                group
-                    .subscriptions
-                    .values()
-                    .filter_map(|id| self.subscriptions.get(id.0))
-            };
-            if subscriptions().all(|subscription| subscription.members.is_empty()) {
+            if !self.has_consumers(name) {
                 unused.extend(group.subscriptions.values().copied());
                 let committed_ms = self.committed.used_ms(name).unwrap_or(i64::MIN);
                 let used_ms = group.used_ms.max(committed_ms);
@@ -461,12 +450,7 @@ impl Groups {
             }
         }
         for name in &expired {
-            let group = self.by_name.get(name);
-            let ids = group.map(|group| group.subscriptions.values().copied().collect());
-            let ids: Vec<SubscriptionId> = ids.unwrap_or_default();
-            for id in ids {
-                self.drop_subscription(id);
-            }
+            self.drop_subscriptions(name);
         }
         let is_in_use =
             |group: &[u8]| self.by_name.contains_key(group) || tracks_replays(&self.configs, group);
@@ -477,19 +461,10 @@ impl Groups {
 
     /// Drops the subscriptions without members and offsets.
     pub(super) fn drop_unused(&mut self) {
-        let is_unused = |subscription: &Subscription| {
-            subscription.members.is_empty()
-                && !self
-                    .committed
-                    .has_topic(&subscription.group, &subscription.topic)
-        };
-        let unused: Vec<SubscriptionId> = self
-            .subscriptions
-            .iter()
-            .filter(|(_, subscription)| is_unused(subscription))
-            .map(|(id, _)| SubscriptionId(id))
-            .collect();
-        for id in unused {
+        let unused = self.subscriptions.iter().filter(|(_, found)| {
+            found.members.is_empty() && !self.committed.has_topic(&found.group, &found.topic)
+        });
+        for id in unused.map(|(id, _)| SubscriptionId(id)).collect::<Vec<_>>() {
             self.drop_subscription(id);
         }
     }
@@ -506,6 +481,15 @@ pub(super) fn check_name(group: &[u8]) -> Result<(), RequestError> {
         counted(group.len(), "byte")
     );
     Err(RequestError::new(ErrorCode::BadArgument, message))
+}
+
+/// The names in a map from `first` on.
+fn names_from<'a, N: Ord + ?Sized, V>(
+    map: &'a BTreeMap<Rc<N>, V>,
+    first: &N,
+) -> impl Iterator<Item = &'a N> + use<'a, N, V> {
+    let entries = map.range::<N, _>((Bound::Included(first), Bound::Unbounded));
+    entries.map(|(name, _)| &**name)
 }
 
 /// Whether the group remembers which dead letters of a queue were replayed. It does not expire, because they can outlast it.

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Groups, check_name};
+use super::{Groups, check_name, names_from};
 use crate::api::{GroupKind, GroupMember, GroupState, GroupSummary, RequestError, quoted};
 use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
@@ -126,10 +126,8 @@ impl Groups {
             .map(str::as_bytes)
             .peekable();
         while kafka.next_if(|&id| id < first).is_some() {}
-        union(
-            kafka,
-            union(self.consumed_from(first), self.committed.groups_from(first)),
-        )
+        let consumed = names_from(&self.by_name, first);
+        union(kafka, union(consumed, self.committed.groups_from(first)))
     }
 
     /// The groups that have or had Kafka clients as members.

@@ -5,14 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
-use crate::api::{Code, CommitAnswer, ErrorCode, RequestError, ShareFault};
+use crate::api::{CommitAnswer, ErrorCode, RequestError, ShareFault};
+use crate::broker::Ticket;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::Groups;
 use crate::broker::groups::configs::ShareConfig;
 use crate::broker::groups::share::SharePartition;
 use crate::broker::groups::share::spans::Place;
-
-use crate::broker::Ticket;
 use crate::fs::Fs;
 
 impl Groups {
@@ -27,7 +26,7 @@ impl Groups {
             .and_then(|place| Some((place, shares.get(place.0)?)));
         found.ok_or_else(|| {
             let message = format!("receipt {receipt} holds no job: it was used, its lock expired, or the broker restarted");
-            RequestError::new(Code::Share(ShareFault::NotAcquired), message)
+            RequestError::new(ShareFault::NotAcquired, message)
         })
     }
 }
@@ -75,9 +74,8 @@ impl<F: Fs> Coordinator<'_, F> {
         );
         let holder = shares.sessions.get(key)?.holder;
         for (offsets, ack) in acks {
-            check_allowed(*ack, &config).map_err(|error| {
-                RequestError::new(Code::Share(ShareFault::NotAcquired), error.message)
-            })?;
+            check_allowed(*ack, &config)
+                .map_err(|error| RequestError::new(ShareFault::NotAcquired, error.message))?;
             shares.check_held(id, offsets, holder)?;
         }
         for (offsets, ack) in acks {

@@ -5,8 +5,8 @@ use std::rc::Rc;
 
 use crate::api::share::{DEAD_LETTER_TOPIC, PartitionId};
 use crate::api::{
-    Code, ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError,
-    ShareFault, Target, TimeSpec, counted, quoted,
+    ErrorCode, GroupFault, GroupKind, Now, OffsetSpec, PartitionKey, RequestError, ShareFault,
+    Target, TimeSpec, counted, quoted,
 };
 use crate::auth::{Operation, Principal, Resource};
 use crate::broker::configs::OffsetReset;
@@ -119,7 +119,7 @@ impl<F: Fs> Coordinator<'_, F> {
         match self.groups.group_summary(group.as_bytes()).members {
             0 => Ok(()),
             members => Err(RequestError::new(
-                Code::Group(GroupFault::NotEmpty),
+                GroupFault::NotEmpty,
                 format!(
                     "group {} has {}; stop them before changing its offsets",
                     quoted(group.as_bytes()),
@@ -240,12 +240,7 @@ impl<F: Fs> Coordinator<'_, F> {
         group: &str,
         (topic_id, number): PartitionId,
     ) -> Result<ShareId, RequestError> {
-        let unknown = || {
-            RequestError::new(
-                Code::Share(ShareFault::UnknownTopicId),
-                "no topic has this id",
-            )
-        };
+        let unknown = || RequestError::new(ShareFault::UnknownTopicId, "no topic has this id");
         let topic = &self
             .store
             .topics

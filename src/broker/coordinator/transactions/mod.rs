@@ -8,8 +8,8 @@ mod recovery;
 use super::Coordinator;
 use super::offsets_topic::as_commit;
 use crate::api::{
-    Code, CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey, RequestError,
-    Target, TxnError, TxnProducer,
+    CommittedOffset, ConnectionId, GroupFault, Now, OffsetSpec, PartitionKey, RequestError, Target,
+    TxnError, TxnProducer,
 };
 use crate::broker::errors;
 use crate::broker::groups::committed::offset_record::Place;
@@ -155,10 +155,7 @@ impl<F: Fs> Coordinator<'_, F> {
     ) -> Result<(), RequestError> {
         if self.groups.as_share(group).is_some() {
             let message = "a transaction cannot commit offsets of a share group (a queue)";
-            return Err(RequestError::new(
-                Code::Group(GroupFault::UnknownGroup),
-                message,
-            ));
+            return Err(RequestError::new(GroupFault::UnknownGroup, message));
         }
         let (_, partition) = self.store.find_partition(target)?;
         let topic = &String::from_utf8_lossy(target.topic);

@@ -17,17 +17,16 @@ pub(in crate::broker) mod stored;
 mod tests;
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::events::Events;
+use super::metadata::Changes;
+use super::names_from;
 use crate::api::{
     ConnectionId, GroupDescription, GroupFault, GroupState, MemberAnswer, Membership,
 };
 use crate::broker::deadlines::Deadlines;
-
-use super::events::Events;
-use super::metadata::Changes;
 use group::Group;
 
 /// Shorter session time-outs are refused: a member could not keep up its heartbeats.
@@ -236,13 +235,7 @@ impl Classic {
     }
 
     /// The ids of the groups from `first` on.
-    pub(in crate::broker) fn ids_from<'a>(
-        &'a self,
-        first: &str,
-    ) -> impl Iterator<Item = &'a str> + use<'a> {
-        let groups = self
-            .groups
-            .range::<str, _>((Bound::Included(first), Bound::Unbounded));
-        groups.map(|(id, _)| &**id)
+    pub(in crate::broker) fn ids_from(&self, first: &str) -> impl Iterator<Item = &str> + use<'_> {
+        names_from(&self.groups, first)
     }
 }

@@ -12,6 +12,7 @@ use std::ops::Bound::{Included, Unbounded};
 use std::ops::Range;
 use std::rc::Rc;
 
+use super::names_from;
 use super::topic_index::TopicIndex;
 use crate::api::{ErrorCode, RequestError, counted, quoted};
 use forgotten::Forgotten;
@@ -414,12 +415,8 @@ impl Committed {
     }
 
     /// The names of the groups with offsets from that one on.
-    pub(in crate::broker) fn groups_from<'a>(
-        &'a self,
-        group: &[u8],
-    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        let groups = self.groups.range::<[u8], _>((Included(group), Unbounded));
-        groups.map(|(group, _)| &**group)
+    pub(super) fn groups_from(&self, first: &[u8]) -> impl Iterator<Item = &[u8]> + use<'_> {
+        names_from(&self.groups, first)
     }
 
     /// How many offsets there are, of all groups.

@@ -193,13 +193,9 @@ impl Group {
 
     pub(super) fn insert(&mut self, key: MemberKey, member: Member) {
         self.by_id.insert(Rc::clone(&member.id), key);
-        self.by_instance.extend(
-            member
-                .profile
-                .instance
-                .clone()
-                .map(|instance| (instance, key)),
-        );
+        if let Some(instance) = &member.profile.instance {
+            self.by_instance.insert(instance.clone(), key);
+        }
         self.tally.add(&member.profile, 1);
         self.members.insert(key, member);
     }
@@ -381,22 +377,15 @@ impl<'a> GroupView<'a> for &'a Group {
     }
 
     fn members(&self) -> Vec<GroupMember> {
-        let named =
-            |&(id, number): &(TopicUuid, u32)| Some((Rc::clone(self.topics.get(&id)?), number));
+        let named = |(id, number)| Some((Rc::clone(self.topics.get(&id)?), number));
         let members = self.members.iter().map(|(&key, member)| {
-            let held = self
-                .ownership
-                .stake(key)
-                .into_iter()
-                .flat_map(|stake| stake.held.keys());
+            let held = self.ownership.held(key).map(|(partition, _)| partition);
+            let all = held.chain(self.shared_partitions(key));
             GroupMember {
                 name: member.id.to_string(),
                 client: Some(member.profile.client.clone()),
                 host: member.profile.host.clone(),
-                partitions: held
-                    .chain(&self.shared_partitions(key))
-                    .filter_map(named)
-                    .collect(),
+                partitions: all.filter_map(named).collect(),
             }
         });
         members.collect()

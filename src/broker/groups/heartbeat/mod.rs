@@ -9,16 +9,16 @@ mod request;
 mod stored;
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
 use super::configs::GroupConfigs;
 use super::metadata::Changes;
-use super::{MEMBERSHIP_BYTES_MAX, events};
+use super::{MEMBERSHIP_BYTES_MAX, events, names_from};
 use crate::api::{GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, RequestError};
 use crate::broker::deadlines::Deadlines;
 use group::{Group, MemberKey};
+
 pub(in crate::broker) use request::Catalog;
 pub(in crate::broker) use request::validate;
 pub(in crate::broker) use stored::ReplayedGroups;
@@ -211,14 +211,8 @@ impl HeartbeatGroups {
     }
 
     /// The ids of the groups from `first` on.
-    pub(in crate::broker) fn ids_from<'a>(
-        &'a self,
-        first: &str,
-    ) -> impl Iterator<Item = &'a str> + use<'a> {
-        let groups = self
-            .groups
-            .range::<str, _>((Bound::Included(first), Bound::Unbounded));
-        groups.map(|(id, _)| &**id)
+    pub(in crate::broker) fn ids_from(&self, first: &str) -> impl Iterator<Item = &str> + use<'_> {
+        names_from(&self.groups, first)
     }
 
     pub(in crate::broker) fn changes(&mut self) -> &mut Changes {

@@ -131,14 +131,11 @@ impl Group {
         if self.is_share {
             return self.shared_partitions(key);
         }
-        let Some((member, stake)) = self.members.get(&key).zip(self.ownership.stake(key)) else {
+        let Some(member) = self.members.get(&key) else {
             return PartitionSet::new();
         };
-        stake
-            .held
-            .keys()
-            .filter(|partition| !member.revoking.contains(partition))
-            .copied()
+        let held = self.ownership.held(key).map(|(partition, _)| partition);
+        held.filter(|held| !member.revoking.contains(held))
             .collect()
     }
 

@@ -61,13 +61,8 @@ impl Group {
             return member.mark_stored(shared);
         }
         let (mut assigned, mut revoking) = (Held::new(), Held::new());
-        for (partition, &epoch) in self
-            .ownership
-            .stake(key)
-            .into_iter()
-            .flat_map(|stake| &stake.held)
-        {
-            let held = if member.revoking.contains(partition) {
+        for (partition, epoch) in self.ownership.held(key) {
+            let held = if member.revoking.contains(&partition) {
                 &mut revoking
             } else {
                 &mut assigned

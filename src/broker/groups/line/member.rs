@@ -28,6 +28,12 @@ pub(in crate::broker) struct Held {
     pub(in crate::broker) is_failed: bool,
 }
 
+/// The partition with this number in a sorted list.
+fn find(held: &mut [Held], number: u32) -> Option<&mut Held> {
+    let place = held.binary_search_by_key(&number, |held| held.number);
+    held.get_mut(place.ok()?)
+}
+
 impl Held {
     /// What was sent, where that is more than was acknowledged.
     pub(in crate::broker::groups) fn sent(&self) -> Option<Sent> {
@@ -200,12 +206,6 @@ impl Member {
         Some(self.held.iter().map(|held| held.number).collect())
     }
 
-    fn place(&self, number: u32) -> Option<usize> {
-        self.held
-            .binary_search_by_key(&number, |held| held.number)
-            .ok()
-    }
-
     /// Its address without the port.
     pub(super) fn host(&self) -> &str {
         self.name
@@ -350,8 +350,7 @@ impl Member {
         committed: Option<i64>,
         mono: Duration,
     ) -> Acknowledged {
-        let place = self.place(number);
-        let Some(held) = place.and_then(|place| self.held.get_mut(place)) else {
+        let Some(held) = find(&mut self.held, number) else {
             return Acknowledged::NotHeld;
         };
         match held.position {
@@ -377,16 +376,14 @@ impl Member {
 
     /// Something else was committed: the next ACK wins over it.
     pub(in crate::broker::groups) fn contest(&mut self, number: u32) {
-        let place = self.place(number);
-        if let Some(held) = place.and_then(|place| self.held.get_mut(place)) {
+        if let Some(held) = find(&mut self.held, number) {
             held.is_contested = true;
         }
     }
 
     /// What it acknowledged is committed.
     pub(in crate::broker::groups) fn settle(&mut self, number: u32) {
-        let place = self.place(number);
-        if let Some(held) = place.and_then(|place| self.held.get_mut(place)) {
+        if let Some(held) = find(&mut self.held, number) {
             held.unacked.settle();
             held.idle_before = None;
         }
@@ -395,8 +392,7 @@ impl Member {
     /// What it acknowledged could not be committed: only so much is. It has to say so again, and what it was sent counts until then; not where
     /// it never says anything, whose next records commit these as well.
     pub(in crate::broker::groups) fn take_back(&mut self, number: u32, committed: i64) {
-        let place = self.place(number);
-        let Some(held) = place.and_then(|place| self.held.get_mut(place)) else {
+        let Some(held) = find(&mut self.held, number) else {
             return;
         };
         held.acked = held.acked.min(committed);

@@ -103,12 +103,11 @@ impl Groups {
         // Its start was decided when it came, and may not be committed: the disk was full, say.
         let has_start = member.from == StartAt::Latest;
         for held in &member.held {
-            let place = usize::try_from(held.number).unwrap_or(usize::MAX);
             let is_committed = self
                 .committed
                 .get(subscription.place(held.number))
                 .is_some();
-            if let Some(part) = subscription.parts.get_mut(place) {
+            if let Some(part) = subscription.parts.get_mut(held.number as usize) {
                 part.is_owed =
                     !is_committed && (part.is_owed || has_start || held.sent().is_some());
             }
@@ -126,11 +125,9 @@ impl Groups {
 
     /// A member has released a partition. Its owner reads from the next turn on, so that the former owner's notification is sent first.
     fn hand_over(&mut self, id: SubscriptionId, partition: u32, turn: u64) {
-        if let Some(subscription) = self.subscriptions.get_mut(id.0)
-            && let Some(part) = subscription.parts.get_mut(partition as usize)
-        {
+        if let Some(part) = self.part_mut(id, partition) {
             part.after_turn = Some(turn);
-            self.opening.extend(subscription.owner(partition));
+            self.opening.extend(self.owner(id, partition));
         }
     }
 
@@ -194,11 +191,9 @@ impl Groups {
                 let released = member.end_assignment(|number| {
                     ownership.target(((), number)) == Some((id, connection))
                 });
-                sent.extend(
-                    released
-                        .into_iter()
-                        .map(|(number, sent)| (number, (connection, id), sent)),
-                );
+                for (number, records) in released {
+                    sent.push((number, (connection, id), records));
+                }
             }
         }
         for (number, whose, sent) in sent {
@@ -224,12 +219,6 @@ impl Groups {
             self.hand_over(id, partition.1, turn);
         }
         Some(numbers)
-    }
-
-    /// The name of a partition's owner.
-    pub(in crate::broker) fn owner_name(&self, id: SubscriptionId, partition: u32) -> Option<&str> {
-        let owner = self.owner(id, partition)?;
-        self.members.get(&owner).map(|member| &*member.name)
     }
 
     /// The member that has a partition.
@@ -310,29 +299,12 @@ impl Groups {
         Some(owner)
     }
 
-    /// Commits where a group begins. Where that fails, the group's next members still begin there until the broker stops.
-    pub(in crate::broker) fn commit_start(
-        &mut self,
-        subscription: SubscriptionId,
-        partition: u32,
-        first: i64,
-    ) {
-        if let Err(error) = self.commit(subscription, partition, first) {
-            log::warn!("a group's initial offset was not committed: {error}");
-        }
-    }
-
     /// A partition's offset was committed by another connection than its owner; returns whether it has an owner.
     pub(in crate::broker) fn contest(&mut self, place: Place<'_>) -> bool {
         let subscription = self.find(place.group, place.topic);
         let owner = subscription.and_then(|subscription| self.owner(subscription, place.partition));
-        match owner.and_then(|owner| self.member_mut(owner)) {
-            Some(member) => {
-                member.contest(place.partition);
-                true
-            }
-            None => false,
-        }
+        let member = owner.and_then(|owner| self.member_mut(owner));
+        member.map(|owner| owner.contest(place.partition)).is_some()
     }
 
     /// A member without acknowledgements has a partition no more: the next owner waits for what is out.
@@ -343,13 +315,7 @@ impl Groups {
         (connection, consume): (ConnectionId, ConsumeId),
         Sent { end, next }: Sent,
     ) {
-        let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        let parts = self
-            .subscriptions
-            .get_mut(subscription.0)
-            .map(|subscription| &mut subscription.parts);
-        let part = parts.and_then(|parts| parts.get_mut(place));
-        if let (Some(end), Some(part)) = (end, part) {
+        if let Some((end, part)) = end.zip(self.part_mut(subscription, partition)) {
             part.is_underway = true;
             let underway = Underway {
                 subscription,
@@ -372,15 +338,11 @@ impl Groups {
         turn: u64,
     ) -> bool {
         let key = (connection, consume, partition);
-        let Some(&Underway {
-            subscription,
-            end,
-            next,
-        }) = self.underway.get(&key)
-        else {
+        let Some(underway) = self.underway.get(&key) else {
             return false;
         };
-        if next_offset < end {
+        let (subscription, next) = (underway.subscription, underway.next);
+        if next_offset < underway.end {
             self.commit_taken(subscription, partition, next_offset);
         } else {
             self.underway.remove(&key);
@@ -423,17 +385,11 @@ impl Groups {
     }
 
     /// The partition's owner may go on, from the next turn on.
-    fn open(&mut self, subscription: SubscriptionId, partition: u32, turn: u64) {
-        let place = usize::try_from(partition).unwrap_or(usize::MAX);
-        let parts = self
-            .subscriptions
-            .get_mut(subscription.0)
-            .map(|subscription| &mut subscription.parts);
-        if let Some(part) = parts.and_then(|parts| parts.get_mut(place)) {
+    fn open(&mut self, id: SubscriptionId, partition: u32, turn: u64) {
+        if let Some(part) = self.part_mut(id, partition) {
             part.is_underway = false;
-            part.after_turn = Some(turn);
-            self.opening.extend(self.owner(subscription, partition));
         }
+        self.hand_over(id, partition, turn);
     }
 }
 

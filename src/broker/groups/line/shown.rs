@@ -1,28 +1,16 @@
 //! Groups of CONSUME, for people who ask.
 
 use std::collections::BTreeSet;
-use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
 use crate::api::{DescribedMember, GroupKind, GroupMember, GroupState, GroupSummary};
-
 use crate::broker::groups::classic::consumer_protocol::{CONSUMER, encode};
 use crate::broker::groups::view::GroupView;
-use crate::broker::groups::{Groups, Member, Subscription};
+use crate::broker::groups::{Groups, Member};
 use crate::storage::data_dir::TopicUuid;
 
 impl Groups {
-    /// The ids from `first` on of the groups that CONSUME has used.
-    pub(in crate::broker) fn consumed_from<'a>(
-        &'a self,
-        first: &[u8],
-    ) -> impl Iterator<Item = &'a [u8]> + use<'a> {
-        self.by_name
-            .range::<[u8], _>((Bound::Included(first), Bound::Unbounded))
-            .map(|(name, _)| &**name)
-    }
-
     /// The group, if connections CONSUME in it.
     pub(in crate::broker) fn view<'a>(
         &'a self,
@@ -66,12 +54,6 @@ impl Groups {
             .subscriptions_of(group)
             .map(|subscription| &*subscription.topic);
         consumed.chain(self.committed.topics(group)).collect()
-    }
-
-    fn subscriptions_of(&self, group: &[u8]) -> impl Iterator<Item = &Subscription> {
-        let subscriptions = self.by_name.get(group).into_iter();
-        let subscriptions = subscriptions.flat_map(|group| group.subscriptions.values());
-        subscriptions.filter_map(|id| self.get(*id))
     }
 }
 
@@ -120,9 +102,9 @@ impl<'a> GroupView<'a> for LineView<'a> {
     }
 
     fn owner(&self, (topic, _): (&str, TopicUuid), partition: u32) -> Option<String> {
-        self.groups
-            .owner_name(self.groups.find(self.name, topic)?, partition)
-            .map(Into::into)
+        let id = self.groups.find(self.name, topic)?;
+        let owner = self.groups.member(self.groups.owner(id, partition)?)?;
+        Some(owner.name.to_string())
     }
 
     fn empty_since(&self) -> Option<Duration> {

@@ -156,12 +156,15 @@ impl<M: Copy + Ord, T: Copy + Ord + Default> Ownership<M, T> {
 
     /// The partitions that the member holds and should not.
     pub(super) fn to_revoke(&self, member: M) -> BTreeSet<(T, u32)> {
-        let held = self
-            .stake(member)
-            .into_iter()
-            .flat_map(|stake| stake.held.keys().copied());
+        let held = self.held(member).map(|(partition, _)| partition);
         held.filter(|&partition| self.target(partition) != Some(member))
             .collect()
+    }
+
+    /// The partitions that the member holds, each with the epoch in which it got it.
+    pub(super) fn held(&self, member: M) -> impl Iterator<Item = ((T, u32), i32)> {
+        let held = self.stake(member).into_iter().flat_map(|stake| &stake.held);
+        held.map(|(&partition, &epoch)| (partition, epoch))
     }
 
     /// Whether no other member holds the partition.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::spans::{Holder, Lock, Place, ShareId, Span, State};
 use super::{BYTES_MAX, RETRY_INTERVAL, Shares};
 use crate::api::share::{Ack, Receipt, pack_failure};
-use crate::api::{Code, RequestError, ShareFault};
+use crate::api::{RequestError, ShareFault};
 use crate::broker::errors;
 use crate::broker::groups::configs::{GroupConfigs, ShareConfig};
 use crate::storage::data_dir::random_id;
@@ -107,11 +107,7 @@ impl Shares {
         deliveries: u16,
         lock: Lock,
     ) {
-        let span = Span {
-            offsets,
-            deliveries,
-            state: State::Locked(lock),
-        };
+        let span = Span::new(offsets, deliveries, State::Locked(lock));
         self.counters.delivered += span.len();
         self.spans.insert(id, span);
     }
@@ -119,11 +115,8 @@ impl Shares {
     /// Must succeed before [`Self::new_receipt`].
     pub(in crate::broker) fn seed_receipts(&mut self) -> Result<(), RequestError> {
         if self.last_receipt.is_none() {
-            self.last_receipt = Some(
-                random_id()
-                    .map_err(|error| errors::of_system(&error))?
-                    .cast_unsigned(),
-            );
+            let seed = random_id().map_err(|error| errors::of_system(&error))?;
+            self.last_receipt = Some(seed.cast_unsigned());
         }
         Ok(())
     }
@@ -141,12 +134,7 @@ impl Shares {
         offsets: &Range<i64>,
         holder: Holder,
     ) -> Result<(), RequestError> {
-        let refusal = |message| {
-            Err(RequestError::new(
-                Code::Share(ShareFault::NotAcquired),
-                message,
-            ))
-        };
+        let refusal = |message| Err(RequestError::new(ShareFault::NotAcquired, message));
         let mut next = offsets.start.max(self.start(id).unwrap_or(0));
         for span in self.spans.overlapping(id, offsets.clone()) {
             if span.offsets.start > next
@@ -181,48 +169,33 @@ impl Shares {
         mono: Duration,
     ) {
         for span in self.spans.cut(id, offsets) {
+            let delayed = |delay| State::Delayed {
+                until: mono.saturating_add(delay),
+            };
             let state = match (ack, &span.state) {
                 (Ack::Accept, _) => None,
                 // Even without a delay it is available only after the flush, so that its delivery count is stored first.
-                (Ack::Release { delay }, _) => {
-                    Some(exhausted(&span, config).unwrap_or(State::Delayed {
-                        until: mono.saturating_add(delay),
-                    }))
+                (Ack::Release { delay }, _) => exhausted(&span, config).or(Some(delayed(delay))),
+                (Ack::Postpone { delay }, _) => Some(delayed(delay)),
+                (Ack::Reject { reason, stderr }, _)
+                    if self.may_grow() || reason.is_empty() && stderr.is_none() =>
+                {
+                    Some(failed(&pack_failure(reason, stderr)))
                 }
-                (Ack::Postpone { delay }, _) => Some(State::Delayed {
-                    until: mono.saturating_add(delay),
-                }),
-                (
-                    Ack::Reject {
-                        reason: b"",
-                        stderr: None,
-                    },
-                    _,
-                ) => Some(failed(b"rejected")),
-                (Ack::Reject { .. }, _) if !self.may_grow() => {
+                (Ack::Reject { .. }, _) => {
                     Some(failed(b"rejected; no memory was left for the reason"))
                 }
-                (Ack::Reject { reason, stderr }, _) => Some(failed(&pack_failure(reason, stderr))),
-                (Ack::Renew { lock: duration }, &State::Locked(lock)) => {
-                    let duration = duration.unwrap_or(lock.duration);
-                    Some(State::Locked(Lock {
-                        duration,
-                        until: mono.saturating_add(duration),
-                        ..lock
-                    }))
+                (Ack::Renew { lock: duration }, &State::Locked(mut lock)) => {
+                    lock.duration = duration.unwrap_or(lock.duration);
+                    lock.until = mono.saturating_add(lock.duration);
+                    Some(State::Locked(lock))
                 }
                 (Ack::Renew { .. }, state) => Some(state.clone()),
             };
+            let deliveries = span.deliveries - u16::from(matches!(ack, Ack::Postpone { .. }));
+            let offsets = span.offsets.clone();
             match state {
-                Some(state) => self.spans.insert(
-                    id,
-                    Span {
-                        state,
-                        deliveries: span.deliveries
-                            - u16::from(matches!(ack, Ack::Postpone { .. })),
-                        ..span.clone()
-                    },
-                ),
+                Some(state) => self.spans.insert(id, Span::new(offsets, deliveries, state)),
                 None => self.counters.accepted += span.len(),
             }
             self.count_jobs(id, |jobs| match ack {
@@ -284,13 +257,7 @@ impl Shares {
         let (_, place @ (id, start)) = self.spans.next_failed().filter(|(due, _)| *due <= mono)?;
         let mut span = self.spans.remove(place)?;
         let end = span.offsets.end.min(start.saturating_add(max_records));
-        self.spans.insert(
-            id,
-            Span {
-                offsets: end..span.offsets.end,
-                ..span.clone()
-            },
-        );
+        self.spans.insert(id, span.at(end..span.offsets.end));
         let State::Failed { reason, due } = &mut span.state else {
             return None;
         };

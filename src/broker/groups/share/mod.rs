@@ -12,13 +12,13 @@ pub(in crate::broker) mod snapshot;
 pub(in crate::broker) mod spans;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::{Bound, Range};
+use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::Groups;
 use super::topic_index::TopicIndex;
 use super::view::GroupView;
+use super::{Groups, names_from};
 use crate::api::share::{JobCounts, ShareCounters, ShareProgress};
 use crate::api::{
     ConnectionId, ErrorCode, GroupKind, GroupMember, GroupState, GroupSummary, PartitionKey,
@@ -176,13 +176,8 @@ impl Shares {
         self.groups.get(group).is_some_and(|group| group.is_taken)
     }
 
-    pub(in crate::broker) fn ids_from<'a>(
-        &'a self,
-        first: &str,
-    ) -> impl Iterator<Item = &'a str> + use<'a> {
-        self.groups
-            .range::<str, _>((Bound::Included(first), Bound::Unbounded))
-            .map(|(id, _)| &**id)
+    pub(in crate::broker) fn ids_from(&self, first: &str) -> impl Iterator<Item = &str> + use<'_> {
+        names_from(&self.groups, first)
     }
 
     pub(in crate::broker) fn topics<'a>(

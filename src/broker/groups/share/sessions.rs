@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::BYTES_MAX;
 use super::spans::Holder;
 use crate::api::share::{PartitionId, SessionKey};
-use crate::api::{Code, ConnectionId, PartitionSet, RequestError, ShareFault};
+use crate::api::{ConnectionId, PartitionSet, RequestError, ShareFault};
 
 /// The estimated memory of a session with the longest ids, and of each of its partitions.
 const SESSION_BYTES: usize = 2048;
@@ -53,10 +53,7 @@ impl Sessions {
                 "share sessions are limited to {} MiB; stop unused consumers",
                 BYTES_MAX >> 20
             );
-            return Err(RequestError::new(
-                Code::Share(ShareFault::SessionLimit),
-                message,
-            ));
+            return Err(RequestError::new(ShareFault::SessionLimit, message));
         }
         if epoch == 0 {
             self.opened += 1;
@@ -81,10 +78,7 @@ impl Sessions {
                 "the share session expects epoch {}, not {epoch}",
                 session.epoch
             );
-            return Err(RequestError::new(
-                Code::Share(ShareFault::SessionEpoch),
-                message,
-            ));
+            return Err(RequestError::new(ShareFault::SessionEpoch, message));
         }
         session.epoch = epoch.checked_add(1).unwrap_or(1);
         self.partitions -= session.partitions.len();
@@ -115,7 +109,7 @@ impl Sessions {
 
 fn not_found() -> RequestError {
     RequestError::new(
-        Code::Share(ShareFault::NoSession),
+        ShareFault::NoSession,
         "the member has no share session; open one with epoch 0",
     )
 }

@@ -41,7 +41,7 @@ struct Delta {
 }
 
 /// What the next delta of a partition builds on.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Chain {
     /// The stored next offset.
     next: i64,
@@ -215,18 +215,10 @@ impl Shares {
             ));
         }
         let credit = self.spans.of(id).count();
+        self.chains.remove(&id);
         if credit > DELTA_COST {
-            self.chains.insert(
-                id,
-                Chain {
-                    next,
-                    changed: Vec::new(),
-                    deltas: 0,
-                    credit,
-                },
-            );
-        } else {
-            self.chains.remove(&id);
+            let chain = self.chains.entry(id).or_default();
+            (chain.next, chain.credit) = (next, credit);
         }
         self.snapshot(id)
     }
@@ -248,7 +240,7 @@ impl Shares {
     pub(in crate::broker) fn restore(
         &mut self,
         key: PartitionKey,
-        partition: SharePartition,
+        mut partition: SharePartition,
         stored: &Stored,
     ) {
         let Some(snapshot) = &stored.snapshot else {
@@ -256,13 +248,8 @@ impl Shares {
         };
         let next = partition.next;
         let is_rewound = stored.next_in(partition.topic_id) != Some(next);
-        let id = self.set(
-            key,
-            SharePartition {
-                delta_keys: stored.delta_keys,
-                ..partition
-            },
-        );
+        partition.delta_keys = stored.delta_keys;
+        let id = self.set(key, partition);
         self.load(id, 0..next, &snapshot.unfinished);
         // Should a delta be lost, the records that it added are delivered again.
         self.load(id, snapshot.next..next, &[(0, u64::MAX, 0, 0)]);
@@ -285,14 +272,8 @@ impl Shares {
                 0 => State::Available,
                 _ => failed(b"rejected or exhausted before the broker restarted"),
             };
-            self.spans.insert(
-                id,
-                Span {
-                    offsets: start..end.min(offsets.end),
-                    deliveries,
-                    state,
-                },
-            );
+            let span = Span::new(start..end.min(offsets.end), deliveries, state);
+            self.spans.insert(id, span);
         }
     }
 }

@@ -61,6 +61,19 @@ pub(in crate::broker) struct Span {
 }
 
 impl Span {
+    pub(super) fn new(offsets: Range<i64>, deliveries: u16, state: State) -> Self {
+        Self {
+            offsets,
+            deliveries,
+            state,
+        }
+    }
+
+    /// Other offsets in the same state.
+    pub(super) fn at(&self, offsets: Range<i64>) -> Self {
+        Self::new(offsets, self.deliveries, self.state.clone())
+    }
+
     pub(in crate::broker) fn len(&self) -> u64 {
         self.offsets.end.abs_diff(self.offsets.start)
     }
@@ -176,13 +189,7 @@ impl Spans {
             let Range { start, end } = span.offsets;
             self.remove((id, start));
             for offsets in [start..offsets.start, offsets.end..end] {
-                self.insert(
-                    id,
-                    Span {
-                        offsets,
-                        ..span.clone()
-                    },
-                );
+                self.insert(id, span.at(offsets));
             }
             span.offsets = start.max(offsets.start)..end.min(offsets.end);
         }
