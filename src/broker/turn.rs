@@ -91,7 +91,7 @@ impl<F: Fs> Broker<F> {
         let is_over = waiter.deadline.is_some_and(|deadline| deadline <= now.mono);
         match (&waiter.wait, waiter.ended.take()) {
             // `resume_fetch` answers the one, and the other looks by itself.
-            (Wait::Batches | Wait::News(_) | Wait::Member(_) | Wait::Queued { .. }, _) => {
+            (Wait::Batches | Wait::News(_) | Wait::Member(_) | Wait::Queued(_), _) => {
                 Resumed::Waiting
             }
             (Wait::Tail(_) | Wait::Consume(_), Some(error)) => {

@@ -2,18 +2,18 @@
 
 use super::Coordinator;
 use crate::api::{
-    CommitAnswer, ConnectionId, Consume, CrcMode, ErrorCode, GroupKind, Now, OffsetSpec,
-    RequestError, Response, StartAt, TailEvent, Target,
+    CommitAnswer, ConnectionId, Consume, ErrorCode, GroupKind, Now, OffsetSpec, RequestError,
+    Response, StartAt, TailEvent, Target,
 };
 use crate::broker::groups::committed::offset_record::{Commit, Place, TOPIC};
 use crate::broker::groups::{Acknowledged, Leave, Member, Next, SubscriptionId, Ticket};
 use crate::broker::read::reader::Reader;
 use crate::broker::read::requests::ReadError;
-use crate::broker::read::tail::TAIL_BYTES;
+use crate::broker::read::tail::Position;
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Outcome, Resumed, errors};
 use crate::fs::Fs;
-use crate::record::{Isolation, Records};
+use crate::record::Isolation;
 use crate::storage::Error;
 
 impl<F: Fs> Coordinator<'_, F> {
@@ -173,10 +173,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 true
             }
         };
-        Ok(Ticket {
-            awaits_flush,
-            answer: CommitAnswer::Done,
-        })
+        Ok(Ticket::done(awaits_flush))
     }
 
     /// A consumer's time to acknowledge something has changed.
@@ -208,22 +205,18 @@ impl<F: Fs> Coordinator<'_, F> {
         self.store.check_range(key, offset)?;
         if let Some(group) = self.groups.as_share(group) {
             self.commit_share(group, target, offset, now)?;
-            return Ok(Ticket {
-                awaits_flush: false,
-                answer: CommitAnswer::Done,
-            });
+            return Ok(Ticket::done(false));
         }
         let topic = self.store.topic_name(target.topic)?;
         self.groups.set_time(now.wall_ms);
         let place = Place::new(group, &topic, partition);
         self.commit_plainly(place, Commit::at(offset))?;
         let is_contested = self.groups.contest(place) || self.groups.has_kafka_members(group);
-        let answer = if is_contested {
-            CommitAnswer::Held
-        } else {
-            CommitAnswer::Done
-        };
-        Ok(Ticket::after_flush(answer))
+        let mut ticket = Ticket::done(true);
+        if is_contested {
+            ticket.answer = CommitAnswer::Held;
+        }
+        Ok(ticket)
     }
 
     /// Ends a consumer that acknowledged nothing within its `ack_wait`.
@@ -302,21 +295,16 @@ impl<F: Fs> Coordinator<'_, F> {
         };
         let (subscription, from) = (member.subscription, member.from);
         let commit = self.groups.committed(subscription, next.number).cloned();
-        let wanted = match &commit {
-            Some(commit) => commit.lost.unwrap_or(commit.offset),
-            None => self.groups.start_of(
-                subscription,
-                next.number,
-                match from {
-                    StartAt::Earliest => earliest,
-                    StartAt::Latest => latest,
-                },
-            ),
+        let first = match from {
+            StartAt::Earliest => earliest,
+            StartAt::Latest => latest,
         };
         let found = match &commit {
-            Some(commit) if commit.lost.is_some() => commit.offset,
-            _ => wanted,
+            Some(commit) => commit.offset,
+            None => self.groups.start_of(subscription, next.number, first),
         };
+        let lost = commit.as_ref().and_then(|commit| commit.lost);
+        let wanted = lost.unwrap_or(found);
         let to = found.clamp(earliest, end);
         if let Some(member) = self.groups.member_mut(reader.connection) {
             member.begin(next.place, to);
@@ -378,32 +366,21 @@ impl<F: Fs> Coordinator<'_, F> {
         {
             return Ok(Step::Wait);
         }
-        let mut records = Records::new();
-        let isolation = reader.isolation;
-        let limits = (room, reader.within_quota(TAIL_BYTES));
-        let log = &mut self.store.written(next.key)?.log;
-        let read = log.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records);
-        let (position, event) = match read {
-            Ok(outcome) if records.is_empty() => (outcome.next_offset, None),
-            Ok(outcome) => {
-                self.store.count_records(next.key, &records);
+        let at = Position {
+            key: next.key,
+            number: next.number,
+            offset,
+        };
+        self.store.written(next.key)?;
+        let (position, event) = match self.store.read_event(reader, at, room) {
+            Ok((position, Some(TailEvent::Records { partition, records }))) => {
                 if let Some(member) = self.groups.member_mut(reader.connection) {
-                    member.sent(next.place, &records, outcome.next_offset, now.mono);
-                    let deadline = member.deadline();
-                    self.store.waiters.set_deadline(reader.connection, deadline);
+                    member.sent(next.place, &records, position, now.mono);
+                    self.renew_deadline(reader.connection);
                 }
-                let partition = next.number;
                 return Ok(Step::Give(TailEvent::Records { partition, records }));
             }
-            Err(Error::Corrupt(damage)) if damage.next > offset => {
-                self.store.stats.corrupt_records += 1;
-                let event = TailEvent::Corrupt {
-                    partition: next.number,
-                    offset,
-                    next: damage.next,
-                };
-                (damage.next, Some(event))
-            }
+            Ok(skipped) => skipped,
             Err(Error::OutOfRange { earliest, .. }) if earliest > offset => {
                 (earliest, Some(self.reset(next, offset, earliest)))
             }

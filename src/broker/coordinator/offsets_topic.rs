@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Coordinator;
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{ApiError, CommitAnswer, CommittedOffset, Now, RequestError, Target, quoted};
+use crate::api::{ApiError, CommittedOffset, Now, RequestError, Target, quoted};
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{self, Commit, OffsetKey, Place, TOPIC};
@@ -131,7 +131,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let topic = String::from_utf8_lossy(target.topic);
         let place = Place::new(group.as_bytes(), &topic, partition);
         self.commit_plainly(place, as_commit(committed))?;
-        Ok(Ticket::after_flush(CommitAnswer::Done))
+        Ok(Ticket::done(true))
     }
 
     /// Has the flush store a commit from outside a transaction and a `CONSUME`.

@@ -63,10 +63,10 @@ pub struct Ticket {
 }
 
 impl Ticket {
-    pub(super) fn after_flush(answer: CommitAnswer) -> Self {
+    pub(super) fn done(awaits_flush: bool) -> Self {
         Self {
-            awaits_flush: true,
-            answer,
+            awaits_flush,
+            answer: CommitAnswer::Done,
         }
     }
 }

@@ -4,11 +4,13 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::reader::Reader;
-use super::waiters::{Wait, Waiter};
+use super::requests::ReadError;
+use super::waiters::Wait;
 use crate::api::{
     ConnectionId, CrcMode, Now, OffsetSpec, PartitionKey, RequestError, Response, TailEvent,
     TailFrom,
 };
+use crate::broker::partition::Partition;
 use crate::broker::store::Store;
 use crate::broker::{Outcome, Resumed};
 use crate::fs::Fs;
@@ -17,7 +19,7 @@ use crate::storage::Error;
 use crate::work::{self, Budget};
 
 /// Payload bytes of one tail event. A peer's backlog can exceed its limit by so many.
-pub(in crate::broker) const TAIL_BYTES: u64 = 64 * 1024;
+const TAIL_BYTES: u64 = 64 * 1024;
 
 /// A place in a partition that a reader goes on from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -219,14 +221,8 @@ impl<F: Fs> Store<F> {
         next_offset: i64,
         payload_bytes: u64,
     ) {
-        let Some(Waiter {
-            wait: Wait::Tail(tail),
-            ..
-        }) = self.waiters.get_mut(connection)
-        else {
-            return;
-        };
-        if let Some(from) = tail.advance(partition, next_offset)
+        if let Some(tail) = self.waiters.tail_mut(connection)
+            && let Some(from) = tail.advance(partition, next_offset)
             && payload_bytes > 0
         {
             let records = next_offset.abs_diff(from.offset);
@@ -234,17 +230,10 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    fn tail_mut(&mut self, connection: ConnectionId) -> Option<&mut Tail> {
-        match &mut self.waiters.get_mut(connection)?.wait {
-            Wait::Tail(tail) => Some(tail),
-            _ => None,
-        }
-    }
-
     /// Continues with the [`Lookups`] of a tail, and wakes it again if some are left.
     fn look_up_starts(&mut self, reader: Reader<'_>) -> Result<(), RequestError> {
         let budget = Budget::new(work::PHASE / 2);
-        while let Some(tail) = self.tail_mut(reader.connection)
+        while let Some(tail) = self.waiters.tail_mut(reader.connection)
             && let Some(lookups) = &mut tail.lookups
         {
             if budget.is_spent() {
@@ -264,74 +253,77 @@ impl<F: Fs> Store<F> {
                 continue;
             }
             let start = self.offset_of(end.key, spec, reader.isolation, requested)?;
-            self.advance_tail(reader.connection, end.number, start.min(end.offset));
+            self.skip_tail(reader.connection, end.number, start.min(end.offset), 0);
         }
         Ok(())
     }
 
     pub(in crate::broker) fn resume_tail(&mut self, reader: Reader<'_>, now: Now) -> Resumed {
-        if let Err(error) = self.look_up_starts(reader) {
-            return self.end_tail(reader.connection, error);
-        }
-        let isolation = reader.isolation;
-        while let Some((key, number, offset)) = self.next_of_tail(reader) {
-            if !self.has_memory_to_read(reader, key, offset, u64::MAX) {
-                break;
+        match self.next_tail_event(reader) {
+            Ok(event) => event.map_or(Resumed::Waiting, Resumed::Event),
+            Err(failure) if failure.is_transient => {
+                self.waiters.retry(reader.connection, now.mono);
+                Resumed::Waiting
             }
-            let mut records = Records::new();
-            let max_bytes = reader.within_quota(TAIL_BYTES);
-            let read = match self.written(key) {
-                Ok(partition) => partition.log.read_isolated(
-                    isolation,
-                    offset,
-                    (u64::MAX, max_bytes),
-                    CrcMode::Check,
-                    &mut records,
-                ),
-                Err(error) => return self.end_tail(reader.connection, error),
-            };
-            match read {
-                Ok(outcome) => {
-                    self.advance_tail(reader.connection, number, outcome.next_offset);
-                    if !records.is_empty() {
-                        self.count_records(key, &records);
-                        return Resumed::Event(TailEvent::Records {
-                            partition: number,
-                            records,
-                        });
-                    }
-                    if outcome.next_offset <= offset
-                        || self.continue_skipping(reader, key, outcome.next_offset)
-                    {
-                        break;
-                    }
-                    // Only removed offsets were there: look on.
-                }
-                Err(Error::Corrupt(damage)) if damage.next > offset => {
-                    self.stats.corrupt_records += 1;
-                    self.advance_tail(reader.connection, number, damage.next);
-                    let next = damage.next;
-                    return Resumed::Event(TailEvent::Corrupt {
-                        partition: number,
-                        offset,
-                        next,
-                    });
-                }
-                Err(error) => {
-                    let failure = self.read_error(key, &error);
-                    if failure.is_transient {
-                        self.waiters.retry(reader.connection, now.mono);
-                        break;
-                    }
-                    return self.end_tail(reader.connection, failure.error);
-                }
-            }
+            Err(failure) => self.end_tail(reader.connection, failure.error),
         }
-        Resumed::Waiting
     }
 
-    fn advance_tail(&mut self, connection: ConnectionId, number: u32, next_offset: i64) {
-        self.skip_tail(connection, number, next_offset, 0);
+    fn next_tail_event(&mut self, reader: Reader<'_>) -> Result<Option<TailEvent>, ReadError> {
+        self.look_up_starts(reader)?;
+        while let Some((key, number, offset)) = self.next_of_tail(reader)
+            && self.has_memory_to_read(reader, key, offset, u64::MAX)
+        {
+            let at = Position {
+                key,
+                number,
+                offset,
+            };
+            self.written(key)?;
+            let read = self.read_event(reader, at, u64::MAX);
+            let (next, event) = read.map_err(|error| self.read_error(key, &error))?;
+            self.skip_tail(reader.connection, number, next, 0);
+            // Without an event, only removed offsets were there.
+            if event.is_some() || next <= offset || self.continue_skipping(reader, key, next) {
+                return Ok(event);
+            }
+        }
+        Ok(None)
+    }
+
+    /// The next event of a TAIL or CONSUME in a partition that is [`Self::written`], and the offset after what was read or skipped.
+    pub(in crate::broker) fn read_event(
+        &mut self,
+        reader: Reader<'_>,
+        at: Position,
+        max_records: u64,
+    ) -> Result<(i64, Option<TailEvent>), Error> {
+        let (partition, offset, mut records) = (at.number, at.offset, Records::new());
+        let Some(Partition { log, .. }) = self.partitions.get_mut(at.key) else {
+            return Ok((offset, None));
+        };
+        let (isolation, limits) = (
+            reader.isolation,
+            (max_records, reader.within_quota(TAIL_BYTES)),
+        );
+        match log.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records) {
+            Ok(read) if records.is_empty() => Ok((read.next_offset, None)),
+            Ok(read) => {
+                self.count_records(at.key, &records);
+                let event = TailEvent::Records { partition, records };
+                Ok((read.next_offset, Some(event)))
+            }
+            Err(Error::Corrupt(damage)) if damage.next > offset => {
+                self.stats.corrupt_records += 1;
+                let event = TailEvent::Corrupt {
+                    partition,
+                    offset,
+                    next: damage.next,
+                };
+                Ok((damage.next, Some(event)))
+            }
+            Err(error) => Err(error),
+        }
     }
 
     pub(in crate::broker) fn end_tail(

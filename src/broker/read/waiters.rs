@@ -31,11 +31,15 @@ pub(in crate::broker) enum Wait {
     /// CONSUME, until it is stopped: these partitions, for now.
     Consume(Vec<PartitionKey>),
     /// Records of a share group, in the order of tickets. The session retries its request when woken.
-    Queued {
-        group: u64,
-        ticket: u64,
-        keys: Vec<PartitionKey>,
-    },
+    Queued(Queued),
+}
+
+/// A worker's position in the queues of its partitions.
+#[derive(Debug)]
+pub(in crate::broker) struct Queued {
+    pub(in crate::broker) group: u64,
+    pub(in crate::broker) ticket: u64,
+    pub(in crate::broker) keys: Vec<PartitionKey>,
 }
 
 /// A request whose one answer comes later.
@@ -77,7 +81,7 @@ impl Waiter {
     fn keys(&self) -> Vec<(PartitionKey, usize)> {
         match &self.wait {
             Wait::Parked(Parked::Read { at, .. } | Parked::Fetch { at, .. }) => vec![(at.key, 0)],
-            Wait::Queued { .. }
+            Wait::Queued(_)
             | Wait::Batches
             | Wait::Member(_)
             | Wait::Parked(Parked::Sync { .. } | Parked::Made { .. }) => Vec::new(),
@@ -162,14 +166,9 @@ impl Waiters {
     pub(in crate::broker) fn remove(&mut self, connection: ConnectionId) -> Option<Waiter> {
         let waiter = self.connections.remove(&connection)?;
         self.end_long_read(connection);
-        if let Wait::Queued {
-            group,
-            ticket,
-            keys,
-        } = &waiter.wait
-        {
-            for &key in keys {
-                self.queued.remove(&(key, *group, *ticket));
+        if let Wait::Queued(queued) = &waiter.wait {
+            for &key in &queued.keys {
+                self.queued.remove(&(key, queued.group, queued.ticket));
             }
         }
         for (key, _) in waiter.keys() {
@@ -245,6 +244,20 @@ impl Waiters {
         self.connections.get_mut(&connection)
     }
 
+    pub(in crate::broker) fn queued(&self, connection: ConnectionId) -> Option<&Queued> {
+        match &self.get(connection)?.wait {
+            Wait::Queued(queued) => Some(queued),
+            _ => None,
+        }
+    }
+
+    pub(super) fn tail_mut(&mut self, connection: ConnectionId) -> Option<&mut Tail> {
+        match &mut self.get_mut(connection)?.wait {
+            Wait::Tail(tail) => Some(tail),
+            _ => None,
+        }
+    }
+
     /// Whether a reader of any kind follows the partition.
     pub(in crate::broker) fn has_readers(&self, key: PartitionKey) -> bool {
         self.fetches.is_watched(key)
@@ -307,10 +320,8 @@ impl Waiters {
         connection: ConnectionId,
         answer: MemberAnswer,
     ) {
-        if let Some(Waiter {
-            wait: Wait::Member(slot),
-            ..
-        }) = self.connections.get_mut(&connection)
+        if let Some(waiter) = self.connections.get_mut(&connection)
+            && let Wait::Member(slot) = &mut waiter.wait
         {
             *slot = Some(Box::new(answer));
             self.wake_one(connection);
@@ -331,10 +342,8 @@ impl Waiters {
         while let Some((connection, _)) = self.waiter_after(known, last) {
             last = Some(connection);
             let room = self.check_room(more.len());
-            if let Some(Waiter {
-                wait: Wait::Tail(tail),
-                ..
-            }) = self.connections.get_mut(&connection)
+            if let Some(waiter) = self.connections.get_mut(&connection)
+                && let Wait::Tail(tail) = &mut waiter.wait
                 && tail.is_of_all
             {
                 if let Err(error) = room {
@@ -374,10 +383,7 @@ impl Waiters {
         let mut last = None;
         while let Some((connection, _)) = self.waiter_after(key, last) {
             last = Some(connection);
-            if self
-                .get(connection)
-                .is_some_and(|waiter| matches!(waiter.wait, Wait::Tail(_)))
-            {
+            if self.tail_mut(connection).is_some() {
                 self.end_one(connection, error.clone());
             }
         }
@@ -431,21 +437,8 @@ impl Waiters {
                 continue;
             };
             self.begun = Some((key, connection));
-            match self
-                .connections
-                .get_mut(&connection)
-                .map(|waiter| &mut waiter.wait)
-            {
-                Some(Wait::Tail(tail)) => tail.note_news(place),
-                Some(
-                    Wait::Batches
-                    | Wait::Parked(_)
-                    | Wait::News(_)
-                    | Wait::Member(_)
-                    | Wait::Consume(_)
-                    | Wait::Queued { .. },
-                )
-                | None => {}
+            if let Some(tail) = self.tail_mut(connection) {
+                tail.note_news(place);
             }
             return Some(connection);
         }
@@ -471,17 +464,12 @@ impl Waiters {
         mut keys: Vec<PartitionKey>,
         deadline: Duration,
     ) -> bool {
-        let ticket = match self.get(connection).map(|waiter| &waiter.wait) {
-            Some(Wait::Queued {
-                group: same,
-                keys: known,
-                ..
-            }) if (*same, known) == (group, &keys) => {
+        let ticket = match self.queued(connection) {
+            Some(old) if (old.group, &old.keys) == (group, &keys) => {
                 self.set_deadline(connection, Some(deadline));
                 return true;
             }
-            Some(&Wait::Queued { ticket, .. }) => ticket,
-            _ => self.last_ticket + 1,
+            old => old.map_or(self.last_ticket + 1, |old| old.ticket),
         };
         self.last_ticket = self.last_ticket.max(ticket);
         self.remove(connection);
@@ -491,15 +479,12 @@ impl Waiters {
         }
         self.queued
             .extend(keys.iter().map(|&key| ((key, group, ticket), connection)));
-        self.park(
-            connection,
-            Wait::Queued {
-                group,
-                ticket,
-                keys,
-            },
-            Some(deadline),
-        );
+        let queued = Queued {
+            group,
+            ticket,
+            keys,
+        };
+        self.park(connection, Wait::Queued(queued), Some(deadline));
         has_room
     }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::api::share::{Ack, PartitionId, Receipt, SessionKey};
-use crate::api::{CommitAnswer, ErrorCode, RequestError, ShareFault};
+use crate::api::{ErrorCode, RequestError, ShareFault};
 use crate::broker::Ticket;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::Groups;
@@ -52,10 +52,7 @@ impl<F: Fs> Coordinator<'_, F> {
                 .shares
                 .acknowledge(id, offset..offset + 1, ack, &config, mono);
         }
-        Ok(Ticket {
-            awaits_flush: !matches!(ack, Ack::Renew { .. }),
-            answer: CommitAnswer::Done,
-        })
+        Ok(Ticket::done(!matches!(ack, Ack::Renew { .. })))
     }
 
     /// Acknowledges all ranges or none. They must not overlap.

@@ -16,7 +16,6 @@ use crate::broker::groups::share::cache::{Decoded, Kind};
 use crate::broker::groups::share::spans::{Holder, Lock, ShareId};
 use crate::broker::read::batches::Room;
 use crate::broker::read::reader::Reader;
-use crate::broker::read::waiters::Wait;
 use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::storage::{Error, Selection, Wanted};
@@ -96,33 +95,24 @@ impl<F: Fs> Coordinator<'_, F> {
             return Some(errors);
         }
         let group = ids.first().map_or(0, |id| id.group);
-        if !self.store.waiters.enqueue(
-            request.reader.connection,
-            group,
-            ids.iter().map(|id| id.key).collect(),
-            request.deadline,
-        ) {
+        let (connection, keys) = (request.reader.connection, ids.iter().map(|id| id.key));
+        let waiters = &mut self.store.waiters;
+        if !waiters.enqueue(connection, group, keys.collect(), request.deadline) {
             // Too many partitions are followed, so this connection polls.
-            self.store.waiters.retry(request.reader.connection, mono);
+            waiters.retry(connection, mono);
         }
         if budget.is_spent() {
-            self.store.waiters.wake_one(request.reader.connection);
+            waiters.wake_one(connection);
         } else {
-            self.wake_successors(request.reader.connection);
+            self.wake_successors(connection);
         }
         None
     }
 
     fn may_deliver(&self, id: ShareId, config: &ShareConfig, isolation: Isolation) -> bool {
-        self.store.partitions.get(id.key).is_some_and(|partition| {
-            let log = &partition.log;
-            log.is_offline()
-                || self
-                    .groups
-                    .shares
-                    .candidate(id, log.read_end(isolation), config)
-                    .is_some()
-        })
+        let candidate = |end| self.groups.shares.candidate(id, end, config);
+        let log = self.store.log(id.key);
+        log.is_some_and(|log| log.is_offline() || candidate(log.read_end(isolation)).is_some())
     }
 
     fn acquire_from(
@@ -177,35 +167,21 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// Only the first waiter of a partition is woken. After its attempt, this wakes the next one wherever records are left.
     fn wake_successors(&mut self, connection: ConnectionId) {
-        let Some(Wait::Queued {
-            group,
-            ticket,
-            keys,
-        }) = self
-            .store
-            .waiters
-            .get(connection)
-            .map(|waiter| &waiter.wait)
-        else {
+        let Some(queued) = self.store.waiters.queued(connection) else {
             return;
         };
-        let (ticket, mut config) = (*ticket, None);
-        let ids = keys
-            .iter()
-            .map(|&key| ShareId { group: *group, key })
-            .filter(|&id| {
-                self.groups.shares.get(id).is_some_and(|partition| {
-                    let config =
-                        config.get_or_insert_with(|| self.groups.configs.share(&partition.group));
-                    self.may_deliver(
-                        id,
-                        config,
-                        config.isolation.unwrap_or(Isolation::Uncommitted),
-                    )
-                })
-            });
+        let (group, ticket, mut config) = (queued.group, queued.ticket, None);
+        let ids = queued.keys.iter().map(|&key| ShareId { group, key });
+        let ids = ids.filter(|&id| {
+            self.groups.shares.get(id).is_some_and(|partition| {
+                let config =
+                    config.get_or_insert_with(|| self.groups.configs.share(&partition.group));
+                let isolation = config.isolation.unwrap_or(Isolation::Uncommitted);
+                self.may_deliver(id, config, isolation)
+            })
+        });
         for id in ids.collect::<Vec<_>>() {
-            self.store.waiters.wake_queued(id.key, id.group, ticket + 1);
+            self.store.waiters.wake_queued(id.key, group, ticket + 1);
         }
     }
 
@@ -379,15 +355,9 @@ impl<F: Fs> Coordinator<'_, F> {
                     Some(error) => Err(error.clone()),
                     None => self.start_for_members(&key.group, partition, from, now),
                 });
-                match self.find_shared(&key.group, partition) {
-                    Ok(id) if started.is_ok() => ids.push(id),
-                    found => fetched.push((
-                        partition,
-                        started
-                            .clone()
-                            .and(found)
-                            .map(|_| AcquiredBatches::default()),
-                    )),
+                match started.clone().and(self.find_shared(&key.group, partition)) {
+                    Ok(id) => ids.push(id),
+                    Err(error) => fetched.push((partition, Err(error))),
                 }
             }
         }
@@ -421,17 +391,12 @@ impl<F: Fs> Coordinator<'_, F> {
         let Some(errors) = self.acquire(&ids, &request, &mut response, now.mono) else {
             return Ok(None);
         };
-        let acquired = response
-            .partitions
-            .into_iter()
-            .map(|(id, (batches, _))| (id, Ok(batches)));
+        let acquired = response.partitions.into_iter();
+        let acquired = acquired.map(|(id, (batches, _))| (id, Ok(batches)));
         for (id, result) in acquired.chain(errors.into_iter().map(|(id, error)| (id, Err(error)))) {
-            fetched.extend(
-                self.groups
-                    .shares
-                    .get(id)
-                    .map(|partition| ((partition.topic_id, partition.number), result)),
-            );
+            if let Some(partition) = self.groups.shares.get(id) {
+                fetched.push(((partition.topic_id, partition.number), result));
+            }
         }
         Ok(Some(fetched))
     }
@@ -443,11 +408,7 @@ impl<F: Fs> Coordinator<'_, F> {
             member: member.into(),
         };
         if let Ok(session) = self.groups.shares.sessions.get(&key)
-            && self
-                .store
-                .waiters
-                .get(session.connection)
-                .is_some_and(|waiter| matches!(waiter.wait, Wait::Queued { .. }))
+            && self.store.waiters.queued(session.connection).is_some()
         {
             self.store.waiters.end_one(
                 session.connection,
@@ -465,14 +426,9 @@ impl<F: Fs> Coordinator<'_, F> {
         now: Now,
     ) -> Result<(), RequestError> {
         self.store.check_state_logs()?;
-        match self
-            .store
-            .topics
-            .find_uuid(topic_id)
-            .map(|topic| topic.name.clone())
-        {
+        match self.store.topics.find_uuid(topic_id) {
             Some(topic) if self.groups.heartbeat.has_members(group) => {
-                self.start_sharing(group, &topic, from, now)
+                self.start_sharing(group, &topic.name.clone(), from, now)
             }
             _ => Ok(()),
         }
@@ -536,15 +492,8 @@ impl<F: Fs> Response<F> for TakeResponse<'_> {
         shares.advance(id, start..next);
         for &offset in &offsets {
             let receipt = shares.new_receipt();
-            shares.lock(
-                id,
-                offset..offset + 1,
-                count,
-                Lock {
-                    receipt: Some(receipt),
-                    ..self.lock
-                },
-            );
+            self.lock.receipt = Some(receipt);
+            shares.lock(id, offset..offset + 1, count, self.lock);
             self.jobs.deliveries.push(Delivery {
                 receipt,
                 count,
