@@ -249,20 +249,20 @@ impl InForce<'_> {
     /// Every config of a topic: name, value, where it comes from; sorted by name.
     #[must_use]
     pub fn describe(&self) -> Vec<(&'static str, String, ConfigSource)> {
-        TABLE
-            .iter()
-            .filter(|entry| entry.scope == Scope::Topic)
-            .map(|entry| {
-                let (value, source) = self.get(entry);
-                (entry.name, entry.kind.show(&value), source)
-            })
-            .collect()
+        self.describe_if(|entry| entry.scope == Scope::Topic)
     }
 
     /// Every config, the broker's own included: name, value, where it comes from.
     #[must_use]
     pub fn describe_all(&self) -> Vec<(&'static str, String, ConfigSource)> {
-        let all = TABLE.iter().map(|entry| {
+        self.describe_if(|_| true)
+    }
+
+    fn describe_if(
+        &self,
+        is_wanted: fn(&&Entry) -> bool,
+    ) -> Vec<(&'static str, String, ConfigSource)> {
+        let all = TABLE.iter().filter(is_wanted).map(|entry| {
             let (value, source) = self.get(entry);
             (entry.name, entry.kind.show(&value), source)
         });
@@ -432,17 +432,12 @@ fn similar(name: &str, place: Scope) -> Option<&'static str> {
         .filter(|entry| entry.scope == Scope::Topic || place == Scope::Broker);
     let spellings = entries.flat_map(|entry| {
         let alias = entry.broker_name.unwrap_or(entry.name);
-        [
-            (entry.name, entry.name),
-            (
-                alias,
-                if place == Scope::Broker {
-                    alias
-                } else {
-                    entry.name
-                },
-            ),
-        ]
+        let meant = if place == Scope::Broker {
+            alias
+        } else {
+            entry.name
+        };
+        [(entry.name, entry.name), (alias, meant)]
     });
     let (distance, meant) = spellings
         .map(|(spelling, meant)| (strsim::osa_distance(&name, spelling), meant))

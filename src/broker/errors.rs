@@ -14,6 +14,7 @@ use crate::storage::data_dir::CreateError;
 /// What a peer is told of an engine's error in that partition.
 pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> RequestError {
     let place = format!("{topic}/{number}");
+    let invalid = |message: String| RequestError::new(ErrorCode::InvalidRecord, message);
     match error {
         Error::Io { .. } => of_append(error),
         Error::OutOfRange {
@@ -46,31 +47,19 @@ pub(super) fn of_partition(error: &Error, topic: &str, number: u32) -> RequestEr
             bytes,
             &format!("segment.bytes of {topic} is {max}"),
         ),
-        Error::Unreadable(_) => RequestError::new(ErrorCode::InvalidRecord, error.to_string()),
+        Error::Unreadable(_) => invalid(error.to_string()),
         Error::Busy => RequestError::new(ErrorCode::Storage, error.to_string()),
-        Error::Unstorable(reason) => RequestError::new(
-            ErrorCode::InvalidRecord,
-            format!("{reason}; see record.version of {topic}"),
-        ),
-        Error::NoKey => RequestError::new(
-            ErrorCode::InvalidRecord,
-            format!("{topic} is compacted, so a record needs a key"),
-        )
-        .with_advice(format!(": PUT {topic}:<key> <value>")),
+        Error::Unstorable(reason) => invalid(format!("{reason}; see record.version of {topic}")),
+        Error::NoKey => invalid(format!("{topic} is compacted, so a record needs a key"))
+            .with_advice(format!(": PUT {topic}:<key> <value>")),
         Error::FutureTimestamp { timestamp, latest } => RequestError::new(
             ErrorCode::InvalidTimestamp,
             format!(
                 "timestamp {timestamp} is later than {latest}, the broker's clock plus message.timestamp.after.max.ms of {topic}"
             ),
         ),
-        Error::OutOfOrder { .. } => RequestError::new(
-            ErrorCode::InvalidRecord,
-            format!("{error}; send the batches before it again"),
-        ),
-        Error::Fenced { .. } => RequestError::new(
-            ErrorCode::InvalidRecord,
-            format!("{error}; another program may be using its id"),
-        ),
+        Error::OutOfOrder { .. } => invalid(format!("{error}; send the batches before it again")),
+        Error::Fenced { .. } => invalid(format!("{error}; another program may be using its id")),
         Error::ReadOnly => RequestError::new(
             ErrorCode::ReadOnly,
             format!(

@@ -143,106 +143,43 @@ impl<F: Fs> Broker<F> {
         now: Now,
     ) -> Result<Outcome, RequestError> {
         let (reply, connection) = (Outcome::Reply, reader.connection);
+        let (done, commit) = (
+            |()| reply(Response::Done),
+            |ticket| Outcome::Commit(Ok(ticket)),
+        );
         self.store.last_heard = now.mono;
         if is_change(request) {
             self.store.look_at_owner(now)?;
         }
-        let store = &mut self.store;
-        let outcome = match request {
-            Request::Append(..) => Err(RequestError::new(
-                ErrorCode::BadArgument,
-                "an append is answered by the flush of its turn, not here",
-            )),
-            Request::Read {
-                target,
-                from,
-                max_records,
-                wait,
-                crc,
-            } => store.read(reader, *target, *from, (*max_records, *crc), (*wait, now)),
-            Request::Fetch {
-                target,
-                from,
-                portion,
-                wait,
-            } => store.fetch(reader, *target, *from, *portion, (*wait, now)),
-            Request::Tail(from) => store.tail(reader, *from, now),
-            Request::Stop => {
-                self.stop(connection);
-                Ok(reply(Response::Done))
-            }
-            Request::Consume(_)
-            | Request::Ack { .. }
-            | Request::Commit { .. }
-            | Request::Committed { .. }
-            | Request::Groups
-            | Request::Forget(_)
-            | Request::Create { .. }
-            | Request::Delete(_) => self.handle_group(reader, request, now),
-            Request::Offsets(target) => store.offsets(reader, *target).map(reply),
-            Request::At(target, time) => store.at(reader, *target, *time, now).map(reply),
-            Request::Explain(target, from) => store.explain(*target, *from, now).map(reply),
-            Request::Alter { topic, configs } => store.alter_topic(topic, configs, now).map(reply),
-            Request::Partitions(name, n) => store.add_partitions(connection, name, *n, now),
-            Request::Trim(target, offset) => store.trim(*target, *offset, now).map(reply),
-            Request::Topics => Ok(reply(store.list_topics())),
-            Request::Describe(topic) => store.describe_topic(topic).map(reply),
-            Request::Segments(target) => store.segments(*target).map(reply),
-            Request::Sync => {
-                store.park_sync(connection);
-                Ok(Outcome::Parked)
-            }
-            Request::Stats => Ok(reply(self.stats(now))),
-        };
-        self.coordinator().rebalance_grown();
-        outcome
-    }
-
-    /// A request that concerns consumer groups, as creating and deleting a topic do.
-    fn handle_group(
-        &mut self,
-        reader: Reader<'_>,
-        request: &Request<'_>,
-        now: Now,
-    ) -> Result<Outcome, RequestError> {
-        match *request {
-            Request::Consume(ref consume) => self.coordinator().consume(reader, consume, now),
-            Request::Ack { partition, offset } => {
-                let mut coordinator = self.coordinator();
-                let ticket = coordinator.acknowledge(reader.connection, partition, offset, now)?;
-                Ok(Outcome::Commit(Ok(ticket)))
-            }
+        let mut coordinator = self.coordinator();
+        let outcome = match *request {
+            Request::Consume(ref consume) => coordinator.consume(reader, consume, now),
+            Request::Ack { partition, offset } => coordinator
+                .acknowledge(connection, partition, offset, now)
+                .map(commit),
             Request::Commit {
                 group,
                 target,
                 offset,
-            } => {
-                let ticket = self.coordinator().commit(group, target, offset, now)?;
-                Ok(Outcome::Commit(Ok(ticket)))
-            }
-            Request::Committed { group, target } => {
-                self.committed(group, target).map(Outcome::Reply)
-            }
+            } => coordinator.commit(group, target, offset, now).map(commit),
             Request::Create {
                 topic,
                 partitions,
                 ref configs,
-            } => self.coordinator().create_topic(
-                Some(reader.connection),
-                topic,
-                partitions,
-                configs,
-                now,
-            ),
-            Request::Delete(topic) => self
-                .coordinator()
-                .delete_topic(topic, now)
-                .map(|()| Outcome::Reply(Response::Done)),
-            Request::Forget(group) => self
-                .forget_group(group, now)
-                .map(|()| Outcome::Reply(Response::Done)),
-            _ => Ok(Outcome::Reply(Response::Groups(self.all_groups()))),
-        }
+            } => coordinator.create_topic(Some(connection), topic, partitions, configs, now),
+            Request::Delete(topic) => coordinator.delete_topic(topic, now).map(done),
+            Request::Committed { group, target } => self.committed(group, target).map(reply),
+            Request::Forget(group) => self.forget_group(group, now).map(done),
+            Request::Groups => Ok(reply(Response::Groups(self.all_groups()))),
+            Request::Stats => Ok(reply(self.stats(now))),
+            Request::Stop => {
+                self.stop(connection);
+                Ok(reply(Response::Done))
+            }
+            _ => self.store.handle(reader, request, now),
+        };
+        self.coordinator().rebalance_grown();
+        outcome
     }
 
     /// The connection is gone: ends whatever it waits for.

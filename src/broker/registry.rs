@@ -132,6 +132,11 @@ impl Topics {
         doubtful.map(|(id, _)| TopicId(id)).collect()
     }
 
+    /// In the order of their names.
+    pub(super) fn ids(&self) -> impl Iterator<Item = TopicId> {
+        self.by_name.values().copied()
+    }
+
     /// The partitions of all topics that are wanted.
     pub(super) fn keys(&self, is_wanted: impl Fn(&Topic) -> bool) -> Vec<PartitionKey> {
         let topics = self.iter().filter(|topic| is_wanted(topic));
@@ -150,16 +155,6 @@ impl Topics {
         let from = (Bound::Included(name), Bound::Unbounded);
         let topics = self.by_name.range::<[u8], _>(from);
         topics.filter_map(|(_, &id)| self.get(id))
-    }
-
-    /// The first whose name comes after that one, or the first of all.
-    pub(super) fn after(&self, name: Option<&[u8]>) -> Option<&Topic> {
-        let from = name.map_or(Bound::Unbounded, Bound::Excluded);
-        let (_, &id) = self
-            .by_name
-            .range::<[u8], _>((from, Bound::Unbounded))
-            .next()?;
-        self.get(id)
     }
 
     pub(super) fn text_bytes(&self) -> usize {
@@ -284,18 +279,13 @@ impl<F: Fs> Store<F> {
         target: Target<'_>,
     ) -> Result<(PartitionKey, u32), RequestError> {
         let (_, topic) = self.find_topic(target.topic)?;
-        match (target.partition, topic.partitions.as_slice()) {
-            (Some(number), keys) => keys
-                .get(usize::try_from(number).unwrap_or(usize::MAX))
-                .map(|&key| (key, number))
-                .ok_or_else(|| {
-                    errors::unknown_partition(&topic.name, number, topic.partition_count())
-                }),
-            (None, &[key]) => Ok((key, 0)),
-            (None, _) => Err(errors::ambiguous_partition(
-                &topic.name,
-                topic.partition_count(),
-            )),
-        }
+        let count = topic.partition_count();
+        let number = target.partition.or((count == 1).then_some(0));
+        let number = number.ok_or_else(|| errors::ambiguous_partition(&topic.name, count))?;
+        let key = topic
+            .partitions
+            .get(number as usize)
+            .ok_or_else(|| errors::unknown_partition(&topic.name, number, count))?;
+        Ok((*key, number))
     }
 }

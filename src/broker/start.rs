@@ -13,7 +13,7 @@ use crate::broker::configs::{Config, Defaults, Overrides};
 use crate::broker::coordinator::suspension::Suspension;
 use crate::broker::groups::Groups;
 use crate::broker::groups::classic::Classic;
-use crate::broker::partition::Partitions;
+use crate::broker::partition::{Partition, Partitions};
 use crate::broker::read::waiters::Waiters;
 use crate::broker::registry::Topics;
 use crate::broker::security::Security;
@@ -258,8 +258,8 @@ impl<F: Fs> Store<F> {
         let (config, now) = (self.in_force(Some(&overrides)).log_config(), clock.now());
         let (name, mut logs) = (file.name.as_str(), Vec::new());
         for number in 0..file.partitions {
-            match self.open_logs(name, number..number + 1, config, start, now) {
-                Ok(opened) => logs.extend(opened),
+            match self.open_log(name, number, config, start, now) {
+                Ok(log) => logs.push(log),
                 Err(error)
                     if !error.is_disk_full()
                         && (file.partitions == 1
@@ -331,14 +331,9 @@ impl<F: Fs> Store<F> {
                 self.settings.max_partitions
             );
         }
-        for key in self.partitions.keys() {
-            if self
-                .partitions
-                .get(key)
-                .is_some_and(|found| found.log.has_failed() || found.log.is_full())
-            {
-                self.fail_sync(key, &Error::ReadOnly);
-            }
+        let has_failed = |found: &Partition<F>| found.log.has_failed() || found.log.is_full();
+        for key in self.partitions.keys_of(has_failed) {
+            self.fail_sync(key, &Error::ReadOnly);
         }
     }
 

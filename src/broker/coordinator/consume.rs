@@ -38,7 +38,7 @@ impl<F: Fs> Coordinator<'_, F> {
             .check_kind(consume.group, GroupKind::Line)
             .map_err(|message| RequestError::new(ErrorCode::BadArgument, message))?;
         self.store.check_any_online(consume.topic)?;
-        let topic = self.store.topic_name(consume.topic)?;
+        let topic = self.store.find_topic(consume.topic)?.1.name.clone();
         self.groups.set_time(now.wall_ms);
         let partitions = self.store.partition_keys(&topic).len();
         self.groups.make_room(consume.group, &topic, partitions)?;
@@ -207,7 +207,7 @@ impl<F: Fs> Coordinator<'_, F> {
             self.commit_share(group, target, offset, now)?;
             return Ok(Ticket::done(false));
         }
-        let topic = self.store.topic_name(target.topic)?;
+        let topic = String::from_utf8_lossy(target.topic);
         self.groups.set_time(now.wall_ms);
         let place = Place::new(group, &topic, partition);
         self.commit_plainly(place, Commit::at(offset))?;

@@ -9,8 +9,8 @@ use super::reader::Reader;
 use super::tail::Position;
 use super::waiters::{Parked, Wait};
 use crate::api::{
-    CrcMode, Now, OffsetSpec, PartitionKey, Portion, RequestError, Response, TailEvent, Target,
-    TimeSpec,
+    CrcMode, ErrorCode, Now, OffsetSpec, PartitionKey, Portion, Request, RequestError, Response,
+    TailEvent, Target, TimeSpec,
 };
 use crate::broker::partition::Partition;
 use crate::broker::store::Store;
@@ -43,6 +43,66 @@ impl From<RequestError> for ReadError {
 }
 
 impl<F: Fs> Store<F> {
+    /// A request that needs no group or transaction.
+    pub(in crate::broker) fn handle(
+        &mut self,
+        reader: Reader<'_>,
+        request: &Request<'_>,
+        now: Now,
+    ) -> Result<Outcome, RequestError> {
+        let (connection, max_bytes) = (reader.connection, self.settings.max_fetch_bytes);
+        let response = match *request {
+            Request::Read {
+                target,
+                from,
+                max_records,
+                wait,
+                crc,
+            } => {
+                let at = self.position(target, from, reader.isolation, now)?;
+                let limits = ReadLimits::new(max_records, max_bytes, reader.takes_parts());
+                return self.answer_or_park(reader, Parked::Read { at, limits, crc }, (wait, now));
+            }
+            Request::Fetch {
+                target,
+                from,
+                mut portion,
+                wait,
+            } => {
+                let at = self.position(target, from, reader.isolation, now)?;
+                portion.max_bytes = portion.max_bytes.min(max_bytes);
+                portion.min_bytes = portion.min_bytes.max(1);
+                let parked = Parked::Fetch {
+                    at,
+                    portion,
+                    counted: (0, at.offset),
+                };
+                return self.answer_or_park(reader, parked, (wait, now));
+            }
+            Request::Tail(from) => return self.tail(reader, from, now),
+            Request::Partitions(name, n) => return self.add_partitions(connection, name, n, now),
+            Request::Sync => {
+                self.park_sync(connection);
+                return Ok(Outcome::Parked);
+            }
+            Request::Offsets(target) => self.offsets(reader, target),
+            Request::At(target, time) => self.at(reader, target, time, now),
+            Request::Explain(target, from) => self.explain(target, from, now),
+            Request::Segments(target) => {
+                self.ask_log(target, Log::segments).map(Response::Segments)
+            }
+            Request::Alter { topic, ref configs } => self.alter_topic(topic, configs, now),
+            Request::Trim(target, offset) => self.trim(target, offset, now),
+            Request::Topics => Ok(self.list_topics()),
+            Request::Describe(topic) => self.describe_topic(topic),
+            _ => Err(RequestError::new(
+                ErrorCode::BadArgument,
+                "an append is answered by the flush of its turn, not here",
+            )),
+        };
+        response.map(Outcome::Reply)
+    }
+
     /// The partition, with its write buffer written out, because lookups read the files.
     pub(in crate::broker) fn written(
         &mut self,
@@ -142,51 +202,6 @@ impl<F: Fs> Store<F> {
         })
     }
 
-    /// READ.
-    pub(in crate::broker) fn read(
-        &mut self,
-        reader: Reader<'_>,
-        target: Target<'_>,
-        from: OffsetSpec,
-        (max_records, crc): (u64, CrcMode),
-        (wait, now): (Duration, Now),
-    ) -> Result<Outcome, RequestError> {
-        let at = self.position(target, from, reader.isolation, now)?;
-        let parked = Parked::Read {
-            at,
-            limits: ReadLimits::new(
-                max_records,
-                self.settings.max_fetch_bytes,
-                reader.takes_parts(),
-            ),
-            crc,
-        };
-        self.answer_or_park(reader, parked, (wait, now))
-    }
-
-    /// FETCH.
-    pub(in crate::broker) fn fetch(
-        &mut self,
-        reader: Reader<'_>,
-        target: Target<'_>,
-        from: OffsetSpec,
-        portion: Portion,
-        (wait, now): (Duration, Now),
-    ) -> Result<Outcome, RequestError> {
-        let at = self.position(target, from, reader.isolation, now)?;
-        let portion = Portion {
-            max_bytes: portion.max_bytes.min(self.settings.max_fetch_bytes),
-            min_bytes: portion.min_bytes.max(1),
-            ..portion
-        };
-        let parked = Parked::Fetch {
-            at,
-            portion,
-            counted: (0, at.offset),
-        };
-        self.answer_or_park(reader, parked, (wait, now))
-    }
-
     fn answer_or_park(
         &mut self,
         reader: Reader<'_>,
@@ -232,7 +247,8 @@ impl<F: Fs> Store<F> {
                 portion,
                 counted,
             } => self.try_fetch(reader, at, *portion, counted, is_over),
-            Parked::Sync { round } => Ok(self.try_sync(*round)?),
+            Parked::Sync { round } if !self.durability.rounds.is_over(*round) => Ok(None),
+            Parked::Sync { .. } => Ok(self.sync_result().map(|()| Some(Response::Done))?),
             Parked::Made { number } => Ok(self.is_made(*number).then_some(Response::Done)),
         }
     }
@@ -277,12 +293,8 @@ impl<F: Fs> Store<F> {
         if !is_over && fetched.range.is_none() {
             return Ok(None);
         }
-        let Fetched {
-            range,
-            first_offset,
-            next_offset,
-        } = fetched;
-        if let Some(range) = &range {
+        let (first_offset, next_offset) = (fetched.first_offset, fetched.next_offset);
+        if let Some(range) = &fetched.range {
             if range.file.as_slice(range.position, range.len).is_some() && !reader.admits(range.len)
             {
                 return Ok(None);
@@ -290,20 +302,11 @@ impl<F: Fs> Store<F> {
             self.count_out(at.key, next_offset.abs_diff(first_offset), range.len);
         }
         Ok(Some(Response::Fetched {
-            range,
+            range: fetched.range,
             first_offset,
             next_offset,
             high_watermark,
         }))
-    }
-
-    /// SYNC, once its round is over.
-    fn try_sync(&self, round: u64) -> Result<Option<Response>, RequestError> {
-        if self.durability.rounds.is_over(round) {
-            self.sync_result().map(|()| Some(Response::Done))
-        } else {
-            Ok(None)
-        }
     }
 
     pub(in crate::broker) fn check_range(
@@ -356,7 +359,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// OFFSETS.
-    pub(in crate::broker) fn offsets(
+    fn offsets(
         &mut self,
         reader: Reader<'_>,
         target: Target<'_>,
@@ -379,7 +382,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// AT.
-    pub(in crate::broker) fn at(
+    fn at(
         &mut self,
         reader: Reader<'_>,
         target: Target<'_>,
@@ -394,7 +397,7 @@ impl<F: Fs> Store<F> {
     }
 
     /// EXPLAIN.
-    pub(in crate::broker) fn explain(
+    fn explain(
         &mut self,
         target: Target<'_>,
         from: OffsetSpec,
@@ -423,14 +426,6 @@ impl<F: Fs> Store<F> {
                 partition.log.is_offline() || partition.log.preload_segments(timestamp, budget)
             })
         })
-    }
-
-    /// SEGMENTS.
-    pub(in crate::broker) fn segments(
-        &mut self,
-        target: Target<'_>,
-    ) -> Result<Response, RequestError> {
-        self.ask_log(target, Log::segments).map(Response::Segments)
     }
 
     /// The next records of a READ; `None` while it waits for records, for memory or for another long read.

@@ -1,18 +1,17 @@
 //! Changing a topic: ALTER, PARTITIONS, TRIM.
 
+use super::lifecycle::topic_file;
 use crate::api::{ConnectionId, ErrorCode, Now, RequestError, Response, Target, counted};
-use crate::broker::store::Store;
-use crate::fs::Fs;
-use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3};
-use crate::storage::{Error, Log, StartFrom};
-
-use super::lifecycle::{Growth, topic_file};
 use crate::broker::configs::{Defaults, InForce, Level, Overrides};
 use crate::broker::partition::{Before, Partition};
 use crate::broker::read::tail::Position;
 use crate::broker::registry::{FlushRule, TopicId, check_own_name};
+use crate::broker::store::Store;
 use crate::broker::upkeep::retention::Rules;
 use crate::broker::{Outcome, errors};
+use crate::fs::Fs;
+use crate::storage::data_dir::{CreateError, DEFAULTS, FORMAT_3};
+use crate::storage::{Error, Log};
 
 impl<F: Fs> Store<F> {
     /// ALTER: checked, on the disk, then in force.
@@ -102,12 +101,10 @@ impl<F: Fs> Store<F> {
         );
         self.defaults = new.merged();
         self.defaults_by_source = new;
-        let topics = self.topics.iter().filter_map(|topic| {
-            Some((
-                self.topics.find(topic.name.as_bytes())?,
-                topic.overrides.clone(),
-            ))
-        });
+        let topics = self
+            .topics
+            .ids()
+            .filter_map(|id| Some((id, self.topics.get(id)?.overrides.clone())));
         for (id, overrides) in topics.collect::<Vec<_>>() {
             self.put_in_force(id, overrides, now);
         }
@@ -165,7 +162,7 @@ impl<F: Fs> Store<F> {
                 ),
             ));
         }
-        self.check_limits(&name, count, Growth::PartitionsFrom(from))?;
+        self.check_limits(&name, count, from)?;
         let overrides = topic.overrides.clone();
         let file = topic_file((&name, topic.uuid), count, &overrides);
         let fits_turn = self.fits_turn(count - from);
@@ -185,19 +182,10 @@ impl<F: Fs> Store<F> {
                 is_new,
             ));
         }
-        let config = self.in_force(Some(&overrides)).log_config();
         let made = self.data_dir.make_partitions(&file, from..count, &is_new);
         let logs = made
             .and_then(|()| self.data_dir.sync_root())
-            .and_then(|()| {
-                self.open_logs(
-                    &name,
-                    from..count,
-                    config,
-                    StartFrom { is_clean: true },
-                    now,
-                )
-            });
+            .and_then(|()| self.open_new_logs(&name, from..count, &overrides, now));
         let logs = logs.inspect_err(|_| self.take_back_change(id));
         self.register_partitions(id, from, logs.map_err(|error| errors::of_system(&error))?);
         Ok(Outcome::Reply(Response::Done))

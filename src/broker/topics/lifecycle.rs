@@ -35,15 +35,6 @@ const CLOSED_PER_SLICE: usize = 64;
 /// Begins the id of a `_schemas` that belongs to the built-in registry. The id is stored with the topic, and no request can change it.
 const OWN_SCHEMAS_TAG: &[u8; 6] = b"schema";
 
-/// What is to be made.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::broker) enum Growth {
-    /// A topic.
-    Topic,
-    /// The partitions of a topic from this number on.
-    PartitionsFrom(u32),
-}
-
 impl<F: Fs> Store<F> {
     /// As [`Self::create`], in slices.
     pub(in crate::broker) fn create_slowly(
@@ -69,7 +60,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), RequestError> {
         self.look_at_owner(now)?;
         self.check_served(name.as_bytes())?;
-        self.check_limits(name, partitions, Growth::Topic)?;
+        self.check_limits(name, partitions, 0)?;
         self.allow_settings(overrides)?;
         self.free_name(name)
             .map_err(|error| errors::of_system(&error))
@@ -101,26 +92,19 @@ impl<F: Fs> Store<F> {
         let file = self.new_topic_file(name, partitions, &overrides)?;
         let created = self.data_dir.create_topic(&file);
         created.map_err(|error| self.refuse_creation(name, &error))?;
-        let config = self.in_force(Some(&overrides)).log_config();
-        let opened = self.open_logs(
-            name,
-            0..partitions,
-            config,
-            StartFrom { is_clean: true },
-            now,
-        );
+        let opened = self.open_new_logs(name, 0..partitions, &overrides, now);
         let opened = opened.inspect_err(|_| self.take_back_creation(name));
         let logs = opened.map_err(|error| errors::of_system(&error))?;
         log::info!("created topic={name} partitions={partitions}");
         Ok(self.register_topic(&file, overrides, logs, now))
     }
 
-    /// Whether a topic may have so many partitions.
+    /// Whether a topic may grow from `had` partitions, 0 for a new one, to so many.
     pub(in crate::broker) fn check_limits(
         &self,
         name: &str,
         partitions: u32,
-        growth: Growth,
+        had: u32,
     ) -> Result<(), RequestError> {
         let refuse = |words: String| Err(RequestError::new(ErrorCode::BadArgument, words));
         if !(1..=PARTITIONS_MAX).contains(&partitions) {
@@ -134,17 +118,12 @@ impl<F: Fs> Store<F> {
             return Ok(());
         }
         let max_topics = self.settings.max_topics;
-        if growth == Growth::Topic
-            && self.topics.len() >= usize::try_from(max_topics).unwrap_or(usize::MAX)
-        {
+        if had == 0 && self.topics.len() >= usize::try_from(max_topics).unwrap_or(usize::MAX) {
             return refuse(format!(
                 "{name} would exceed --max-topics={max_topics}; delete a topic or raise the limit"
             ));
         }
-        let more = match growth {
-            Growth::Topic => partitions,
-            Growth::PartitionsFrom(from) => partitions.saturating_sub(from),
-        };
+        let more = partitions.saturating_sub(had);
         let max_partitions = self.settings.max_partitions;
         let being_made: u32 = self.making.iter().map(Making::more).sum();
         let left = max_partitions.saturating_sub(self.partitions.len() + being_made);
@@ -156,31 +135,33 @@ impl<F: Fs> Store<F> {
         Ok(())
     }
 
-    /// Opens the logs of partitions whose directories are there.
-    pub(in crate::broker) fn open_logs(
+    /// Opens the logs of new partitions, whose directories exist.
+    pub(super) fn open_new_logs(
         &mut self,
         name: &str,
         numbers: Range<u32>,
+        overrides: &Overrides,
+        now: Now,
+    ) -> Result<Vec<Log<F>>, Error> {
+        let config = self.in_force(Some(overrides)).log_config();
+        let start = StartFrom { is_clean: true };
+        numbers
+            .map(|number| self.open_log(name, number, config, start, now))
+            .collect()
+    }
+
+    pub(in crate::broker) fn open_log(
+        &mut self,
+        name: &str,
+        number: u32,
         config: LogConfig,
         start: StartFrom,
         now: Now,
-    ) -> Result<Vec<Log<F>>, Error> {
-        let mut logs = Vec::new();
-        for number in numbers {
-            let root = &self.settings.data_dir;
-            let (log, report) = Log::open(
-                &self.context,
-                root,
-                name,
-                number,
-                config,
-                start,
-                now.wall_ms,
-            )?;
-            self.stats.corrupt_records += report.damaged;
-            logs.push(log);
-        }
-        Ok(logs)
+    ) -> Result<Log<F>, Error> {
+        let (context, root) = (&self.context, &self.settings.data_dir);
+        let (log, report) = Log::open(context, root, name, number, config, start, now.wall_ms)?;
+        self.stats.corrupt_records += report.damaged;
+        Ok(log)
     }
 
     /// What the first append to a topic would fail with, so that a request that fails creates nothing.
@@ -403,16 +384,10 @@ impl<F: Fs> Store<F> {
             let deletion = self.removals.unfinished.swap_remove(place);
             self.remove_files(deletion)?;
         }
-        if self
-            .removals
-            .unfinished_creations
-            .iter()
-            .any(|unfinished| unfinished == name)
-        {
+        let creations = &mut self.removals.unfinished_creations;
+        if creations.iter().any(|unfinished| unfinished == name) {
             self.data_dir.delete_topic(name)?;
-            self.removals
-                .unfinished_creations
-                .retain(|unfinished| unfinished != name);
+            creations.retain(|unfinished| unfinished != name);
         }
         Ok(())
     }

@@ -3,17 +3,16 @@
 //! Until all are there, nobody sees any of them. A request that names such a topic first has the rest made.
 
 use crate::api::{ConnectionId, Now, RequestError};
-use crate::broker::store::Store;
-use crate::fs::Fs;
-use crate::storage::data_dir::{TopicFile, derived_id};
-use crate::storage::{Error, Log, StartFrom};
-
 use crate::broker::configs::Overrides;
 use crate::broker::partition::Partition;
 use crate::broker::partitioner::Sticky;
 use crate::broker::read::waiters::{Parked, Wait};
 use crate::broker::registry::{FlushRule, Topic, TopicId};
+use crate::broker::store::Store;
 use crate::broker::{Outcome, errors};
+use crate::fs::Fs;
+use crate::storage::data_dir::{TopicFile, derived_id};
+use crate::storage::{Error, Log};
 
 /// Partitions that requests create in one turn without waiting.
 const TURN_PARTITIONS: u32 = 16;
@@ -172,10 +171,8 @@ impl<F: Fs> Store<F> {
         let end = file.partitions.min(next.saturating_add(SLICE_PARTITIONS));
         self.data_dir
             .make_partitions(file, next..end, &making.is_new)?;
-        let config = self.in_force(Some(&making.overrides)).log_config();
-        let start = StartFrom { is_clean: true };
         self.context.gather_new_dirs();
-        let opened = self.open_logs(&file.name, next..end, config, start, now);
+        let opened = self.open_new_logs(&file.name, next..end, &making.overrides, now);
         let synced = self.context.sync_new_dirs();
         making.logs.extend(opened?);
         synced?;
@@ -187,22 +184,15 @@ impl<F: Fs> Store<F> {
     }
 
     fn end_making(&mut self, making: Making<F>, now: Now) {
-        let Making {
-            connection,
-            file,
-            overrides,
-            before,
-            logs,
-            ..
-        } = making;
-        match before {
+        let file = making.file;
+        match making.before {
             None => {
-                self.register_topic(&file, overrides, logs, now);
+                self.register_topic(&file, making.overrides, making.logs, now);
                 log::info!("created topic={} partitions={}", file.name, file.partitions);
             }
-            Some((id, from)) => self.register_partitions(id, from, logs),
+            Some((id, from)) => self.register_partitions(id, from, making.logs),
         }
-        if let Some(connection) = connection {
+        if let Some(connection) = making.connection {
             self.waiters.wake_one(connection);
         }
     }

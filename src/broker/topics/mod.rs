@@ -18,7 +18,6 @@ use crate::broker::write::append::ensure_spare;
 use crate::fs::Fs;
 use crate::storage::Log;
 use crate::storage::data_dir::{FORMAT_3, TopicUuid, random_id};
-use lifecycle::Growth;
 use making::Making;
 
 /// The lists of throttled replicas of all topics together, in bytes. Those of a reassignment of 20,000 partitions take about 2 MiB.
@@ -110,7 +109,8 @@ impl<F: Fs> Store<F> {
 
     /// The first topic whose name comes after that one, or the first of all: a long list is made with it in pieces.
     pub(super) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
-        let topic = self.topics.after(name)?;
+        let mut topics = self.topics.from(name.unwrap_or_default());
+        let topic = topics.find(|topic| Some(topic.name.as_bytes()) != name)?;
         let in_force = self.in_force(Some(&topic.overrides));
         let mut traffic = Traffic::default();
         for partition in self.partitions_of(topic) {
@@ -250,7 +250,7 @@ impl<F: Fs> Store<F> {
         let overrides = Overrides::of_topic(configs.iter().copied())?;
         self.check_overrides(&Overrides::default(), &overrides)?;
         let partitions = partitions.unwrap_or_else(|| self.partitions_of_new_topic());
-        self.check_limits(name, partitions, Growth::Topic)
+        self.check_limits(name, partitions, 0)
     }
 
     /// Whether a topic could get so many partitions, which are more than it has. Nothing is changed.
@@ -264,8 +264,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<(), RequestError> {
         let name = check_own_name(name)?;
         let (_, topic) = self.find_topic(name.as_bytes())?;
-        let growth = Growth::PartitionsFrom(topic.partition_count());
-        self.check_limits(name, count, growth)
+        self.check_limits(name, count, topic.partition_count())
     }
 
     /// Whether a topic's configs could be changed like that. Nothing is changed.
@@ -311,10 +310,6 @@ impl<F: Fs> Store<F> {
             next: committed.unwrap_or(earliest).max(earliest),
             latest,
         }
-    }
-
-    pub(in crate::broker) fn topic_name(&self, name: &[u8]) -> Result<String, RequestError> {
-        Ok(self.find_topic(name)?.1.name.to_string())
     }
 
     /// An id for a producer that was never given before: 63 random bits.
