@@ -1,13 +1,13 @@
 //! The checks that precede every operation: permissions, and for changes that the data directory is ours and writable.
 
+use super::{ClientCertificate, Identity};
 use crate::api::{ApiError, Asked, ConnectionId, Now, RequestError, ResourceType, Run, Verdict};
 use crate::auth::{Operation, Resource, SCHEMAS_TOPIC};
 use crate::broker::read::reader::{Reader, ResponseMemory};
+use crate::broker::read::waiters::Waiters;
 use crate::broker::{Broker, Ticket};
 use crate::fs::Fs;
 use crate::record::Isolation;
-
-use super::{ClientCertificate, Identity};
 
 /// The broker as the event loop lends it to sessions. Its own methods name no resource.
 #[derive(Debug)]
@@ -254,6 +254,16 @@ impl<'a, F: Fs> Caller<'a, F> {
                     .is_none()
     }
 
+    pub(super) fn sees_topic(&self, topic: &str) -> bool {
+        self.sees(Resource::Topic(topic.as_bytes()))
+    }
+
+    /// The broker, if the caller may know of both the group and the topic.
+    pub(super) fn if_both_visible(&self, group: &[u8], topic: &str) -> Option<&Broker<F>> {
+        self.if_visible(Resource::Group(group))
+            .filter(|_| self.sees_topic(topic))
+    }
+
     /// Whether listings show every resource of a type.
     pub(crate) fn sees_all(&self, kind: ResourceType) -> bool {
         let (policy, identity) = (&self.broker.security.policy, self.identity());
@@ -274,6 +284,11 @@ impl<'a, F: Fs> Caller<'a, F> {
     /// The broker, for facts that name no topic, group or transaction.
     pub(super) fn general(&self) -> &Broker<F> {
         self.broker
+    }
+
+    /// The waiters, for the entry of this connection.
+    pub(super) fn waiters(&mut self) -> (&mut Waiters, ConnectionId) {
+        (&mut self.broker.store.waiters, self.identity.connection)
     }
 
     /// The broker, for the state of this connection: what it waits for was authorized when the wait began.

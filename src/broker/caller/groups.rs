@@ -33,10 +33,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Coordinator<'_, F>, RequestError> {
         self.observe(group.as_bytes(), activity, []);
         let broker = self.authorize(Read, Group(group.as_bytes()))?;
-        broker
-            .store
-            .check_commits()
-            .map_err(|error| RequestError::new(HeartbeatFault::Unavailable, error.message))?;
+        broker.store.check_members()?;
         Ok(broker.coordinator())
     }
 
@@ -72,20 +69,16 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Without an answer, the connection waits for [`Self::poll_member`].
     fn or_wait(&mut self, answer: Option<MemberAnswer>) -> Option<MemberAnswer> {
-        let connection = self.connection();
         if answer.is_none() {
-            self.own_state()
-                .store
-                .waiters
-                .park(connection, Wait::Member(None), None);
+            let (waiters, connection) = self.waiters();
+            waiters.park(connection, Wait::Member(None), None);
         }
         answer
     }
 
     /// The answer to the connection's join or sync, once there is one.
     pub(crate) fn poll_member(&mut self) -> Option<MemberAnswer> {
-        let connection = self.connection();
-        let waiters = &mut self.own_state().store.waiters;
+        let (waiters, connection) = self.waiters();
         let Wait::Member(answer) = &mut waiters.get_mut(connection)?.wait else {
             return None;
         };
@@ -226,7 +219,7 @@ impl<F: Fs> Caller<'_, F> {
         let mut topics = broker
             .map(|broker| broker.groups.committed_offsets(group))
             .unwrap_or_default();
-        topics.retain(|topic, _| self.sees(Topic(topic.as_bytes())));
+        topics.retain(|topic, _| self.sees_topic(topic));
         topics
     }
 
@@ -241,9 +234,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The lag of a group over all partitions of a topic; 0 if either is hidden.
     pub(crate) fn lag_in(&self, group: &[u8], topic: &str, lags: &mut TopicLags) -> u64 {
-        let broker = self
-            .if_visible(Group(group))
-            .filter(|_| self.sees(Topic(topic.as_bytes())));
+        let broker = self.if_both_visible(group, topic);
         broker.map_or(0, |broker| broker.total_lag(group, topic, lags))
     }
 
@@ -257,10 +248,8 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn has_group_in(&self, group: &[u8], topic: &str) -> bool {
-        self.sees(Topic(topic.as_bytes()))
-            && self
-                .if_visible(Group(group))
-                .is_some_and(|broker| broker.has_group_in(group, topic))
+        self.if_both_visible(group, topic)
+            .is_some_and(|broker| broker.has_group_in(group, topic))
     }
 
     pub(crate) fn topics_of_group(&self, group: &[u8]) -> impl Iterator<Item = &str> {
@@ -270,7 +259,7 @@ impl<F: Fs> Caller<'_, F> {
         topics
             .into_iter()
             .flatten()
-            .filter(|topic| self.sees(Topic(topic.as_bytes())))
+            .filter(|topic| self.sees_topic(topic))
     }
 
     /// The broker, for what listings show of a group.
@@ -281,9 +270,7 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn group_overview(&self, group: &[u8]) -> Result<GroupOverview, RequestError> {
         let mut overview = self.view_listed(group)?.overview_of(group)?;
-        overview
-            .topics
-            .retain(|topic| self.sees(Topic(topic.as_bytes())));
+        overview.topics.retain(|topic| self.sees_topic(topic));
         Ok(overview)
     }
 
@@ -292,7 +279,7 @@ impl<F: Fs> Caller<'_, F> {
         for member in &mut members {
             member
                 .partitions
-                .retain(|(topic, _)| self.sees(Topic(topic.as_bytes())));
+                .retain(|(topic, _)| self.sees_topic(topic));
         }
         Ok(members)
     }
@@ -326,7 +313,7 @@ impl<F: Fs> Caller<'_, F> {
             },
             |commit| Group(commit.group),
         )
-        .filter(|commit| self.sees(Topic(commit.topic.as_bytes())))
+        .filter(|commit| self.sees_topic(commit.topic))
     }
 
     /// For `ListGroups`: as in Kafka, `describe` on the cluster lists even the groups that a deny hides.
@@ -364,18 +351,11 @@ impl<F: Fs> Caller<'_, F> {
         for topic in request.topics.unwrap_or_default() {
             self.check(Describe, Topic(topic.as_bytes()))?;
         }
+        let (groups, topics) = (&broker.groups.heartbeat, &broker.store.topics);
         let mut hidden = BTreeSet::new();
-        if broker
-            .groups
-            .heartbeat
-            .may_match_regex(&request, &broker.store.topics, now.mono)
-        {
-            let names = broker.store.topics.iter().map(|topic| &topic.name);
-            hidden.extend(
-                names
-                    .filter(|name| !self.sees(Topic(name.as_bytes())))
-                    .cloned(),
-            );
+        if groups.may_match_regex(&request, topics, now.mono) {
+            let names = topics.iter().map(|topic| &topic.name);
+            hidden.extend(names.filter(|name| !self.sees_topic(name)).cloned());
         }
         self.authorize(Read, group)?
             .coordinator()
@@ -405,11 +385,7 @@ impl<F: Fs> Caller<'_, F> {
                 partitions.retain(|&(id, _)| broker.store.topics.find_uuid(id).is_some());
             }
         }
-        if !details
-            .topics
-            .values()
-            .all(|topic| self.sees(Topic(topic.as_bytes())))
-        {
+        if !details.topics.values().all(|topic| self.sees_topic(topic)) {
             let message = "the group reads topics that you may not describe";
             return Err(RequestError::new(
                 Code::NotAuthorized(ResourceType::Topic),

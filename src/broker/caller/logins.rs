@@ -277,11 +277,9 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Has a waiting fetch answered in this turn, which checks its permissions again.
     pub(crate) fn expire_wait(&mut self) {
-        let (connection, now) = (self.connection(), self.now().mono);
-        self.own_state()
-            .store
-            .waiters
-            .set_deadline(connection, Some(now));
+        let now = self.now().mono;
+        let (waiters, connection) = self.waiters();
+        waiters.set_deadline(connection, Some(now));
     }
 
     pub(crate) fn is_mechanism_enabled(&self, name: &str) -> bool {

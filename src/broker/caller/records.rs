@@ -143,16 +143,13 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn has_room_for_fetch(&self, partitions: usize) -> bool {
-        self.general()
-            .store
-            .waiters
-            .fetches
-            .has_room(self.connection(), partitions)
+        let fetches = &self.general().store.waiters.fetches;
+        fetches.has_room(self.connection(), partitions)
     }
 
     pub(crate) fn close_fetch_session(&mut self) {
-        let connection = self.connection();
-        self.own_state().store.waiters.fetches.close(connection);
+        let (waiters, connection) = self.waiters();
+        waiters.fetches.close(connection);
     }
 
     pub(crate) fn poll_fetch(&mut self, client_id: &str) -> Option<SlotResults> {
@@ -251,14 +248,10 @@ impl<F: Fs> Caller<'_, F> {
         &self,
         target: Target<'_>,
     ) -> Result<PartitionOverview, RequestError> {
-        let broker = self.view(Describe, Topic(target.topic))?;
-        let mut overview = broker.store.partition_overview(target)?;
-        if let Some(found) = broker
-            .store
-            .partitions
-            .get(broker.store.find_partition(target)?.0)
-        {
-            overview.info.latest = found.log.read_end(self.isolation());
+        let store = &self.view(Describe, Topic(target.topic))?.store;
+        let mut overview = store.partition_overview(target)?;
+        if let Some(log) = store.log(store.find_partition(target)?.0) {
+            overview.info.latest = log.read_end(self.isolation());
         }
         Ok(overview)
     }

@@ -132,8 +132,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Parks the connection, to be resumed as soon as a turn has work budget left. [`Self::stop`] ends the wait.
     pub(crate) fn wake_self(&mut self) {
-        let connection = self.connection();
-        let waiters = &mut self.own_state().store.waiters;
+        let (waiters, connection) = self.waiters();
         waiters.park(connection, Wait::News(Vec::new()), None);
         waiters.wake_one(connection);
     }
@@ -200,7 +199,7 @@ impl<F: Fs> Caller<'_, F> {
     fn omit_hidden(&self, request: &Request<'_>, response: &mut Response) {
         match (request, response) {
             (_, Response::Topics(topics)) => {
-                topics.retain(|topic| self.sees(Topic(topic.name.as_bytes())));
+                topics.retain(|topic| self.sees_topic(&topic.name));
             }
             (_, Response::Groups(groups)) => groups.retain_mut(|info| {
                 info.topics = self.topics_of_group(&info.group).count() as u64;

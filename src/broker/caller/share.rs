@@ -125,9 +125,7 @@ impl<F: Fs> Caller<'_, F> {
         topic: &str,
         partition: u32,
     ) -> Option<ShareProgress> {
-        let broker = self
-            .if_visible(Group(group))
-            .filter(|_| self.sees(Topic(topic.as_bytes())))?;
+        let broker = self.if_both_visible(group, topic)?;
         broker.share_progress(group, topic, partition)
     }
 

@@ -1,15 +1,13 @@
 //! Topics, their settings, and facts about the broker.
 
-use std::iter::from_fn;
-
 use super::Caller;
-use crate::api::{ConfigSource, Now, PartitionFigures, RequestError, Target, Times, TopicSummary};
+use crate::api::{Now, PartitionFigures, RequestError, Target, Times, TopicSummary};
 use crate::auth::HIDDEN_TOPIC;
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use crate::auth::Resource::{Cluster, Topic};
-use crate::broker::Settings;
-use crate::broker::configs::{Level, Overrides, Setting};
+use crate::broker::configs::{InForce, Level, Overrides, Setting};
 use crate::broker::store::Store;
+use crate::broker::{Settings, registry};
 use crate::fs::Fs;
 use crate::storage::data_dir::TopicUuid;
 
@@ -30,16 +28,9 @@ impl<F: Fs> Caller<'_, F> {
         self.general().times()
     }
 
-    pub(crate) fn creates_topics(&self) -> bool {
-        self.general().store.creates_topics()
-    }
-
-    pub(crate) fn partitions_of_new_topic(&self) -> u32 {
-        self.general().store.partitions_of_new_topic()
-    }
-
-    pub(crate) fn configs(&self) -> Vec<(&'static str, String, ConfigSource)> {
-        self.general().store.configs()
+    /// The broker's settings, and the defaults of topics.
+    pub(crate) fn defaults(&self) -> InForce<'_> {
+        self.general().store.in_force(None)
     }
 
     /// Total and free bytes of the data directory's file system.
@@ -152,24 +143,18 @@ impl<F: Fs> Caller<'_, F> {
         Ok(topic.partition_count())
     }
 
+    fn topics_from(&self, first: &[u8]) -> impl Iterator<Item = &registry::Topic> {
+        let topics = self.general().store.topics.from(first);
+        topics.filter(|topic| self.sees_topic(&topic.name))
+    }
+
     pub(crate) fn topic_names_from<'s>(&'s self, first: &'s str) -> impl Iterator<Item = &'s str> {
-        self.visible(
-            |broker| {
-                broker
-                    .store
-                    .topics
-                    .from(first.as_bytes())
-                    .map(|topic| &*topic.name)
-            },
-            |name| Topic(name.as_bytes()),
-        )
+        self.topics_from(first.as_bytes()).map(|topic| &*topic.name)
     }
 
     pub(crate) fn topic_sizes(&self) -> impl Iterator<Item = (&str, u32)> {
-        self.visible(
-            |broker| broker.store.topic_sizes(),
-            |(name, _)| Topic(name.as_bytes()),
-        )
+        let topics = self.topics_from(b"");
+        topics.map(|topic| (&*topic.name, topic.partition_count()))
     }
 
     /// As [`Self::topic_name`], but `delete` on the cluster reveals every name, as in Kafka.
@@ -183,26 +168,14 @@ impl<F: Fs> Caller<'_, F> {
     /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it.
     pub(crate) fn topic_name(&self, uuid: TopicUuid) -> Option<&str> {
         let name = &*self.general().store.topics.find_uuid(uuid)?.name;
-        Some(if self.sees(Topic(name.as_bytes())) {
-            name
-        } else {
-            HIDDEN_TOPIC
-        })
+        let is_visible = self.sees_topic(name);
+        Some(if is_visible { name } else { HIDDEN_TOPIC })
     }
 
     pub(crate) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
-        self.visible(
-            |broker| {
-                let mut after = name.map(<[u8]>::to_vec);
-                from_fn(move || {
-                    let topic = broker.store.topic_after(after.as_deref())?;
-                    after = Some(topic.info.name.clone().into_bytes());
-                    Some(topic)
-                })
-            },
-            |topic| Topic(topic.info.name.as_bytes()),
-        )
-        .next()
+        let mut topics = self.topics_from(name.unwrap_or_default());
+        let topic = topics.find(|topic| Some(topic.name.as_bytes()) != name)?;
+        Some(self.general().store.topic_summary(topic))
     }
 
     pub(crate) fn partitions_from<'s>(
@@ -217,12 +190,9 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn topic_settings(&self, topic: &[u8]) -> Result<Vec<Setting>, RequestError> {
-        let broker = self.view(DescribeConfigs, Topic(topic))?;
-        let (_, topic) = broker.store.find_topic(topic)?;
-        Ok(broker
-            .store
-            .defaults_by_source
-            .describe_topic(&topic.overrides))
+        let store = &self.view(DescribeConfigs, Topic(topic))?.store;
+        let (_, topic) = store.find_topic(topic)?;
+        Ok(store.defaults_by_source.describe_topic(&topic.overrides))
     }
 
     /// The settings that a topic gets if it is created with `configs`.
@@ -237,11 +207,8 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     pub(crate) fn broker_settings(&self) -> Result<Vec<Setting>, RequestError> {
-        Ok(self
-            .view(DescribeConfigs, Cluster)?
-            .store
-            .defaults_by_source
-            .describe_broker())
+        let store = &self.view(DescribeConfigs, Cluster)?.store;
+        Ok(store.defaults_by_source.describe_broker())
     }
 
     pub(crate) fn alter_defaults(

@@ -230,9 +230,8 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), RequestError> {
         let now = self.now();
-        self.authorize_txn(id)?
-            .coordinator()
-            .abort_transaction(id, now);
+        let transactions = &mut self.authorize_txn(id)?.transactions;
+        transactions.abort(id, "TXN ABORT named its id", now);
         Ok(())
     }
 
@@ -247,7 +246,7 @@ impl<F: Fs> Caller<'_, F> {
         if let Some(described) = &mut described {
             described
                 .partitions
-                .retain(|(topic, _)| self.sees(Topic(topic.as_bytes())));
+                .retain(|(topic, _)| self.sees_topic(topic));
         }
         Ok(described)
     }

@@ -128,9 +128,7 @@ impl<F: Fs> Coordinator<'_, F> {
         now: Now,
     ) -> Result<HeartbeatReply, RequestError> {
         validate(&request)?;
-        self.store
-            .check_commits()
-            .map_err(|error| RequestError::new(HeartbeatFault::Unavailable, error.message))?;
+        self.store.check_members()?;
         let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
         self.groups
             .check_kind(

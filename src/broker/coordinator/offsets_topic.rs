@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::Coordinator;
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{ApiError, CommittedOffset, Now, RequestError, Target, quoted};
+use crate::api::{ApiError, CommittedOffset, HeartbeatFault, Now, RequestError, Target, quoted};
 use crate::broker::groups::classic::stored as classic;
 use crate::broker::groups::committed::Pending;
 use crate::broker::groups::committed::offset_record::{self, Commit, OffsetKey, Place, TOPIC};
@@ -320,6 +320,12 @@ impl<F: Fs> Store<F> {
             self.check_state_logs()?;
         }
         Ok(())
+    }
+
+    /// As [`Self::check_commits`], with the code on which group members retry.
+    pub(in crate::broker) fn check_members(&self) -> Result<(), RequestError> {
+        self.check_commits()
+            .map_err(|error| RequestError::new(HeartbeatFault::Unavailable, error.message))
     }
 
     /// Why the flush could not store an ACK or COMMIT; `None` where it did. Asked between the flush and `Broker::end_turn`.

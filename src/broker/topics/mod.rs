@@ -111,18 +111,22 @@ impl<F: Fs> Store<F> {
     pub(super) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {
         let mut topics = self.topics.from(name.unwrap_or_default());
         let topic = topics.find(|topic| Some(topic.name.as_bytes()) != name)?;
+        Some(self.topic_summary(topic))
+    }
+
+    pub(super) fn topic_summary(&self, topic: &Topic) -> TopicSummary {
         let in_force = self.in_force(Some(&topic.overrides));
         let mut traffic = Traffic::default();
         for partition in self.partitions_of(topic) {
             traffic.add(&partition.traffic);
         }
         let health = self.partitions_of(topic).map(Partition::health).max();
-        Some(TopicSummary {
+        TopicSummary {
             info: self.topic_info(topic),
             traffic,
             cleanup_policy: in_force.log_config().cleanup.word(),
             health: health.unwrap_or(PartitionHealth::Ok),
-        })
+        }
     }
 
     /// DESCRIBE.

@@ -67,7 +67,7 @@ pub(super) fn broker<F: Fs>(
             .value("times", |out| write_times(caller.times(), out));
         if caller.may(Operation::DescribeConfigs, Resource::Cluster) {
             answer.value("configs", |out| {
-                json::list(&caller.configs(), out, write_config);
+                json::list(&caller.defaults().describe_all(), out, write_config);
             });
         }
     })))

@@ -297,7 +297,7 @@ impl Wanted {
         Ok(caller
             .partition_count(self.name.as_bytes())
             .or(wanted)
-            .unwrap_or_else(|| caller.partitions_of_new_topic()))
+            .unwrap_or_else(|| caller.defaults().partitions()))
     }
 }
 

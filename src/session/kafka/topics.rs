@@ -354,7 +354,7 @@ fn find_or_create<F: Fs>(
         if is_internal(name) {
             return Err(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION);
         }
-        if !may_create || !caller.creates_topics() {
+        if !may_create || !caller.defaults().creates_topics() {
             // Clients wait for a topic that is missing, and give up one that cannot be.
             let checked = caller.check_create(topic, None, &[]);
             let code = checked.err().map(|error| code_of(&error));

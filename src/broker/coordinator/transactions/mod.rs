@@ -104,11 +104,6 @@ impl<F: Fs> Coordinator<'_, F> {
         Ok(true)
     }
 
-    /// `TXN ABORT` with an id.
-    pub(in crate::broker) fn abort_transaction(&mut self, id: &str, now: Now) {
-        self.transactions.abort(id, "TXN ABORT named its id", now);
-    }
-
     /// Adds a partition to the transaction of an id, unless the transaction could then not end, which would block the id.
     pub(in crate::broker) fn add_to_transaction(
         &mut self,
