@@ -22,6 +22,14 @@ pub(crate) enum GroupKind {
 }
 
 impl GroupKind {
+    pub(crate) fn of_heartbeat(is_share: bool) -> Self {
+        if is_share {
+            Self::Share
+        } else {
+            Self::Consumer
+        }
+    }
+
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Simple => "simple",

@@ -34,8 +34,9 @@ impl TxnError {
 }
 
 /// The state of a transactional id.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum TxnState {
+    #[default]
     Empty,
     Ongoing,
     Committed,

@@ -267,7 +267,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Includes hidden ids.
     pub(crate) fn transaction_count(&self) -> usize {
-        self.general().transactions.ids().len()
+        self.general().transactions.len()
     }
 
     pub(crate) fn open_transactions(&self) -> impl Iterator<Item = TxnDescription> {

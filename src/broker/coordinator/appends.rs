@@ -1,10 +1,10 @@
 //! Appends that need the coordinator: those that may create their topic, and those of transactions.
 
+use super::Coordinator;
 use crate::api::{
     AppendedBatch, Code, ConnectionId, Now, PartitionKey, Payload, RequestError, Run, Target,
     TxnError, TxnProducer,
 };
-use crate::broker::coordinator::Coordinator;
 use crate::broker::errors;
 use crate::broker::write::batches::{RECORD_VERSION, announced};
 use crate::broker::write::route::Route;
@@ -12,7 +12,7 @@ use crate::format::Layout;
 use crate::format::batch::{BatchHead, set_transactional};
 use crate::format::compression::Codec;
 use crate::fs::Fs;
-use crate::record::{PlainRecord, Record};
+use crate::record::{PlainRecord, ProducerEpoch, Record};
 use crate::storage::Error;
 
 /// What a Produce request allows for one of its batches.
@@ -99,28 +99,18 @@ impl<F: Fs> Coordinator<'_, F> {
                 .admit_encoded(target, batch, options.knows_zstd, transaction.is_some())?;
         let producer = head.producer();
         if let Some((id, is_v2)) = transaction.filter(|_| head.attributes.is_transactional()) {
-            let joined = self.join_transaction(
-                TxnProducer {
-                    id,
-                    producer,
-                    is_v2,
-                },
-                key,
-                &head,
-                now,
-            );
-            if joined
-                .as_ref()
-                .is_err_and(|error| error.code == Code::Txn(TxnError::Unavailable))
-            {
-                self.expect_batch(key, &head, now);
+            let sender = TxnProducer {
+                id,
+                producer,
+                is_v2,
+            };
+            if let Err(error) = self.join_transaction(sender, key, &head, now) {
+                if error.code == Code::Txn(TxnError::Unavailable) {
+                    self.expect_batch(key, &head, now);
+                }
+                return Err(error);
             }
-            joined?;
-        } else if self
-            .store
-            .log(key)
-            .is_some_and(|log| log.open_transaction(producer.id).is_some())
-        {
+        } else if self.open_producer(key, producer.id).is_some() {
             return Err(TxnError::InvalidState
                 .with("the batch is not transactional, but its producer has an open transaction"));
         }
@@ -138,6 +128,11 @@ impl<F: Fs> Coordinator<'_, F> {
         if let Some(partition) = self.store.partitions.get_mut(key) {
             partition.log.await_batch(head, now.wall_ms);
         }
+    }
+
+    /// The epoch with which a producer has an open transaction in a partition.
+    fn open_producer(&self, key: PartitionKey, id: i64) -> Option<ProducerEpoch> {
+        Some(self.store.log(key)?.open_transaction(id)?.producer)
     }
 
     /// Checks that a partition is part of the sender's transaction; protocol 2 adds it.
@@ -163,20 +158,11 @@ impl<F: Fs> Coordinator<'_, F> {
             }
             self.add_to_transaction(sender.id, key, now)?;
         }
-        let open = self
-            .store
-            .log(key)
-            .and_then(|log| log.open_transaction(head.producer_id))
-            .map(|open| open.producer);
+        let open = self.open_producer(key, head.producer_id);
         if sender.is_v2 && open.is_none() {
-            self.expect_batch(
-                key,
-                &BatchHead {
-                    base_sequence: 0,
-                    ..*head
-                },
-                now,
-            );
+            let mut first = *head;
+            first.base_sequence = 0;
+            self.expect_batch(key, &first, now);
         }
         if has_stale_decision || open.is_some_and(|open| open != sender.producer) {
             return Err(TxnError::Unavailable.with(
@@ -264,12 +250,8 @@ impl<F: Fs> Coordinator<'_, F> {
         key: PartitionKey,
         now: Now,
     ) -> Result<(), RequestError> {
-        let partition = self
-            .store
-            .partitions
-            .get(key)
-            .ok_or_else(errors::topic_is_gone)?;
-        let layout = partition.log.config().record_version;
+        let log = self.store.log(key).ok_or_else(errors::topic_is_gone)?;
+        let layout = log.config().record_version;
         if layout == Layout::V3 {
             return Ok(());
         }

@@ -81,9 +81,8 @@ impl<F: Fs> Coordinator<'_, F> {
         }
         for connection in changed {
             if let Some(member) = self.groups.member(connection) {
-                let deadline = member.deadline();
                 self.store.waiters.set_partitions(connection, member.keys());
-                self.store.waiters.set_deadline(connection, deadline);
+                self.renew_deadline(connection);
                 self.store.waiters.wake_one(connection);
             }
         }
@@ -211,9 +210,9 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups.set_time(now.wall_ms);
         let place = Place::new(group, &topic, partition);
         self.commit_plainly(place, Commit::at(offset))?;
-        let is_contested = self.groups.contest(place) || self.groups.has_kafka_members(group);
+        let is_kafka = |kind| kind != GroupKind::Line;
         let mut ticket = Ticket::done(true);
-        if is_contested {
+        if self.groups.contest(place) || self.groups.live_kind(group).is_some_and(is_kafka) {
             ticket.answer = CommitAnswer::Held;
         }
         Ok(ticket)

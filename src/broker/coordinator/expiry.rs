@@ -111,13 +111,9 @@ impl<F: Fs> Coordinator<'_, F> {
     pub(in crate::broker) fn expire_members(&mut self, Now { mono, wall_ms }: Now) {
         for _ in 0..EXPIRIES_MAX {
             // The retention of a group's offsets counts from the timeout of its last member.
-            for group in [
-                self.groups.classic.due_group(mono),
-                self.groups.heartbeat.due_group(mono),
-            ]
-            .into_iter()
-            .flatten()
-            {
+            let (classic, heartbeat) = (&self.groups.classic, &self.groups.heartbeat);
+            let due = [classic.due_group(mono), heartbeat.due_group(mono)];
+            for group in due.into_iter().flatten() {
                 self.groups.committed.note_use(group.as_bytes(), wall_ms);
             }
             if !self.groups.classic.expire(mono) && !self.groups.heartbeat.expire(mono) {

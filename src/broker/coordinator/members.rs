@@ -131,14 +131,7 @@ impl<F: Fs> Coordinator<'_, F> {
         self.store.check_members()?;
         let (group, is_join) = (request.group.as_bytes(), request.epoch == Heartbeat::JOIN);
         self.groups
-            .check_kind(
-                group,
-                if request.is_share {
-                    GroupKind::Share
-                } else {
-                    GroupKind::Consumer
-                },
-            )
+            .check_kind(group, GroupKind::of_heartbeat(request.is_share))
             .map_err(|message| RequestError::new(HeartbeatFault::OtherKind, message))?;
         let new_id = request
             .member

@@ -48,12 +48,6 @@ impl Groups {
         self.classic.has_members(id).then_some(GroupKind::Classic)
     }
 
-    /// Whether the group's members are Kafka clients.
-    pub(in crate::broker) fn has_kafka_members(&self, group: &[u8]) -> bool {
-        self.live_kind(group)
-            .is_some_and(|kind| kind != GroupKind::Line)
-    }
-
     /// The membership of a group; `None` if it has only offsets, or does not exist.
     pub(in crate::broker) fn group_view<'a>(
         &'a self,

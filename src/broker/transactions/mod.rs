@@ -261,13 +261,14 @@ impl Transactions {
         self.awaits_flush(id) && self.get(id).is_some_and(|txn| txn.decision.is_some())
     }
 
+    /// Why the last attempt to store the id's markers failed.
+    pub(in crate::broker) fn last_error(&self, id: &str) -> Option<&RequestError> {
+        self.unsettled.get(id)?.error.as_ref()
+    }
+
     /// Fails while a change of the id could not be stored, or its decision is incomplete.
     pub(in crate::broker) fn check_settled(&self, id: &str) -> Result<(), RequestError> {
-        match self
-            .unsettled
-            .get(id)
-            .and_then(|unsettled| unsettled.error.as_ref())
-        {
+        match self.last_error(id) {
             None if !self.is_suspended && !self.is_completing(id) => Ok(()),
             error => Err(TxnError::Unavailable.with(format!(
                 "transaction {} is pending, and the broker keeps retrying: {}",
@@ -291,12 +292,8 @@ impl Transactions {
     /// Aborts the transactions that timed out and removes expired ids.
     pub(in crate::broker) fn expire(&mut self, now: Now) {
         for _ in 0..EXPIRED_PER_TURN {
-            let Some((_, id)) = self
-                .deadlines
-                .first()
-                .filter(|(due, _)| *due <= now.mono)
-                .cloned()
-            else {
+            let first = self.deadlines.first().filter(|(due, _)| *due <= now.mono);
+            let Some((_, id)) = first.cloned() else {
                 return;
             };
             if let Some(txn) = self.get(&id).filter(|txn| txn.is_ongoing()) {
@@ -378,8 +375,8 @@ impl Transactions {
         self.by_id.range(Rc::<str>::from(first)..).map(|(id, _)| id)
     }
 
-    pub(in crate::broker) fn ids(&self) -> impl ExactSizeIterator<Item = &Rc<str>> {
-        self.by_id.keys()
+    pub(in crate::broker) fn len(&self) -> usize {
+        self.by_id.len()
     }
 
     pub(in crate::broker) fn open_ids(&self) -> impl Iterator<Item = &Rc<str>> {
@@ -418,13 +415,7 @@ impl Transactions {
             .or_default()
             .extend(self.by_id.get_key_value(id).map(|(id, _)| Rc::clone(id)));
         self.update(id, now, |txn| {
-            txn.offsets.insert(
-                key,
-                Staged {
-                    commit,
-                    is_obsolete: false,
-                },
-            );
+            txn.offsets.insert(key, commit.into());
         });
         Ok(())
     }

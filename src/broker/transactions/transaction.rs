@@ -27,6 +27,15 @@ pub(in crate::broker) struct Staged {
     pub(in crate::broker) is_obsolete: bool,
 }
 
+impl From<Commit> for Staged {
+    fn from(commit: Commit) -> Self {
+        Self {
+            commit,
+            is_obsolete: false,
+        }
+    }
+}
+
 /// The outcome of a transaction whose markers and offsets may not all be stored yet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::broker) struct Decision {
@@ -44,7 +53,7 @@ pub(super) struct Size {
 }
 
 /// A transactional id and its current or last transaction.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub(in crate::broker) struct Transaction {
     pub(in crate::broker) producer: ProducerEpoch,
     /// What the same client had before, until its next transaction begins: retries carry it.
@@ -73,20 +82,9 @@ impl Transaction {
     pub(in crate::broker) fn new(producer: ProducerEpoch, timeout_ms: i32) -> Self {
         Self {
             producer,
-            previous: None,
-            state: TxnState::Empty,
             timeout_ms,
             started_ms: -1,
-            partitions: BTreeSet::new(),
-            groups: BTreeSet::new(),
-            offsets: BTreeMap::new(),
-            decision: None,
-            is_transient: false,
-            connection: None,
-            address: None,
-            has_stale_decision: false,
-            deadline: Duration::ZERO,
-            size: Size::default(),
+            ..Self::default()
         }
     }
 
@@ -148,18 +146,12 @@ impl Transaction {
         }
         self.has_stale_decision = false;
         self.previous = Some(self.producer);
-        self.producer = if epoch < EPOCH_MAX {
-            ProducerEpoch {
-                id,
-                epoch: epoch + 1,
-            }
+        if epoch < EPOCH_MAX {
+            self.producer.epoch += 1;
         } else {
             // Producer ids are 63 random bits, so the next number is as free as any other.
-            ProducerEpoch {
-                id: id.checked_add(1).unwrap_or(0),
-                epoch: 0,
-            }
-        };
+            (self.producer.id, self.producer.epoch) = (id.checked_add(1).unwrap_or(0), 0);
+        }
     }
 
     pub(in crate::broker) fn encode(&self) -> Vec<u8> {
@@ -181,17 +173,13 @@ impl Transaction {
         if let Some(ProducerEpoch { id, epoch }) = self.previous {
             put(format!("previous {id} {epoch}").as_bytes());
         }
-        if let Some(Decision {
-            outcome,
-            producer,
-            marker_epoch,
-        }) = self.decision
-        {
-            put(match outcome {
+        if let Some(decision) = self.decision {
+            let ProducerEpoch { id, epoch } = decision.producer;
+            put(match decision.outcome {
                 TxnOutcome::Commit => b"commit",
                 TxnOutcome::Abort => b"abort",
             });
-            put(format!("{} {} {marker_epoch}", producer.id, producer.epoch).as_bytes());
+            put(format!("{id} {epoch} {}", decision.marker_epoch).as_bytes());
         }
         for (topic, number) in &self.partitions {
             put(format!("partition {topic} {number}").as_bytes());
@@ -248,13 +236,7 @@ impl Transaction {
                     let topic: String = parse(words)?;
                     let key = OffsetKey::new(Place::new(&group, &topic, parse(words)?));
                     let commit = offset_record::parse_value(&unescape(words.next()?)?)?;
-                    txn.offsets.insert(
-                        key,
-                        Staged {
-                            commit,
-                            is_obsolete: false,
-                        },
-                    );
+                    txn.offsets.insert(key, commit.into());
                 }
                 _ => return None,
             }

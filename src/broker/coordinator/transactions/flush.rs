@@ -118,8 +118,7 @@ impl<F: Fs> Coordinator<'_, F> {
         if settling.decision.is_none() {
             return;
         }
-        let unsettled = self.transactions.unsettled.get(&settling.id);
-        let last_error = unsettled.and_then(|unsettled| unsettled.error.as_ref());
+        let last_error = self.transactions.last_error(&settling.id);
         // An open transaction holds back retention, which would make room.
         if last_error.is_some_and(|error| error.code == ErrorCode::DiskFull)
             && let Err(error) = self.store.context.checkpoints.remove_spare()
@@ -147,14 +146,10 @@ impl<F: Fs> Coordinator<'_, F> {
 
     /// The partitions of an id's transaction that still exist.
     fn txn_partitions(&self, id: &str) -> Vec<PartitionKey> {
-        let partitions = self
-            .transactions
-            .get(id)
-            .into_iter()
-            .flat_map(|txn| &txn.partitions);
-        let keys =
-            partitions.filter_map(|(topic, number)| self.store.partition_key(topic, *number));
-        keys.collect()
+        let txn = self.transactions.get(id).into_iter();
+        txn.flat_map(|txn| &txn.partitions)
+            .filter_map(|(topic, number)| self.store.partition_key(topic, *number))
+            .collect()
     }
 
     /// Steps 2 and 4.
@@ -294,27 +289,20 @@ impl<F: Fs> Coordinator<'_, F> {
             id, error, pass, ..
         } in all
         {
-            if let Some(pass) = pass {
-                self.transactions.unsettled.entry(id).or_default().pass =
-                    Some(MarkerPass { error, ..pass });
-                continue;
-            }
-            let Some(error) = error else {
+            if pass.is_none() && error.is_none() {
                 self.transactions.settle(&id);
                 continue;
-            };
-            let unsettled = self
-                .transactions
-                .unsettled
-                .entry(Rc::clone(&id))
-                .or_default();
-            if unsettled.error.is_none() {
-                log::error!(
-                    "transaction={} is pending and will be retried: {error}",
-                    quoted(id.as_bytes())
-                );
             }
-            unsettled.error = Some(error);
+            let name = quoted(id.as_bytes());
+            let unsettled = self.transactions.unsettled.entry(id).or_default();
+            if let Some(pass) = pass {
+                unsettled.pass = Some(MarkerPass { error, ..pass });
+            } else if let Some(error) = error {
+                if unsettled.error.is_none() {
+                    log::error!("transaction={name} is pending and will be retried: {error}");
+                }
+                unsettled.error = Some(error);
+            }
         }
     }
 

@@ -59,12 +59,8 @@ impl<F: Fs> Coordinator<'_, F> {
         });
         self.raise_epochs(&owners, now);
         for key in self.store.partitions.keys() {
-            let open = self
-                .store
-                .partitions
-                .get(key)
-                .into_iter()
-                .flat_map(|found| found.log.open_transactions());
+            let log = self.store.log(key).into_iter();
+            let open = log.flat_map(crate::storage::Log::open_transactions);
             for open in open.collect::<Vec<_>>() {
                 self.adopt(key, open.producer, &owners, now);
             }

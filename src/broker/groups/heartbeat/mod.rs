@@ -186,11 +186,7 @@ impl HeartbeatGroups {
     }
 
     pub(in crate::broker) fn kind(&self, name: &str) -> Option<GroupKind> {
-        Some(if self.groups.get(name)?.is_share {
-            GroupKind::Share
-        } else {
-            GroupKind::Consumer
-        })
+        Some(GroupKind::of_heartbeat(self.groups.get(name)?.is_share))
     }
 
     /// Whether there is a consumer group of this name.
