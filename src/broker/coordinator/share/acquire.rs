@@ -328,32 +328,23 @@ impl<F: Fs> Coordinator<'_, F> {
         refused: &BTreeMap<[u8; 16], RequestError>,
         now: Now,
     ) -> Result<Option<ShareFetched>, RequestError> {
-        if let Some(error) = self
-            .store
-            .waiters
-            .get(reader.connection)
-            .and_then(|waiter| waiter.ended.clone())
-        {
+        let waiter = self.store.waiters.get(reader.connection);
+        if let Some(error) = waiter.and_then(|waiter| waiter.ended.clone()) {
             return Err(error);
         }
         let session = self.groups.shares.sessions.get(key)?;
-        let (holder, partitions) = (
-            Some(session.holder),
-            session.partitions.iter().copied().collect::<Vec<_>>(),
-        );
+        let holder = Some(session.holder);
+        let partitions: Vec<_> = session.partitions.iter().copied().collect();
         let config = self.groups.configs.share(&key.group);
         let isolation = config.isolation.unwrap_or(Isolation::Uncommitted);
-        let from = (
-            config.offset_reset.unwrap_or(OffsetReset::Latest),
-            isolation,
-        );
+        let reset = config.offset_reset.unwrap_or(OffsetReset::Latest);
         let (mut ids, mut fetched) = (Vec::new(), ShareFetched::new());
         for run in partitions.chunk_by(|a, b| a.0 == b.0) {
             let mut started = None;
             for &partition in run {
                 let started = started.get_or_insert_with(|| match refused.get(&partition.0) {
                     Some(error) => Err(error.clone()),
-                    None => self.start_for_members(&key.group, partition, from, now),
+                    None => self.start_for_members(&key.group, partition, (reset, isolation), now),
                 });
                 match started.clone().and(self.find_shared(&key.group, partition)) {
                     Ok(id) => ids.push(id),
@@ -361,13 +352,11 @@ impl<F: Fs> Coordinator<'_, F> {
                 }
             }
         }
+        let max_bytes = fetch.max_bytes.min(self.store.settings.max_fetch_bytes);
         let mut response = FetchResponse {
             reader,
             partitions: BTreeMap::new(),
-            room: self.store.response_room(
-                reader,
-                fetch.max_bytes.min(self.store.settings.max_fetch_bytes),
-            ),
+            room: self.store.response_room(reader, max_bytes),
             lock: Lock {
                 holder,
                 receipt: None,

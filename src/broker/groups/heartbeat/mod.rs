@@ -1,6 +1,6 @@
 //! Groups whose members only send heartbeats, while the broker assigns partitions: Kafka's consumer protocol (KIP-848) and share groups.
 //!
-//! A heartbeat passes through `request` (validation), `group` (joining, fencing, leaving), `topics` (subscriptions become partitions) and
+//! A heartbeat passes through `request` (validation; subscriptions become partitions), `group` (joining, fencing, leaving) and
 //! `reconcile` (the member moves toward its target assignment). This file has the timers and the memory limit.
 
 mod group;
