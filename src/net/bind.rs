@@ -3,8 +3,6 @@
 //! A Unix socket's file stays behind when its process is killed, and then nobody can bind to it. So where it is in the way, it is asked: if
 //! somebody answers, it is in use; if nobody does, it is stale and is replaced. What is no socket is never removed.
 
-#![forbid(unsafe_code)]
-
 use std::fs;
 use std::io;
 use std::net::{SocketAddr, ToSocketAddrs};
@@ -178,8 +176,9 @@ fn bind_unix(path: &Path) -> Result<Bound, String> {
         bound => bound,
     };
     let listener = bound.map_err(|e| unix_failure(path, &e))?;
-    let file = SocketFile::of(path).map_err(|e| unix_failure(path, &e))?;
-    Ok(Bound(Kind::Unix(listener, file)))
+    let identity = identity(path).map_err(|e| unix_failure(path, &e))?;
+    let path = path.into();
+    Ok(Bound(Kind::Unix(listener, SocketFile { path, identity })))
 }
 
 /// Binds with the mode that the file is to have: a change after it would leave a moment in which others may connect.
@@ -237,25 +236,15 @@ struct SocketFile {
     identity: (u64, u64),
 }
 
-impl SocketFile {
-    fn of(path: &Path) -> io::Result<Self> {
-        Ok(Self {
-            path: path.into(),
-            identity: Self::identity(path)?,
-        })
-    }
-
-    fn identity(path: &Path) -> io::Result<(u64, u64)> {
-        fs::symlink_metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
-    }
+fn identity(path: &Path) -> io::Result<(u64, u64)> {
+    fs::symlink_metadata(path).map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 impl Drop for SocketFile {
     fn drop(&mut self) {
-        if !Self::identity(&self.path).is_ok_and(|identity| identity == self.identity) {
-            return;
-        }
-        if let Err(e) = fs::remove_file(&self.path) {
+        if identity(&self.path).ok() == Some(self.identity)
+            && let Err(e) = fs::remove_file(&self.path)
+        {
             log::warn!("{} could not be removed: {e}", self.path.display());
         }
     }

@@ -1,12 +1,12 @@
 //! A socket and the session on it.
 
-#![forbid(unsafe_code)]
-
 use std::io;
 use std::time::Duration;
 
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
+use crate::session::input::ReadBuffer;
+use crate::session::{Session, Turn};
 use crate::work;
 
 use super::memory::{Account, Memory};
@@ -14,8 +14,6 @@ use super::socket::Peer;
 use super::stall::Stall;
 use super::tls::stream::{Received, Stream};
 use super::transport::{Readiness, Transport};
-use crate::session::input::ReadBuffer;
-use crate::session::{Session, Turn};
 
 /// A peer whose machine answers nothing for so long is given up. One that only does not read is not: its machine says that it has no room.
 const SILENCE_MAX: Duration = Duration::from_mins(2);

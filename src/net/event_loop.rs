@@ -15,7 +15,7 @@ use crate::session::http::HttpSettings;
 
 use super::bind::Bound;
 use super::control::{self, ControlSocket};
-use super::listener::{Accepted, LISTENERS_MAX, Listener};
+use super::listener::{LISTENERS_MAX, Listener};
 use super::server::{Limits, Server};
 use super::socket::Socket;
 use super::tls::acceptor::Acceptor;
@@ -236,11 +236,9 @@ impl<F: Fs> EventLoop<F> {
         let server = &mut self.server;
         let is_alone = server.connection_count() == 0;
         listener.begin_turn(now.mono, is_alone, || server.broker.let_go_descriptors());
-        while let Accepted::Socket(mut socket, peer) = listener.accept(now.mono) {
+        while let Some((mut socket, peer)) = listener.accept(now.mono) {
             match socket.register(self.poll.registry(), Token(server.next_slot())) {
-                Ok(()) => {
-                    server.connect(socket, peer, now);
-                }
+                Ok(()) => _ = server.connect(socket, peer, now),
                 Err(error) => log::debug!("peer={peer} polling failed: {error}"),
             }
         }

@@ -1,7 +1,5 @@
 //! The listening sockets: who is let in, and when that has to wait. They share one allowance, and pause together.
 
-#![forbid(unsafe_code)]
-
 use std::io;
 use std::time::Duration;
 
@@ -22,15 +20,6 @@ const RESERVED_DESCRIPTORS: u64 = 64;
 
 /// How long accepting pauses when it has failed or descriptors have run short, unless a connection closes before.
 const PAUSE: Duration = Duration::from_millis(100);
-
-/// What one call of [`Listener::accept`] gave.
-#[derive(Debug)]
-pub(super) enum Accepted {
-    /// A socket, ready to be served.
-    Socket(Socket, Peer),
-    /// Nobody waits, or accepting waits.
-    Nobody,
-}
 
 /// The listening sockets and their state.
 #[derive(Debug)]
@@ -92,11 +81,8 @@ impl Listener {
 
     /// When accepting is tried again, by the monotonic clock: zero for at once.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
-        match self.paused_until {
-            Some(until) if self.is_ready() => Some(until),
-            None if self.is_ready() => Some(Duration::ZERO),
-            Some(_) | None => None,
-        }
+        let at = self.paused_until.unwrap_or_default();
+        self.is_ready().then_some(at)
     }
 
     /// Begins a turn: sees how many may be let in. Where there is no descriptor for them, `let_go` may have some closed; it returns whether it did.
@@ -128,8 +114,8 @@ impl Listener {
         self.allowance = spare.min(ACCEPTS_PER_TURN);
     }
 
-    /// Lets one in.
-    pub(super) fn accept(&mut self, now: Duration) -> Accepted {
+    /// Accepts a connection; `None` if none is waiting, or accepting pauses.
+    pub(super) fn accept(&mut self, now: Duration) -> Option<(Socket, Peer)> {
         while self.allowance > 0
             && let Some(door) = next_ready(&mut self.doors, &mut self.next)
         {
@@ -138,7 +124,7 @@ impl Listener {
                 Ok((socket, peer)) => {
                     self.paused_until = None;
                     socket.set_options();
-                    return Accepted::Socket(socket, peer);
+                    return Some((socket, peer));
                 }
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
                     self.paused_until = None;
@@ -152,7 +138,7 @@ impl Listener {
                 }
             }
         }
-        Accepted::Nobody
+        None
     }
 
     /// Descriptors that connections may take.

@@ -75,13 +75,6 @@ pub(super) struct Memory {
 }
 
 impl Memory {
-    pub(super) fn new() -> Self {
-        Self {
-            limit: usize::MAX,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn used(&self) -> usize {
         self.shared + self.reserved + self.output
     }

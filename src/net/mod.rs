@@ -17,7 +17,6 @@ pub(crate) mod server;
 pub(crate) mod socket;
 mod stall;
 mod table;
-mod tails;
 pub(crate) mod tls;
 pub(crate) mod transport;
 mod underway;

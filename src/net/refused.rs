@@ -3,8 +3,6 @@
 //! Each is told why, in its own protocol, which its first bytes tell. Who sends none for a while, as a person who looks at `nc`, is told in a line.
 //! A Kafka client would read that line as a frame size, so the socket is read once more before it.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::net::IpAddr;
 use std::time::Duration;
@@ -12,11 +10,11 @@ use std::time::Duration;
 use crate::api::{ApiError, ConnectionId, ErrorCode, Now, counted};
 use crate::clock::Warnings;
 use crate::fs::Fs;
+use crate::session::Session;
 
 use super::connection::Stage;
 use super::table::Table;
 use super::transport::Transport;
-use crate::session::Session;
 
 /// How long the first bytes are waited for.
 const SILENCE: Duration = Duration::from_secs(1);

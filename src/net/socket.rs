@@ -1,7 +1,5 @@
 //! TCP and Unix sockets, where they differ: options, and the name of the peer.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 use std::io::{self, IoSlice, Read};
 use std::net::{IpAddr, Shutdown, SocketAddr};
@@ -13,7 +11,6 @@ use std::time::Duration;
 use mio::event::Source;
 use mio::net::{TcpStream, UnixStream};
 use mio::{Interest, Registry, Token};
-
 use socket2::{SockRef, TcpKeepalive};
 
 use crate::addr::UNIX_PREFIX;
@@ -43,13 +40,11 @@ pub(super) enum Socket {
 impl Socket {
     /// Sets what helps; a socket that refuses an option is served without it.
     pub(super) fn set_options(&self) {
-        let options = match self {
-            Self::Tcp(stream) => stream
+        if let Self::Tcp(stream) = self
+            && let Err(e) = stream
                 .set_nodelay(true)
-                .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive())),
-            Self::Unix(_) => Ok(()),
-        };
-        if let Err(e) = options {
+                .and_then(|()| SockRef::from(stream).set_tcp_keepalive(&keepalive()))
+        {
             log::debug!("a socket option was refused: {e}");
         }
     }
@@ -102,10 +97,7 @@ impl Transport for Socket {
     }
 
     fn shutdown(&mut self) -> io::Result<()> {
-        match self {
-            Self::Tcp(stream) => stream.shutdown(Shutdown::Write),
-            Self::Unix(stream) => stream.shutdown(Shutdown::Write),
-        }
+        SockRef::from(&*self).shutdown(Shutdown::Write)
     }
 }
 

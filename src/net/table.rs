@@ -3,8 +3,6 @@
 //! Nothing is scanned: whoever touched a connection calls [`Table::attend`], which puts it where its state belongs. The
 //! readiness of sockets is edge-triggered, so a connection that is put nowhere is never heard of again until its peer acts.
 
-#![forbid(unsafe_code)]
-
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, VecDeque};
 use std::net::IpAddr;
@@ -13,13 +11,13 @@ use slab::Slab;
 
 use crate::api::ConnectionId;
 use crate::fs::Fs;
+use crate::session::Session;
+use crate::work::{self, Budget};
 
 use super::connection::{Connection, Stage};
 use super::memory::Memory;
 use super::socket::Peer;
 use super::transport::Transport;
-use crate::session::Session;
-use crate::work::{self, Budget};
 
 /// The connections, and which of them have something to do.
 #[derive(Debug)]
@@ -58,7 +56,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
             flushing: VecDeque::new(),
             owing: Vec::new(),
             dead: VecDeque::new(),
-            memory: Memory::new(),
+            memory: Memory::default(),
             has_partial_requests: false,
         }
     }
@@ -85,23 +83,25 @@ impl<F: Fs, T: Transport> Table<F, T> {
         self.slots.vacant_key()
     }
 
-    /// Takes a connection in; returns its slot. `session` makes its session for the id that it gets.
+    /// Adds a connection with a new session, and returns it with its slot.
     pub(super) fn insert(
         &mut self,
         transport: T,
         peer: Peer,
-        session: impl FnOnce(ConnectionId) -> Session<F>,
-    ) -> usize {
-        let slot = self.slots.vacant_key();
-        let id = ConnectionId(self.tenants << SLOT_BITS | slot as u64);
+        backlog_bytes_max: u64,
+    ) -> (usize, &mut Connection<F, T>) {
+        let entry = self.slots.vacant_entry();
+        let id = ConnectionId(self.tenants << SLOT_BITS | entry.key() as u64);
         self.tenants += 1;
         self.memory.connections += 1;
         self.served += 1;
         if let Some(ip) = peer.ip() {
             *self.served_by_ip.entry(ip).or_default() += 1;
         }
-        self.slots
-            .insert(Connection::new(transport, peer, session(id)))
+        let (name, local) = (peer.to_string().into(), transport.local_addr());
+        let session = Session::new(id, name, local, backlog_bytes_max);
+        let connection = Connection::new(transport, peer, session);
+        (entry.key(), entry.insert(connection))
     }
 
     pub(super) fn get_mut(&mut self, slot: usize) -> Option<&mut Connection<F, T>> {
@@ -198,11 +198,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
 
     /// Removes the connection at that place from the input queue, and returns its slot.
     pub(super) fn take_ready(&mut self, place: usize) -> Option<usize> {
-        let slot = if place == 0 {
-            self.ready.pop_front()
-        } else {
-            self.ready.remove(place)
-        }?;
+        let slot = self.ready.remove(place)?;
         self.slots.get_mut(slot)?.is_queued = false;
         Some(slot)
     }
@@ -255,11 +251,7 @@ impl<F: Fs, T: Transport> Table<F, T> {
     /// Removes the dead, as many as the budget allows; from here on their slots are used again.
     pub(super) fn bury(&mut self, budget: Budget, mut each: impl FnMut(Connection<F, T>)) {
         while let Some(slot) = self.dead.pop_front_if(|_| !budget.is_spent()) {
-            if self
-                .slots
-                .get(slot)
-                .is_some_and(|connection| connection.stage == Stage::Dead)
-            {
+            if self.slots.get(slot).map(|connection| connection.stage) == Some(Stage::Dead) {
                 work::charge(work::FILE);
                 let connection = self.slots.remove(slot);
                 // A budget may have left it in a queue.

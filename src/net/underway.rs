@@ -3,8 +3,6 @@
 //! A send only copies bytes to this machine's socket buffer. Whether the peer's machine took them decides three things: what `ack=auto` commits, when a connection that
 //! is over may be closed (a close with unread input behind it discards what was not taken), and whether anybody is left at the other end.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::time::Duration;
 
@@ -12,11 +10,11 @@ use crate::api::{ConnectionId, Now};
 use crate::broker::Broker;
 use crate::clock::earliest;
 use crate::fs::Fs;
+use crate::session::input::ReadBuffer;
 
 use super::connection::{Connection, Stage};
 use super::table::Table;
 use super::transport::Transport;
-use crate::session::input::ReadBuffer;
 
 /// How often a connection that was sent its last reply is looked at, where its peer does not end its side.
 const LINGER: Duration = Duration::from_secs(2);
@@ -40,7 +38,7 @@ const RECEIPT_PAUSE_MAX: Duration = Duration::from_millis(100);
 const STOP_PAUSE: Duration = Duration::from_millis(10);
 
 /// Connections with bytes on their way.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Underway {
     /// Those that were sent everything, each until its next look, the nearest first.
     lingering: VecDeque<(Duration, ConnectionId)>,
@@ -52,15 +50,6 @@ pub(super) struct Underway {
 }
 
 impl Underway {
-    pub(super) fn new() -> Self {
-        Self {
-            lingering: VecDeque::new(),
-            sending: VecDeque::new(),
-            receipts: VecDeque::new(),
-            receipt_pause: RECEIPT_PAUSE_MIN,
-        }
-    }
-
     /// When a connection is looked at next, by the monotonic clock.
     pub(super) fn next_deadline(&self) -> Option<Duration> {
         let front = |queue: &VecDeque<(Duration, _)>| queue.front().map(|(at, _)| *at);

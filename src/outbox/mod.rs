@@ -259,29 +259,10 @@ impl Outbox {
     /// # Errors
     /// What reading a file range says; `UnexpectedEof` where the file is shorter.
     pub fn take_all(&mut self) -> io::Result<Vec<u8>> {
-        let mut all = Vec::new();
-        let mut from = self.sent;
-        for cut in &self.cuts {
-            all.extend_from_slice(self.bytes.get(from..cut.at).unwrap_or_default());
-            from = cut.at;
-            match &cut.piece {
-                Piece::Shared { bytes, sent } => {
-                    all.extend_from_slice(bytes.get(*sent..).unwrap_or_default());
-                }
-                Piece::File(range) => {
-                    let start = all.len();
-                    let len = usize::try_from(range.len).map_err(io::Error::other)?;
-                    all.resize(start + len, 0);
-                    let room = all.get_mut(start..).unwrap_or_default();
-                    if range.file.read_at(room, range.position)? < len {
-                        return Err(io::ErrorKind::UnexpectedEof.into());
-                    }
-                }
-            }
-        }
-        all.extend_from_slice(self.bytes.get(from..).unwrap_or_default());
+        let mut all = sink::Collected(Vec::new());
+        self.send(&mut all, usize::MAX, ColdReads::Force)?;
         *self = Self::new();
-        Ok(all)
+        Ok(all.0)
     }
 
     fn push(&mut self, len: u64, piece: Piece) {

@@ -34,6 +34,16 @@ impl Sink for BorrowedFd<'_> {
     }
 }
 
+/// A sink in memory, which is never full.
+pub(super) struct Collected(pub(super) Vec<u8>);
+
+impl Sink for Collected {
+    fn write(&mut self, bytes: &[u8], _: bool) -> io::Result<usize> {
+        self.0.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+}
+
 /// [`Sink::send_file`] through a buffer that all connections share.
 pub(crate) fn copy_file(
     sink: &mut (impl Sink + ?Sized),

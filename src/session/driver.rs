@@ -43,11 +43,10 @@ pub(super) struct Requests<F: Fs, P: Protocol> {
 }
 
 impl<F: Fs, P: Protocol> Requests<F, P> {
-    pub(super) fn new(client: P) -> Self {
-        Self {
-            client,
-            pending: VecDeque::new(),
-        }
+    #[expect(clippy::unnecessary_box_returns, reason = "a session holds it boxed")]
+    pub(super) fn new(client: P) -> Box<Self> {
+        let pending = VecDeque::new();
+        Box::new(Self { client, pending })
     }
 }
 
@@ -158,17 +157,12 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        let Decoded {
-            request,
-            size,
-            call,
-            profile,
-        } = decoded;
+        let (request, profile) = (decoded.request, decoded.profile);
         let must_await_flush = self.unflushed > 0 && !profile.shares_flush;
         let must_await_memory = profile.growth == Growth::Request
-            && size > SMALL_REQUEST_BYTES
+            && decoded.size > SMALL_REQUEST_BYTES
             && self.memory.room().is_some();
-        let carried = Carried::new(call, profile, size);
+        let carried = Carried::new(decoded.call, profile, decoded.size);
         self.step(requests, carried, input, turn, |context| {
             if must_await_flush {
                 return Step::Retry(Event::Flush);
@@ -218,10 +212,8 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        if self
-            .awaits
-            .take_if(|event| *event == Event::Wakeup)
-            .is_some()
+        let awaited = self.awaits.take_if(|event| *event == Event::Wakeup);
+        if awaited.is_some()
             && let Some(request) = requests.pending.pop_back()
         {
             return self.poll(requests, request, input, turn);
@@ -280,14 +272,10 @@ impl<F: Fs> Session<F> {
 
     /// Runs a handler, and accounts for what it did. Returns how many bytes of the input are consumed.
     #[inline]
-    #[expect(
-        clippy::needless_pass_by_value,
-        reason = "the request continues with new values"
-    )]
     fn step<P: Protocol>(
         &mut self,
         requests: &mut Requests<F, P>,
-        carried: Carried<P>,
+        mut carried: Carried<P>,
         input: &[u8],
         turn: &mut Turn<'_, F>,
         handler: impl FnOnce(&mut Context<'_, F, P>) -> Step<F, P>,
@@ -340,7 +328,7 @@ impl<F: Fs> Session<F> {
         if metered > 0 {
             context.charge(metered);
         }
-        let carried = Carried {
+        carried = Carried {
             call: context.call,
             profile: context.profile,
             size: context.size,
@@ -364,7 +352,6 @@ impl<F: Fs> Session<F> {
         carried: Carried<P>,
     ) {
         self.is_full |= self.outbox.len() > self.backlog_max();
-        self.is_streaming = requests.client.is_streaming();
         match step {
             Step::Done => {}
             Step::Merged => self.unflushed += u64::from(carried.responses),
@@ -383,18 +370,25 @@ impl<F: Fs> Session<F> {
 
     /// Returns the event that the driver gets. A pause and a lack of memory only hold back the connection's next turn.
     fn suspend(&mut self, event: Event, responses: u32) -> Event {
-        self.is_paused |= event == Event::Unpause;
-        self.is_deferred |= event == Event::Memory && self.memory.room().is_some();
         let event = match event {
             Event::SharedFlush if responses > 0 => {
                 self.unflushed += u64::from(responses);
                 return event;
             }
             Event::SharedFlush => Event::Flush,
-            Event::Unpause | Event::Memory => Event::NextTurn,
             event => event,
         };
         self.awaits = Some(event);
-        event
+        match event {
+            Event::Unpause | Event::Memory => Event::NextTurn,
+            event => event,
+        }
+    }
+
+    /// Ends a wait for [`Event::Unpause`] or [`Event::Memory`]: the request continues in the connection's next turn.
+    pub(crate) fn resume_after(&mut self, event: Event) {
+        if self.awaits == Some(event) {
+            self.awaits = Some(Event::NextTurn);
+        }
     }
 }

@@ -5,8 +5,6 @@
 //! copy; else the new bytes are copied to it. So all copies together are linear in the bytes received, whatever their
 //! pieces, and a connection with nothing pending holds no buffer.
 
-#![forbid(unsafe_code)]
-
 /// How many bytes one read takes at most.
 pub(crate) const READ_BYTES: usize = 256 * 1024;
 

@@ -61,10 +61,6 @@ impl<F: Fs> Session<F> {
         }
     }
 
-    pub(crate) fn unpause(&mut self) {
-        self.is_paused = false;
-    }
-
     /// Applies a changed policy: ends a read or transaction that is no longer allowed, and the connection of a removed user.
     pub(crate) fn recheck(&mut self, turn: &mut Turn<'_, F>) {
         self.run(Trigger::PolicyChanged, turn);

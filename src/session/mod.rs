@@ -5,7 +5,6 @@
 
 #![forbid(unsafe_code)]
 
-mod clients;
 mod diagnosis;
 mod driver;
 pub(crate) mod http;
@@ -14,7 +13,6 @@ pub(crate) mod kafka;
 mod line;
 mod listing;
 mod login;
-mod memory;
 mod protocol;
 mod request;
 pub(crate) mod tls_info;
@@ -28,18 +26,28 @@ use crate::broker::{Gate, Identity, ResponseMemory};
 use crate::clock::Clock;
 use crate::fs::Fs;
 use crate::outbox::Outbox;
-use crate::protocol::line::Limits;
+use crate::protocol::line::{LINE_BYTES_MAX, Limits};
 use crate::work::Budget;
 
 use self::driver::Trigger;
 use self::input::{Input, ReadBuffer};
-pub(crate) use self::memory::UNDECLARED_BYTES_MAX;
 use self::protocol::Speaks;
-use self::request::Event;
+use self::request::Protocol;
 use self::tls_info::TlsInfo;
+
+pub(crate) use self::request::Event;
 
 /// A stream with more queued output waits until half of it is sent; `--max-backlog-bytes` may be less.
 const STREAM_BACKLOG_BYTES: u64 = 256 * 1024;
+
+/// The longest request that does not announce its size: a line, or an HTTP header.
+pub(crate) const UNDECLARED_BYTES_MAX: usize = LINE_BYTES_MAX + 2;
+
+/// The most bytes of the response to one append, error text included. It counts as queued output while it waits for the flush.
+const REPLY_BYTES_MAX: u64 = 256;
+
+/// Responses to appends are usually this many times shorter than their upper bound.
+const APPEND_RESPONSE_RATIO: u64 = 16;
 
 /// What all sessions share.
 #[derive(Debug)]
@@ -54,7 +62,7 @@ pub(crate) struct Shared {
     #[cfg(feature = "schemas")]
     registry: http::registry::Registry,
     /// The memory of drained outboxes.
-    pub(crate) spare_buffers: Vec<Vec<u8>>,
+    spare_buffers: Vec<Vec<u8>>,
 }
 
 impl Shared {
@@ -70,6 +78,11 @@ impl Shared {
             registry: http::registry::Registry::default(),
             spare_buffers: Vec::new(),
         }
+    }
+
+    /// Takes the memory of a session's outbox, if that is drained.
+    pub(crate) fn recycle(&mut self, session: &mut Session<impl Fs>) {
+        session.outbox.release(&mut self.spare_buffers);
     }
 }
 
@@ -115,11 +128,6 @@ pub(crate) struct Session<F: Fs> {
     is_starved: bool,
     /// Whether the output is above its limit.
     is_full: bool,
-    /// Whether a request waits until the memory limit is lifted.
-    is_deferred: bool,
-    /// Whether it waits for a password check or for its quota. The broker says when it continues.
-    is_paused: bool,
-    is_streaming: bool,
     /// Whether the peer must still log in, and so gets small buffers.
     is_unauthenticated: bool,
     /// Whether the peer will send no more.
@@ -131,7 +139,8 @@ pub(crate) struct Session<F: Fs> {
 impl<F: Fs> Session<F> {
     pub(crate) fn new(
         id: ConnectionId,
-        (peer, local): (Box<str>, Option<SocketAddr>),
+        peer: Box<str>,
+        local: Option<SocketAddr>,
         backlog_bytes_max: u64,
     ) -> Self {
         Self {
@@ -148,9 +157,6 @@ impl<F: Fs> Session<F> {
             unfinished_bytes: 0,
             is_starved: true,
             is_full: false,
-            is_deferred: false,
-            is_paused: false,
-            is_streaming: false,
             is_unauthenticated: false,
             is_ended: false,
             is_closing: false,
@@ -177,7 +183,7 @@ impl<F: Fs> Session<F> {
 
     /// Whether it waits for [`Self::wake`].
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.is_closing && (self.is_streaming || self.awaits == Some(Event::Wakeup))
+        !self.is_closing && (self.is_streaming() || self.awaits == Some(Event::Wakeup))
     }
 
     /// Whether it waits without queued output. Output shows by itself whether the peer is still there.
@@ -215,14 +221,18 @@ impl<F: Fs> Session<F> {
     }
 
     fn may_work(&self) -> bool {
-        let is_stopped = self.is_closing || self.is_full || self.is_paused;
+        let is_stopped = self.is_closing || self.is_full;
         !is_stopped && !self.needs_memory() && self.has_room_for_unflushed()
+    }
+
+    fn is_streaming(&self) -> bool {
+        self.lines().is_some_and(Protocol::is_streaming)
     }
 
     /// Whether its stream must pause, for the peer or for its quota. The client may still acknowledge.
     pub(crate) fn holds_stream(&mut self, gate: &mut Gate<'_, F>) -> bool {
-        if !self.is_streaming || self.is_stream_behind() {
-            return self.is_streaming;
+        if !self.is_streaming() || self.is_stream_behind() {
+            return self.is_streaming();
         }
         let wait = gate
             .caller(&mut self.identity)
@@ -242,6 +252,80 @@ impl<F: Fs> Session<F> {
     /// After output was sent: decodes again from half the limit on.
     pub(crate) fn note_sent(&mut self) {
         self.is_full &= self.outbox.len() > self.backlog_max() / 2;
+    }
+
+    pub(crate) fn input(&mut self) -> &mut Input {
+        &mut self.input
+    }
+
+    /// The size of the partly received request, if it has announced one.
+    pub(crate) fn declared_request_bytes(&self) -> Option<usize> {
+        let pending = self.input.pending();
+        match &self.speaks {
+            Speaks::Kafka(_) => pending
+                .first_chunk()
+                .map(|size| size.len() + u32::from_be_bytes(*size) as usize),
+            Speaks::Lines(requests) => requests.client.declared_bytes(),
+            Speaks::Http(requests) => requests.client.declared_bytes(),
+            Speaks::Unknown(_) => None,
+        }
+    }
+
+    /// Whether it waits for the rest of a Kafka or HTTP request. Lines have no deadline, because people type them.
+    pub(crate) fn has_partial_request(&self) -> bool {
+        let pending = self.input.pending();
+        let is_partial = match self.speaks {
+            Speaks::Kafka(_) | Speaks::Http(_) => !pending.is_empty(),
+            // A line of the text protocol is recognized at its second field.
+            Speaks::Unknown(_) => pending.trim_ascii_end().contains(&b' '),
+            Speaks::Lines(_) => false,
+        };
+        is_partial && self.wants_input()
+    }
+
+    /// Limits the output that it may queue; `None` lifts the limit.
+    pub(crate) fn set_response_room(&mut self, room: Option<u64>) {
+        self.memory = ResponseMemory::new(room);
+        if room.is_none() {
+            self.resume_after(Event::Memory);
+        }
+    }
+
+    /// The backlog that it would have if each response that waits for the flush took its upper bound, and the limit of that.
+    fn unflushed_backlog(&self) -> (u64, u64) {
+        let room = self.memory.room();
+        let limit = room.map_or(u64::MAX, |room| room * APPEND_RESPONSE_RATIO);
+        (
+            self.outbox.len() + self.unflushed * REPLY_BYTES_MAX,
+            limit.min(self.backlog_max()),
+        )
+    }
+
+    /// How many more responses may wait for the flush.
+    fn unflushed_room(&self) -> u64 {
+        let (backlog, limit) = self.unflushed_backlog();
+        limit.saturating_sub(backlog) / REPLY_BYTES_MAX
+    }
+
+    fn has_room_for_unflushed(&self) -> bool {
+        self.unflushed == 0
+            || matches!(self.unflushed_backlog(), (backlog, limit) if backlog <= limit)
+    }
+
+    /// The memory of a response that takes several turns to build.
+    pub(crate) fn unfinished_bytes(&self) -> usize {
+        self.unfinished_bytes
+    }
+
+    /// Whether it cannot continue within its limit. An unfinished response always continues, because only that frees its memory.
+    pub(crate) fn needs_memory(&self) -> bool {
+        let room = self.memory.room().filter(|_| self.unfinished_bytes == 0);
+        room.is_some_and(|room| self.awaits == Some(Event::Memory) || self.outbox.buffered() > room)
+    }
+
+    /// Whether it needs memory, or a read was held back since the limit was set.
+    pub(crate) fn wants_memory(&self) -> bool {
+        self.memory.is_wanted() || self.needs_memory()
     }
 
     /// Takes the `len` bytes that were read last.
@@ -275,7 +359,7 @@ impl<F: Fs> Session<F> {
     pub(crate) fn wake(&mut self, turn: &mut Turn<'_, F>) -> Woken {
         self.run(Trigger::Woken, turn);
         // A stream does not hold up the client's requests.
-        if self.is_streaming && self.awaits.take() == Some(Event::NextTurn) {
+        if self.is_streaming() && self.awaits.take() == Some(Event::NextTurn) {
             Woken::HasMore
         } else {
             Woken::Waits

@@ -1,11 +1,12 @@
-//! Which protocol a peer speaks. The first byte identifies a Kafka client, the first line a browser; all others speak lines.
-
-#![forbid(unsafe_code)]
+//! Which protocol a peer speaks, and what a session does differently for each.
+//!
+//! The first byte identifies a Kafka client, the first line a browser; all others speak lines.
 
 use std::net::SocketAddr;
 
 use crate::api::{ApiError, Now};
 use crate::fs::Fs;
+use crate::json;
 use crate::protocol::http::{First, Refusal, Status, first_line};
 use crate::protocol::line::LineCodec;
 
@@ -60,16 +61,12 @@ impl<F: Fs> Session<F> {
             None => Speaks::Unknown(local),
             Some(&first) if kafka::is_first_byte(first) => {
                 let address = shared.kafka.address_for(local.as_deref(), tls.as_deref());
-                Speaks::Kafka(Box::new(Requests::new(kafka::Client::new(
-                    self.identity.peer(),
-                    address,
-                ))))
+                let client = kafka::Client::new(self.identity.peer(), address);
+                Speaks::Kafka(Requests::new(client))
             }
             Some(_) => match first_line(input) {
-                First::Http => Speaks::Http(Box::new(Requests::new(http::Client::new(local, tls)))),
-                First::Other => Speaks::Lines(Box::new(Requests::new(line::Client::new(
-                    shared.line_limits,
-                )))),
+                First::Http => Speaks::Http(Requests::new(http::Client::new(local, tls))),
+                First::Other => Speaks::Lines(Requests::new(line::Client::new(shared.line_limits))),
                 First::Part => Speaks::Unknown(local),
             },
         }
@@ -88,6 +85,27 @@ impl<F: Fs> Session<F> {
             Speaks::Lines(requests) => Some(&mut requests.client),
             _ => None,
         }
+    }
+
+    /// Writes its row of `/api/clients`.
+    fn describe(&self, out: &mut Vec<u8>) {
+        let (protocol, names) = match &self.speaks {
+            Speaks::Unknown(_) => (None, None),
+            Speaks::Lines(_) => (Some("line"), None),
+            Speaks::Kafka(requests) => (Some("kafka"), Some(requests.client.names())),
+            Speaks::Http(_) => (Some("http"), None),
+        };
+        let [client, software] = names.unwrap_or_default();
+        json::object(out, |row| {
+            row.text("address", self.identity.peer())
+                .text("user", self.identity.principal.name())
+                .some_text("protocol", protocol)
+                .flag("tls", self.tls.is_some())
+                .some_text("client", Some(client).filter(|id| !id.is_empty()))
+                .some_text("software", Some(software).filter(|name| !name.is_empty()))
+                .number("sent_bytes", self.outbox.sent_total())
+                .number("queued_bytes", self.outbox.len());
+        });
     }
 
     /// Whether records of an `ack=auto` consumer are in flight.
@@ -120,14 +138,34 @@ impl<F: Fs> Session<F> {
                 LineCodec::write_error(&(*error).into(), &mut self.outbox);
             }
             Speaks::Http(_) => {
-                let refusal = Refusal {
-                    status: Status::UNAVAILABLE,
-                    message: error.message,
-                };
+                let refusal = Refusal::new(Status::UNAVAILABLE, error.message);
                 http::Client::refuse(refusal, input, now, &mut self.outbox);
             }
             Speaks::Kafka(_) => {}
         }
         self.finish();
+    }
+}
+
+/// The connections that one response lists.
+const LISTED_MAX: usize = 1000;
+
+impl Shared {
+    /// Lists the connections for this turn's flush if a request waits for that.
+    pub(crate) fn list_clients<'s, F: Fs + 's>(
+        &mut self,
+        count: usize,
+        sessions: impl Iterator<Item = &'s Session<F>>,
+    ) {
+        self.clients = std::mem::take(&mut self.wants_clients).then(|| {
+            let mut out = Vec::new();
+            json::object(&mut out, |list| {
+                list.number("count", count).value("clients", |out| {
+                    json::list(sessions.take(LISTED_MAX), out, Session::describe);
+                });
+            });
+            out.push(b'\n');
+            out
+        });
     }
 }

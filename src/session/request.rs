@@ -157,7 +157,7 @@ pub(super) enum Step<F: Fs, P: Protocol> {
 
 /// What a request waits for. Except for a shared flush, later requests of its connection wait too.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// The next flush.
     Flush,
     /// The next flush, while later requests that share it may start. The poll must finish the request.

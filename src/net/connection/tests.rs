@@ -28,7 +28,7 @@ fn pair() -> (Connection<MemFs, Socket>, StdUnixStream) {
 }
 
 fn connection(socket: Socket) -> Connection<MemFs, Socket> {
-    let session = Session::new(ConnectionId(1), ("peer".into(), None), 1 << 20);
+    let session = Session::new(ConnectionId(1), "peer".into(), None, 1 << 20);
     Connection::new(socket, Peer::Unix(Path::new("/s").into()), session)
 }
 

@@ -9,8 +9,7 @@ use crate::fs::Fs;
 use crate::net::connection::Stage;
 use crate::net::socket::Peer;
 use crate::net::transport::Transport;
-
-use crate::session::{Session, Turn};
+use crate::session::{Event, Turn};
 use crate::work::{self, Budget};
 
 use super::Server;
@@ -39,13 +38,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// Adds a connection of the control socket. Connection limits do not apply, so that an operator can always remove a user.
     pub(crate) fn connect_control(&mut self, transport: T, now: Now) {
         let peer = Peer::Unix(Path::new("@control").into());
-        let names = (peer.to_string().into(), None);
-        let slot = self.table.insert(transport, peer, |id| {
-            let mut session = Session::new(id, names, self.limits.max_backlog_bytes);
-            session.set_control();
-            self.unauthenticated.add(id, now);
-            session
-        });
+        let (slot, connection) = self
+            .table
+            .insert(transport, peer, self.limits.max_backlog_bytes);
+        connection.session.set_control();
+        self.unauthenticated.add(connection.session.id(), now);
         self.table.attend(slot);
     }
 
@@ -56,7 +53,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         while let Some(id) = self.broker.next_unpaused(self.now) {
             if let Some((slot, connection)) = self.table.find(id) {
-                connection.session.unpause();
+                connection.session.resume_after(Event::Unpause);
                 self.tails.note_sent(connection);
                 self.table.attend(slot);
             }

@@ -11,11 +11,9 @@
 //! No OK overtakes its fsync because 4 comes before 6, and all clients of a turn share one. An error of one connection
 //! never ends the loop: only poll itself does.
 
-#![forbid(unsafe_code)]
-
 mod budgets;
 mod logins;
-mod stop;
+mod tails;
 
 use std::time::Duration;
 
@@ -26,20 +24,18 @@ use crate::config::MAX_MEMORY_BYTES;
 use crate::fs::Fs;
 use crate::outbox::{ColdReads, Progress};
 use crate::protocol::line;
+use crate::session::input::ReadBuffer;
+use crate::session::{Shared, Turn};
 use crate::work::{self, Budget};
 
+use self::tails::Tails;
 use super::connection::Stage;
 use super::refused::{Limit, Refused};
 use super::socket::Peer;
 use super::table::Table;
-use super::tails::Tails;
 use super::tls::acceptor::Acceptor;
 use super::transport::{Readiness, Transport};
 use super::underway::{Underway, commit_taken};
-
-use crate::session::input::ReadBuffer;
-
-use crate::session::{Session, Shared, Turn};
 
 /// What bounds the loop.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,6 +64,12 @@ const LIGHT_SHARE: usize = 32;
 
 /// Output up to this size is sent even after the phase's budget is spent.
 const SMALL_OUTPUT_BYTES: u64 = 16 * 1024;
+
+/// A stop waits for peers to take what they are owed, until none has taken anything for so long.
+const STOP_QUIET_MAX: Duration = Duration::from_secs(2);
+
+/// It waits no longer than this in all: who stops a container kills it after 10 seconds.
+const STOP_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The connections, the clock and the broker. Its driver polls, accepts and calls [`Server::turn`].
 #[derive(Debug)]
@@ -128,7 +130,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             tails: Tails::default(),
             cold: Vec::new(),
             cold_retry: Duration::ZERO,
-            underway: Underway::new(),
+            underway: Underway::default(),
         };
         server.buffer.budget = limits.read_budget;
         server.set_max_memory(MAX_MEMORY_BYTES.default);
@@ -147,6 +149,34 @@ impl<F: Fs, T: Transport> Server<F, T> {
     /// The slot that [`Server::connect`] returns next.
     pub(crate) fn next_slot(&self) -> usize {
         self.table.next_slot()
+    }
+
+    /// No one is let in and nothing more is read; what is answered by now is still sent.
+    pub(crate) fn begin_stop(&mut self, now: Now) {
+        if self.stopping.is_some() {
+            return;
+        }
+        log::info!("stopping: connections={}", self.table.served());
+        self.stopping = Some((now.mono, now.mono));
+        for slot in self.table.slots() {
+            if let Some(connection) = self.table.get_mut(slot) {
+                if connection.stage == Stage::Serving {
+                    connection.session.finish();
+                }
+                self.table.attend(slot);
+            }
+        }
+    }
+
+    /// Once the loop is stopping: until when peers may still take what they are owed.
+    fn stop_deadline(&self) -> Option<Duration> {
+        let (since, last_taken) = self.stopping?;
+        Some((since + STOP_WAIT_MAX).min(last_taken + STOP_QUIET_MAX))
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.stop_deadline()
+            .is_some_and(|until| self.table.is_empty() || self.now.mono >= until)
     }
 
     /// Closes the broker in order.
@@ -202,11 +232,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     /// Adds a connection and returns its slot, which is reused after the transport is dropped.
     pub(crate) fn connect(&mut self, transport: T, peer: Peer, now: Now) -> usize {
-        let Limits {
-            max_connections,
-            max_backlog_bytes,
-            ..
-        } = self.limits;
+        let (max_connections, backlog_max) =
+            (self.limits.max_connections, self.limits.max_backlog_bytes);
         let reached = if self.table.served() >= max_connections {
             Some(Limit::Total(max_connections))
         } else {
@@ -216,29 +243,18 @@ impl<F: Fs, T: Transport> Server<F, T> {
                 .map(|(ip, max)| Limit::PerIp(ip, max))
         };
         let is_full = reached.is_some();
-        let names = (peer.to_string().into(), transport.local_addr());
-        let slot = self.table.insert(transport, peer, |id| {
-            Session::new(id, names, max_backlog_bytes)
-        });
-        let Some(connection) = self.table.get_mut(slot) else {
-            return slot;
-        };
+        let (slot, connection) = self.table.insert(transport, peer, backlog_max);
         self.tls.admit(connection);
         if let Some(limit) = reached {
             self.refused.add(&mut connection.session, limit, now);
         }
-        connection
-            .session
-            .note_admission(&mut self.broker.gate(now));
-        let id = connection.session.id();
+        let (session, peer) = (&mut connection.session, &connection.peer);
+        session.note_admission(&mut self.broker.gate(now));
+        let id = session.id();
         if self.broker.is_protected() {
             self.unauthenticated.add(id, now);
         }
-        log::debug!(
-            "connection={} peer={} refused={is_full}",
-            id.0,
-            connection.peer
-        );
+        log::debug!("connection={} peer={peer} refused={is_full}", id.0);
         self.table.attend(slot);
         slot
     }
@@ -297,30 +313,26 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if !connection.session.is_waiting() {
             connection.account.end_grant();
         }
-        let is_ended = connection.session.is_ended();
-        if let Some(client) = connection.session.lines_mut()
-            && let Some(byte) = client.take_foreign_byte()
-            && self.foreign.is_due(self.now.mono)
-        {
-            log::warn!(
-                "peer={} is refused: its first byte is {byte:#04x}, which is not text",
-                connection.peer
-            );
+        let (session, peer) = (&mut connection.session, &connection.peer);
+        let is_ended = session.is_ended();
+        if let Some(client) = session.lines_mut() {
+            if let Some(byte) = client.take_foreign_byte()
+                && self.foreign.is_due(self.now.mono)
+            {
+                log::warn!(
+                    "peer={peer} is refused: its first byte is {byte:#04x}, which is not text"
+                );
+            }
+            if let Some(line) = client.take_stranger(is_ended)
+                && self.strangers.is_due(self.now.mono)
+            {
+                log::warn!(
+                    "peer={peer} sends no requests, so nothing is stored: its first line is '{line}'; use `PUT <topic> <value>`"
+                );
+            }
         }
-        if let Some(client) = connection.session.lines_mut()
-            && let Some(line) = client.take_stranger(is_ended)
-            && self.strangers.is_due(self.now.mono)
-        {
-            log::warn!(
-                "peer={} sends no requests, so nothing is stored: its first line is '{line}'; use `PUT <topic> <value>`",
-                connection.peer
-            );
-        }
-        if !connection.session.awaits_flush() {
-            connection
-                .session
-                .outbox()
-                .release(&mut self.shared.spare_buffers);
+        if !session.awaits_flush() {
+            self.shared.recycle(session);
         }
         self.table.attend(slot);
     }
@@ -340,13 +352,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
 
     fn complete(&mut self) {
         self.broker.wake_members();
-        self.tails.hand_out(
-            &mut self.broker,
-            &mut self.table,
-            &mut self.underway,
-            &mut self.shared,
-            (&*self.clock, self.now),
-        );
+        self.wake_sessions();
         if self
             .broker
             .next_deadline()
@@ -405,13 +411,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         match progress {
             Progress::Drained => {
-                connection
-                    .session
-                    .outbox()
-                    .release(&mut self.shared.spare_buffers);
+                self.shared.recycle(&mut connection.session);
                 if connection.session.is_closing() && connection.stage == Stage::Serving {
-                    self.end(slot);
-                    return;
+                    connection.end(self.now.mono);
+                    if connection.stage == Stage::Lingering {
+                        self.underway.linger(id, self.now.mono);
+                    }
+                    return self.table.attend(slot);
                 }
             }
             Progress::Cold => {
@@ -440,19 +446,6 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
     }
 
-    /// Ends a connection that is owed nothing any more.
-    fn end(&mut self, slot: usize) {
-        let Some(connection) = self.table.get_mut(slot) else {
-            return;
-        };
-        connection.end(self.now.mono);
-        if connection.stage == Stage::Lingering {
-            let id = connection.session.id();
-            self.underway.linger(id, self.now.mono);
-        }
-        self.table.attend(slot);
-    }
-
     fn close(&mut self) {
         let now = self.now;
         let is_stopping = self.stopping.is_some();
@@ -462,14 +455,13 @@ impl<F: Fs, T: Transport> Server<F, T> {
         if has_taken && let Some((_, last_taken)) = &mut self.stopping {
             *last_taken = now.mono;
         }
-        let broker = &mut self.broker;
-        self.table
-            .bury(Budget::new(self.phase_work), |mut connection| {
-                commit_taken(&mut connection, broker, now);
-                let id = connection.session.id();
-                broker.forget(id);
-                log::debug!("connection={} closed", id.0);
-            });
+        let (broker, budget) = (&mut self.broker, Budget::new(self.phase_work));
+        self.table.bury(budget, |mut connection| {
+            commit_taken(&mut connection, broker, now);
+            let id = connection.session.id();
+            broker.forget(id);
+            log::debug!("connection={} closed", id.0);
+        });
     }
 }
 

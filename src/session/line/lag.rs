@@ -17,10 +17,8 @@ pub(super) fn group_lag<F: Fs>(
     group: &[u8],
     context: &mut Context<'_, F>,
 ) -> Result<Step<F>, RequestError> {
-    let (topics, mut lags) = (
-        context.caller.group_overview(group)?.topics,
-        TopicLags::default(),
-    );
+    let topics = context.caller.group_overview(group)?.topics;
+    let mut lags = TopicLags::default();
     context.write_line(&format!("OK {}", topics.len()));
     for topic in topics {
         let lag = context.caller.lag_in(group, &topic, &mut lags);
@@ -32,12 +30,8 @@ pub(super) fn group_lag<F: Fs>(
 pub(super) fn list_groups<F: Fs>(with_lag: bool, context: &mut Context<'_, F>) -> Step<F> {
     list(context, move |caller, (id, group), lags, out| {
         let topics: Vec<_> = caller.topics_of_group(id).collect();
-        let lag = with_lag.then(|| {
-            topics
-                .iter()
-                .map(|topic| caller.lag_in(id, topic, lags))
-                .sum()
-        });
+        let each = topics.iter().map(|topic| caller.lag_in(id, topic, lags));
+        let lag = with_lag.then(|| each.sum());
         write_group(id, &group, topics.len(), lag, out);
     })
 }
@@ -54,11 +48,8 @@ pub(super) fn diagnose<F: Fs>(
 
 pub(super) fn list_problems<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
     list(context, |caller, (id, _), lags, out| {
-        if let Ok(
-            diagnosis @ Diagnosis {
-                is_problem: true, ..
-            },
-        ) = caller.diagnose(id, lags)
+        if let Ok(diagnosis) = caller.diagnose(id, lags)
+            && diagnosis.is_problem
         {
             write_diagnosis(id, &diagnosis, out);
         }

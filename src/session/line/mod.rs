@@ -3,7 +3,6 @@
 mod appends;
 mod auth;
 mod lag;
-mod news;
 mod queue;
 mod reads;
 mod stranger;
@@ -22,11 +21,13 @@ use crate::protocol::line::{Limits, LineCodec, LineRequest, Parsed, TxnRequest};
 use crate::work;
 
 use self::appends::Unflushed;
+use self::reads::Parked;
 use self::stranger::Acquaintance;
-pub(super) use self::stream::TailLines;
 use self::stream::{Receipt, Stream};
-use super::Shared;
-use super::request::{self, Decoded, Event, Growth, Profile, Protocol};
+use super::request::{Decoded, Event, Growth, Profile, Protocol};
+use super::{Shared, request};
+
+pub(super) use self::stream::TailLines;
 
 type Context<'a, F> = request::Context<'a, F, Client>;
 type Step<F> = request::Step<F, Client>;
@@ -338,10 +339,15 @@ fn ask<F: Fs>(
             }
             context.respond(&response)
         }
-        Ok(Outcome::Parked) => reads::wait(request),
+        Ok(Outcome::Parked) => Parked::new(request).wait(),
         Ok(Outcome::Streaming(Response::Records {
             partition, records, ..
-        })) => reads::read_on(request, partition, &records, context),
+        })) => {
+            // The first part of a long READ. The broker wakes it in this turn.
+            let mut parked = Parked::new(request);
+            parked.add_part(partition, &records, context.client);
+            parked.wait()
+        }
         Ok(Outcome::Streaming(response)) => stream::start(request, &response, context),
     })
 }

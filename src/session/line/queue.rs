@@ -15,11 +15,11 @@ pub(super) fn take<F: Fs>(
     request: &TakeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Result<Step<F>, RequestError> {
-    let (take, form) = (request.take(), request.form);
-    if let Some(jobs) = context.caller.take(&take)? {
-        return Ok(send_jobs(&jobs, form, context));
-    }
-    Ok(Step::Continue(Box::new(Taking { form }), Event::Wakeup))
+    let form = request.form;
+    Ok(match context.caller.take(&request.take())? {
+        Some(jobs) => send_jobs(&jobs, form, context),
+        None => Step::Continue(Box::new(Taking { form }), Event::Wakeup),
+    })
 }
 
 /// A TAKE that waits for jobs.

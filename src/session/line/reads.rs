@@ -6,7 +6,6 @@ use crate::broker::{Caller, Resumed};
 use crate::fs::Fs;
 use crate::protocol::line::parts::ReadParts;
 use crate::record::Records;
-
 use crate::session::request::{Event, Pending, WORK_PER_BYTE};
 use crate::work;
 
@@ -47,7 +46,7 @@ impl Source {
     }
 }
 
-struct Parked {
+pub(super) struct Parked {
     source: Source,
     /// The encoded records of a long READ. Its first line counts them, so nothing is sent before the last.
     parts: Option<ReadParts>,
@@ -70,31 +69,19 @@ pub(super) fn epoch<F: Fs>(
     Ok(Step::Done)
 }
 
-pub(super) fn wait<F: Fs>(request: &Request<'_>) -> Step<F> {
-    Step::Continue(Box::new(Parked::new(request)), Event::Wakeup)
-}
-
-/// Continues a READ whose first part is `records`. The broker wakes it in this turn.
-pub(super) fn read_on<F: Fs>(
-    request: &Request<'_>,
-    partition: u32,
-    records: &Records,
-    context: &Context<'_, F>,
-) -> Step<F> {
-    let mut parked = Box::new(Parked::new(request));
-    parked.add_part(partition, records, context.client);
-    Step::Continue(parked, Event::Wakeup)
-}
-
 impl Parked {
-    fn new(request: &Request<'_>) -> Self {
+    pub(super) fn new(request: &Request<'_>) -> Self {
         Self {
             source: Source::of(request),
             parts: None,
         }
     }
 
-    fn add_part(&mut self, partition: u32, records: &Records, client: &Client) {
+    pub(super) fn wait<F: Fs>(self) -> Step<F> {
+        Step::Continue(Box::new(self), Event::Wakeup)
+    }
+
+    pub(super) fn add_part(&mut self, partition: u32, records: &Records, client: &Client) {
         let parts = self.parts.get_or_insert_default();
         work::charge(parts.push(&client.codec, partition, records) * WORK_PER_BYTE);
     }
@@ -114,22 +101,20 @@ impl<F: Fs> Pending<F, Client> for Parked {
                 Resumed::Event(_) | Resumed::Waiting => return Step::Continue(self, Event::Wakeup),
             }
         };
-        let (
-            Some(mut parts),
-            Response::Records {
-                partition,
-                records,
-                next_offset,
-                high_watermark,
-            },
-        ) = (self.parts, &response)
-        else {
-            return context.respond(&response);
-        };
-        let codec = &context.client.codec;
-        work::charge(parts.push(codec, *partition, records) * WORK_PER_BYTE);
-        parts.finish(codec, [*next_offset, *high_watermark], context.out);
-        Step::Done
+        if let Response::Records {
+            partition,
+            records,
+            next_offset,
+            high_watermark,
+        } = &response
+            && let Some(mut parts) = self.parts
+        {
+            let codec = &context.client.codec;
+            work::charge(parts.push(codec, *partition, records) * WORK_PER_BYTE);
+            parts.finish(codec, [*next_offset, *high_watermark], context.out);
+            return Step::Done;
+        }
+        context.respond(&response)
     }
 
     fn memory_bytes(&self) -> usize {

@@ -1,59 +1,43 @@
 //! A peer of which no line is a request: a log shipper that was pointed at the port, for instance. It reads no answers, so somebody else has to hear
 //! that nothing of it is stored.
 
-#![forbid(unsafe_code)]
-
 use crate::api::quoted;
 
 /// So many refused lines, and none that was understood, make a stranger; so does the end of a connection behind fewer.
 const REFUSED_MIN: u32 = 3;
 
-/// What is known of a peer. A connection is to be small, so the rare case is in a box.
+/// What is known of a peer.
 #[derive(Debug, Default)]
-pub(crate) enum Acquaintance {
+pub(super) enum Acquaintance {
     /// It sent nothing yet.
     #[default]
     New,
-    /// All its lines were refused.
-    Refused(Box<Refused>),
+    /// All its lines were refused: how many, and the first as the log shows it.
+    Refused(u32, Box<str>),
     /// It sent a request, or was named as a stranger.
     Settled,
-}
-
-/// Lines that were refused.
-#[derive(Debug)]
-pub(crate) struct Refused {
-    count: u32,
-    /// As the log shows it.
-    first: String,
 }
 
 impl Acquaintance {
     /// It sent a request.
     #[inline]
     pub(crate) fn understood(&mut self) {
-        if !matches!(self, Self::Settled) {
-            *self = Self::Settled;
-        }
+        *self = Self::Settled;
     }
 
     /// The protocol refused a line.
     pub(crate) fn refused(&mut self, line: &[u8]) {
         match self {
-            Self::New => {
-                let first = quoted(line.trim_ascii_end());
-                *self = Self::Refused(Box::new(Refused { count: 1, first }));
-            }
-            Self::Refused(refused) => refused.count = refused.count.saturating_add(1),
+            Self::New => *self = Self::Refused(1, quoted(line.trim_ascii_end()).into()),
+            Self::Refused(count, _) => *count = count.saturating_add(1),
             Self::Settled => {}
         }
     }
 
     /// The first line of a stranger; told once.
     pub(crate) fn take_stranger(&mut self, is_ended: bool) -> Option<String> {
-        let is_stranger = |refused: &Refused| is_ended || refused.count >= REFUSED_MIN;
         match std::mem::replace(self, Self::Settled) {
-            Self::Refused(refused) if is_stranger(&refused) => Some(refused.first),
+            Self::Refused(count, first) if is_ended || count >= REFUSED_MIN => Some(first.into()),
             other => {
                 *self = other;
                 None

@@ -47,12 +47,8 @@ pub(super) fn execute<F: Fs>(
         TxnRequest::Abort { .. } => {
             client.in_transaction = false;
             // It is aborted even if no marker can be written.
-            respond_after(
-                caller
-                    .end_transaction(TxnOutcome::Abort)
-                    .unwrap_or_default(),
-                "OK",
-            )
+            let id = caller.end_transaction(TxnOutcome::Abort);
+            respond_after(id.unwrap_or_default(), "OK")
         }
         TxnRequest::List => {
             let open: Vec<_> = caller.open_transactions().collect();

@@ -110,7 +110,7 @@ fn topics_are_made_over_several_turns_and_answered_together() {
     assert_eq!(bench.broker.partition_count(b"many"), None);
 
     // Another client meanwhile.
-    let other = Session::new(ConnectionId(2), ("other".into(), None), 1 << 20);
+    let other = Session::new(ConnectionId(2), "other".into(), None, 1 << 20);
     let first = std::mem::replace(&mut bench.session, other);
     let named = [&1_i32.to_be_bytes()[..], &string("many")].concat();
     bench.send(METADATA, 1, &named);

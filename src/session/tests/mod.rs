@@ -6,7 +6,6 @@ mod making;
 
 use std::time::Duration;
 
-use super::memory::REPLY_BYTES_MAX;
 use super::*;
 use crate::api::Now;
 use crate::broker::{Broker, Settings};
@@ -33,7 +32,7 @@ impl Bench {
             clock,
             shared: Shared::new(Limits::new(1 << 20)),
             buffer: ReadBuffer::new(),
-            session: Session::new(ConnectionId(1), ("peer".into(), None), backlog_bytes_max),
+            session: Session::new(ConnectionId(1), "peer".into(), None, backlog_bytes_max),
         }
     }
 

@@ -7,13 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::*;
-use crate::api::{Payload, Request, Stretch, Target};
-use crate::broker::Settings;
-use crate::clock::ManualClock;
+use crate::api::{Now, Payload, Request, Stretch, Target};
+use crate::broker::{Broker, Settings};
+use crate::clock::{Clock, ManualClock};
 use crate::fs::mem::MemFs;
 use crate::net::socket::{Peer, Socket};
 use crate::protocol::line::Limits;
-use crate::session::Session;
+
 use crate::session::input::ReadBuffer;
 
 /// A broker with a topic `t` of two partitions, and its clock. Compaction has left nothing of the three records of the first; the second has five.
@@ -91,22 +91,27 @@ fn target(partition: u32) -> Target<'static> {
 
 #[test]
 fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
-    let (mut broker, clock) = with_a_gap();
-    let (mut table, mut shared) = (Table::new(), Shared::new(Limits::new(1 << 20)));
+    let (broker, clock) = with_a_gap();
+    let limits = crate::net::Limits {
+        max_connections: 10,
+        max_backlog_bytes: 1 << 20,
+        read_budget: 1 << 20,
+        line: Limits::new(1 << 20),
+        max_descriptors: 100,
+    };
+    let mut server = Server::new(broker, Box::new(ManualClock::new(clock.now())), limits);
     // All stand at the first offset of partition 0, and not all at the same one of partition 1.
     let froms = ["earliest", "earliest", "-3", "earliest", "-3"];
     let slots = froms.map(|from| {
         let (ours, _) = StdUnixStream::pair().unwrap();
         let socket = Socket::Unix(mio::net::UnixStream::from_std(ours));
-        let slot = table.insert(socket, Peer::Unix(Path::new("/s").into()), |id| {
-            Session::new(id, ("peer".into(), None), 1 << 20)
-        });
+        let slot = server.connect(socket, Peer::Unix(Path::new("/s").into()), clock.now());
         let mut turn = Turn {
-            gate: broker.gate(clock.now()),
+            gate: server.broker.gate(clock.now()),
             clock: &clock,
 
             work: crate::work::Budget::new(usize::MAX),
-            shared: &mut shared,
+            shared: &mut server.shared,
         };
         let line = format!("TAIL t/* {from} as=json\n");
         let mut buffer = ReadBuffer::new();
@@ -115,22 +120,15 @@ fn tails_before_removed_offsets_get_the_records_of_other_partitions_once() {
             .split_at_mut(line.len())
             .0
             .copy_from_slice(line.as_bytes());
-        let connection = table.get_mut(slot).unwrap();
+        let connection = server.table.get_mut(slot).unwrap();
         connection
             .session
             .receive(&mut buffer, line.len(), &mut turn);
         slot
     });
-    let mut tails = Tails::default();
-    tails.hand_out(
-        &mut broker,
-        &mut table,
-        &mut Underway::new(),
-        &mut shared,
-        (&clock, clock.now()),
-    );
+    server.wake_sessions();
     for (slot, from) in slots.into_iter().zip(froms) {
-        let session = &mut table.get_mut(slot).unwrap().session;
+        let session = &mut server.table.get_mut(slot).unwrap().session;
         let text = String::from_utf8(session.outbox().take_all().unwrap()).unwrap();
         let first = if from == "earliest" { 0 } else { 2 };
         let begins = text.lines().map(|line| line.split(",\"timestamp\"").next());
