@@ -30,6 +30,10 @@ pub(crate) enum Code {
     NotFound,
     /// The request names something twice.
     Duplicate,
+    /// What a Kafka client asks of a new topic or new partitions.
+    InvalidPartitions,
+    InvalidReplicationFactor,
+    InvalidAssignment,
 }
 
 /// Why a group of heartbeating members refuses a request.
@@ -86,6 +90,9 @@ impl Code {
             | Self::Share(_)
             | Self::Heartbeat(_)
             | Self::SecurityDisabled
+            | Self::InvalidPartitions
+            | Self::InvalidReplicationFactor
+            | Self::InvalidAssignment
             | Self::Duplicate => "BAD_ARGUMENT",
             Self::NotAuthorized(_) => "NOT_AUTHORIZED",
             Self::TlsRequired(_) => "TLS_REQUIRED",

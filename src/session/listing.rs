@@ -2,8 +2,11 @@
 //!
 //! It is not a snapshot. An entry that exists all the time appears exactly once.
 
-use super::request::WORK_PER_BYTE;
+use std::ops::ControlFlow::{self, Break, Continue};
+
 use crate::work::{self, Budget};
+
+use super::request::WORK_PER_BYTE;
 
 /// The size at which a piece of an HTTP response ends.
 const PIECE_BYTES: usize = 64 * 1024;
@@ -39,23 +42,23 @@ impl Listing {
         work::charge(work::CALL / 2 + bytes * WORK_PER_BYTE);
     }
 
-    /// Adds named entries until the budget is spent. They must be sorted and begin at [`Self::next`]. Returns whether all are added.
+    /// Adds named entries until the budget is spent. They must be sorted and begin at [`Self::next`]. Until all are added, it continues with [`Self::bytes`].
     pub(super) fn scan<'a, T>(
         &mut self,
         entries: impl Iterator<Item = (&'a [u8], T)>,
         total: impl FnOnce() -> usize,
         budget: Budget,
         mut write: impl FnMut(&[u8], T, &mut Vec<u8>),
-    ) -> bool {
+    ) -> ControlFlow<(), usize> {
         for (index, (name, entry)) in entries.enumerate() {
             if index > 0 && budget.is_spent() {
                 name.clone_into(&mut self.next);
                 self.total.get_or_insert_with(total);
-                return false;
+                return Continue(self.bytes());
             }
             self.push(|out| write(name, entry, out));
         }
-        true
+        Break(())
     }
 
     /// A list with an entry for each item of a request.

@@ -20,7 +20,7 @@ pub(crate) mod tls_info;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use crate::api::{ApiError, ConnectionId};
+use crate::api::{ApiError, ConnectionId, Target};
 use crate::auth::quota::Direction;
 use crate::broker::{Gate, Identity, ResponseMemory};
 use crate::clock::Clock;
@@ -391,6 +391,12 @@ impl<F: Fs> Session<F> {
             self.input = Input::default();
         }
     }
+}
+
+/// One partition of a topic.
+fn target(topic: &(impl AsRef<[u8]> + ?Sized), partition: u32) -> Target<'_> {
+    let (topic, partition) = (topic.as_ref(), Some(partition));
+    Target { topic, partition }
 }
 
 #[cfg(test)]

@@ -3,16 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 
 use crate::api::{Code, RequestError, counted, quoted};
-use crate::auth::{Acl, Change, Named, Policy, Resource};
+use crate::auth::{Acl, Change, Named, Policy};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::security::{
     AclCreation, AclCreationResult, AclDescription, AclFilterResult, AclResource,
     CreateAclsRequest, CreateAclsResponse, DeleteAclsRequest, DeleteAclsResponse, DeletedAcl,
     DescribeAclsRequest, DescribeAclsResponse,
 };
-use crate::protocol::wire::messages::topics::OPERATIONS_NOT_ASKED;
 
-use super::errors::{code_and_message, invalid_request};
+use super::errors::{ErrorFields, invalid_request};
 use super::{Context, Step};
 
 /// In any field of a filter.
@@ -31,41 +30,30 @@ pub(super) fn describe<F: Fs>(
     filter: &DescribeAclsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let found = context
-        .caller
-        .policy()
-        .and_then(acls_of)
-        .and_then(|acls| select(filter, acls.iter()));
+    let acls = context.caller.policy().and_then(acls_of);
+    let found = acls.and_then(|acls| select(filter, acls.iter()));
     let principals: Vec<_> = found.iter().flatten().map(Acl::principal).collect();
-    let mut resources: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    let mut resources = BTreeMap::new();
     for (acl, principal) in found.iter().flatten().zip(&principals) {
-        resources
-            .entry((acl.kind.code(), &*acl.name, pattern_type(acl)))
-            .or_default()
-            .push(AclDescription {
-                principal,
-                host: &acl.host,
-                operation: acl.operation.code(),
-                permission_type: acl.permission.code(),
-            });
+        let key = (acl.kind.code(), &*acl.name, pattern_type(acl));
+        let resource = resources.entry(key).or_insert(AclResource {
+            resource_type: key.0,
+            resource_name: key.1,
+            pattern_type: key.2,
+            acls: Vec::new(),
+        });
+        resource.acls.push(AclDescription {
+            principal,
+            host: &acl.host,
+            operation: acl.operation.code(),
+            permission_type: acl.permission.code(),
+        });
     }
-    let resources =
-        resources
-            .into_iter()
-            .map(
-                |((resource_type, resource_name, pattern_type), acls)| AclResource {
-                    resource_type,
-                    resource_name,
-                    pattern_type,
-                    acls,
-                },
-            );
-    let (error_code, error_message) = code_and_message(&found);
     context.answer(&DescribeAclsResponse {
         throttle_time_ms: 0,
-        error_code,
-        error_message,
-        resources: resources.collect(),
+        error_code: found.code(),
+        error_message: found.message(),
+        resources: resources.into_values().collect(),
     })
 }
 
@@ -74,22 +62,16 @@ pub(super) fn create<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let allowed = context.caller.policy_to_alter().and_then(acls_of);
-    let mut entries: Vec<_> = request
-        .creations
-        .iter()
-        .map(|creation| {
-            allowed.clone()?;
-            Ok(vec![Change::AddAcl(new_acl(creation)?)])
-        })
-        .collect();
+    let mut entries = Vec::new();
+    for creation in &request.creations {
+        let acl = allowed.clone().and_then(|_| new_acl(creation));
+        entries.push(acl.map(|acl| vec![Change::AddAcl(acl)]));
+    }
     context.caller.change_policy_by_entry(&mut entries);
-    let results = entries
-        .iter()
-        .map(code_and_message)
-        .map(|(error_code, error_message)| AclCreationResult {
-            error_code,
-            error_message,
-        });
+    let results = entries.iter().map(|entry| AclCreationResult {
+        error_code: entry.code(),
+        error_message: entry.message(),
+    });
     context.answer(&CreateAclsResponse {
         throttle_time_ms: 0,
         results: results.collect(),
@@ -102,39 +84,33 @@ fn removals(
     acls: &Result<&[Acl], RequestError>,
 ) -> Vec<Result<Vec<Change>, RequestError>> {
     let mut by_name: HashMap<&str, Vec<&Acl>> = HashMap::new();
-    for acl in acls.iter().copied().flatten() {
+    let all: Vec<&Acl> = acls.iter().copied().flatten().collect();
+    for &acl in &all {
         by_name.entry(&acl.name).or_default().push(acl);
     }
-    let all: Vec<&Acl> = acls.iter().copied().flatten().collect();
     let candidates = |filter: &DescribeAclsRequest<'_>| match filter.resource_name_filter {
         Some(name) if filter.pattern_type_filter != MATCH => {
             by_name.get(name).map_or(&[][..], Vec::as_slice)
         }
         _ => all.as_slice(),
     };
-    let comparisons: usize = request
-        .filters
-        .iter()
-        .map(|filter| candidates(filter).len())
-        .sum();
+    let filters = &request.filters;
+    let comparisons: usize = filters.iter().map(|filter| candidates(filter).len()).sum();
     let mut matches = 0;
-    request
-        .filters
-        .iter()
-        .map(|filter| {
-            let acls = acls.clone()?;
-            if comparisons > COMPARISONS_MAX || matches > MATCHES_MAX {
-                return Err(invalid_request(format!(
-                    "a request with {} is too large for {}; split it",
-                    counted(request.filters.len(), "filter"),
-                    counted(acls.len(), "ACL")
-                )));
-            }
-            let found = select(filter, candidates(filter).iter().copied())?;
-            matches += found.len();
-            Ok(found.into_iter().map(Change::RemoveAcl).collect::<Vec<_>>())
-        })
-        .collect()
+    let entries = filters.iter().map(|filter| {
+        let acls = acls.clone()?;
+        if comparisons > COMPARISONS_MAX || matches > MATCHES_MAX {
+            return Err(invalid_request(format!(
+                "a request with {} is too large for {}; split it",
+                counted(filters.len(), "filter"),
+                counted(acls.len(), "ACL")
+            )));
+        }
+        let found = select(filter, candidates(filter).iter().copied())?;
+        matches += found.len();
+        Ok(found.into_iter().map(Change::RemoveAcl).collect())
+    });
+    entries.collect()
 }
 
 pub(super) fn delete<F: Fs>(
@@ -144,21 +120,15 @@ pub(super) fn delete<F: Fs>(
     let acls = context.caller.policy_to_alter().and_then(acls_of);
     let mut entries = removals(request, &acls);
     context.caller.change_policy_by_entry(&mut entries);
-    let deleted: Vec<Vec<_>> = entries
-        .iter()
-        .map(|entry| {
-            entry
-                .iter()
-                .flatten()
-                .filter_map(|change| match change {
-                    Change::RemoveAcl(acl) => Some((acl, acl.principal())),
-                    _ => None,
-                })
-                .collect()
-        })
-        .collect();
+    let deleted = entries.iter().map(|entry| {
+        let acls = entry.iter().flatten().filter_map(|change| match change {
+            Change::RemoveAcl(acl) => Some((acl, acl.principal())),
+            _ => None,
+        });
+        acls.collect::<Vec<_>>()
+    });
+    let deleted: Vec<_> = deleted.collect();
     let results = entries.iter().zip(&deleted).map(|(entry, deleted)| {
-        let (error_code, error_message) = code_and_message(entry);
         let deleted = deleted.iter().map(|(acl, principal)| DeletedAcl {
             resource_type: acl.kind.code(),
             resource_name: &acl.name,
@@ -170,8 +140,8 @@ pub(super) fn delete<F: Fs>(
             ..DeletedAcl::default()
         });
         AclFilterResult {
-            error_code,
-            error_message,
+            error_code: entry.code(),
+            error_message: entry.message(),
             matching_acls: deleted.collect(),
         }
     });
@@ -179,17 +149,6 @@ pub(super) fn delete<F: Fs>(
         throttle_time_ms: 0,
         filter_results: results.collect(),
     })
-}
-
-impl<F: Fs> Context<'_, F> {
-    /// The value of an `authorized_operations` field.
-    pub(super) fn operations(&self, is_requested: bool, resource: Resource<'_>) -> i32 {
-        if is_requested {
-            self.caller.authorized_operations(resource)
-        } else {
-            OPERATIONS_NOT_ASKED
-        }
-    }
 }
 
 fn acls_of(policy: &Policy) -> Result<&[Acl], RequestError> {
@@ -241,11 +200,9 @@ fn select<'a>(
     filter: &DescribeAclsRequest<'_>,
     acls: impl Iterator<Item = &'a Acl>,
 ) -> Result<Vec<Acl>, RequestError> {
-    let is_match = filter.pattern_type_filter == MATCH;
-    let pattern = if is_match {
-        ANY
-    } else {
-        filter.pattern_type_filter
+    let (is_match, pattern) = match filter.pattern_type_filter {
+        MATCH => (true, ANY),
+        pattern => (false, pattern),
     };
     let wanted = [
         filter.resource_type_filter,
@@ -258,29 +215,21 @@ fn select<'a>(
             "a field of the filter is UNKNOWN; use ANY to match all",
         ));
     }
-    let principal = filter
-        .principal_filter
-        .map(|principal| principal.split_once(':'));
+    let (name, principal) = (filter.resource_name_filter, filter.principal_filter);
+    let principal = principal.map(|principal| principal.split_once(':'));
     let selected = acls.filter(|acl| {
         crate::work::charge(crate::work::ITEM / 4);
-        let codes = || {
-            [
-                acl.kind.code(),
-                pattern_type(acl),
-                acl.operation.code(),
-                acl.permission.code(),
-            ]
-        };
-        filter
-            .resource_name_filter
-            .is_none_or(|name| name == &*acl.name || is_match && acl.covers(name.as_bytes()))
+        let codes = [
+            acl.kind.code(),
+            pattern_type(acl),
+            acl.operation.code(),
+            acl.permission.code(),
+        ];
+        name.is_none_or(|name| name == &*acl.name || is_match && acl.covers(name.as_bytes()))
             && principal
                 .is_none_or(|principal| principal == Some((&*acl.principal_type, &*acl.user)))
             && filter.host_filter.is_none_or(|host| host == &*acl.host)
-            && wanted
-                .into_iter()
-                .zip(codes())
-                .all(|(wanted, code)| wanted == ANY || wanted == code)
+            && std::iter::zip(wanted, codes).all(|(wanted, code)| wanted == ANY || wanted == code)
     });
     Ok(selected.cloned().collect())
 }

@@ -10,8 +10,8 @@ use crate::session::request::{Growth, Profile};
 
 use super::{
     Context, Step, acls, cluster, configs, consumer_groups, fetch, groups, list_offsets, making,
-    offsets, produce, quotas, replication, sasl, share_fetch, share_groups, topic_pages, topics,
-    transaction_admin, transactions, users,
+    offsets, produce, quotas, sasl, share_fetch, share_groups, topics, transaction_admin,
+    transactions, users,
 };
 
 pub(super) const SMALL: Profile = Profile::new(KafkaOther, Growth::Bounded);
@@ -47,7 +47,7 @@ table! {
 
     // Topics and configs
     Metadata => topics::metadata, LISTING;
-    DescribeTopicPartitions => topic_pages::describe, LISTING;
+    DescribeTopicPartitions => topics::describe_in_pages, LISTING;
     CreateTopics => making::create_topics, CHANGES;
     CreatePartitions => making::create_partitions, CHANGES;
     DeleteTopics => topics::delete_topics, CHANGES;
@@ -61,9 +61,9 @@ table! {
     FindCoordinator => cluster::find_coordinator, LISTING;
     DescribeCluster => cluster::describe_cluster, LISTING;
     DescribeLogDirs => cluster::describe_log_dirs, LISTING;
-    DescribeQuorum => replication::describe_quorum, LISTING;
-    ListPartitionReassignments => replication::list_reassignments, LISTING;
-    ElectLeaders => replication::elect_leaders, CHANGES;
+    DescribeQuorum => cluster::describe_quorum, LISTING;
+    ListPartitionReassignments => cluster::list_reassignments, LISTING;
+    ElectLeaders => cluster::elect_leaders, CHANGES;
 
     // Consumer groups and their offsets
     JoinGroup => groups::join_group, SMALL;

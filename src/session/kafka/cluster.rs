@@ -1,14 +1,18 @@
-//! What the broker serves and where it is. There is one broker: it leads every partition and coordinates every group.
-
-#![forbid(unsafe_code)]
+//! What the broker serves and where it is. There is one broker: it leads every partition and coordinates every group. Nothing is
+//! reassigned, no election is needed, and the quorum has one voter.
 
 use std::collections::{BTreeMap, HashSet};
 
-use crate::api::{Request as Ask, Response as Answer};
+use crate::api::{PartitionFigures, Request as Ask, Response as Answer};
 use crate::auth::{Operation, Resource};
 use crate::broker::Activity;
 use crate::fs::Fs;
 use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::admin::{
+    DescribeQuorumRequest, DescribeQuorumResponse, ElectLeadersRequest, ElectLeadersResponse,
+    ListPartitionReassignmentsRequest, ListPartitionReassignmentsResponse, PartitionElection,
+    Quorum, QuorumListener, QuorumNode, QuorumTopicResult, ReplicaState, TopicElection,
+};
 use crate::protocol::wire::messages::cluster::{
     ApiVersionsRequest, ApiVersionsResponse, Coordinator, DescribeClusterBroker,
     DescribeClusterRequest, DescribeClusterResponse, DescribeLogDirsRequest,
@@ -16,7 +20,7 @@ use crate::protocol::wire::messages::cluster::{
     LogDirPartition, LogDirResult, LogDirTopicResult, SupportedFeature,
 };
 
-use super::errors::code_of;
+use super::errors::{ErrorFields, code_of};
 use super::{Context, NODE_ID, Step};
 
 /// The key type of transactional ids in `FindCoordinator`.
@@ -35,10 +39,8 @@ pub(super) fn api_versions<F: Fs>(
     request: &ApiVersionsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let (name, version) = (
-        request.client_software_name,
-        request.client_software_version,
-    );
+    let name = request.client_software_name;
+    let version = request.client_software_version;
     if context.call.version >= 3 && !(is_software_word(name) && is_software_word(version)) {
         return context.answer(&ApiVersionsResponse {
             error_code: ErrorCode::INVALID_REQUEST,
@@ -72,43 +74,32 @@ pub(super) fn find_coordinator<F: Fs>(
 ) -> Step<F> {
     let address = context.client.address.clone();
     let (host, port) = (&*address.host, i32::from(address.port));
-    let keys = request.coordinator_keys.iter();
-    let coordinators = keys.map(|&key| {
-        let check = |resource| {
-            context
-                .caller
-                .check(Operation::Describe, resource)
-                .map_err(|error| code_of(&error))
-        };
-        let found = match request.key_type {
+    let caller = &mut context.caller;
+    let coordinators = request.coordinator_keys.iter().map(|&key| {
+        let check = |resource| caller.check(Operation::Describe, resource).code();
+        let error_code = match request.key_type {
             0 => check(Resource::Group(key.as_bytes())),
             TRANSACTION => check(Resource::TransactionalId(key.as_bytes())),
-            _ => Err(ErrorCode::INVALID_REQUEST),
+            _ => ErrorCode::INVALID_REQUEST,
         };
-        if request.key_type == 0 && found.is_err() {
-            context
-                .caller
-                .observe(key.as_bytes(), Activity::Membership, []);
+        if request.key_type == 0 && error_code != ErrorCode::NONE {
+            caller.observe(key.as_bytes(), Activity::Membership, []);
         }
-        let (node_id, host, port) = if found.is_ok() {
-            (NODE_ID, host, port)
-        } else {
-            (-1, "", -1)
+        let (node_id, host, port) = match error_code {
+            ErrorCode::NONE => (NODE_ID, host, port),
+            _ => (-1, "", -1),
         };
         Coordinator {
             key,
             node_id,
             host,
             port,
-            error_code: found.err().unwrap_or(ErrorCode::NONE),
+            error_code,
             error_message: None,
         }
     });
-    let coordinators = coordinators.collect();
-    context.answer(&FindCoordinatorResponse::of(
-        coordinators,
-        context.call.version,
-    ))
+    let response = FindCoordinatorResponse::of(coordinators.collect(), context.call.version);
+    context.answer(&response)
 }
 
 pub(super) fn describe_cluster<F: Fs>(
@@ -162,7 +153,7 @@ pub(super) fn describe_log_dirs<F: Fs>(
     }
     let names: Vec<String> = match &request.topics {
         Some(_) => asked.keys().map(|name| (*name).to_owned()).collect(),
-        None => match context.ask(&Ask::Topics) {
+        None => match context.caller.execute(&Ask::Topics) {
             Ok(Answer::Topics(topics)) => topics.into_iter().map(|topic| topic.name).collect(),
             _ => Vec::new(),
         },
@@ -172,13 +163,9 @@ pub(super) fn describe_log_dirs<F: Fs>(
         let Some(count) = context.caller.partition_count(name.as_bytes()) else {
             continue;
         };
-        let partitions = context
-            .caller
-            .partitions_from(name, 0)
-            .take(count as usize)
-            .map(|(_, partition)| partition.info);
         let asked = asked.get(name.as_str());
-        let partitions = partitions.map(|info| LogDirPartition {
+        let all = context.caller.partitions_from(name, 0).take(count as usize);
+        let partitions = all.map(|(_, PartitionFigures { info, .. })| LogDirPartition {
             partition_index: info.partition.cast_signed(),
             partition_size: info.bytes.cast_signed(),
             offset_lag: 0,
@@ -192,14 +179,11 @@ pub(super) fn describe_log_dirs<F: Fs>(
             partitions: partitions.filter(is_asked).collect(),
         });
     }
-    let [total_bytes, usable_bytes] = context
-        .caller
-        .disk_bytes()
-        .map(|bytes| bytes.map_or(-1, u64::cast_signed));
+    let disk = context.caller.disk_bytes();
+    let [total_bytes, usable_bytes] = disk.map(|bytes| bytes.map_or(-1, u64::cast_signed));
     let dir = context.caller.settings().data_dir.display().to_string();
     context.answer(&DescribeLogDirsResponse {
         results: vec![LogDirResult {
-            error_code: ErrorCode::NONE,
             log_dir: &dir,
             total_bytes,
             usable_bytes,
@@ -216,6 +200,117 @@ fn is_software_word(word: &str) -> bool {
     word.starts_with(is_edge)
         && word.ends_with(is_edge)
         && word.chars().all(|c| is_edge(c) || c == '-' || c == '.')
+}
+
+/// The topic by which clients ask for the controller quorum.
+const METADATA_TOPIC: &str = "__cluster_metadata";
+
+pub(super) fn list_reassignments<F: Fs>(
+    _: &ListPartitionReassignmentsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let allowed = context.caller.check(Operation::Describe, Resource::Cluster);
+    context.answer(&ListPartitionReassignmentsResponse {
+        error_code: allowed.code(),
+        ..Default::default()
+    })
+}
+
+pub(super) fn elect_leaders<F: Fs>(
+    request: &ElectLeadersRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let invalid = (!matches!(request.election_type, 0 | 1)).then_some(ErrorCode::INVALID_REQUEST);
+    let allowed = context.caller.check(Operation::Alter, Resource::Cluster);
+    let error = allowed.err().map(ErrorCode::from).or(invalid);
+    // For all topics, Kafka names each topic, and omits the partitions that need no election.
+    let mut all = Vec::new();
+    if request.topic_partitions.is_none() && error.is_none() {
+        let names = context.caller.topic_sizes().map(|(name, _)| name);
+        all.extend(names.map(str::to_owned));
+    }
+    let named = all.iter().map(|topic| TopicElection {
+        topic,
+        partition_result: Vec::new(),
+    });
+    let mut results: Vec<_> = named.collect();
+    for topic in request.topic_partitions.iter().flatten() {
+        let count = context.caller.partition_count(topic.topic.as_bytes());
+        let partitions = topic.partitions.iter().map(|&partition_id| {
+            let exists = (0..count.unwrap_or(0).cast_signed()).contains(&partition_id);
+            let outcome = if exists {
+                ErrorCode::ELECTION_NOT_NEEDED
+            } else {
+                ErrorCode::UNKNOWN_TOPIC_OR_PARTITION
+            };
+            PartitionElection {
+                partition_id,
+                error_code: error.unwrap_or(outcome),
+                error_message: None,
+            }
+        });
+        results.push(TopicElection {
+            topic: topic.topic,
+            partition_result: partitions.collect(),
+        });
+    }
+    context.answer(&ElectLeadersResponse {
+        error_code: error.unwrap_or_default(),
+        replica_election_results: results,
+        ..Default::default()
+    })
+}
+
+pub(super) fn describe_quorum<F: Fs>(
+    request: &DescribeQuorumRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    if let Err(error) = context.caller.check(Operation::Describe, Resource::Cluster) {
+        return context.answer(&DescribeQuorumResponse {
+            error_code: error.into(),
+            ..Default::default()
+        });
+    }
+    let is_quorum = matches!(&request.topics[..], [topic] if topic.topic_name == METADATA_TOPIC && topic.partitions.iter().map(|partition| partition.partition_index).eq([0]));
+    let address = context.client.address.clone();
+    let (mut quorum, mut nodes) = (Quorum::default(), Vec::new());
+    if is_quorum {
+        // There is no metadata log, so its offsets stay 0.
+        let now = context.caller.now().wall_ms;
+        quorum.leader_id = NODE_ID;
+        quorum.current_voters.push(ReplicaState {
+            replica_id: NODE_ID,
+            last_fetch_timestamp: now,
+            last_caught_up_timestamp: now,
+            ..Default::default()
+        });
+        let listener = QuorumListener {
+            name: "BROKER",
+            host: &address.host,
+            port: address.port,
+        };
+        nodes.push(QuorumNode {
+            node_id: NODE_ID,
+            listeners: vec![listener],
+        });
+    } else {
+        quorum.error_code = ErrorCode::UNKNOWN_TOPIC_OR_PARTITION;
+    }
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|partition| Quorum {
+            partition_index: partition.partition_index,
+            ..quorum.clone()
+        });
+        QuorumTopicResult {
+            topic_name: topic.topic_name,
+            partitions: partitions.collect(),
+        }
+    });
+    context.answer(&DescribeQuorumResponse {
+        topics: topics.collect(),
+        nodes,
+        ..Default::default()
+    })
 }
 
 #[cfg(test)]

@@ -7,21 +7,21 @@ use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::broker::configs::{DEFAULT, Level, Setting, Source, Type};
 use crate::fs::Fs;
+use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::admin::{
     ConfigResource, ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 use crate::protocol::wire::messages::configs::{
-    AlterConfigsRequest, AlterConfigsResponse, AlterConfigsResult, ConfigChange, ConfigSynonym,
+    AlterConfigsRequest, AlterConfigsResponse, AlterConfigsResult, ConfigSynonym,
     DescribeConfigsRequest, DescribeConfigsResponse, DescribeConfigsResult, DescribedConfig,
     IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use crate::protocol::wire::messages::topics::CreatableTopicConfigs;
-use crate::protocol::wire::{ErrorCode, encode_element};
 use crate::session::request::Event;
 use crate::work;
 
-use super::errors::{code_of, refused};
-use super::{Context, NODE_ID, Refused, Step, once, unique};
+use super::errors::{ErrorFields, invalid_request};
+use super::{Context, NODE_ID, Step, once, unique};
 
 /// What makes a topic store batches as Kafka's clients send them.
 pub(super) const BATCHES: (&str, &str) = ("record.version", "3");
@@ -113,19 +113,14 @@ fn broker_settings<F: Fs>(
     let mut settings = caller.broker_settings()?;
     if level == Level::Cluster {
         for setting in &mut settings {
-            setting
-                .values
-                .retain(|(.., source)| *source != Source::Node);
+            setting.values.retain(|value| value.2 != Source::Node);
         }
     }
+    let data_dir = caller.settings().data_dir.display().to_string();
     let fixed = [
         ("broker.id", Type::Int, NODE_ID.to_string()),
         ("default.replication.factor", Type::Int, "1".to_owned()),
-        (
-            "log.dirs",
-            Type::List,
-            caller.settings().data_dir.display().to_string(),
-        ),
+        ("log.dirs", Type::List, data_dir),
         ("node.id", Type::Int, NODE_ID.to_string()),
     ];
     settings.extend(fixed.map(|(name, kind, value)| Setting {
@@ -181,42 +176,34 @@ pub(super) fn describe_configs<F: Fs>(
     request: &DescribeConfigsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let resources = once(&request.resources, |resource| {
-        (resource.resource_type, resource.resource_name)
+    let named = once(&request.resources, |one| {
+        (one.resource_type, one.resource_name)
     });
-    let items = resources.iter().map(|resource| {
-        let keys = resource
-            .configuration_keys
-            .iter()
-            .flatten()
-            .map(|key| (*key).to_owned());
+    let items = named.map(|resource| {
+        let keys = resource.configuration_keys.iter().flatten();
+        let keys: HashSet<_> = keys.map(|&key| key.to_owned()).collect();
         (
             resource.resource_type,
             resource.resource_name.to_owned(),
-            keys.collect::<HashSet<_>>(),
+            keys,
         )
     });
     let with_synonyms = request.include_synonyms;
-    context.list_each(
-        DescribeConfigsResponse::default(),
-        items,
-        move |(kind, name, keys), context, out| {
+    context.list_each::<DescribeConfigsResponse<'_>, _>(
+        items.collect(),
+        move |(kind, name, keys), context, row| {
             work::charge(8 * work::CALL);
             let found = Entity::new(kind, &name)
                 .and_then(|entity| requested_settings(entity, &keys, &context.caller));
-            let error = found.as_ref().err();
+            let settings = found.iter().flatten();
             let result = DescribeConfigsResult {
-                error_code: error.map_or(ErrorCode::NONE, code_of),
-                error_message: error.map(|error| &*error.message),
+                error_code: found.code(),
+                error_message: found.message(),
                 resource_type: kind,
                 resource_name: &name,
-                configs: found
-                    .iter()
-                    .flatten()
-                    .map(|setting| described(setting, with_synonyms))
-                    .collect(),
+                configs: settings.map(|one| described(one, with_synonyms)).collect(),
             };
-            encode_element::<DescribeConfigsResponse<'_>>(&result, context.call.version, out);
+            row.write(&result);
         },
     )
 }
@@ -254,26 +241,21 @@ pub(super) fn list_resources<F: Fs>(
         resource_type: *kind,
     });
     context.answer(&ListConfigResourcesResponse {
-        error_code: found.as_ref().err().copied().unwrap_or_default(),
+        error_code: found.code(),
         config_resources: resources.collect(),
         ..ListConfigResourcesResponse::default()
     })
 }
 
 fn resources<F: Fs>(types: &[i8], caller: &Caller<'_, F>) -> Result<Vec<(i8, String)>, ErrorCode> {
-    caller
-        .check(Operation::DescribeConfigs, Resource::Cluster)
-        .map_err(|error| code_of(&error))?;
+    caller.check(Operation::DescribeConfigs, Resource::Cluster)?;
     let mut found = Vec::new();
-    for &kind in once(types, |kind| *kind) {
+    for &kind in once(types, |kind| **kind) {
+        let named = |name: &str| (kind, name.to_owned());
         match kind {
-            TOPIC => found.extend(
-                caller
-                    .topic_sizes()
-                    .map(|(name, _)| (kind, name.to_owned())),
-            ),
+            TOPIC => found.extend(caller.topic_sizes().map(|(name, _)| named(name))),
             BROKER => found.push((kind, NODE_ID.to_string())),
-            GROUP => found.extend(caller.configured_groups().map(|id| (kind, id.to_owned()))),
+            GROUP => found.extend(caller.configured_groups().map(named)),
             BROKER_LOGGER | CLIENT_METRICS => {}
             _ => return Err(ErrorCode::UNSUPPORTED_VERSION),
         }
@@ -281,146 +263,121 @@ fn resources<F: Fs>(types: &[i8], caller: &Caller<'_, F>) -> Result<Vec<(i8, Str
     Ok(found)
 }
 
-/// The type and name of a resource, and the result of altering it.
-type Altered = ((i8, String), Result<(), Refused>);
+/// A change of one setting, kept while the request takes several turns.
+#[derive(Clone)]
+struct Change {
+    name: String,
+    operation: i8,
+    value: Option<String>,
+}
+
+impl Change {
+    fn new(name: &str, operation: i8, value: Option<&str>) -> Self {
+        Self {
+            name: name.to_owned(),
+            operation,
+            value: value.map(str::to_owned),
+        }
+    }
+}
+
+/// Derives new values from a request's changes, the current settings, and the source of the entity's own values.
+type Derive = for<'a> fn(&'a [Change], &[Setting], Source) -> Result<Changes<'a>, RequestError>;
 
 pub(super) fn alter_configs<F: Fs>(
     request: &AlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    if context.has_busy_topic(request.resources.iter().map(|one| one.resource_name)) {
-        return Step::Retry(Event::NextTurn);
-    }
-    let resources = unique(&request.resources, |one| {
-        (one.resource_type, one.resource_name)
+    let resources = request.resources.iter().map(|one| {
+        let given = one.configs.iter().filter(|config| config.value.is_some());
+        let changes = given.map(|config| Change::new(config.name, SET, config.value));
+        (one.resource_type, one.resource_name, changes.collect())
     });
-    let items = resources.into_iter().map(|(resource, once)| {
-        let configs = resource
-            .configs
-            .iter()
-            .filter_map(|config| Some((config.name.to_owned(), config.value?.to_owned())));
-        (
-            resource.resource_type,
-            resource.resource_name.to_owned(),
-            configs.collect::<Vec<_>>(),
-            once,
-        )
-    });
-    let validate_only = request.validate_only;
-    context.each(
-        items,
-        move |(kind, name, configs, once), context| {
-            let wanted = |current: &[Setting], own| {
-                let mut changes: Changes<'_> = configs
-                    .iter()
-                    .map(|(name, value)| (name.as_str(), Some(value.clone())))
-                    .collect();
-                // Overrides that the request does not name are removed.
-                for setting in current {
-                    if in_force(setting).1 == own
-                        && !setting.is_read_only
-                        && changes.iter().all(|(name, _)| *name != setting.name)
-                    {
-                        changes.push((setting.name, None));
-                    }
-                }
-                Ok(changes)
-            };
-            alter_resource(
-                (kind, &name),
-                &once,
-                validate_only,
-                &mut context.caller,
-                wanted,
-            )
-        },
-        |results, context| {
+    let (resources, dry_run): (Vec<_>, _) = (resources.collect(), request.validate_only);
+    alter(
+        &resources,
+        dry_run,
+        replace,
+        context,
+        |responses, context| {
             context.answer(&AlterConfigsResponse {
-                responses: results.iter().map(altered).collect(),
-                ..AlterConfigsResponse::default()
+                throttle_time_ms: 0,
+                responses,
             })
         },
     )
+}
+
+/// The overrides that the request does not name are removed.
+#[expect(clippy::unnecessary_wraps, reason = "it is a `Derive`")]
+fn replace<'a>(
+    given: &'a [Change],
+    current: &[Setting],
+    own: Source,
+) -> Result<Changes<'a>, RequestError> {
+    let given = given.iter().map(|one| (&*one.name, one.value.clone()));
+    let mut changes: Changes<'_> = given.collect();
+    for setting in current {
+        if in_force(setting).1 == own
+            && !setting.is_read_only
+            && changes.iter().all(|(name, _)| *name != setting.name)
+        {
+            changes.push((setting.name, None));
+        }
+    }
+    Ok(changes)
 }
 
 pub(super) fn change_configs<F: Fs>(
     request: &IncrementalAlterConfigsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    if context.has_busy_topic(request.resources.iter().map(|one| one.resource_name)) {
-        return Step::Retry(Event::NextTurn);
-    }
-    let resources = unique(&request.resources, |one| {
-        (one.resource_type, one.resource_name)
+    let resources = request.resources.iter().map(|one| {
+        let given = one.configs.iter();
+        let changes = given.map(|one| Change::new(one.name, one.config_operation, one.value));
+        (one.resource_type, one.resource_name, changes.collect())
     });
-    let items = resources.into_iter().map(|(resource, once)| {
-        let configs = resource.configs.iter().map(|change| {
-            (
-                change.name.to_owned(),
-                change.config_operation,
-                change.value.map(str::to_owned),
-            )
+    let derive: Derive = |given, current, _| {
+        let changes = unique(given, |change| &change.name).map(|(change, once)| match once {
+            Ok(()) => Ok((&*change.name, new_value(change, current)?)),
+            Err(_) => Err(invalid_request(format!(
+                "{} is given twice; give it once",
+                quoted(change.name.as_bytes())
+            ))),
         });
-        (
-            resource.resource_type,
-            resource.resource_name.to_owned(),
-            configs.collect::<Vec<_>>(),
-            once,
-        )
-    });
-    let validate_only = request.validate_only;
-    context.each(
-        items,
-        move |(kind, name, configs, once), context| {
-            let configs: Vec<_> = configs
-                .iter()
-                .map(|(name, operation, value)| ConfigChange {
-                    name,
-                    config_operation: *operation,
-                    value: value.as_deref(),
-                })
-                .collect();
-            let wanted = |current: &[Setting], _| {
-                let changes = unique(&configs, |change| change.name).into_iter();
-                let changes = changes.map(|(change, once)| match once {
-                    Ok(()) => Ok((change.name, new_value(change, current)?)),
-                    Err(_) => Err(invalid_request(format!(
-                        "{} is given twice; give it once",
-                        quoted(change.name.as_bytes())
-                    ))),
-                });
-                changes.collect()
-            };
-            alter_resource(
-                (kind, &name),
-                &once,
-                validate_only,
-                &mut context.caller,
-                wanted,
-            )
-        },
-        |results, context| {
+        changes.collect()
+    };
+    let (resources, dry_run): (Vec<_>, _) = (resources.collect(), request.validate_only);
+    alter(
+        &resources,
+        dry_run,
+        derive,
+        context,
+        |responses, context| {
             context.answer(&IncrementalAlterConfigsResponse {
-                responses: results.iter().map(altered).collect(),
-                ..IncrementalAlterConfigsResponse::default()
+                throttle_time_ms: 0,
+                responses,
             })
         },
     )
 }
 
-/// Applies the changes that `wanted` derives from the current settings and the entity's own source, unless `once` refuses a repeated resource.
-fn alter_resource<'a, F: Fs>(
-    (kind, name): (i8, &str),
-    once: &Result<(), Refused>,
+/// Alters each resource, given by its type and name, and passes the results to `respond`.
+fn alter<F: Fs>(
+    resources: &[(i8, &str, Vec<Change>)],
     validate_only: bool,
-    caller: &mut Caller<'_, F>,
-    wanted: impl FnOnce(&[Setting], Source) -> Result<Changes<'a>, RequestError>,
-) -> Altered {
-    let apply = || {
+    derive: Derive,
+    context: &mut Context<'_, F>,
+    respond: fn(Vec<AlterConfigsResult<'_>>, &mut Context<'_, F>) -> Step<F>,
+) -> Step<F> {
+    if context.has_busy_topic(resources.iter().map(|one| one.1)) {
+        return Step::Retry(Event::NextTurn);
+    }
+    let apply = move |kind, name: &str, given: &[Change], caller: &mut Caller<'_, F>| {
         let entity = Entity::new(kind, name)?;
         let (resource, own) = entity.scope();
         caller.check(Operation::AlterConfigs, resource)?;
-        let changes = wanted(&entity.settings(caller)?, own)?;
+        let changes = derive(given, &entity.settings(caller)?, own)?;
         if changes.is_empty() {
             return Ok(());
         }
@@ -429,19 +386,31 @@ fn alter_resource<'a, F: Fs>(
             .map(|(name, value)| (*name, value.as_deref().unwrap_or(DEFAULT)));
         entity.alter(configs.collect(), validate_only, caller)
     };
-    let result = once
-        .clone()
-        .and_then(|()| apply().map_err(|error| refused(&error)));
-    ((kind, name.to_owned()), result)
+    context.each(
+        unique(resources, |one| (one.0, one.1))
+            .map(|((kind, name, given), once)| (*kind, (*name).to_owned(), given.clone(), once)),
+        move |(kind, name, given, once), context| {
+            let result = once.and_then(|()| apply(kind, &name, &given, &mut context.caller));
+            (kind, name, result)
+        },
+        move |results, context| {
+            let results = results
+                .iter()
+                .map(|(kind, name, result)| AlterConfigsResult {
+                    error_code: result.code(),
+                    error_message: result.message(),
+                    resource_type: *kind,
+                    resource_name: name,
+                });
+            respond(results.collect(), context)
+        },
+    )
 }
 
 /// The value of a setting after an incremental change.
-fn new_value(
-    change: &ConfigChange<'_>,
-    current: &[Setting],
-) -> Result<Option<String>, RequestError> {
+fn new_value(change: &Change, current: &[Setting]) -> Result<Option<String>, RequestError> {
     let name = quoted(change.name.as_bytes());
-    let value = match (change.config_operation, change.value) {
+    let value = match (change.operation, change.value.as_deref()) {
         (DELETE, _) => return Ok(None),
         (SET, Some(value)) => return Ok(Some(value.to_owned())),
         (APPEND | SUBTRACT, Some(value)) => value,
@@ -463,25 +432,11 @@ fn new_value(
     })?;
     let mut items: Vec<&str> = in_force(list).0.split_terminator(',').collect();
     let given = value.split_terminator(',').map(str::trim);
-    if change.config_operation == APPEND {
+    if change.operation == APPEND {
         items.extend(given);
     } else {
         let given: HashSet<&str> = given.collect();
         items.retain(|item| !given.contains(item));
     }
     Ok(Some(items.join(",")))
-}
-
-fn altered((place, result): &Altered) -> AlterConfigsResult<'_> {
-    let error = result.as_ref().err();
-    AlterConfigsResult {
-        error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
-        error_message: error.map(|(_, message)| message.as_str()),
-        resource_type: place.0,
-        resource_name: &place.1,
-    }
-}
-
-fn invalid_request(message: String) -> RequestError {
-    RequestError::new(Word::BadArgument, message)
 }

@@ -1,20 +1,22 @@
 //! `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe` (KIP-848).
 
-use super::errors::code_of;
-use super::groups::{Hosts, state_name};
-use super::{Context, Step, once};
 use crate::api::{
     Code, GroupDetails, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, PartitionSet,
     RequestError,
 };
 use crate::auth::Resource;
 use crate::fs::Fs;
+use crate::protocol::wire::Response;
 use crate::protocol::wire::messages::consumer_groups::{
     Assignment, ConsumerGroup, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, ConsumerGroupMember,
     NamedAssignment, NamedTopicPartitions, TopicPartitions,
 };
-use crate::protocol::wire::{Response, encode_element};
+
+use super::errors::{ErrorFields, code_of};
+use super::groups::{Hosts, state_name};
+use super::slices::Element;
+use super::{Context, Step, as_millis, owned_ids};
 
 /// The `member_type` of a member that uses the consumer protocol.
 const CONSUMER_MEMBER: i8 = 1;
@@ -56,7 +58,7 @@ pub(super) fn heartbeat_response(
         Ok(reply) => ConsumerGroupHeartbeatResponse {
             member_id: Some(&reply.member),
             member_epoch: reply.epoch,
-            heartbeat_interval_ms: i32::try_from(reply.interval.as_millis()).unwrap_or(i32::MAX),
+            heartbeat_interval_ms: as_millis(reply.interval),
             assignment: reply.assignment.as_ref().map(|partitions| Assignment {
                 topic_partitions: by_topic(partitions),
             }),
@@ -72,10 +74,8 @@ pub(super) fn heartbeat_response(
 
 pub(super) fn partition_set(topics: &[TopicPartitions]) -> PartitionSet {
     let partitions = topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|number| (topic.topic_id, number.cast_unsigned()))
+        let numbers = topic.partitions.iter();
+        numbers.map(|number| (topic.topic_id, number.cast_unsigned()))
     });
     partitions.collect()
 }
@@ -98,49 +98,34 @@ pub(super) fn describe<F: Fs>(
     request: &ConsumerGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    describe_groups(
-        ConsumerGroupDescribeResponse::default(),
+    describe_groups::<_, ConsumerGroupDescribeResponse<'_>>(
         (&request.group_ids, GroupKind::Consumer),
         request.include_authorized_operations,
         context,
-        |group, version, out| {
-            encode_element::<ConsumerGroupDescribeResponse<'_>>(&group, version, out);
-        },
+        |group, row| row.write(&group),
     )
 }
 
-/// Describes groups of one kind. `write` encodes one of them for a version of `response`.
-pub(super) fn describe_groups<F: Fs>(
-    response: impl Response + 'static,
+/// Describes groups of one kind. `write` encodes one of them for the response `R`.
+pub(super) fn describe_groups<F: Fs, R: Response + Default + 'static>(
     (ids, kind): (&[&str], GroupKind),
     with_operations: bool,
     context: &mut Context<'_, F>,
-    write: fn(ConsumerGroup<'_>, i16, &mut Vec<u8>),
+    write: fn(ConsumerGroup<'_>, Element<'_, R>),
 ) -> Step<F> {
-    let ids = once(ids, |id| *id).into_iter().map(|&id| id.to_owned());
-    context.list_each(response, ids, move |id, context, out| {
+    context.list_each(owned_ids(ids), move |id, context, row| {
         let found = context.caller.group_details(&id, kind);
-        let hosts = Hosts::of(
-            found
-                .iter()
-                .flat_map(|group| &group.members)
-                .map(|member| &*member.profile.host),
-        );
-        let group = match &found {
-            Ok(details) => ConsumerGroup {
-                group_id: &id,
-                authorized_operations: context
-                    .operations(with_operations, Resource::Group(id.as_bytes())),
-                ..described(details, &hosts)
-            },
-            Err(error) => ConsumerGroup {
-                group_id: &id,
-                error_code: code_of(error),
-                error_message: Some(&error.message),
-                ..Default::default()
-            },
-        };
-        write(group, context.call.version, out);
+        let members = found.iter().flat_map(|group| &group.members);
+        let hosts = Hosts::of(members.map(|member| &*member.profile.host));
+        let mut group = ConsumerGroup::default();
+        if let Ok(details) = &found {
+            group = described(details, &hosts);
+            group.authorized_operations =
+                context.operations(with_operations, Resource::Group(id.as_bytes()));
+        }
+        group.group_id = &id;
+        (group.error_code, group.error_message) = (found.code(), found.message());
+        write(group, row);
     })
 }
 

@@ -1,7 +1,5 @@
 //! The broker's errors in Kafka's codes.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{
     BatchFault, Code, ErrorCode as Word, GroupFault, HeartbeatFault, RequestError, ResourceType,
     ShareFault, TxnError,
@@ -27,6 +25,9 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
         Code::SecurityDisabled => ErrorCode::SECURITY_DISABLED,
         Code::NotFound => ErrorCode::RESOURCE_NOT_FOUND,
         Code::Duplicate => ErrorCode::DUPLICATE_RESOURCE,
+        Code::InvalidPartitions => ErrorCode::INVALID_PARTITIONS,
+        Code::InvalidReplicationFactor => ErrorCode::INVALID_REPLICATION_FACTOR,
+        Code::InvalidAssignment => ErrorCode::INVALID_REPLICA_ASSIGNMENT,
         Code::NotAuthorized(kind) | Code::AuthRequired(kind) | Code::TlsRequired(kind) => {
             match kind {
                 ResourceType::Topic => ErrorCode::TOPIC_AUTHORIZATION_FAILED,
@@ -38,11 +39,35 @@ pub(super) fn code_of(error: &RequestError) -> ErrorCode {
     }
 }
 
-/// The `error_code` and `error_message` of a response.
-pub(super) fn code_and_message<T>(result: &Result<T, RequestError>) -> (ErrorCode, Option<&str>) {
-    match result {
-        Ok(_) => (ErrorCode::NONE, None),
-        Err(error) => (code_of(error), Some(&*error.message)),
+/// Lets `?` reduce an error to its code.
+impl From<RequestError> for ErrorCode {
+    fn from(error: RequestError) -> Self {
+        code_of(&error)
+    }
+}
+
+/// The `error_code` and `error_message` that a response has for a result.
+pub(super) trait ErrorFields {
+    fn code(&self) -> ErrorCode;
+
+    fn message(&self) -> Option<&str> {
+        None
+    }
+}
+
+impl<T> ErrorFields for Result<T, RequestError> {
+    fn code(&self) -> ErrorCode {
+        self.as_ref().err().map_or(ErrorCode::NONE, code_of)
+    }
+
+    fn message(&self) -> Option<&str> {
+        self.as_ref().err().map(|error| &*error.message)
+    }
+}
+
+impl<T> ErrorFields for Result<T, ErrorCode> {
+    fn code(&self) -> ErrorCode {
+        *self.as_ref().err().unwrap_or(&ErrorCode::NONE)
     }
 }
 
@@ -107,14 +132,6 @@ fn code_of_heartbeat(fault: HeartbeatFault) -> ErrorCode {
     }
 }
 
-/// The code for the outcome of something that gives no value.
-pub(super) fn code_of_result<T>(result: &Result<T, GroupFault>) -> ErrorCode {
-    result
-        .as_ref()
-        .err()
-        .map_or(ErrorCode::NONE, |fault| code_of_fault(*fault))
-}
-
 fn code_of_batch(fault: BatchFault) -> ErrorCode {
     match fault {
         BatchFault::Damaged => ErrorCode::CORRUPT_MESSAGE,
@@ -131,10 +148,6 @@ fn code_of_batch(fault: BatchFault) -> ErrorCode {
         BatchFault::Other(Word::BadArgument) => ErrorCode::INVALID_TOPIC_EXCEPTION,
         BatchFault::Other(code) => code_of_word(code),
     }
-}
-
-pub(super) fn refused(error: &RequestError) -> super::Refused {
-    (code_of(error), error.message.clone())
 }
 
 /// The code in the newest versions of the coordinator's APIs.

@@ -1,24 +1,30 @@
 //! Fetch. The response is written around the batches, which are not decoded.
+//!
+//! With a fetch session (KIP-227), the partitions are kept for the connection's next requests, which list only changes. Clients without sessions
+//! repeat their list, librdkafka from another starting point each time. It is kept too, so that the broker visits only the partitions that changed.
 
+use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{FetchSize, Piece, RequestError, SmallList};
-use crate::session::request::{Event, Pending};
+use slab::Slab;
 
+use crate::api::{FetchPart, FetchSize, Piece, RequestError, SmallList};
+use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::{Caller, FetchOptions, PartitionData, SlotResults};
 use crate::fs::Fs;
 use crate::outbox::Outbox;
 use crate::protocol::wire::messages::produce_fetch::{
-    AbortedTransaction, FetchPartitionResult, FetchRequest, FetchResponse, FetchTopicResult,
+    AbortedTransaction, FetchPartition, FetchPartitionResult, FetchRequest, FetchResponse,
+    FetchTopic, FetchTopicResult,
 };
-use crate::protocol::wire::{self, ErrorCode, Records};
+use crate::protocol::wire::{self, ErrorCode, Records, Uuid};
 use crate::record::Isolation;
+use crate::session::request::{Event, Pending};
 
-use super::errors::code_of;
-use super::fetch_session::{Entry, FetchSession, TopicCheck};
-use super::topics::millis;
-use super::{Client, Context, Step, throttle_time_ms};
+use super::offsets::check_epoch;
+use super::topic_ids::NO_ID;
+use super::{Client, Context, Step, isolation, millis, throttle_time_ms};
 
 /// The first version that identifies topics by id.
 const TOPIC_IDS_FROM: i16 = 13;
@@ -44,11 +50,7 @@ pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_,
     };
     let changes = session.update(request, &context.caller);
     let may_wait = session.refused.is_empty() && !session.entries.is_empty();
-    session.isolation = if request.isolation_level == 1 {
-        Isolation::Committed
-    } else {
-        Isolation::Uncommitted
-    };
+    session.isolation = isolation(request.isolation_level);
     let options = FetchOptions {
         size: FetchSize {
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
@@ -82,23 +84,15 @@ fn take_session<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Result<Box<FetchSession>, ErrorCode> {
     let uses_topic_ids = context.call.version >= TOPIC_IDS_FROM;
-    let partitions: usize = request
-        .topics
-        .iter()
-        .map(|topic| topic.partitions.len())
-        .sum();
+    let topics = &request.topics;
+    let partitions: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let fits = |kept: usize| {
         context.caller.has_room_for_fetch(kept + partitions)
-            && request
-                .topics
-                .iter()
-                .all(|topic| topic.topic.len() <= NAME_BYTES_MAX)
+            && topics.iter().all(|one| one.topic.len() <= NAME_BYTES_MAX)
     };
+    let kept = &mut context.client.fetch_session;
     if request.session_epoch == -1
-        && let Some(last) = context
-            .client
-            .fetch_session
-            .take_if(|last| last.id == 0 && last.align(request))
+        && let Some(last) = kept.take_if(|last| last.id == 0 && last.align(request))
     {
         return Ok(last);
     }
@@ -109,16 +103,12 @@ fn take_session<F: Fs>(
             session.id = successor(context.shared.kafka.last_fetch_session);
             context.shared.kafka.last_fetch_session = session.id;
         }
-        context.client.fetch_session = None;
+        *kept = None;
         context.caller.close_fetch_session();
         return Ok(session);
     }
     let not_found = ErrorCode::FETCH_SESSION_ID_NOT_FOUND;
-    let session = context
-        .client
-        .fetch_session
-        .as_mut()
-        .filter(|session| session.id != 0);
+    let session = kept.as_mut().filter(|session| session.id != 0);
     let session =
         session.filter(|session| session.id == request.session_id && fits(session.entries.len()));
     let session = session.ok_or(not_found)?;
@@ -129,7 +119,7 @@ fn take_session<F: Fs>(
         return Err(ErrorCode::FETCH_SESSION_TOPIC_ID_ERROR);
     }
     session.epoch = request.session_epoch;
-    context.client.fetch_session.take().ok_or(not_found)
+    kept.take().ok_or(not_found)
 }
 
 /// A waiting Fetch is its session, which then returns to the client: waiting allocates nothing.
@@ -185,7 +175,7 @@ impl FetchSession {
                 data.map(|data| [data.high_watermark, data.last_stable_offset, data.log_start]);
             let is_known = std::mem::replace(&mut entry.reported, offsets) == offsets;
             let is_idle = is_known && data.is_some_and(|data| data.piece.is_none());
-            (!is_idle).then(|| (slot, result.map_err(|error| code_of(&error))))
+            (!is_idle).then(|| (slot, result.map_err(ErrorCode::from)))
         });
         let mut selected: Results = selected.collect();
         if !self.refused.is_empty() {
@@ -309,4 +299,215 @@ pub(super) fn write_spliced(
     }
     out.tail_mut()
         .extend_from_slice(frame.get(from..).unwrap_or_default());
+}
+
+/// A partition as requests identify it: by topic id, or else by topic name.
+type Key = (Uuid, Option<Rc<str>>, i32);
+
+fn key(id: Uuid, name: &Rc<str>, index: i32) -> Key {
+    (id, (id == NO_ID).then(|| Rc::clone(name)), index)
+}
+
+fn partitions<'a>(
+    request: &'a FetchRequest<'a>,
+) -> impl Iterator<Item = (&'a FetchTopic<'a>, &'a FetchPartition)> {
+    request.topics.iter().flat_map(|topic| {
+        let partitions = topic.partitions.iter();
+        partitions.map(move |partition| (topic, partition))
+    })
+}
+
+#[derive(Debug)]
+struct Entry {
+    part: FetchPart,
+    topic_id: Uuid,
+    leader_epoch: i32,
+    /// High watermark, last stable offset and log start offset, as last sent to the client.
+    reported: Option<[i64; 3]>,
+}
+
+/// The partitions that a connection fetches. Their keys in `entries` are the broker's slots.
+#[derive(Debug, Default)]
+pub(super) struct FetchSession {
+    /// 0 if the client has no session: every request and response lists all partitions.
+    id: i32,
+    /// Whether it outlives the request.
+    is_kept: bool,
+    /// Without a session, the slot that the request lists first. The others follow in cyclic order.
+    first_slot: usize,
+    /// The epoch of the last request.
+    epoch: i32,
+    uses_topic_ids: bool,
+    /// That of the last request.
+    isolation: Isolation,
+    entries: Slab<Entry>,
+    /// Empty if `id` is 0.
+    slots: HashMap<Key, usize>,
+    /// The slots that the broker does not read. Every request checks them again.
+    refused: BTreeMap<usize, ErrorCode>,
+}
+
+impl FetchSession {
+    fn new(uses_topic_ids: bool, partitions: usize) -> Self {
+        Self {
+            uses_topic_ids,
+            entries: Slab::with_capacity(partitions),
+            ..Self::default()
+        }
+    }
+
+    /// Whether a request without a session lists the same partitions as the last one, in the same cyclic order. Sets `first_slot` if so.
+    fn align(&mut self, request: &FetchRequest<'_>) -> bool {
+        let mut listed = partitions(request).peekable();
+        let is_same = |entry: &Entry, (topic, partition): (&FetchTopic<'_>, &FetchPartition)| {
+            entry.part.partition.cast_signed() == partition.partition
+                && entry.topic_id == topic.topic_id
+                && *entry.part.topic == *topic.topic
+        };
+        let mut entries = self.entries.iter();
+        let first = listed
+            .peek()
+            .and_then(|&first| entries.position(|(_, entry)| is_same(entry, first)));
+        self.first_slot = first.unwrap_or(0);
+        self.listed_slots().all(|slot| {
+            let pair = self.entries.get(slot).zip(listed.next());
+            pair.is_some_and(|(entry, next)| is_same(entry, next))
+        }) && listed.next().is_none()
+    }
+
+    /// The slots in the order of a request without a session.
+    fn listed_slots(&self) -> impl Iterator<Item = usize> + use<> {
+        (self.first_slot..self.entries.len()).chain(0..self.first_slot)
+    }
+
+    /// Applies an aligned request.
+    fn repeat<F: Fs>(
+        &mut self,
+        request: &FetchRequest<'_>,
+        caller: &Caller<'_, F>,
+        changed: &mut SmallList<usize>,
+    ) {
+        let mut topics = TopicCheck::default();
+        for (slot, (_, partition)) in self.listed_slots().zip(partitions(request)) {
+            let Some(entry) = self.entries.get_mut(slot) else {
+                continue;
+            };
+            let max_bytes = u64::try_from(partition.partition_max_bytes).unwrap_or(0);
+            let wanted = (
+                partition.fetch_offset,
+                max_bytes,
+                partition.current_leader_epoch,
+            );
+            if wanted != (entry.part.offset, entry.part.max_bytes, entry.leader_epoch)
+                || topics.check(entry, caller).is_err()
+            {
+                (entry.part.offset, entry.part.max_bytes, entry.leader_epoch) = wanted;
+                changed.push(slot);
+            }
+        }
+    }
+
+    /// Applies a request, and returns the changes for the broker.
+    fn update<F: Fs>(
+        &mut self,
+        request: &FetchRequest<'_>,
+        caller: &Caller<'_, F>,
+    ) -> SmallList<(usize, Option<FetchPart>)> {
+        let mut changed = SmallList::default();
+        while let Some((slot, _)) = self.refused.pop_first() {
+            changed.push(slot);
+        }
+        let is_repeated = self.id == 0 && !self.entries.is_empty();
+        if is_repeated {
+            self.repeat(request, caller, &mut changed);
+        }
+        for topic in request.topics.iter().filter(|_| !is_repeated) {
+            // Most sessions have one topic.
+            let name = match self.entries.get(0).map(|entry| &entry.part.topic) {
+                Some(name) if **name == *topic.topic => Rc::clone(name),
+                _ => topic.topic.into(),
+            };
+            for partition in &topic.partitions {
+                changed.push(self.insert(Entry {
+                    part: FetchPart {
+                        topic: Rc::clone(&name),
+                        partition: partition.partition.cast_unsigned(),
+                        offset: partition.fetch_offset,
+                        max_bytes: u64::try_from(partition.partition_max_bytes).unwrap_or(0),
+                    },
+                    topic_id: topic.topic_id,
+                    leader_epoch: partition.current_leader_epoch,
+                    reported: None,
+                }));
+            }
+        }
+        let forgotten = request.forgotten_topics_data.iter();
+        for topic in forgotten.filter(|_| request.session_epoch > 0) {
+            let name = topic.topic.into();
+            for &index in &topic.partitions {
+                if let Some(slot) = self.slots.remove(&key(topic.topic_id, &name, index)) {
+                    self.entries.try_remove(slot);
+                    changed.push(slot);
+                }
+            }
+        }
+        let mut topics = TopicCheck::default();
+        let mut admit = |slot| {
+            let entry = self.entries.get(slot)?;
+            let checked = topics
+                .check(entry, caller)
+                // In a Fetch, every negative epoch means none.
+                .and_then(|()| check_epoch(entry.leader_epoch.max(-1), caller.leader_epoch()));
+            if let Err(code) = checked {
+                self.refused.insert(slot, code);
+            }
+            checked.is_ok().then(|| entry.part.clone())
+        };
+        changed.iter().map(|&slot| (slot, admit(slot))).collect()
+    }
+
+    fn insert(&mut self, mut entry: Entry) -> usize {
+        if self.id == 0 {
+            return self.entries.insert(entry);
+        }
+        let part = &entry.part;
+        let key = key(entry.topic_id, &part.topic, part.partition.cast_signed());
+        let slot = *self.slots.entry(key).or_insert(self.entries.vacant_key());
+        match self.entries.get_mut(slot) {
+            Some(old) => {
+                entry.reported = old.reported;
+                *old = entry;
+            }
+            None => drop(self.entries.insert(entry)),
+        }
+        slot
+    }
+}
+
+/// Checks that a topic still has its id and may be read, once for consecutive partitions of the topic.
+#[derive(Debug, Default)]
+struct TopicCheck(Option<(Rc<str>, Result<(), ErrorCode>)>);
+
+impl TopicCheck {
+    #[inline]
+    fn check<F: Fs>(&mut self, entry: &Entry, caller: &Caller<'_, F>) -> Result<(), ErrorCode> {
+        let name = &entry.part.topic;
+        if let Some((last, result)) = &self.0
+            && Rc::ptr_eq(last, name)
+        {
+            return *result;
+        }
+        let current = match entry.topic_id {
+            NO_ID => Some(&**name),
+            id => caller.topic_name(id),
+        };
+        let result = match current {
+            Some(current) if current == &**name || current == HIDDEN_TOPIC => caller
+                .check(Operation::Read, Resource::Topic(current.as_bytes()))
+                .map_err(ErrorCode::from),
+            _ => Err(ErrorCode::UNKNOWN_TOPIC_ID),
+        };
+        self.0 = Some((Rc::clone(name), result));
+        result
+    }
 }

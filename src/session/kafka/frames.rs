@@ -109,10 +109,8 @@ impl Protocol for Client {
             ),
         };
         if context.shared.kafka.is_news(&words) {
-            log::warn!(
-                "peer={} {words}; its connection is closed",
-                context.client.host
-            );
+            let host = &context.client.host;
+            log::warn!("peer={host} {words}; its connection is closed");
         }
         Step::Close
     }

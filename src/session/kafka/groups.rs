@@ -1,9 +1,6 @@
 //! Members of consumer groups, and the groups themselves.
 
-#![forbid(unsafe_code)]
-
 use std::collections::{BTreeMap, HashSet};
-use std::ops::ControlFlow::{Break, Continue};
 
 use crate::api::{
     GroupDescription, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined, MemberAnswer,
@@ -12,8 +9,6 @@ use crate::api::{
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::fs::Fs;
-use crate::session::request::{Event, Pending};
-
 use crate::protocol::wire::messages::groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse, DescribeGroupsRequest,
     DescribeGroupsResponse, DescribedGroup, DescribedMember, HeartbeatRequest, HeartbeatResponse,
@@ -23,11 +18,11 @@ use crate::protocol::wire::messages::groups::{
 };
 use crate::protocol::wire::{ErrorCode, encode_element};
 use crate::session::listing::Listing;
+use crate::session::request::{Event, Pending};
 
-use super::errors::{code_of, code_of_fault, code_of_result};
+use super::errors::{ErrorFields, code_of, code_of_fault};
 use super::offsets::sync_deletions;
-use super::topics::millis;
-use super::{Client, Context, Step, once};
+use super::{Client, Context, Step, millis, owned_ids};
 
 /// From this version on a new member is told its id first and joins with it.
 const JOIN_WITH_ID: i16 = 4;
@@ -40,15 +35,8 @@ const SYNC_WITH_PROTOCOL: i16 = 5;
 #[derive(Debug)]
 struct MemberRequest {
     group: Box<str>,
-    /// `None` for a join.
-    sync: Option<Named>,
-}
-
-/// The protocol that a sync named, which its response repeats.
-#[derive(Debug, Default)]
-struct Named {
-    kind: Option<Box<str>>,
-    protocol: Option<Box<str>>,
+    /// For a sync, the protocol type and name that its response repeats; `None` for a join.
+    sync: Option<[Option<String>; 2]>,
 }
 
 pub(super) fn join_group<F: Fs>(
@@ -73,7 +61,7 @@ pub(super) fn join_group<F: Fs>(
         knows_skip: context.call.version >= JOIN_WITH_SKIP,
     };
     let result = context.caller.join_group(&join);
-    MemberRequest::new(request.group_id, None).respond(result, context)
+    MemberRequest::new(request.group_id, None).respond(&result, context)
 }
 
 pub(super) fn sync_group<F: Fs>(
@@ -97,12 +85,9 @@ pub(super) fn sync_group<F: Fs>(
             ..SyncGroupResponse::default()
         });
     }
-    let named = Named {
-        kind: request.protocol_type.map(Into::into),
-        protocol: request.protocol_name.map(Into::into),
-    };
+    let named = [said.0, said.1].map(|name| name.map(str::to_owned));
     let result = context.caller.sync_group(&membership, said, &assignments);
-    MemberRequest::new(request.group_id, Some(named)).respond(result, context)
+    MemberRequest::new(request.group_id, Some(named)).respond(&result, context)
 }
 
 pub(super) fn heartbeat<F: Fs>(
@@ -118,7 +103,7 @@ pub(super) fn heartbeat<F: Fs>(
     let result = context.caller.heartbeat(&membership);
     context.answer(&HeartbeatResponse {
         throttle_time_ms: 0,
-        error_code: result.as_ref().err().map_or(ErrorCode::NONE, code_of),
+        error_code: result.code(),
     })
 }
 
@@ -130,61 +115,45 @@ pub(super) fn leave_group<F: Fs>(
     let members: Vec<(&str, Option<&str>)> = members
         .map(|member| (member.member_id, member.group_instance_id))
         .collect();
-    let results = match context.caller.leave_group(request.group_id, &members) {
-        Ok(results) => results,
-        Err(error) => {
-            return context.answer(&LeaveGroupResponse {
-                error_code: code_of(&error),
-                ..LeaveGroupResponse::default()
-            });
-        }
-    };
-    let left = members.iter().zip(&results);
-    let left = left.map(|((member_id, group_instance_id), result)| LeftMember {
+    let results = context.caller.leave_group(request.group_id, &members);
+    let left = members.iter().zip(results.iter().flatten());
+    let left = left.map(|(&(member_id, group_instance_id), result)| LeftMember {
         member_id,
-        group_instance_id: *group_instance_id,
-        error_code: code_of_result(result),
+        group_instance_id,
+        error_code: result.map_err(code_of_fault).code(),
     });
-    let version = context.call.version;
-    context.answer(&LeaveGroupResponse::of(left.collect(), version))
+    let mut response = LeaveGroupResponse::of(left.collect(), context.call.version);
+    if let Err(error) = &results {
+        response.error_code = code_of(error);
+    }
+    context.answer(&response)
 }
 
 pub(super) fn describe_groups<F: Fs>(
     request: &DescribeGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let ids = once(&request.groups, |id| *id)
-        .into_iter()
-        .map(|&id| id.to_owned());
     let (version, with_operations) = (context.call.version, request.include_authorized_operations);
-    context.list_each(
-        DescribeGroupsResponse::default(),
-        ids,
-        move |id, context, out| {
-            let found = context.caller.describe_group(&id);
-            let hosts = Hosts::of(
-                found
-                    .iter()
-                    .flat_map(|group| &group.members)
-                    .map(|member| &*member.host),
-            );
-            let group = match &found {
-                Ok(group) => DescribedGroup {
-                    authorized_operations: context.operations(
-                        with_operations && (version < 6 || group.state != GroupState::Dead),
-                        Resource::Group(id.as_bytes()),
-                    ),
-                    ..described(&id, group, &hosts, version)
-                },
-                Err(error) => DescribedGroup {
-                    group_id: &id,
-                    error_code: code_of(error),
-                    ..DescribedGroup::default()
-                },
-            };
-            encode_element::<DescribeGroupsResponse<'_>>(&group, version, out);
-        },
-    )
+    let ids = owned_ids(&request.groups);
+    context.list_each::<DescribeGroupsResponse<'_>, _>(ids, move |id, context, row| {
+        let found = context.caller.describe_group(&id);
+        let members = found.iter().flat_map(|group| &group.members);
+        let hosts = Hosts::of(members.map(|member| &*member.host));
+        row.write(&match &found {
+            Ok(group) => DescribedGroup {
+                authorized_operations: context.operations(
+                    with_operations && (version < 6 || group.state != GroupState::Dead),
+                    Resource::Group(id.as_bytes()),
+                ),
+                ..described(&id, group, &hosts, version)
+            },
+            Err(error) => DescribedGroup {
+                group_id: &id,
+                error_code: code_of(error),
+                ..DescribedGroup::default()
+            },
+        });
+    })
 }
 
 pub(super) fn list_groups<F: Fs>(
@@ -192,16 +161,14 @@ pub(super) fn list_groups<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let [has_state, has_type] = [&request.states_filter, &request.types_filter].map(|filter| {
-        let wanted: HashSet<_> = filter
-            .iter()
-            .map(|word| word.to_ascii_lowercase())
-            .collect();
+        let wanted = filter.iter().map(|word| word.to_ascii_lowercase());
+        let wanted: HashSet<_> = wanted.collect();
         move |word: &str| wanted.is_empty() || wanted.contains(&word.to_ascii_lowercase())
     });
     let mut listing = Listing::default();
     context.in_slices(move |context| {
         let (caller, first) = (&context.caller, listing.next.clone());
-        let is_done = listing.scan(
+        let scanned = listing.scan(
             caller.kafka_groups_from(&first),
             || caller.group_count(),
             context.work,
@@ -214,10 +181,7 @@ pub(super) fn list_groups<F: Fs>(
                 }
             },
         );
-        if !is_done {
-            return Continue(listing.bytes());
-        }
-        Break(context.answer_list(&ListGroupsResponse::default(), &listing))
+        scanned.map_break(|()| context.answer_list(&ListGroupsResponse::default(), &listing))
     })
 }
 
@@ -238,21 +202,15 @@ pub(super) fn delete_groups<F: Fs>(
     request: &DeleteGroupsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let ids = once(&request.groups_names, |id| *id);
     context.each_then(
-        ids.iter().map(|&&id| id.to_owned()),
-        |id, context| {
-            let error = context.caller.delete_group(&id).err();
-            (id, error.as_ref().map_or(ErrorCode::NONE, code_of))
-        },
-        |results, context| sync_deletions(results.iter_mut().map(|(_, code)| code), context),
+        owned_ids(&request.groups_names).into_iter(),
+        |id, context| (context.caller.delete_group(&id).code(), id),
+        |results, context| sync_deletions(results.iter_mut().map(|(code, _)| code), context),
         |results, context| {
-            let results = results
-                .iter()
-                .map(|(group_id, error_code)| DeletableGroupResult {
-                    group_id,
-                    error_code: *error_code,
-                });
+            let results = results.iter().map(|(code, id)| DeletableGroupResult {
+                group_id: id,
+                error_code: *code,
+            });
             context.answer(&DeleteGroupsResponse {
                 results: results.collect(),
                 ..DeleteGroupsResponse::default()
@@ -266,11 +224,8 @@ pub(super) struct Hosts<'a>(BTreeMap<&'a str, String>);
 
 impl<'a> Hosts<'a> {
     pub(super) fn of(hosts: impl Iterator<Item = &'a str>) -> Self {
-        Self(
-            hosts
-                .map(|host| (host, format!("/{}", host.trim_matches(['[', ']']))))
-                .collect(),
-        )
+        let hosts = hosts.map(|host| (host, format!("/{}", host.trim_matches(['[', ']']))));
+        Self(hosts.collect())
     }
 
     pub(super) fn get(&self, host: &str) -> &str {
@@ -280,32 +235,31 @@ impl<'a> Hosts<'a> {
 
 impl MemberRequest {
     #[expect(clippy::unnecessary_box_returns, reason = "a pending request is boxed")]
-    fn new(group: &str, sync: Option<Named>) -> Box<Self> {
+    fn new(group: &str, sync: Option<[Option<String>; 2]>) -> Box<Self> {
         let group = group.into();
         Box::new(Self { group, sync })
     }
 
     /// Responds if the group has decided; otherwise the request waits.
-    #[expect(
-        clippy::needless_pass_by_value,
-        reason = "callers have no other use for it"
-    )]
     fn respond<F: Fs>(
         self: Box<Self>,
-        result: Result<Option<MemberAnswer>, RequestError>,
+        result: &Result<Option<MemberAnswer>, RequestError>,
         context: &mut Context<'_, F>,
     ) -> Step<F> {
-        let (error_code, member_id) = match &result {
+        let (error_code, member_id) = match result {
             Ok(None) => return Step::Continue(self, Event::Wakeup),
             Ok(Some(MemberAnswer::Joined(Ok(joined)))) => {
                 return context.answer(&joined_response(joined));
             }
             Ok(Some(MemberAnswer::Synced(result))) => {
-                let named = self.sync.unwrap_or_default();
+                let [kind, protocol] = self.sync.unwrap_or_default();
                 return context.answer(&SyncGroupResponse {
-                    error_code: code_of_result(result),
-                    protocol_type: named.kind.as_deref(),
-                    protocol_name: named.protocol.as_deref(),
+                    error_code: result
+                        .as_ref()
+                        .map_err(|fault| code_of_fault(*fault))
+                        .code(),
+                    protocol_type: kind.as_deref(),
+                    protocol_name: protocol.as_deref(),
                     assignment: result.as_deref().unwrap_or_default(),
                     ..SyncGroupResponse::default()
                 });
@@ -332,7 +286,7 @@ impl MemberRequest {
 
 impl<F: Fs> Pending<F, Client> for MemberRequest {
     fn poll(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        self.respond(Ok(context.caller.poll_member()), context)
+        self.respond(&Ok(context.caller.poll_member()), context)
     }
 
     fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
@@ -340,7 +294,7 @@ impl<F: Fs> Pending<F, Client> for MemberRequest {
     }
 
     fn fail(self: Box<Self>, error: RequestError, context: &mut Context<'_, F>) -> Step<F> {
-        self.respond(Err(error), context)
+        self.respond(&Err(error), context)
     }
 }
 

@@ -3,46 +3,34 @@
 //! Each partition needs files on the disk. So the topics of a request are made one after another, over as many turns of the loop as that takes, and the answer
 //! comes when all are there.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{
     Code, ErrorCode as Word, Request as Ask, RequestError, Response as Answer, counted,
 };
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Outcome, Resumed};
 use crate::fs::Fs;
-use crate::session::request::{Event, Pending};
-
-use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::topics::{
     CreatableTopic, CreatableTopicResult, CreatePartitionsRequest, CreatePartitionsResponse,
     CreatePartitionsTopicResult, CreateTopicsRequest, CreateTopicsResponse,
 };
+use crate::session::request::{Event, Pending};
 use crate::work;
 
-use super::errors::code_of;
+use super::errors::{ErrorFields, invalid_request};
 use super::topics::uuid_of;
-use super::{Client, Context, NODE_ID, Refused, Shared, Step, configs, unique};
+use super::{Client, Context, NODE_ID, Shared, Step, configs, unique};
 
-/// A request whose topics are being made.
-#[derive(Debug)]
-struct Making {
-    kind: Kind,
+/// A request whose topics are being created or enlarged.
+struct Making<F: Fs> {
     /// Whether the client only asks whether it could be done.
     is_trial: bool,
     /// Whether the broker is creating the files of the next topic.
     awaits_topic: bool,
     /// In the order of the request.
     wanted: Vec<Wanted>,
-    /// What became of the first of them: partitions that the topic has now.
-    results: Vec<Result<u32, Refused>>,
-}
-
-/// What is answered.
-#[derive(Debug, Clone, Copy)]
-enum Kind {
-    CreateTopics,
-    CreatePartitions,
+    /// The results of the first of them: the partitions that the topic has now.
+    results: Vec<Result<u32, RequestError>>,
+    respond: fn(&Self, &mut Context<'_, F>) -> Step<F>,
 }
 
 /// A topic as it is to be.
@@ -50,7 +38,7 @@ enum Kind {
 struct Wanted {
     name: Box<str>,
     /// What is wrong with the request is known before anything is made.
-    growth: Result<Growth, Refused>,
+    growth: Result<Growth, RequestError>,
 }
 
 #[derive(Debug)]
@@ -77,25 +65,16 @@ pub(super) fn create_topics<F: Fs>(
     if context.has_busy_topic(names.filter(|name| !context.caller.is_being_made(name.as_bytes()))) {
         return Step::Retry(Event::NextTurn);
     }
-    let topics = unique(&request.topics, |topic| topic.name).into_iter();
+    let topics = unique(&request.topics, |topic| topic.name);
     let wanted = topics.map(|(topic, once)| Wanted {
         name: topic.name.into(),
         growth: once.and_then(|()| {
-            let allowed = context
-                .caller
-                .check(Operation::Create, Resource::Topic(topic.name.as_bytes()));
-            allowed.map_err(|error| super::errors::refused(&error))?;
+            let resource = Resource::Topic(topic.name.as_bytes());
+            context.caller.check(Operation::Create, resource)?;
             new_topic(topic, &mut context.shared.kafka)
         }),
     });
-    let making = Making {
-        kind: Kind::CreateTopics,
-        awaits_topic: false,
-        is_trial: request.validate_only,
-        wanted: wanted.collect(),
-        results: Vec::new(),
-    };
-    Box::new(making).poll(context)
+    Making::new(wanted, request.validate_only, Making::answer_topics).poll(context)
 }
 
 pub(super) fn create_partitions<F: Fs>(
@@ -105,7 +84,7 @@ pub(super) fn create_partitions<F: Fs>(
     if context.has_busy_topic(request.topics.iter().map(|topic| topic.name)) {
         return Step::Retry(Event::NextTurn);
     }
-    let topics = unique(&request.topics, |topic| topic.name).into_iter();
+    let topics = unique(&request.topics, |topic| topic.name);
     let wanted = topics.map(|(topic, once)| {
         let assignments = topic.assignments.iter().flatten();
         let assignments = assignments.map(|assignment| assignment.broker_ids.clone());
@@ -117,44 +96,35 @@ pub(super) fn create_partitions<F: Fs>(
             }),
         }
     });
-    let making = Making {
-        kind: Kind::CreatePartitions,
-        awaits_topic: false,
-        is_trial: request.validate_only,
-        wanted: wanted.collect(),
-        results: Vec::new(),
-    };
-    Box::new(making).poll(context)
+    Making::new(wanted, request.validate_only, Making::answer_partitions).poll(context)
 }
 
-impl<F: Fs> Pending<F, Client> for Making {
+impl<F: Fs> Pending<F, Client> for Making<F> {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
         let (caller, budget) = (&mut context.caller, context.work);
         while let Some(wanted) = self.wanted.get(self.results.len()) {
             let result = if self.awaits_topic {
                 match caller.resume() {
                     Resumed::Reply(Answer::Error(error)) => {
-                        Some(wanted.result(Err(error.into()), caller))
+                        Some(Err(as_partitions_error(error.into())))
                     }
-                    Resumed::Reply(_) => Some(wanted.result(Ok(()), caller)),
+                    Resumed::Reply(_) => Some(Ok(())),
                     _ => None,
                 }
             } else if budget.is_spent() {
                 return Step::Continue(self, Event::NextTurn);
             } else {
                 work::charge(work::CALL);
-                wanted.begin(self.is_trial, caller)
+                wanted.begin(self.is_trial, caller).transpose()
             };
             self.awaits_topic = result.is_none();
-            match result {
-                Some(result) => self.results.push(result),
-                None => return Step::Continue(self, Event::Wakeup),
-            }
+            let Some(result) = result else {
+                return Step::Continue(self, Event::Wakeup);
+            };
+            self.results
+                .push(result.map(|()| wanted.partitions(caller)));
         }
-        match self.kind {
-            Kind::CreateTopics => self.answer_topics(context),
-            Kind::CreatePartitions => self.answer_partitions(context),
-        }
+        (self.respond)(&self, context)
     }
 
     fn keeps_input(&self) -> bool {
@@ -162,147 +132,132 @@ impl<F: Fs> Pending<F, Client> for Making {
     }
 }
 
-impl Making {
-    fn answer_topics<F: Fs>(&self, context: &mut Context<'_, F>) -> Step<F> {
-        let caller = &context.caller;
-        let of_topic =
-            |(wanted, result): (&Wanted, &Result<u32, Refused>)| match (result, &wanted.growth) {
-                (Ok(_), Ok(Growth::Topic { configs, .. })) => {
+impl<F: Fs> Making<F> {
+    #[expect(clippy::unnecessary_box_returns, reason = "a pending request is boxed")]
+    fn new(
+        wanted: impl Iterator<Item = Wanted>,
+        is_trial: bool,
+        respond: fn(&Self, &mut Context<'_, F>) -> Step<F>,
+    ) -> Box<Self> {
+        Box::new(Self {
+            is_trial,
+            awaits_topic: false,
+            wanted: wanted.collect(),
+            results: Vec::new(),
+            respond,
+        })
+    }
+
+    fn answer_topics(&self, context: &mut Context<'_, F>) -> Step<F> {
+        let (caller, results) = (&context.caller, self.wanted.iter().zip(&self.results));
+        let settings = results
+            .clone()
+            .map(|(wanted, result)| match &wanted.growth {
+                Ok(Growth::Topic { configs, .. }) if result.is_ok() => {
                     caller.new_topic_settings(wanted.name.as_bytes(), configs)
                 }
                 _ => Ok(Vec::new()),
-            };
-        let described: Vec<_> = self
-            .wanted
-            .iter()
-            .zip(&self.results)
-            .map(of_topic)
-            .collect();
-        let topics = self.wanted.iter().zip(&self.results).zip(&described);
-        let topics = topics.map(|((wanted, result), configs)| {
-            let answer = CreatableTopicResult {
+            });
+        let settings: Vec<_> = settings.collect();
+        let topics = results.zip(&settings).map(|((wanted, result), settings)| {
+            let mut topic = CreatableTopicResult {
                 name: &wanted.name,
+                error_code: result.code(),
+                error_message: result.message(),
+                topic_config_error_code: settings.code(),
                 ..CreatableTopicResult::default()
             };
-            match result {
-                Ok(partitions) => {
-                    let denied = configs.as_ref().err().map(code_of);
-                    let configs = configs.iter().flatten();
-                    CreatableTopicResult {
-                        topic_id: uuid_of(caller, &wanted.name),
-                        num_partitions: partitions.cast_signed(),
-                        replication_factor: 1,
-                        topic_config_error_code: denied.unwrap_or_default(),
-                        configs: Some(configs.map(configs::created).collect()),
-                        ..answer
-                    }
-                }
-                Err((code, message)) => CreatableTopicResult {
-                    error_code: *code,
-                    error_message: Some(message),
-                    ..answer
-                },
+            if let Ok(partitions) = result {
+                topic.topic_id = uuid_of(caller, &wanted.name);
+                (topic.num_partitions, topic.replication_factor) = (partitions.cast_signed(), 1);
+                topic.configs = Some(settings.iter().flatten().map(configs::created).collect());
             }
+            topic
         });
-        let response = CreateTopicsResponse {
-            topics: topics.collect(),
-            ..CreateTopicsResponse::default()
-        };
-        context.answer(&response)
+        let topics = topics.collect();
+        context.answer(&CreateTopicsResponse {
+            throttle_time_ms: 0,
+            topics,
+        })
     }
 
-    fn answer_partitions<F: Fs>(&self, context: &mut Context<'_, F>) -> Step<F> {
+    fn answer_partitions(&self, context: &mut Context<'_, F>) -> Step<F> {
         let results = self.wanted.iter().zip(&self.results);
-        let results = results.map(|(wanted, result)| {
-            let error = result.as_ref().err();
-            CreatePartitionsTopicResult {
-                name: &wanted.name,
-                error_code: error.map_or(ErrorCode::NONE, |(code, _)| *code),
-                error_message: error.map(|(_, message)| message.as_str()),
-            }
+        let results = results.map(|(wanted, result)| CreatePartitionsTopicResult {
+            name: &wanted.name,
+            error_code: result.code(),
+            error_message: result.message(),
         });
-        let response = CreatePartitionsResponse {
+        context.answer(&CreatePartitionsResponse {
+            throttle_time_ms: 0,
             results: results.collect(),
-            ..CreatePartitionsResponse::default()
-        };
-        context.answer(&response)
+        })
     }
 }
 
 impl Wanted {
-    /// Makes the topic, or only looks whether it could be made. `None` where that takes longer: the connection waits for it then.
+    /// Makes the change, or only checks it. `None` if the broker takes longer: the connection then waits for it.
     fn begin<F: Fs>(
         &self,
         is_trial: bool,
         caller: &mut Caller<'_, F>,
-    ) -> Option<Result<u32, Refused>> {
+    ) -> Result<Option<()>, RequestError> {
         let topic = self.name.as_bytes();
-        let ask = match &self.growth {
-            Err(refused) => return Some(Err(refused.clone())),
-            Ok(Growth::Topic { .. }) if caller.is_being_made(topic) => {
-                let words = format!("topic {} is already being created", self.name);
-                return Some(Err((ErrorCode::TOPIC_ALREADY_EXISTS, words)));
+        let request = match self.growth.as_ref().map_err(RequestError::clone)? {
+            Growth::Topic { .. } if caller.is_being_made(topic) => {
+                let message = format!("topic {} is already being created", self.name);
+                return Err(RequestError::new(Word::TopicExists, message));
             }
-            Ok(Growth::Topic {
+            &Growth::Topic {
                 partitions,
-                configs,
-            }) => {
-                let configs = configs.iter();
-                let configs: Vec<(&str, &str)> = configs
-                    .map(|(name, value)| (name.as_str(), value.as_str()))
-                    .collect();
+                ref configs,
+            } => {
+                let configs = configs.iter().map(|(name, value)| (&**name, &**value));
+                let configs: Vec<_> = configs.collect();
                 if is_trial {
-                    let checked = caller.check_create(topic, *partitions, &configs);
-                    return Some(self.result(checked, caller));
+                    let checked = caller.check_create(topic, partitions, &configs);
+                    return checked.map(Some).map_err(as_partitions_error);
                 }
                 Ask::Create {
                     topic,
-                    partitions: *partitions,
+                    partitions,
                     configs,
                 }
             }
-            Ok(Growth::Partitions { count, assignments }) => {
-                match check_growth(caller, topic, *count, assignments.as_deref()) {
-                    Ok(count) if is_trial => {
-                        let checked = caller.check_partitions(topic, count);
-                        return Some(self.result(checked, caller));
-                    }
-                    Ok(count) => Ask::Partitions(topic, count),
-                    refused => return Some(refused),
+            Growth::Partitions { count, assignments } => {
+                let count = check_growth(caller, topic, *count, assignments.as_deref())?;
+                if is_trial {
+                    let checked = caller.check_partitions(topic, count);
+                    return checked.map(Some).map_err(as_partitions_error);
                 }
+                Ask::Partitions(topic, count)
             }
         };
-        match caller.handle(&ask) {
-            Ok(Outcome::Parked) => None,
-            outcome => Some(self.result(outcome.map(drop), caller)),
-        }
+        let outcome = caller.handle(&request).map_err(as_partitions_error)?;
+        Ok((!matches!(outcome, Outcome::Parked)).then_some(()))
     }
 
-    fn result<F: Fs>(
-        &self,
-        made: Result<(), RequestError>,
-        caller: &Caller<'_, F>,
-    ) -> Result<u32, Refused> {
-        made.map_err(|error| {
-            let code = match error.code {
-                Code::Api(Word::BadArgument) => ErrorCode::INVALID_PARTITIONS,
-                _ => code_of(&error),
-            };
-            (code, error.message.clone())
-        })?;
+    /// The partitions that the topic has now, or would have.
+    fn partitions<F: Fs>(&self, caller: &Caller<'_, F>) -> u32 {
         let wanted = match &self.growth {
             Ok(Growth::Topic { partitions, .. }) => *partitions,
             _ => None,
         };
-        Ok(caller
-            .partition_count(self.name.as_bytes())
-            .or(wanted)
-            .unwrap_or_else(|| caller.defaults().partitions()))
+        let count = caller.partition_count(self.name.as_bytes()).or(wanted);
+        count.unwrap_or_else(|| caller.defaults().partitions())
     }
 }
 
+/// The only argument that the broker can find bad is the number of partitions.
+fn as_partitions_error(mut error: RequestError) -> RequestError {
+    if error.code == Word::BadArgument {
+        error.code = Code::InvalidPartitions;
+    }
+    error
+}
+
 /// What a request says of a new topic.
-fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, Refused> {
+fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, RequestError> {
     let partitions = match (topic.assignments.len(), topic.num_partitions) {
         (0, -1) => None,
         (0, count) => Some(u32::try_from(count).unwrap_or(0)),
@@ -313,7 +268,7 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
             "the number of partitions {} is invalid; use at least 1, or -1 for the default",
             topic.num_partitions
         );
-        return Err((ErrorCode::INVALID_PARTITIONS, words));
+        return Err(RequestError::new(Code::InvalidPartitions, words));
     }
     match topic.replication_factor {
         -1 | 1 => {}
@@ -328,7 +283,7 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
             let words = format!(
                 "replication factor {factor} is invalid; use at least 1, or -1 for the default"
             );
-            return Err((ErrorCode::INVALID_REPLICATION_FACTOR, words));
+            return Err(RequestError::new(Code::InvalidReplicationFactor, words));
         }
     }
     let own = |name: &str, value: &str| (name.to_owned(), value.to_owned());
@@ -346,24 +301,21 @@ fn new_topic(topic: &CreatableTopic<'_>, shared: &mut Shared) -> Result<Growth, 
 }
 
 /// The number of partitions of a new topic whose request assigns them to brokers.
-fn assigned_partitions(topic: &CreatableTopic<'_>) -> Result<u32, Refused> {
+fn assigned_partitions(topic: &CreatableTopic<'_>) -> Result<u32, RequestError> {
     if (topic.num_partitions, topic.replication_factor) != (-1, -1) {
         let message = "with a replica assignment, the number of partitions and the replication factor must be -1";
-        return Err((ErrorCode::INVALID_REQUEST, message.to_owned()));
+        return Err(invalid_request(message));
     }
     let assignments = topic.assignments.iter();
     let (mut indexes, brokers): (Vec<_>, Vec<_>) = assignments
         .map(|one| (one.partition_index, one.broker_ids.clone()))
         .unzip();
     indexes.sort_unstable();
-    if let Some((expected, found)) = (0..)
-        .zip(indexes)
-        .find(|(expected, found)| expected != found)
-    {
+    if let Some((expected, found)) = (0..).zip(indexes).find(|(at, found)| at != found) {
         let message = format!(
             "the assignment has partition {found} in place of {expected}; number the partitions from 0 without gaps"
         );
-        return Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, message));
+        return Err(RequestError::new(Code::InvalidAssignment, message));
     }
     let count = u32::try_from(brokers.len()).unwrap_or(u32::MAX);
     check_assignments(Some(&brokers), count).map(|()| count)
@@ -375,14 +327,10 @@ fn check_growth<F: Fs>(
     topic: &[u8],
     count: i32,
     assignments: Option<&[Vec<i32>]>,
-) -> Result<u32, Refused> {
-    caller
-        .check(Operation::Alter, Resource::Topic(topic))
-        .map_err(|error| (code_of(&error), error.message))?;
-    let before = caller.partition_count(topic).ok_or_else(|| {
-        let words = "there is no such topic".to_owned();
-        (ErrorCode::UNKNOWN_TOPIC_OR_PARTITION, words)
-    })?;
+) -> Result<u32, RequestError> {
+    caller.check(Operation::Alter, Resource::Topic(topic))?;
+    let missing = || RequestError::new(Word::UnknownTopic, "there is no such topic");
+    let before = caller.partition_count(topic).ok_or_else(missing)?;
     let wanted = u32::try_from(count).unwrap_or(0);
     if wanted > before {
         check_assignments(assignments, wanted - before)?;
@@ -392,15 +340,15 @@ fn check_growth<F: Fs>(
         "the topic has {}; the count must increase, but got {count}",
         counted(before, "partition")
     );
-    Err((ErrorCode::INVALID_PARTITIONS, words))
+    Err(RequestError::new(Code::InvalidPartitions, words))
 }
 
 /// Whether each of so many new partitions is assigned to this broker, where a request says who has them.
-fn check_assignments(assignments: Option<&[Vec<i32>]>, new: u32) -> Result<(), Refused> {
+fn check_assignments(assignments: Option<&[Vec<i32>]>, new: u32) -> Result<(), RequestError> {
     let Some(assignments) = assignments else {
         return Ok(());
     };
-    let refuse = |words| Err((ErrorCode::INVALID_REPLICA_ASSIGNMENT, words));
+    let refuse = |words| Err(RequestError::new(Code::InvalidAssignment, words));
     if u32::try_from(assignments.len()) != Ok(new) {
         return refuse(format!(
             "the topic gets {}, and the request assigns {}",

@@ -6,8 +6,6 @@
 //! A client learns the broker's address from Metadata and connects to that: it must be one that the client can reach. So it is the one
 //! that the client has reached already, unless `--advertise` says another.
 
-#![forbid(unsafe_code)]
-
 mod acls;
 mod apis;
 mod cluster;
@@ -15,7 +13,6 @@ mod configs;
 mod consumer_groups;
 mod errors;
 mod fetch;
-mod fetch_session;
 mod frames;
 mod groups;
 mod list_offsets;
@@ -23,13 +20,11 @@ mod making;
 mod offsets;
 mod produce;
 mod quotas;
-mod replication;
 mod sasl;
 mod share_fetch;
 mod share_groups;
 mod slices;
 mod topic_ids;
-mod topic_pages;
 mod topics;
 mod transaction_admin;
 mod transactions;
@@ -38,15 +33,20 @@ mod users;
 use std::collections::{HashMap, HashSet};
 use std::fmt;
 use std::hash::Hash;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{Request as Ask, RequestError, Response as Answer};
+use crate::api::{RequestError, Target};
+use crate::auth::Resource;
 use crate::fs::Fs;
-use crate::protocol::wire::{self, ErrorCode, Response};
+use crate::protocol::wire::messages::topics::OPERATIONS_NOT_ASKED;
+use crate::protocol::wire::{self, Response};
+use crate::record::Isolation;
 use crate::session::request;
 use crate::session::tls_info::TlsInfo;
+
+use self::errors::invalid_request;
 
 pub(super) use frames::is_first_byte;
 
@@ -94,17 +94,16 @@ impl Shared {
     /// What a client is told that came to this local address.
     pub(super) fn address_for(&self, local: Option<&SocketAddr>, tls: Option<&TlsInfo>) -> Address {
         let port = local.map_or(0, SocketAddr::port);
-        let set = self
-            .advertised
-            .iter()
-            .find(|(at, _)| local.is_some_and(|local| is_reached_by(at, local)));
-        if let Some((_, address)) = set {
+        if let Some(local) = local
+            && let Some((_, address)) = self
+                .advertised
+                .iter()
+                .find(|(at, _)| is_reached_by(at, local))
+        {
             return address.clone();
         }
-        let ip = local.map_or_else(
-            || "127.0.0.1".to_owned(),
-            |local| local.ip().to_canonical().to_string(),
-        );
+        let ip = local.map_or(Ipv4Addr::LOCALHOST.into(), SocketAddr::ip);
+        let ip = ip.to_canonical().to_string();
         let host = tls.map_or(&*ip, |tls| tls.advertised_host(&ip)).into();
         Address { host, port }
     }
@@ -150,7 +149,7 @@ pub(super) struct Client {
     quota_id: String,
     sasl: sasl::Sasl,
     /// Between its requests.
-    fetch_session: Option<Box<fetch_session::FetchSession>>,
+    fetch_session: Option<Box<fetch::FetchSession>>,
 }
 
 impl<F: Fs> Context<'_, F> {
@@ -160,9 +159,13 @@ impl<F: Fs> Context<'_, F> {
         Step::Done
     }
 
-    /// Asks the broker what it answers at once.
-    fn ask(&mut self, request: &Ask<'_>) -> Result<Answer, RequestError> {
-        self.caller.execute(request)
+    /// The value of an `authorized_operations` field.
+    fn operations(&self, is_requested: bool, resource: Resource<'_>) -> i32 {
+        if is_requested {
+            self.caller.authorized_operations(resource)
+        } else {
+            OPERATIONS_NOT_ASKED
+        }
     }
 
     /// Whether the files of one of these topics are still being created or removed. A request that changes it waits for that.
@@ -172,42 +175,63 @@ impl<F: Fs> Context<'_, F> {
 }
 
 fn throttle_time_ms(wait: Duration) -> i32 {
-    wait.as_nanos()
-        .div_ceil(1_000_000)
-        .try_into()
-        .unwrap_or(i32::MAX)
+    i32::try_from(wait.as_nanos().div_ceil(1_000_000)).unwrap_or(i32::MAX)
+}
+
+/// A time in milliseconds as requests have it; negative ones are none.
+fn millis(ms: i32) -> Duration {
+    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
+}
+
+/// A time as responses have it.
+fn as_millis(duration: Duration) -> i32 {
+    duration.as_millis().try_into().unwrap_or(i32::MAX)
+}
+
+/// The isolation for an `isolation_level` field.
+fn isolation(level: i8) -> Isolation {
+    match level {
+        1 => Isolation::Committed,
+        _ => Isolation::Uncommitted,
+    }
+}
+
+/// A partition as the broker knows it.
+fn target(topic: &str, index: i32) -> Target<'_> {
+    super::target(topic, u32::try_from(index).unwrap_or(u32::MAX))
 }
 
 /// Each of the things that a request names, once: a name that is repeated is answered where it comes first, so that a small request has no huge answer.
-fn once<'a, T, K: Eq + Hash>(named: &'a [T], name: impl Fn(&'a T) -> K) -> Vec<&'a T> {
+fn once<T, K: Eq + Hash>(
+    named: impl IntoIterator<Item = T>,
+    name: impl Fn(&T) -> K,
+) -> impl Iterator<Item = T> {
     let mut seen = HashSet::new();
-    let named = named.iter();
-    named.filter(|thing| seen.insert(name(thing))).collect()
+    named
+        .into_iter()
+        .filter(move |thing| seen.insert(name(thing)))
 }
 
-/// Why a part of a request failed: the code and the message of the response.
-type Refused = (ErrorCode, String);
+/// As [`once`], for a list of ids that a request keeps over several turns.
+fn owned_ids(ids: &[&str]) -> Vec<String> {
+    once(ids, |id| **id).map(|&id| id.to_owned()).collect()
+}
 
 /// As [`once`], for requests that change things: a repeated name comes with Kafka's refusal.
 fn unique<'a, T, K: Eq + Hash>(
     named: &'a [T],
     name: impl Fn(&'a T) -> K,
-) -> Vec<(&'a T, Result<(), Refused>)> {
+) -> impl Iterator<Item = (&'a T, Result<(), RequestError>)> {
     let mut counts: HashMap<K, usize> = HashMap::new();
     for thing in named {
         *counts.entry(name(thing)).or_default() += 1;
     }
-    let check = |count| match count {
-        1 => Ok(()),
-        _ => Err((
-            ErrorCode::INVALID_REQUEST,
-            "named twice in one request".to_owned(),
-        )),
-    };
     named
         .iter()
-        .filter_map(|thing| Some((thing, check(counts.remove(&name(thing))?))))
-        .collect()
+        .filter_map(move |thing| match counts.remove(&name(thing))? {
+            1 => Some((thing, Ok(()))),
+            _ => Some((thing, Err(invalid_request("named twice in one request")))),
+        })
 }
 
 impl Client {

@@ -1,29 +1,26 @@
 //! Offsets: how far groups have read.
 
-#![forbid(unsafe_code)]
-
 use std::collections::HashSet;
 
-use crate::api::{Code, CommittedOffset, Membership, Target};
+use crate::api::{Code, CommittedOffset, Membership};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Ticket};
 use crate::fs::Fs;
-use crate::session::request::Event;
-
 use crate::protocol::wire::messages::offsets::{
-    OffsetCommitPartitionResult, OffsetCommitRequest, OffsetCommitResponse,
+    OffsetCommitPartition, OffsetCommitPartitionResult, OffsetCommitRequest, OffsetCommitResponse,
     OffsetCommitTopicResult, OffsetDeletePartitionResult, OffsetDeleteRequest,
     OffsetDeleteResponse, OffsetDeleteTopicResult, OffsetFetchGroup, OffsetFetchGroupResult,
     OffsetFetchPartitionResult, OffsetFetchRequest, OffsetFetchResponse, OffsetFetchTopic,
     OffsetFetchTopicResult,
 };
-use crate::protocol::wire::{self as kafka, Call, ErrorCode, Uuid};
+use crate::protocol::wire::{Call, ErrorCode, Uuid};
+use crate::session::request::Event;
 
-use super::errors::{code_of, code_of_word};
-use super::{Context, Step, once, topic_ids};
+use super::errors::{ErrorFields, code_of, code_of_word};
+use super::{Context, Step, once, target, topic_ids};
 
 /// The longest text that may stand with a committed offset, bytes.
-pub(super) const METADATA_BYTES_MAX: usize = 4096;
+const METADATA_BYTES_MAX: usize = 4096;
 
 /// From this version on, `OffsetCommit` carries the epoch of a member of a consumer group.
 const COMMIT_WITH_MEMBER_EPOCH: i16 = 9;
@@ -36,37 +33,45 @@ pub(super) fn commit<F: Fs>(
     request: &OffsetCommitRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let (call, caller) = (context.call, &mut context.caller);
-    let allowed = check_committer(call, request, caller);
-    let mut topics = Vec::with_capacity(request.topics.len());
-    for topic in &request.topics {
-        let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
+    let caller = &mut context.caller;
+    let allowed = check_committer(context.call, request, caller);
+    let topics = request.topics.iter().map(|topic| {
+        let mut commit = |partition: &OffsetCommitPartition<'_>| {
             let index = partition.partition_index;
-            let metadata = partition.committed_metadata.unwrap_or_default();
             let allowed = allowed.map_err(|code| commit_refusal(code, topic.name, index, caller));
-            let ticket = match topic_ids::check(topic.name, topic.topic_id).and(allowed) {
-                Err(code) => Err(code),
-                Ok(()) if metadata.len() > METADATA_BYTES_MAX => {
-                    Err(ErrorCode::OFFSET_METADATA_TOO_LARGE)
-                }
-                Ok(()) => {
-                    let committed = CommittedOffset {
-                        offset: partition.committed_offset,
-                        epoch: partition.committed_leader_epoch,
-                        metadata: metadata.into(),
-                    };
-                    let target = target(topic.name, index);
-                    let ticket = caller.commit_offset(request.group_id, target, &committed);
-                    ticket.map_err(|error| code_of_commit(code_of(&error)))
-                }
-            };
-            partitions.push((index, ticket));
-        }
-        topics.push((topic.name.into(), topic.topic_id, partitions));
-    }
+            topic_ids::check(topic.name, topic.topic_id).and(allowed)?;
+            let offset = to_commit(
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                partition.committed_metadata,
+            )?;
+            let ticket = caller.commit_offset(request.group_id, target(topic.name, index), &offset);
+            ticket.map_err(|error| code_of_commit(error.into()))
+        };
+        let partitions = topic.partitions.iter();
+        let commits = partitions.map(|partition| (partition.partition_index, commit(partition)));
+        (topic.name.into(), topic.topic_id, commits.collect())
+    });
+    let topics: Vec<_> = topics.collect();
     Step::after(Event::SharedFlush, move |context| {
         answer_commit(&topics, context)
+    })
+}
+
+/// An offset to commit, unless its metadata is too long.
+pub(super) fn to_commit(
+    offset: i64,
+    epoch: i32,
+    metadata: Option<&str>,
+) -> Result<CommittedOffset, ErrorCode> {
+    let metadata = metadata.unwrap_or_default();
+    if metadata.len() > METADATA_BYTES_MAX {
+        return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
+    }
+    Ok(CommittedOffset {
+        offset,
+        epoch,
+        metadata: metadata.into(),
     })
 }
 
@@ -101,14 +106,11 @@ fn check_committer<F: Fs>(
         generation: request.generation_id_or_member_epoch,
     };
     let partitions = request.topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
+        let partitions = topic.partitions.iter();
+        partitions.map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
     });
-    let checked = caller
-        .check_commit(&membership, partitions)
-        .map_err(|error| code_of(&error));
+    let checked = caller.check_commit(&membership, partitions);
+    let checked = checked.map_err(ErrorCode::from);
     match checked {
         _ if membership.member.is_empty() || !caller.is_consumer_group(membership.group) => checked,
         // Without an epoch, it was accepted as from outside an empty group.
@@ -125,166 +127,137 @@ pub(super) fn offset_fetch<F: Fs>(
     request: &OffsetFetchRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let [group] = request.groups.as_slice() else {
-        return fetch_groups(request, context);
-    };
-    let (call, out) = (context.call, context.out.tail_mut());
-    fetch_group(
-        group,
-        request.require_stable,
-        call.version,
-        &context.caller,
-        |result| {
-            let response = OffsetFetchResponse::of(vec![result], call.version);
-            kafka::encode(&response, call, out);
-        },
-    );
-    Step::Done
-}
-
-/// From version 8 on, a request can name any number of groups.
-fn fetch_groups<F: Fs>(request: &OffsetFetchRequest<'_>, context: &mut Context<'_, F>) -> Step<F> {
-    let (call, require_stable) = (context.call, request.require_stable);
-    let groups = once(&request.groups, |group| group.group_id)
-        .into_iter()
-        .map(|group| {
-            let owned = |topic: &OffsetFetchTopic<'_>| {
-                (
-                    topic.name.to_owned(),
-                    topic.topic_id,
-                    topic.partition_indexes.clone(),
-                )
-            };
-            let topics: Option<Vec<_>> = group
-                .topics
-                .as_ref()
-                .map(|topics| topics.iter().map(owned).collect());
-            (
-                group.group_id.to_owned(),
-                group.member_id.map(str::to_owned),
-                group.member_epoch,
-                topics,
-            )
-        });
-    context.list_each(
-        OffsetFetchResponse::default(),
-        groups,
-        move |(id, member, member_epoch, topics), context, out| {
-            let topics = topics.as_ref().map(|topics| {
-                topics
-                    .iter()
-                    .map(|(name, id, indexes)| OffsetFetchTopic {
-                        name,
-                        topic_id: *id,
-                        partition_indexes: indexes.clone(),
-                    })
-                    .collect()
-            });
-            let group = OffsetFetchGroup {
-                group_id: &id,
-                member_id: member.as_deref(),
-                member_epoch,
-                topics,
-            };
-            fetch_group(
-                &group,
-                require_stable,
-                call.version,
-                &context.caller,
-                |result| {
-                    kafka::encode_element::<OffsetFetchResponse<'_>>(&result, call.version, out);
-                },
-            );
+    let (version, stable) = (context.call.version, request.require_stable);
+    if let [group] = request.groups.as_slice() {
+        let found = Query::new(group).look_up(stable, &context.caller);
+        let result = match found {
+            Ok(_) => group_result(group.group_id, &found),
+            Err(code) => OffsetFetchGroupResult::refused(group, code, version),
+        };
+        return context.answer(&OffsetFetchResponse::of(vec![result], version));
+    }
+    // From version 8 on, a request can name any number of groups.
+    let queries = once(&request.groups, |group| group.group_id).map(Query::new);
+    context.list_each::<OffsetFetchResponse<'_>, _>(
+        queries.collect(),
+        move |query, context, row| {
+            let found = query.look_up(stable, &context.caller);
+            row.write(&group_result(&query.group, &found));
         },
     )
 }
 
-/// Passes the offsets of one group to `write`.
-fn fetch_group<F: Fs>(
-    group: &OffsetFetchGroup<'_>,
-    require_stable: bool,
-    version: i16,
-    caller: &Caller<'_, F>,
-    write: impl FnOnce(OffsetFetchGroupResult<'_>),
-) {
-    if let Err(error) =
-        caller.check_offset_fetch(group.group_id, group.member_id, group.member_epoch)
-    {
-        let code = match error.code {
+/// What an `OffsetFetch` asks of one group.
+struct Query {
+    group: String,
+    member: Option<String>,
+    epoch: i32,
+    /// Names, ids and partitions; `None` for all that have offsets.
+    topics: Option<Vec<(String, Uuid, Vec<i32>)>>,
+}
+
+impl Query {
+    fn new(group: &OffsetFetchGroup<'_>) -> Self {
+        let owned = |topic: &OffsetFetchTopic<'_>| {
+            let partitions = topic.partition_indexes.clone();
+            (topic.name.to_owned(), topic.topic_id, partitions)
+        };
+        let topics = group.topics.as_ref();
+        Self {
+            group: group.group_id.to_owned(),
+            member: group.member_id.map(str::to_owned),
+            epoch: group.member_epoch,
+            topics: topics.map(|topics| topics.iter().map(owned).collect()),
+        }
+    }
+
+    fn look_up<F: Fs>(&self, require_stable: bool, caller: &Caller<'_, F>) -> Found {
+        let group = &self.group;
+        let allowed = caller.check_offset_fetch(group, self.member.as_deref(), self.epoch);
+        allowed.map_err(|error| match error.code {
             // The client retries. Without an offset it would reset its position.
             Code::Api(_) => ErrorCode::COORDINATOR_NOT_AVAILABLE,
-            _ => code_of(&error),
-        };
-        return write(OffsetFetchGroupResult::refused(group, code, version));
+            _ => error.into(),
+        })?;
+        let mut topics = Vec::new();
+        if self.topics.is_none() {
+            for (topic, all) in caller.committed_offsets(group) {
+                let all = all.into_iter();
+                let all = all.map(|(number, offset)| (number.cast_signed(), Ok(Some(offset))));
+                let id = caller.topic_uuid(topic.as_bytes()).unwrap_or_default();
+                topics.push((topic, id, all.collect()));
+            }
+        }
+        // A topic that comes twice may name other partitions.
+        let mut seen = HashSet::new();
+        for (name, id, indexes) in self.topics.iter().flatten() {
+            let indexes = indexes.iter().filter(|&&at| seen.insert((name, id, at)));
+            let partitions = indexes.map(|&index| {
+                let number = u32::try_from(index).unwrap_or(u32::MAX);
+                let committed = caller.committed_offset(group, name, number);
+                let known = topic_ids::check(name, *id);
+                (index, known.and(committed.map_err(ErrorCode::from)))
+            });
+            topics.push((name.clone(), *id, partitions.collect()));
+        }
+        if require_stable {
+            refuse_unstable(caller, group, &mut topics);
+        }
+        Ok(topics)
     }
-    let mut topics = committed(caller, group.group_id, group.topics.as_deref());
-    if require_stable {
-        refuse_unstable(caller, group.group_id, &mut topics);
-    }
-    let topics = topics
-        .iter()
-        .map(|(name, topic_id, partitions)| OffsetFetchTopicResult {
-            name,
-            topic_id: *topic_id,
-            partitions: partitions.iter().map(fetched).collect(),
-        });
-    write(OffsetFetchGroupResult {
-        group_id: group.group_id,
-        topics: topics.collect(),
-        error_code: ErrorCode::NONE,
+}
+
+/// The offsets of a group, or its error.
+type Found = Result<Vec<CommittedTopic>, ErrorCode>;
+
+fn group_result<'a>(group_id: &'a str, found: &'a Found) -> OffsetFetchGroupResult<'a> {
+    let topics = found.iter().flatten();
+    let topics = topics.map(|(name, topic_id, partitions)| OffsetFetchTopicResult {
+        name,
+        topic_id: *topic_id,
+        partitions: partitions.iter().map(fetched).collect(),
     });
+    OffsetFetchGroupResult {
+        group_id,
+        topics: topics.collect(),
+        error_code: found.code(),
+    }
 }
 
 pub(super) fn offset_delete<F: Fs>(
     request: &OffsetDeleteRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let group = request.group_id;
-    let subscribed = match context.caller.subscribed_topics(group) {
-        Ok(subscribed) => subscribed,
-        Err(error) => {
-            return context.answer(&OffsetDeleteResponse {
-                error_code: code_of(&error),
-                ..OffsetDeleteResponse::default()
-            });
-        }
-    };
+    let (group, caller) = (request.group_id, &mut context.caller);
+    let subscribed = caller.subscribed_topics(group);
     let mut topics = Vec::new();
-    for topic in &request.topics {
-        let mut partitions = Vec::new();
+    for topic in request.topics.iter().filter(|_| subscribed.is_ok()) {
+        let name = topic.name;
         // As in Kafka, a missing permission is reported first.
-        let is_read = subscribed.contains(topic.name)
-            && context
-                .caller
-                .may(Operation::Read, Resource::Topic(topic.name.as_bytes()));
-        let count = context.caller.partition_count(topic.name.as_bytes());
-        for partition in &topic.partitions {
+        let is_read = subscribed.as_ref().is_ok_and(|all| all.contains(name))
+            && caller.may(Operation::Read, Resource::Topic(name.as_bytes()));
+        let count = caller.partition_count(name.as_bytes());
+        let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let is_there = u32::try_from(index).is_ok_and(|index| Some(index) < count);
-            let error_code = if is_read && is_there {
-                ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
-            } else {
-                let deleted = context
-                    .caller
-                    .delete_offset(group, target(topic.name, index));
-                let error = deleted.err();
-                error.map_or(ErrorCode::NONE, |error| code_of(&error))
-            };
-            partitions.push(OffsetDeletePartitionResult {
+            OffsetDeletePartitionResult {
                 partition_index: index,
-                error_code,
-            });
-        }
-        topics.push(OffsetDeleteTopicResult {
-            name: topic.name,
-            partitions,
+                error_code: if is_read && is_there {
+                    ErrorCode::GROUP_SUBSCRIBED_TO_TOPIC
+                } else {
+                    caller.delete_offset(group, target(name, index)).code()
+                },
+            }
         });
+        let partitions = partitions.collect();
+        topics.push(OffsetDeleteTopicResult { name, partitions });
     }
     let results = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
     sync_deletions(results.map(|result| &mut result.error_code), context);
     context.answer(&OffsetDeleteResponse {
+        error_code: subscribed.code(),
+        throttle_time_ms: 0,
         topics,
-        ..OffsetDeleteResponse::default()
     })
 }
 
@@ -305,14 +278,13 @@ fn answer_commit<F: Fs>(
     topics: &[(Box<str>, Uuid, Vec<Commit>)],
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let code = |result: &Result<Ticket, ErrorCode>| match result {
-        Ok(ticket) => context
-            .caller
-            .commit_error(*ticket)
-            .map_or(ErrorCode::NONE, |error| {
-                code_of_commit(code_of_word(error.code))
-            }),
-        Err(code) => *code,
+    let code = |result: &Result<Ticket, ErrorCode>| {
+        let failure = result
+            .ok()
+            .and_then(|ticket| context.caller.commit_error(ticket));
+        failure.map_or(result.code(), |error| {
+            code_of_commit(code_of_word(error.code))
+        })
     };
     let topics = topics.iter().map(|(name, topic_id, partitions)| {
         let partitions = partitions.iter();
@@ -345,43 +317,6 @@ pub(super) fn code_of_commit(code: ErrorCode) -> ErrorCode {
 type CommittedTopic = (String, Uuid, Vec<CommittedPartition>);
 type CommittedPartition = (i32, Result<Option<CommittedOffset>, ErrorCode>);
 
-/// What a group has committed: of all topics where none are named, else of each partition that is.
-fn committed<F: Fs>(
-    caller: &Caller<'_, F>,
-    group: &str,
-    topics: Option<&[OffsetFetchTopic<'_>]>,
-) -> Vec<CommittedTopic> {
-    let Some(topics) = topics else {
-        let all = caller.committed_offsets(group);
-        return all
-            .into_iter()
-            .map(|(topic, partitions)| {
-                let partitions = partitions.into_iter();
-                let partitions = partitions
-                    .map(|(number, committed)| (number.cast_signed(), Ok(Some(committed))));
-                let id = caller.topic_uuid(topic.as_bytes()).unwrap_or_default();
-                (topic, id, partitions.collect())
-            })
-            .collect();
-    };
-    // A topic that comes twice may name other partitions.
-    let mut seen = HashSet::new();
-    let mut found = Vec::new();
-    for topic in topics {
-        let mut partitions = Vec::new();
-        for &index in &topic.partition_indexes {
-            if seen.insert((topic.name, topic.topic_id, index)) {
-                let number = u32::try_from(index).unwrap_or(u32::MAX);
-                let committed = caller.committed_offset(group, topic.name, number);
-                let known = topic_ids::check(topic.name, topic.topic_id);
-                partitions.push((index, known.and(committed.map_err(|error| code_of(&error)))));
-            }
-        }
-        found.push((topic.name.to_owned(), topic.topic_id, partitions));
-    }
-    found
-}
-
 /// Has the client ask again for the offsets that a transaction may still change.
 fn refuse_unstable<F: Fs>(caller: &Caller<'_, F>, group: &str, topics: &mut [CommittedTopic]) {
     for (topic, .., partitions) in topics {
@@ -400,15 +335,7 @@ fn fetched((index, found): &CommittedPartition) -> OffsetFetchPartitionResult<'_
         committed_offset: committed.map_or(-1, |committed| committed.offset),
         committed_leader_epoch: committed.map_or(-1, |committed| committed.epoch),
         metadata: Some(committed.map_or("", |committed| &committed.metadata)),
-        error_code: found.as_ref().err().copied().unwrap_or(ErrorCode::NONE),
-    }
-}
-
-/// A partition as the broker knows it.
-pub(super) fn target(topic: &str, index: i32) -> Target<'_> {
-    Target {
-        topic: topic.as_bytes(),
-        partition: Some(u32::try_from(index).unwrap_or(u32::MAX)),
+        error_code: found.code(),
     }
 }
 

@@ -1,23 +1,19 @@
 //! Batches on their way in.
 
-#![forbid(unsafe_code)]
-
 use std::ops::Range;
 
 use crate::api::{AppendedBatch, Code, ErrorCode as Word, RequestError, TxnError};
 use crate::broker::{Caller, ProduceOptions};
 use crate::fs::Fs;
-use crate::session::request::{Event, Pending};
-
 use crate::protocol::wire::messages::produce_fetch::{
     ProducePartitionResult, ProduceRequest, ProduceResponse, ProduceTopicResult, RecordError,
 };
 use crate::protocol::wire::{self, ErrorCode, Request, Uuid};
+use crate::session::request::{Event, Pending};
 use crate::work::{self, Budget};
 
 use super::errors::{code_of, code_of_word};
-use super::offsets::target;
-use super::{Client, Context, Step, throttle_time_ms, topic_ids};
+use super::{Client, Context, Step, target, throttle_time_ms, topic_ids};
 
 /// From this version on clients know zstd.
 const ZSTD_FROM: i16 = 7;
@@ -136,7 +132,7 @@ impl Producing {
         let (version, budget) = (context.call.version, context.work.renewed());
         let refused = match request.acks {
             -1..=1 => None,
-            _ => Some(ErrorCode::INVALID_REQUIRED_ACKS),
+            _ => Some((ErrorCode::INVALID_REQUIRED_ACKS, "acks must be -1, 0 or 1")),
         };
         let id = request.transactional_id.filter(|id| !id.is_empty());
         let (mut name_start, mut first) = match self.topics.pop() {
@@ -145,13 +141,12 @@ impl Producing {
         };
         self.names.truncate(name_start);
         for topic in request.topic_data.iter().skip(self.topics.len()) {
-            let refused = topic_ids::check(topic.name, topic.topic_id)
-                .err()
-                .or(refused);
-            let rest = topic
-                .partition_data
-                .iter()
-                .skip(self.partitions.len() - first);
+            let refused = match topic_ids::check(topic.name, topic.topic_id) {
+                Err(code) => Some((code, "no topic has this id")),
+                Ok(()) => refused,
+            };
+            let done = self.partitions.len() - first;
+            let rest = topic.partition_data.iter().skip(done);
             for partition in rest.take_while(|_| !budget.is_spent()) {
                 let batch = partition.records.unwrap_or_default();
                 work::charge(work::CALL + batch.len() / 2);
@@ -162,7 +157,7 @@ impl Producing {
                     transaction: id.map(|id| (id, version >= TRANSACTIONS_V2_FROM)),
                 };
                 let result = match refused {
-                    Some(code) => Err((code, refusal(code))),
+                    Some((code, why)) => Err((code, RequestError::new(Word::InvalidRecord, why))),
                     None => context
                         .caller
                         .append_encoded(target(topic.name, partition.index), batch, options)
@@ -203,12 +198,8 @@ impl Producing {
 
     /// Saves the results of this turn's flush, which the broker forgets at the end of the turn.
     fn keep_flush_results<F: Fs>(&mut self, caller: &Caller<'_, F>) {
-        for partition in self
-            .partitions
-            .iter_mut()
-            .rev()
-            .take_while(|partition| partition.flushed.is_none())
-        {
+        let newest = self.partitions.iter_mut().rev();
+        for partition in newest.take_while(|partition| partition.flushed.is_none()) {
             partition.flushed = Some(partition.decided(caller, true).error_code);
         }
     }
@@ -267,14 +258,8 @@ impl Produced {
                 }
                 if self.flushed.is_none() && end > verdict.good_below || !is_settled {
                     // A storage error: the client sends the batch again.
-                    return refused(
-                        verdict
-                            .error
-                            .as_ref()
-                            .map_or(ErrorCode::KAFKA_STORAGE_ERROR, |error| {
-                                code_of_word(error.code)
-                            }),
-                    );
+                    let code = verdict.error.as_ref().map(|error| code_of_word(error.code));
+                    return refused(code.unwrap_or(ErrorCode::KAFKA_STORAGE_ERROR));
                 }
                 ProducePartitionResult {
                     index: self.index,
@@ -300,16 +285,6 @@ impl Produced {
             }
         }
     }
-}
-
-fn refusal(code: ErrorCode) -> RequestError {
-    RequestError::new(
-        Word::InvalidRecord,
-        match code {
-            ErrorCode::UNKNOWN_TOPIC_ID => "no topic has this id".to_owned(),
-            _ => "acks must be -1, 0 or 1".to_owned(),
-        },
-    )
 }
 
 fn code_of_produce(error: &RequestError, version: i16) -> ErrorCode {

@@ -13,7 +13,7 @@ use crate::protocol::wire::messages::security::{
     QuotaValue,
 };
 
-use super::errors::{code_and_message, invalid_request};
+use super::errors::{ErrorFields, invalid_request};
 use super::{Context, Step};
 
 const ENTITY_TYPES: [&str; 2] = ["user", "client-id"];
@@ -34,17 +34,13 @@ pub(super) fn describe<F: Fs>(
     request: &DescribeClientQuotasRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let mut found = context
-        .caller
-        .quotas()
-        .and_then(|quotas| select(request, quotas));
-    let entries = found.as_mut().ok().map(std::mem::take);
-    let (error_code, error_message) = code_and_message(&found);
+    let quotas = context.caller.quotas();
+    let mut found = quotas.and_then(|quotas| select(request, quotas));
     let response = DescribeClientQuotasResponse {
         throttle_time_ms: 0,
-        error_code,
-        error_message,
-        entries,
+        entries: found.as_mut().ok().map(std::mem::take),
+        error_code: found.code(),
+        error_message: found.message(),
     };
     wire::encode(&response, context.call, context.out.tail_mut());
     Step::Done
@@ -92,17 +88,12 @@ fn select<'a>(
             });
         }
     }
-    Ok(found
-        .into_iter()
-        .map(|(selectors, values)| DescribedQuota {
-            entity: ENTITY_TYPES
-                .into_iter()
-                .zip(selectors)
-                .filter_map(entity)
-                .collect(),
-            values,
-        })
-        .collect())
+    let described = found.into_iter().map(|(selectors, values)| {
+        let parts = ENTITY_TYPES.into_iter().zip(selectors);
+        let entity = parts.filter_map(entity).collect();
+        DescribedQuota { entity, values }
+    });
+    Ok(described.collect())
 }
 
 fn entity<'a>((entity_type, selector): (&'a str, &'a Selector)) -> Option<QuotaEntity<'a>> {
@@ -121,24 +112,17 @@ pub(super) fn alter<F: Fs>(
     request: &AlterClientQuotasRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let allowed = context
-        .caller
-        .check(Operation::AlterConfigs, Resource::Cluster);
-    let mut entries: Vec<_> = request
-        .entries
-        .iter()
-        .map(|entry| allowed.clone().and_then(|()| changes(entry)))
-        .collect();
+    let (caller, asked) = (&mut context.caller, request.entries.iter());
+    let allowed = caller.check(Operation::AlterConfigs, Resource::Cluster);
+    let change = |entry| allowed.clone().and_then(|()| changes(entry));
+    let mut entries: Vec<_> = asked.clone().map(change).collect();
     if !request.validate_only {
-        context.caller.change_policy_by_entry(&mut entries);
+        caller.change_policy_by_entry(&mut entries);
     }
-    let results = request.entries.iter().zip(&entries).map(|(entry, result)| {
-        let (error_code, error_message) = code_and_message(result);
-        AlteredQuota {
-            error_code,
-            error_message,
-            entity: entry.entity.clone(),
-        }
+    let results = asked.zip(&entries).map(|(entry, result)| AlteredQuota {
+        error_code: result.code(),
+        error_message: result.message(),
+        entity: entry.entity.clone(),
     });
     context.answer(&AlterClientQuotasResponse {
         throttle_time_ms: 0,
@@ -161,14 +145,12 @@ fn changes(entry: &QuotaAlteration<'_>) -> Result<Vec<Change>, RequestError> {
     let mut changes = BTreeMap::new();
     for op in entry.ops.iter().filter(has_effect) {
         let direction = Named::from_name(op.key).map_err(invalid_request)?;
-        let change = Change::SetQuota(
-            QuotaKey {
-                user: user.clone(),
-                client: client.clone(),
-                direction,
-            },
-            rate(op)?,
-        );
+        let key = QuotaKey {
+            user: user.clone(),
+            client: client.clone(),
+            direction,
+        };
+        let change = Change::SetQuota(key, rate(op)?);
         change.validate()?;
         if changes.insert(direction, change).is_some() {
             return Err(invalid_request(format!("{} is given twice", op.key)));
@@ -199,12 +181,9 @@ fn by_entity_type<T>(
     let mut found = [None; 2];
     for part in parts {
         let name = type_of(part);
-        match found
-            .iter_mut()
-            .zip(ENTITY_TYPES)
-            .find(|(_, known)| *known == name)
-        {
-            Some((slot @ None, _)) => *slot = Some(part),
+        let place = ENTITY_TYPES.iter().position(|known| *known == name);
+        match place.and_then(|place| found.get_mut(place)) {
+            Some(slot @ None) => *slot = Some(part),
             _ => {
                 return Err(invalid_request(format!(
                     "the entity type '{}' is repeated, or is not user or client-id",

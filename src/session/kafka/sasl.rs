@@ -4,17 +4,17 @@ use std::task::{Poll, ready};
 use std::time::Duration;
 
 use crate::api::{Code, RequestError, quoted};
-use crate::auth::sasl::{self, ScramServer};
-use crate::auth::{Mechanism, Named, Principal};
+use crate::auth::sasl::ScramServer;
+use crate::auth::{Mechanism, Named, Principal, sasl};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::cluster::ApiVersionsResponse;
 use crate::protocol::wire::messages::security::{SaslAuthenticateResponse, SaslHandshakeResponse};
-use crate::protocol::wire::{self, Call, ErrorCode, Request, Response};
+use crate::protocol::wire::{self, ErrorCode, Request, Response};
 use crate::session::login::LOGIN_BYTES_MAX;
 use crate::session::request::Event;
 
-use super::errors::code_and_message;
+use super::errors::ErrorFields;
 use super::{Context, Step};
 
 const PLAIN: &str = "PLAIN";
@@ -48,25 +48,101 @@ struct Login {
 /// The message for the client, and the user once it is proved.
 type Exchanged = Result<(String, Option<Principal>), RequestError>;
 
-/// What becomes of the connection after a frame.
-enum Then {
-    KeepOpen,
-    Close,
-}
-
 /// Serves a frame of the exchange, which may have no header; any other closes the connection.
 pub(super) fn serve<F: Fs>(_: impl Sized, context: &mut Context<'_, F>) -> Step<F> {
-    let (frame, out) = (context.frame(), context.out.tail_mut());
-    let before = out.len();
-    match context.client.sasl.serve(frame, &mut context.caller, out) {
-        Poll::Pending => Step::Retry(Event::Unpause),
-        Poll::Ready(Then::KeepOpen) => Step::Done,
-        Poll::Ready(Then::Close) if out.len() == before => Step::Close,
-        Poll::Ready(Then::Close) => {
-            context.caller.wake_after(CLOSE_DELAY);
-            Step::after(Event::Unpause, |_| Step::Close)
-        }
+    let frame = context.frame();
+    if frame.len() > LOGIN_BYTES_MAX || context.caller.check_tls().is_err() {
+        return Step::Close;
     }
+    if matches!(&context.client.sasl.exchange, Some(exchange) if exchange.is_bare) {
+        return authenticate(frame, true, context);
+    }
+    let Ok((header, request)) = wire::decode(frame) else {
+        return Step::Close;
+    };
+    context.call = header.call;
+    match request {
+        Request::SaslHandshake(request) => handshake(request.mechanism, context),
+        Request::SaslAuthenticate(request) => authenticate(request.auth_bytes, false, context),
+        _ => Step::Close,
+    }
+}
+
+fn handshake<F: Fs>(name: &str, context: &mut Context<'_, F>) -> Step<F> {
+    let (sasl, caller) = (&mut context.client.sasl, &mut context.caller);
+    let all = [PLAIN].into_iter().chain(Mechanism::all().map(Named::name));
+    let mut mechanisms: Vec<_> = all
+        .filter(|name| caller.is_mechanism_enabled(name))
+        .collect();
+    let is_final = matches!(&sasl.login, Some(login) if login.expires.is_none());
+    let (error_code, closes) = if sasl.exchange.is_some() {
+        (ErrorCode::ILLEGAL_SASL_STATE, true)
+    } else if is_final || !caller.is_protected() {
+        mechanisms.clear();
+        (ErrorCode::ILLEGAL_SASL_STATE, false)
+    } else if mechanisms.contains(&name) {
+        sasl.exchange = Some(Box::new(Exchange {
+            mechanism: Mechanism::from_name(name).ok(),
+            is_bare: context.call.version == 0,
+            scram: None,
+        }));
+        (ErrorCode::NONE, false)
+    } else {
+        caller.refuse_login(&format!(
+            "the SASL mechanism '{}' is not one of {}",
+            quoted(name.as_bytes()),
+            mechanisms.join(", ")
+        ));
+        (ErrorCode::UNSUPPORTED_SASL_MECHANISM, true)
+    };
+    let step = context.answer(&SaslHandshakeResponse {
+        error_code,
+        mechanisms,
+    });
+    if closes { close_later(context) } else { step }
+}
+
+/// Takes the client's next message. If that `is_bare`, so is the response.
+fn authenticate<F: Fs>(message: &[u8], is_bare: bool, context: &mut Context<'_, F>) -> Step<F> {
+    let (sasl, caller) = (&mut context.client.sasl, &mut context.caller);
+    let Poll::Ready(result) = sasl.step(message, caller) else {
+        return Step::Retry(Event::Unpause);
+    };
+    let mut lifetime = Duration::ZERO;
+    if let Ok((_, Some(principal))) = &result
+        && let Some(exchange) = sasl.exchange.take()
+    {
+        lifetime = caller.session_lifetime();
+        let expires = (!lifetime.is_zero()).then(|| caller.now().mono.saturating_add(lifetime));
+        sasl.login = Some(Login {
+            mechanism: exchange.mechanism,
+            expires,
+        });
+        caller.identity_mut().principal = principal.clone();
+    }
+    let auth_bytes = match &result {
+        Ok((message, _)) => message.as_bytes(),
+        // An overloaded broker only closes: clients retry after that, but not after an error.
+        Err(error) if is_bare || matches!(error.code, Code::Api(_)) => return Step::Close,
+        Err(_) => &[],
+    };
+    if is_bare {
+        let size = u32::try_from(auth_bytes.len()).unwrap_or(0).to_be_bytes();
+        context.out.tail_mut().extend(size.iter().chain(auth_bytes));
+        return Step::Done;
+    }
+    let step = context.answer(&SaslAuthenticateResponse {
+        error_code: result.code(),
+        error_message: result.message(),
+        auth_bytes,
+        session_lifetime_ms: lifetime.as_millis().try_into().unwrap_or(i64::MAX),
+    });
+    result.map_or_else(|_| close_later(context), |_| step)
+}
+
+fn close_later<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+    context.caller.wake_after(CLOSE_DELAY);
+    Step::after(Event::Unpause, |_| Step::Close)
 }
 
 impl Sasl {
@@ -84,101 +160,6 @@ impl Sasl {
             || key != Some(ApiVersionsResponse::KEY) && caller.check_admitted().is_err()
     }
 
-    fn serve<F: Fs>(
-        &mut self,
-        frame: &[u8],
-        caller: &mut Caller<'_, F>,
-        out: &mut Vec<u8>,
-    ) -> Poll<Then> {
-        if frame.len() > LOGIN_BYTES_MAX || caller.check_tls().is_err() {
-            return Poll::Ready(Then::Close);
-        }
-
-        let (call, message) = if self
-            .exchange
-            .as_ref()
-            .is_some_and(|exchange| exchange.is_bare)
-        {
-            (None, frame)
-        } else {
-            match wire::decode(frame) {
-                Ok((header, Request::SaslAuthenticate(request))) => {
-                    (Some(header.call), request.auth_bytes)
-                }
-                Ok((header, Request::SaslHandshake(request))) => {
-                    return Poll::Ready(self.handshake(
-                        header.call,
-                        request.mechanism,
-                        caller,
-                        out,
-                    ));
-                }
-                _ => return Poll::Ready(Then::Close),
-            }
-        };
-        let step = ready!(self.step(message, caller));
-        let mut lifetime = Duration::ZERO;
-        if let Ok((_, Some(principal))) = &step
-            && let Some(exchange) = self.exchange.take()
-        {
-            lifetime = caller.session_lifetime();
-            let expires = (!lifetime.is_zero()).then(|| caller.now().mono.saturating_add(lifetime));
-            self.login = Some(Login {
-                mechanism: exchange.mechanism,
-                expires,
-            });
-            caller.identity_mut().principal = principal.clone();
-        }
-        Poll::Ready(respond(call, &step, lifetime, out))
-    }
-
-    fn handshake<F: Fs>(
-        &mut self,
-        call: Call,
-        name: &str,
-        caller: &mut Caller<'_, F>,
-        out: &mut Vec<u8>,
-    ) -> Then {
-        let mut mechanisms: Vec<_> = [PLAIN]
-            .into_iter()
-            .chain(Mechanism::all().map(Named::name))
-            .filter(|name| caller.is_mechanism_enabled(name))
-            .collect();
-        let is_final = self
-            .login
-            .as_ref()
-            .is_some_and(|login| login.expires.is_none());
-        let (error_code, served) = if self.exchange.is_some() {
-            (ErrorCode::ILLEGAL_SASL_STATE, Then::Close)
-        } else if is_final || !caller.is_protected() {
-            mechanisms.clear();
-            (ErrorCode::ILLEGAL_SASL_STATE, Then::KeepOpen)
-        } else if mechanisms.contains(&name) {
-            self.exchange = Some(Box::new(Exchange {
-                mechanism: Mechanism::from_name(name).ok(),
-                is_bare: call.version == 0,
-                scram: None,
-            }));
-            (ErrorCode::NONE, Then::KeepOpen)
-        } else {
-            caller.refuse_login(&format!(
-                "the SASL mechanism '{}' is not one of {}",
-                quoted(name.as_bytes()),
-                mechanisms.join(", ")
-            ));
-            (ErrorCode::UNSUPPORTED_SASL_MECHANISM, Then::Close)
-        };
-        wire::encode(
-            &SaslHandshakeResponse {
-                error_code,
-                mechanisms,
-            },
-            call,
-            out,
-        );
-        served
-    }
-
     fn step<F: Fs>(&mut self, message: &[u8], caller: &mut Caller<'_, F>) -> Poll<Exchanged> {
         let Some(exchange) = &mut self.exchange else {
             return Poll::Ready(Err(RequestError::new(
@@ -186,25 +167,18 @@ impl Sasl {
                 "SaslAuthenticate must follow a successful SaslHandshake",
             )));
         };
-        if self
-            .login
-            .as_ref()
-            .is_some_and(|login| login.mechanism != exchange.mechanism)
+        if matches!(&self.login, Some(login) if login.mechanism != exchange.mechanism) {
+            let error = caller.refuse_login("re-authentication must use the same mechanism");
+            return Poll::Ready(Err(error));
+        }
+        let result = ready!(exchange.step(message, caller));
+        if self.login.is_some()
+            && matches!(&result, Ok((_, Some(user))) if *user != caller.identity().principal)
         {
-            return Poll::Ready(Err(
-                caller.refuse_login("re-authentication must use the same mechanism")
-            ));
+            let error = caller.refuse_login("re-authentication must be for the same user");
+            return Poll::Ready(Err(error));
         }
-        match ready!(exchange.step(message, caller)) {
-            Ok((_, Some(principal)))
-                if self.login.is_some() && principal != caller.identity().principal =>
-            {
-                Poll::Ready(Err(
-                    caller.refuse_login("re-authentication must be for the same user")
-                ))
-            }
-            step => Poll::Ready(step),
-        }
+        Poll::Ready(result)
     }
 }
 
@@ -227,45 +201,5 @@ impl Exchange {
         }
         let reason = "authentication failed: the SASL message is malformed, or its authorization id is not the user";
         caller.refuse_malformed_login(reason).map(Err)
-    }
-}
-
-/// Without a call, the response is a bare frame.
-fn respond(call: Option<Call>, step: &Exchanged, lifetime: Duration, out: &mut Vec<u8>) -> Then {
-    let auth_bytes = step
-        .as_ref()
-        .map_or(&[][..], |(message, _)| message.as_bytes());
-    match (call, step) {
-        // An overloaded broker only closes: clients retry after that, but not after an error.
-        (None, Err(_))
-        | (
-            _,
-            Err(RequestError {
-                code: Code::Api(_), ..
-            }),
-        ) => {}
-        (None, Ok(_)) => {
-            out.extend(u32::try_from(auth_bytes.len()).unwrap_or(0).to_be_bytes());
-            out.extend(auth_bytes);
-        }
-        (Some(call), _) => {
-            let (error_code, error_message) = code_and_message(step);
-            let session_lifetime_ms = lifetime.as_millis().try_into().unwrap_or(i64::MAX);
-            wire::encode(
-                &SaslAuthenticateResponse {
-                    error_code,
-                    error_message,
-                    auth_bytes,
-                    session_lifetime_ms,
-                },
-                call,
-                out,
-            );
-        }
-    }
-    if step.is_ok() {
-        Then::KeepOpen
-    } else {
-        Then::Close
     }
 }

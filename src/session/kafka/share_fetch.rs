@@ -4,14 +4,8 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::errors::{code_and_message, invalid_request};
-use super::fetch::write_spliced;
-use super::topics::millis;
-use super::{Client, Context, Step, throttle_time_ms};
 use crate::api::share::{Ack, AcquiredBatches, PartitionId, SessionKey, ShareFetch};
 use crate::api::{Code, Piece, RequestError, ShareFault};
-use crate::session::request::{Event, Pending};
-
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -21,7 +15,13 @@ use crate::protocol::wire::messages::share_groups::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchPartition, ShareFetchRequest,
     ShareFetchResponse, ShareFetchTopic, ShareTopic,
 };
-use crate::protocol::wire::{Call, ErrorCode, Records, Uuid, encode};
+use crate::protocol::wire::{Call, Records, Uuid, encode};
+use crate::session::request::{Event, Pending};
+
+use super::consumer_groups::partition_set;
+use super::errors::{ErrorFields, invalid_request};
+use super::fetch::write_spliced;
+use super::{Client, Context, Step, as_millis, millis, throttle_time_ms};
 
 /// The epochs that open and close a session.
 const OPEN: i32 = 0;
@@ -44,10 +44,12 @@ struct PendingShare {
     partitions: BTreeMap<PartitionId, PartitionResult>,
 }
 
-#[derive(Debug, Default)]
+/// Without an acknowledgement or a fetch, that part has succeeded.
+#[derive(Debug)]
 struct PartitionResult {
-    acknowledged: Option<Result<(), RequestError>>,
-    fetched: Option<Result<AcquiredBatches, RequestError>>,
+    /// `false` if there was nothing to acknowledge.
+    acknowledged: Result<bool, RequestError>,
+    fetched: Result<AcquiredBatches, RequestError>,
 }
 
 pub(super) fn share_fetch<F: Fs>(
@@ -56,24 +58,16 @@ pub(super) fn share_fetch<F: Fs>(
 ) -> Step<F> {
     let (caller, epoch) = (&mut context.caller, request.share_session_epoch);
     let mut pending = PendingShare::new(request.group_id, request.member_id);
+    let max_records = u64::try_from(request.max_records).unwrap_or(0);
     pending.fetch = Some(ShareFetch {
-        max_records: u64::try_from(request.max_records)
-            .ok()
-            .filter(|_| epoch != CLOSE)
-            .unwrap_or(0),
+        max_records: if epoch == CLOSE { 0 } else { max_records },
         is_exact: request.share_acquire_mode == RECORD_LIMIT,
         max_bytes: u64::try_from(request.max_bytes).unwrap_or(0),
         deadline: caller.now().mono + millis(request.max_wait_ms),
     });
     pending.result = pending.check_ids(caller).and_then(|()| {
-        if request.is_renew_ack
-            && [
-                request.max_bytes,
-                request.min_bytes,
-                request.max_records,
-                request.max_wait_ms,
-            ] != [0; 4]
-        {
+        let (bytes, wait) = ([request.max_bytes, request.min_bytes], request.max_wait_ms);
+        if request.is_renew_ack && (bytes, request.max_records, wait) != ([0; 2], 0, 0) {
             return Err(invalid_request(
                 "a request that renews locks must fetch nothing: set its limits and its wait to 0",
             ));
@@ -84,16 +78,9 @@ pub(super) fn share_fetch<F: Fs>(
             ));
         }
         let added: Vec<_> = partitions(&request.topics).map(|(id, _)| id).collect();
-        let forgotten: Vec<_> =
-            super::consumer_groups::partition_set(&request.forgotten_topics_data)
-                .into_iter()
-                .collect();
-        caller.enter_share_session(
-            &pending.key,
-            (epoch != CLOSE).then_some(epoch),
-            &added,
-            &forgotten,
-        )
+        let forgotten = Vec::from_iter(partition_set(&request.forgotten_topics_data));
+        let epoch = (epoch != CLOSE).then_some(epoch);
+        caller.enter_share_session(&pending.key, epoch, &added, &forgotten)
     });
     pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
     pending.start(context)
@@ -120,13 +107,11 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
     fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
         if std::mem::take(&mut self.awaits_flush) {
             if let Some(error) = context.caller.share_flush_error() {
-                let results = self
-                    .partitions
-                    .values_mut()
-                    .filter_map(|partition| partition.acknowledged.as_mut());
-                results
-                    .filter(|result| result.is_ok())
-                    .for_each(|result| *result = Err(error.clone()));
+                for partition in self.partitions.values_mut() {
+                    if partition.acknowledged == Ok(true) {
+                        partition.acknowledged = Err(error.clone());
+                    }
+                }
             }
             // It reads in this turn, but within the budget of waiting readers.
             context.caller.wake_self();
@@ -204,16 +189,15 @@ impl PendingShare {
         }
         // As in Kafka, the last entry of a repeated partition counts.
         for (id, batches) in partitions(topics).collect::<BTreeMap<_, _>>() {
-            let acknowledged = (self.fetch.is_none() || !batches.is_empty())
-                .then(|| caller.share_acknowledge(&self.key, id, &parse_acks(batches, may_renew)?));
-            self.awaits_flush |= acknowledged == Some(Ok(()));
-            self.partitions.insert(
-                id,
-                PartitionResult {
-                    acknowledged,
-                    fetched: None,
-                },
-            );
+            let mut acknowledged = Ok(false);
+            if self.fetch.is_none() || !batches.is_empty() {
+                acknowledged = parse_acks(batches, may_renew)
+                    .and_then(|acks| caller.share_acknowledge(&self.key, id, &acks))
+                    .map(|()| true);
+            }
+            self.awaits_flush |= acknowledged == Ok(true);
+            self.partitions
+                .insert(id, PartitionResult::new(acknowledged));
         }
         if epoch == CLOSE
             && let Err(error) = caller.close_share_session(&self.key)
@@ -224,17 +208,16 @@ impl PendingShare {
 
     /// Returns false if the request waits for records.
     fn try_fetch<F: Fs>(&mut self, caller: &mut Caller<'_, F>, client_id: &str) -> bool {
-        let Some(fetch) = self
-            .fetch
-            .filter(|fetch| fetch.max_records > 0 && self.result.is_ok())
-        else {
+        let fetch = self.fetch.filter(|fetch| fetch.max_records > 0);
+        let (Some(fetch), Ok(_)) = (fetch, &self.result) else {
             return true;
         };
         match caller.share_fetch(&self.key, fetch, client_id) {
             Ok(None) => return false,
             Ok(Some(fetched)) => {
                 for (id, result) in fetched {
-                    self.partitions.entry(id).or_default().fetched = Some(result);
+                    let partition = self.partitions.entry(id);
+                    partition.or_insert(PartitionResult::new(Ok(false))).fetched = result;
                 }
             }
             Err(error) if matches!(error.code, Code::NotAuthorized(_) | Code::AuthRequired(_)) => {
@@ -252,28 +235,22 @@ impl PendingShare {
     ) -> impl Iterator<Item = (Uuid, Vec<P>)> {
         let mut topics = BTreeMap::<_, Vec<P>>::new();
         for (&(topic_id, number), result) in &self.partitions {
-            topics
-                .entry(topic_id)
-                .or_default()
-                .push(describe(result, number.cast_signed()));
+            let partition = describe(result, number.cast_signed());
+            topics.entry(topic_id).or_default().push(partition);
         }
         topics.into_iter()
     }
 
     fn write_acknowledged(&self, call: Call, out: &mut Outbox) {
-        let topics = self.by_topic(|result, partition_index| {
-            let (error_code, error_message) = status(result.acknowledged.as_ref());
-            AcknowledgedPartition {
-                partition_index,
-                error_code,
-                error_message,
-                ..Default::default()
-            }
+        let topics = self.by_topic(|result, partition_index| AcknowledgedPartition {
+            partition_index,
+            error_code: result.acknowledged.code(),
+            error_message: result.acknowledged.message(),
+            ..Default::default()
         });
-        let (error_code, error_message) = code_and_message(&self.result);
         let response = ShareAcknowledgeResponse {
-            error_code,
-            error_message,
+            error_code: self.result.code(),
+            error_message: self.result.message(),
             acquisition_lock_timeout_ms: self.result.as_ref().copied().map_or(0, as_millis),
             responses: topics
                 .map(|(topic_id, partitions)| AcknowledgedTopic {
@@ -287,11 +264,10 @@ impl PendingShare {
     }
 
     fn write_fetched(self, debt: Duration, call: Call, out: &mut Outbox) {
-        let (error_code, error_message) = code_and_message(&self.result);
         let response = ShareFetchResponse {
             throttle_time_ms: throttle_time_ms(debt),
-            error_code,
-            error_message,
+            error_code: self.result.code(),
+            error_message: self.result.message(),
             acquisition_lock_timeout_ms: self.result.as_ref().copied().map_or(0, as_millis),
             responses: self
                 .by_topic(PartitionResult::describe)
@@ -304,36 +280,27 @@ impl PendingShare {
         };
         let mut frame = Vec::new();
         let places = encode(&response, call, &mut frame);
-        let pieces = self.partitions.into_values().map(|result| {
-            result
-                .fetched
-                .and_then(Result::ok)
-                .unwrap_or_default()
-                .pieces
-        });
+        let results = self.partitions.into_values();
+        let pieces = results.map(|result| result.fetched.unwrap_or_default().pieces);
         write_spliced(&frame, places.into_iter().zip(pieces), out);
     }
 }
 
 impl PartitionResult {
+    fn new(acknowledged: Result<bool, RequestError>) -> Self {
+        Self {
+            acknowledged,
+            fetched: Ok(AcquiredBatches::default()),
+        }
+    }
+
     fn bytes(&self) -> u64 {
-        self.fetched
-            .iter()
-            .flatten()
-            .flat_map(|batches| &batches.pieces)
-            .map(Piece::len)
-            .sum()
+        let pieces = self.fetched.iter().flat_map(|batches| &batches.pieces);
+        pieces.map(Piece::len).sum()
     }
 
     fn describe(&self, partition_index: i32) -> ShareFetchPartition<'_> {
-        let (error_code, error_message) = status(self.fetched.as_ref());
-        let (acknowledge_error_code, acknowledge_error_message) =
-            status(self.acknowledged.as_ref());
-        let ranges = self
-            .fetched
-            .iter()
-            .flatten()
-            .flat_map(|batches| &batches.ranges);
+        let ranges = self.fetched.iter().flat_map(|batches| &batches.ranges);
         let acquired = ranges.map(|(offsets, count)| AcquiredRecords {
             first_offset: offsets.start,
             last_offset: offsets.end - 1,
@@ -341,23 +308,15 @@ impl PartitionResult {
         });
         ShareFetchPartition {
             partition_index,
-            error_code,
-            error_message,
-            acknowledge_error_code,
-            acknowledge_error_message,
+            error_code: self.fetched.code(),
+            error_message: self.fetched.message(),
+            acknowledge_error_code: self.acknowledged.code(),
+            acknowledge_error_message: self.acknowledged.message(),
             records: Records::Spliced(usize::try_from(self.bytes()).unwrap_or(usize::MAX)),
             acquired_records: acquired.collect(),
             ..Default::default()
         }
     }
-}
-
-fn status<T>(result: Option<&Result<T, RequestError>>) -> (ErrorCode, Option<&str>) {
-    result.map_or((ErrorCode::NONE, None), code_and_message)
-}
-
-fn as_millis(duration: Duration) -> i32 {
-    duration.as_millis().try_into().unwrap_or(i32::MAX)
 }
 
 fn partitions(
@@ -366,10 +325,8 @@ fn partitions(
     topics.iter().flat_map(|topic| {
         let partitions = topic.partitions.iter();
         partitions.map(|partition| {
-            (
-                (topic.topic_id, partition.partition_index.cast_unsigned()),
-                &*partition.acknowledgement_batches,
-            )
+            let id = (topic.topic_id, partition.partition_index.cast_unsigned());
+            (id, &*partition.acknowledgement_batches)
         })
     })
 }
@@ -381,11 +338,8 @@ fn parse_acks(
 ) -> Result<Vec<(Range<i64>, Ack<'static>)>, RequestError> {
     let (mut acks, mut next) = (Vec::<(Range<i64>, Ack<'_>)>::new(), i64::MIN);
     for batch in batches {
-        let (first, last, types) = (
-            batch.first_offset,
-            batch.last_offset,
-            &batch.acknowledge_types,
-        );
+        let (first, last) = (batch.first_offset, batch.last_offset);
+        let types = &batch.acknowledge_types;
         let end = last.saturating_add(1);
         if first < next
             || end <= first

@@ -1,9 +1,6 @@
 //! The members and offsets of share groups (KIP-932).
 
-use super::consumer_groups::{describe_groups, heartbeat_response};
-use super::errors::{code_and_message, code_of, invalid_request};
-use super::{Context, Step, once};
-use crate::api::{GroupKind, Heartbeat, PartitionSet, Target};
+use crate::api::{GroupKind, Heartbeat, PartitionSet};
 use crate::auth::Operation::Describe;
 use crate::auth::Resource::Topic;
 use crate::broker::Caller;
@@ -17,16 +14,20 @@ use crate::protocol::wire::messages::share_groups::{
     ShareGroupDescribeResponse, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
     ShareGroupMember, TopicOffsets,
 };
-use crate::protocol::wire::{ErrorCode, encode, encode_element};
+use crate::protocol::wire::{ErrorCode, encode};
+use crate::session::target;
+
+use super::consumer_groups::{describe_groups, heartbeat_response};
+use super::errors::{ErrorFields, invalid_request};
+use super::topics::uuid_of;
+use super::{Context, Step, once};
 
 pub(super) fn heartbeat<F: Fs>(
     request: &ShareGroupHeartbeatRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let (epoch, topics) = (
-        request.member_epoch,
-        request.subscribed_topic_names.as_deref(),
-    );
+    let epoch = request.member_epoch;
+    let topics = request.subscribed_topic_names.as_deref();
     let result = if request.member_id.trim().is_empty() || epoch < Heartbeat::LEAVE {
         Err(invalid_request(
             "a heartbeat needs a member id, and an epoch of -1 or more",
@@ -65,14 +66,11 @@ pub(super) fn describe<F: Fs>(
     request: &ShareGroupDescribeRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    describe_groups(
-        ShareGroupDescribeResponse::default(),
+    describe_groups::<_, ShareGroupDescribeResponse<'_>>(
         (&request.group_ids, GroupKind::Share),
         request.include_authorized_operations,
         context,
-        |group, version, out| {
-            encode_element::<ShareGroupDescribeResponse<'_>>(&as_share_group(group), version, out);
-        },
+        |group, row| row.write(&as_share_group(group)),
     )
 }
 
@@ -104,24 +102,15 @@ pub(super) fn describe_offsets<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let caller = &context.caller;
-    let groups = once(&request.groups, |query| query.group_id)
-        .into_iter()
-        .map(|query| {
-            let group = GroupOffsets {
-                group_id: query.group_id,
-                ..Default::default()
-            };
-            match caller.check_offset_fetch(query.group_id, None, -1) {
-                Ok(()) => GroupOffsets {
-                    topics: group_offsets(query, caller),
-                    ..group
-                },
-                Err(error) => GroupOffsets {
-                    error_code: code_of(&error),
-                    ..group
-                },
-            }
-        });
+    let groups = once(&request.groups, |query| query.group_id).map(|query| {
+        let allowed = caller.check_offset_fetch(query.group_id, None, -1);
+        GroupOffsets {
+            group_id: query.group_id,
+            error_code: allowed.code(),
+            error_message: None,
+            topics: allowed.map_or(Vec::new(), |()| group_offsets(query, caller)),
+        }
+    });
     let response = DescribeShareGroupOffsetsResponse {
         throttle_time_ms: 0,
         groups: groups.collect(),
@@ -152,38 +141,22 @@ fn group_offsets<'a, F: Fs>(
     };
     let topic = |topic_name: &'a str, partitions| TopicOffsets {
         topic_name,
-        topic_id: caller.topic_uuid(topic_name.as_bytes()).unwrap_or_default(),
+        topic_id: uuid_of(caller, topic_name),
         partitions,
     };
     let Some(named) = &query.topics else {
         let all = caller.topics_of_group(group).map(|name| {
-            let numbers = 0..caller
-                .partition_count(name.as_bytes())
-                .unwrap_or(0)
-                .cast_signed();
-            topic(
-                name,
-                numbers
-                    .map(|number| offset(name, number))
-                    .filter(|offset| offset.start_offset >= 0)
-                    .collect(),
-            )
+            let count = caller.partition_count(name.as_bytes()).unwrap_or(0);
+            let offsets = (0..count.cast_signed()).map(|number| offset(name, number));
+            topic(name, offsets.filter(|one| one.start_offset >= 0).collect())
         });
         return all.filter(|topic| !topic.partitions.is_empty()).collect();
     };
-    named
-        .iter()
-        .map(|named| {
-            topic(
-                named.topic_name,
-                named
-                    .partitions
-                    .iter()
-                    .map(|&number| offset(named.topic_name, number))
-                    .collect(),
-            )
-        })
-        .collect()
+    let named = named.iter().map(|named| {
+        let (name, numbers) = (named.topic_name, named.partitions.iter());
+        topic(name, numbers.map(|&number| offset(name, number)).collect())
+    });
+    named.collect()
 }
 
 pub(super) fn alter_offsets<F: Fs>(
@@ -192,48 +165,32 @@ pub(super) fn alter_offsets<F: Fs>(
 ) -> Step<F> {
     let offsets = request.topics.iter().flat_map(|topic| {
         topic.partitions.iter().map(|start| {
-            (
-                Target {
-                    topic: topic.topic_name.as_bytes(),
-                    partition: Some(start.partition_index.cast_unsigned()),
-                },
-                start.start_offset,
-            )
+            let number = start.partition_index.cast_unsigned();
+            (target(topic.topic_name, number), start.start_offset)
         })
     });
-    let altered = context
-        .caller
-        .alter_share_offsets(request.group_id, &offsets.collect::<Vec<_>>());
+    let caller = &mut context.caller;
+    let altered = caller.alter_share_offsets(request.group_id, &offsets.collect::<Vec<_>>());
     let mut results = altered.iter().flatten();
-    let responses = request
-        .topics
-        .iter()
-        .filter(|_| altered.is_ok())
-        .map(|topic| {
-            let partitions = topic
-                .partitions
-                .iter()
-                .zip(&mut results)
-                .map(|(start, result)| AlteredPartition {
-                    partition_index: start.partition_index,
-                    error_code: code_and_message(result).0,
-                    error_message: result.as_ref().err().map(|error| &*error.message),
-                });
-            AlteredTopic {
-                topic_name: topic.topic_name,
-                topic_id: context
-                    .caller
-                    .topic_uuid(topic.topic_name.as_bytes())
-                    .unwrap_or_default(),
-                partitions: partitions.collect(),
-            }
+    let topics = request.topics.iter().filter(|_| altered.is_ok());
+    let responses = topics.map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut results);
+        let partitions = partitions.map(|(start, result)| AlteredPartition {
+            partition_index: start.partition_index,
+            error_code: result.code(),
+            error_message: result.message(),
         });
-    let (responses, (error_code, error_message)) =
-        (responses.collect(), code_and_message(&altered));
+        AlteredTopic {
+            topic_name: topic.topic_name,
+            topic_id: uuid_of(caller, topic.topic_name),
+            partitions: partitions.collect(),
+        }
+    });
+    let responses = responses.collect();
     context.answer(&AlterShareGroupOffsetsResponse {
         throttle_time_ms: 0,
-        error_code,
-        error_message,
+        error_code: altered.code(),
+        error_message: altered.message(),
         responses,
     })
 }
@@ -242,34 +199,21 @@ pub(super) fn delete_offsets<F: Fs>(
     request: &DeleteShareGroupOffsetsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let topics: Vec<_> = once(&request.topics, |topic| topic.topic_name)
-        .iter()
-        .map(|topic| topic.topic_name)
-        .collect();
-    let deleted = context
-        .caller
-        .delete_share_offsets(request.group_id, &topics);
-    let responses = topics
-        .iter()
-        .zip(deleted.iter().flatten())
-        .map(|(topic_name, result)| {
-            let (error_code, error_message) = code_and_message(result);
-            ClearedTopic {
-                topic_name,
-                topic_id: context
-                    .caller
-                    .topic_uuid(topic_name.as_bytes())
-                    .unwrap_or_default(),
-                error_code,
-                error_message,
-            }
-        });
-    let (responses, (error_code, error_message)) =
-        (responses.collect(), code_and_message(&deleted));
+    let names = request.topics.iter().map(|topic| topic.topic_name);
+    let (topics, caller): (Vec<_>, _) = (once(names, |name| *name).collect(), &mut context.caller);
+    let deleted = caller.delete_share_offsets(request.group_id, &topics);
+    let results = topics.iter().zip(deleted.iter().flatten());
+    let responses = results.map(|(topic_name, result)| ClearedTopic {
+        topic_name,
+        topic_id: uuid_of(caller, topic_name),
+        error_code: result.code(),
+        error_message: result.message(),
+    });
+    let responses = responses.collect();
     context.answer(&DeleteShareGroupOffsetsResponse {
         throttle_time_ms: 0,
-        error_code,
-        error_message,
+        error_code: deleted.code(),
+        error_message: deleted.message(),
         responses,
     })
 }

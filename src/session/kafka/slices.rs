@@ -1,9 +1,10 @@
 //! Requests with work for each of many items, which may take several turns.
 
+use std::marker::PhantomData;
 use std::ops::ControlFlow::{Break, Continue};
 
 use crate::fs::Fs;
-use crate::protocol::wire::{Response, encode_list};
+use crate::protocol::wire::{Response, Structure, encode_element, encode_list};
 use crate::session::listing::Listing;
 use crate::work;
 
@@ -11,6 +12,15 @@ use super::{Context, Step};
 
 /// The memory of an item and its result, if that is at most an error message.
 const ITEM_BYTES: usize = 256;
+
+/// Where an element of the last field of the response `R` is encoded.
+pub(super) struct Element<'a, R>(&'a mut Vec<u8>, i16, PhantomData<R>);
+
+impl<R: Response> Element<'_, R> {
+    pub(super) fn write(self, element: &impl Structure) {
+        encode_element::<R>(element, self.1, self.0);
+    }
+}
 
 impl<F: Fs> Context<'_, F> {
     /// Calls `handle` for each item, and then `respond` with all results.
@@ -49,37 +59,31 @@ impl<F: Fs> Context<'_, F> {
         })
     }
 
-    /// Sends `response` with an element for each item in its last field. `write` encodes one with `encode_element`.
-    pub(super) fn list_each<I: 'static>(
+    /// Sends the response `R` with an element for each item in its last field.
+    pub(super) fn list_each<R: Response + Default, I: 'static>(
         &mut self,
-        response: impl Response + 'static,
-        items: impl Iterator<Item = I>,
-        write: impl Fn(I, &Context<'_, F>, &mut Vec<u8>) + 'static,
+        items: Vec<I>,
+        write: impl Fn(I, &Context<'_, F>, Element<'_, R>) + 'static,
     ) -> Step<F> {
-        let mut items = items.collect::<Vec<_>>().into_iter();
+        let (mut items, version) = (items.into_iter(), self.call.version);
         let mut listing = Listing::of_items(items.len(), ITEM_BYTES);
         self.in_slices(move |context| {
             while !context.work.is_spent()
                 && let Some(item) = items.next()
             {
-                listing.push(|out| write(item, context, out));
+                listing.push(|out| write(item, context, Element(out, version, PhantomData)));
             }
             if items.len() > 0 {
                 return Continue(listing.bytes());
             }
-            Break(context.answer_list(&response, &listing))
+            Break(context.answer_list(&R::default(), &listing))
         })
     }
 
     /// Sends `response` with the listing as its last field.
     pub(super) fn answer_list(&mut self, response: &impl Response, listing: &Listing) -> Step<F> {
-        encode_list(
-            response,
-            listing.count,
-            &listing.encoded,
-            self.call,
-            self.out.tail_mut(),
-        );
+        let out = self.out.tail_mut();
+        encode_list(response, listing.count, &listing.encoded, self.call, out);
         Step::Done
     }
 }

@@ -1,34 +1,40 @@
 //! Topics: which there are, and how they and their records go. `making.rs` has how they come.
 
-#![forbid(unsafe_code)]
-
+use std::collections::BTreeSet;
 use std::rc::Rc;
-use std::time::Duration;
 
-use crate::api::{Request as Ask, RequestError, Response as Answer};
+use crate::api::{Request as Ask, RequestError, Response as Answer, ShareFault};
 use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::{Caller, is_internal};
 use crate::fs::Fs;
+use crate::protocol::wire::messages::admin::{
+    Cursor, DescribeTopicPartitionsRequest, DescribeTopicPartitionsResponse, DescribedPartition,
+    DescribedTopic,
+};
 use crate::protocol::wire::messages::produce_fetch::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse,
     DeleteRecordsTopicResult,
 };
 use crate::protocol::wire::messages::topics::{
-    DeletableTopicResult, DeleteTopicState, DeleteTopicsRequest, DeleteTopicsResponse,
-    MetadataBroker, MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
+    DeletableTopicResult, DeleteTopicsRequest, DeleteTopicsResponse, MetadataBroker,
+    MetadataPartition, MetadataRequest, MetadataResponse, MetadataTopicResult,
 };
-use crate::protocol::wire::{ErrorCode, Uuid};
+use crate::protocol::wire::{self, ErrorCode, Uuid};
 use crate::record::Isolation;
 use crate::session::request::Event;
 use crate::work;
 
-use super::errors::{code_of, refused};
-use super::offsets::target;
+use super::errors::{ErrorFields, invalid_request};
 use super::topic_ids::NO_ID;
-use super::{Context, NODE_ID, Refused, Step, configs, once, unique};
+use super::{Context, NODE_ID, Step, configs, once, target, unique};
 
-/// A topic as a response names it, with the number of its partitions or an error.
-type Found = (String, Result<u32, ErrorCode>);
+/// A topic of a Metadata response.
+struct Found {
+    /// `None` for a topic id that is unknown, or hidden from the caller.
+    name: Option<String>,
+    topic_id: Uuid,
+    partitions: Result<u32, ErrorCode>,
+}
 
 pub(super) fn metadata<F: Fs>(
     request: &MetadataRequest<'_>,
@@ -37,59 +43,39 @@ pub(super) fn metadata<F: Fs>(
     name_in_log(context);
     let asked = request.topics.as_deref().unwrap_or_default();
     let asked = once(asked, |topic| {
-        (
-            topic.name.filter(|_| topic.topic_id == NO_ID),
-            topic.topic_id,
-        )
+        let name = topic.name.filter(|_| topic.topic_id == NO_ID);
+        (name, topic.topic_id)
     });
     let may_create = request.allow_auto_topic_creation;
-    let items = asked
-        .iter()
-        .map(|topic| (topic.name.map(str::to_owned), topic.topic_id));
     let is_of_all = request.topics.is_none();
-    let with_operations = [
-        request.include_cluster_authorized_operations,
-        request.include_topic_authorized_operations,
-    ];
+    let with_cluster_operations = request.include_cluster_authorized_operations;
+    let with_operations = request.include_topic_authorized_operations;
     context.each(
-        items,
-        move |(name, topic_id), context| {
-            find_requested(name.as_deref(), topic_id, may_create, context)
-                .map_err(|code| (topic_id, code))
-        },
-        move |mut results, context| {
+        asked.map(|topic| (topic.name.map(str::to_owned), topic.topic_id)),
+        move |(name, id), context| find_requested(name, id, may_create, &mut context.caller),
+        move |mut found, context| {
             if is_of_all {
-                results.extend(
-                    context
-                        .caller
-                        .topic_sizes()
-                        .map(|(name, n)| Ok((name.to_owned(), Ok(n)))),
-                );
+                found.extend(context.caller.topic_sizes().map(|(name, count)| Found {
+                    name: Some(name.to_owned()),
+                    topic_id: NO_ID,
+                    partitions: Ok(count),
+                }));
             }
-            answer_metadata(&results, with_operations, context)
+            // Refused ids come last.
+            found.sort_by_key(|topic| topic.name.is_none());
+            let topics = found
+                .iter()
+                .map(|topic| describe_topic(topic, with_operations, context));
+            answer_metadata(topics.collect(), with_cluster_operations, context)
         },
     )
 }
 
-/// An `Err` is a topic id that was refused.
 fn answer_metadata<F: Fs>(
-    results: &[Result<Found, (Uuid, ErrorCode)>],
-    [with_cluster_operations, with_operations]: [bool; 2],
+    topics: Vec<MetadataTopicResult<'_>>,
+    with_cluster_operations: bool,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let mut topics: Vec<_> = results
-        .iter()
-        .flatten()
-        .map(|topic| describe_topic(topic, with_operations, context))
-        .collect();
-    let refused_ids = results
-        .iter()
-        .filter_map(|result| result.as_ref().err().copied());
-    topics.extend(refused_ids.map(|(topic_id, code)| MetadataTopicResult {
-        error_code: code,
-        topic_id,
-        ..MetadataTopicResult::default()
-    }));
     let (cluster_id, address) = (context.caller.cluster_id(), context.client.address.clone());
     context.answer(&MetadataResponse {
         brokers: vec![MetadataBroker {
@@ -120,22 +106,45 @@ fn name_in_log<F: Fs>(context: &mut Context<'_, F>) {
 }
 
 fn describe_topic<'a, F: Fs>(
-    (name, partitions): &'a Found,
+    found: &'a Found,
     with_operations: bool,
     context: &Context<'_, F>,
 ) -> MetadataTopicResult<'a> {
+    let (caller, error_code) = (&context.caller, found.partitions.code());
+    let Some(name) = &found.name else {
+        return MetadataTopicResult {
+            error_code,
+            topic_id: found.topic_id,
+            ..MetadataTopicResult::default()
+        };
+    };
+    let leader_epoch = caller.leader_epoch();
+    let indexes = 0..found.partitions.unwrap_or(0).cast_signed();
+    let partitions = indexes.map(|partition_index| MetadataPartition {
+        partition_index,
+        leader_id: NODE_ID,
+        leader_epoch,
+        replica_nodes: vec![NODE_ID],
+        isr_nodes: vec![NODE_ID],
+        ..MetadataPartition::default()
+    });
+    let mut partitions: Vec<_> = partitions.collect();
+    // Offline partitions have no leader, so that producers send records without a key to the others.
+    for number in caller.offline_partitions(name.as_bytes()) {
+        if let Some(partition) = partitions.get_mut(number as usize) {
+            partition.error_code = ErrorCode::LEADER_NOT_AVAILABLE;
+            partition.leader_id = -1;
+            partition.offline_replicas = std::mem::take(&mut partition.isr_nodes);
+        }
+    }
     MetadataTopicResult {
-        error_code: partitions.err().unwrap_or(ErrorCode::NONE),
+        error_code,
         name: Some(name),
-        topic_id: uuid_of(&context.caller, name),
+        topic_id: uuid_of(caller, name),
         is_internal: is_internal(name),
-        partitions: describe_partitions(
-            partitions.unwrap_or(0).cast_signed(),
-            &context.caller.offline_partitions(name.as_bytes()),
-            context.caller.leader_epoch(),
-        ),
+        partitions,
         topic_authorized_operations: context.operations(
-            with_operations && *partitions != Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+            with_operations && error_code != ErrorCode::TOPIC_AUTHORIZATION_FAILED,
             Resource::Topic(name.as_bytes()),
         ),
     }
@@ -149,32 +158,27 @@ pub(super) fn delete_topics<F: Fs>(
         return Step::Retry(Event::NextTurn);
     }
     let topics = unique(&request.topics, |topic| (topic.name, topic.topic_id));
-    let items = topics
-        .iter()
-        .map(|(topic, once)| (topic.name.map(str::to_owned), topic.topic_id, once.clone()));
     context.each(
-        items,
-        |(given, topic_id, once), context| {
-            let topic = &DeleteTopicState {
-                name: given.as_deref(),
-                topic_id,
-            };
-            let name = topic
-                .name
-                .or_else(|| context.caller.topic_name_for_deletion(topic_id))
-                .map(str::to_owned);
-            let result = once.and_then(|()| delete_topic(topic, name.as_deref(), context));
+        topics.map(|(topic, once)| (topic.name.map(str::to_owned), topic.topic_id, once)),
+        |(given, id, once), context| {
+            let caller = &mut context.caller;
+            let name = given
+                .as_deref()
+                .or_else(|| caller.topic_name_for_deletion(id));
+            let name = name.map(str::to_owned);
+            let result =
+                once.and_then(|()| delete_topic(name.as_deref(), given.is_some(), id, caller));
             let shown = name.filter(|name| name != HIDDEN_TOPIC).or(given);
-            (shown, *result.as_ref().unwrap_or(&topic_id), result.err())
+            (shown, id, result)
         },
         |results, context| {
             let responses = results
                 .iter()
-                .map(|(name, topic_id, error)| DeletableTopicResult {
+                .map(|(name, id, result)| DeletableTopicResult {
                     name: name.as_deref(),
-                    topic_id: *topic_id,
-                    error_code: error.as_ref().map_or(ErrorCode::NONE, |(code, _)| *code),
-                    error_message: error.as_ref().map(|(_, message)| message.as_str()),
+                    topic_id: *result.as_ref().unwrap_or(id),
+                    error_code: result.code(),
+                    error_message: result.message(),
                 });
             context.answer(&DeleteTopicsResponse {
                 responses: responses.collect(),
@@ -184,30 +188,20 @@ pub(super) fn delete_topics<F: Fs>(
     )
 }
 
-/// Deletes a topic and returns its id. `name` is the request's, or that of the request's id.
+/// Deletes a topic and returns its id. `name` is the request's if it `is_named`, or else that of the request's id.
 fn delete_topic<F: Fs>(
-    topic: &DeleteTopicState<'_>,
     name: Option<&str>,
-    context: &mut Context<'_, F>,
-) -> Result<Uuid, Refused> {
-    if topic.name.is_some() == (topic.topic_id != NO_ID) {
-        return Err((
-            ErrorCode::INVALID_REQUEST,
-            "give either the topic's name or its id".to_owned(),
-        ));
+    is_named: bool,
+    id: Uuid,
+    caller: &mut Caller<'_, F>,
+) -> Result<Uuid, RequestError> {
+    if is_named == (id != NO_ID) {
+        return Err(invalid_request("give either the topic's name or its id"));
     }
-    let name = name.ok_or_else(|| {
-        (
-            ErrorCode::UNKNOWN_TOPIC_ID,
-            "no topic has this id".to_owned(),
-        )
-    })?;
-    let id = context
-        .caller
-        .topic_uuid(name.as_bytes())
-        .unwrap_or(topic.topic_id);
-    let deleted = context.ask(&Ask::Delete(name.as_bytes()));
-    deleted.map(|_| id).map_err(|error| refused(&error))
+    let unknown = ShareFault::UnknownTopicId;
+    let name = name.ok_or_else(|| RequestError::new(unknown, "no topic has this id"))?;
+    let id = caller.topic_uuid(name.as_bytes()).unwrap_or(id);
+    caller.execute(&Ask::Delete(name.as_bytes())).map(|_| id)
 }
 
 pub(super) fn delete_records<F: Fs>(
@@ -215,39 +209,29 @@ pub(super) fn delete_records<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     context.caller.set_isolation(Isolation::Uncommitted);
-    let wanted = request.topics.iter().flat_map(|topic| {
+    let (mut topics, mut wanted) = (Vec::new(), Vec::new());
+    for topic in &request.topics {
         let name: Rc<str> = topic.name.into();
-        topic.partitions.iter().map(move |partition| {
-            (
-                Rc::clone(&name),
-                partition.partition_index,
-                partition.offset,
-            )
-        })
-    });
-    let topics: Vec<_> = request
-        .topics
-        .iter()
-        .map(|topic| (topic.name.to_owned(), topic.partitions.len()))
-        .collect();
+        let partitions = topic.partitions.iter();
+        wanted.extend(partitions.map(|one| (Rc::clone(&name), one.partition_index, one.offset)));
+        topics.push((name, topic.partitions.len()));
+    }
     context.each_then(
-        wanted,
+        wanted.into_iter(),
         |(topic, index, offset), context| {
             // For the trim itself, which follows in this turn.
             work::charge(4 * work::CALL);
-            let offset = prepare_trim(&topic, index, offset, context);
+            let offset = prepare_trim(&topic, index, offset, &mut context.caller);
             (topic, index, offset)
         },
         trim_all,
         move |results, context| {
-            let mut results =
-                results
-                    .into_iter()
-                    .map(|(_, index, low)| DeleteRecordsPartitionResult {
-                        partition_index: index,
-                        low_watermark: low.unwrap_or(-1),
-                        error_code: low.err().unwrap_or(ErrorCode::NONE),
-                    });
+            let results = results.into_iter();
+            let mut results = results.map(|(_, index, low)| DeleteRecordsPartitionResult {
+                partition_index: index,
+                low_watermark: low.unwrap_or(-1),
+                error_code: low.code(),
+            });
             let topics = topics.iter().map(|(name, count)| DeleteRecordsTopicResult {
                 name,
                 partitions: results.by_ref().take(*count).collect(),
@@ -265,17 +249,15 @@ type Trim = (Rc<str>, i32, Result<i64, ErrorCode>);
 
 /// Executes prepared trims with one write of the checkpoint.
 fn trim_all<F: Fs>(trims: &mut [Trim], context: &mut Context<'_, F>) {
-    context.caller.checkpoint_trims(
-        trims
-            .iter()
-            .filter_map(|(topic, index, offset)| Some((target(topic, *index), offset.ok()?))),
+    let (caller, all) = (&mut context.caller, trims.iter());
+    caller.checkpoint_trims(
+        all.filter_map(|(topic, index, offset)| Some((target(topic, *index), offset.ok()?))),
     );
     for (topic, index, result) in trims {
         *result = result.and_then(|offset| {
-            match context.ask(&Ask::Trim(target(topic, *index), offset)) {
-                Ok(Answer::Trimmed { earliest, .. }) => Ok(earliest),
-                Ok(_) => Ok(offset),
-                Err(error) => Err(code_of(&error)),
+            match caller.execute(&Ask::Trim(target(topic, *index), offset))? {
+                Answer::Trimmed { earliest, .. } => Ok(earliest),
+                _ => Ok(offset),
             }
         });
     }
@@ -287,25 +269,21 @@ fn prepare_trim<F: Fs>(
     topic: &str,
     index: i32,
     offset: i64,
-    context: &mut Context<'_, F>,
+    caller: &mut Caller<'_, F>,
 ) -> Result<i64, ErrorCode> {
-    let code = |error: RequestError| code_of(&error);
     let target = target(topic, index);
     // TRIM refuses the broker's own topics.
-    if !is_internal(topic) && !context.caller.deletes_old(target).map_err(code)? {
+    if !is_internal(topic) && !caller.deletes_old(target)? {
         return Err(ErrorCode::POLICY_VIOLATION);
     }
     let offset = match offset {
-        -1 => match context.ask(&Ask::Offsets(target)).map_err(code)? {
+        -1 => match caller.execute(&Ask::Offsets(target))? {
             Answer::Offsets(offsets) => offsets.first().map_or(0, |(_, _, latest)| *latest),
             _ => 0,
         },
         offset => offset,
     };
-    context
-        .caller
-        .sync_before_trim(target, offset)
-        .map_err(code)?;
+    caller.sync_before_trim(target, offset)?;
     Ok(offset)
 }
 
@@ -314,36 +292,39 @@ pub(super) fn uuid_of<F: Fs>(caller: &Caller<'_, F>, topic: &str) -> Uuid {
     caller.topic_uuid(topic.as_bytes()).unwrap_or_default()
 }
 
-/// Fails for a topic id that is unknown, or hidden from the caller.
+/// Looks up a topic by its id, or else by its name.
 fn find_requested<F: Fs>(
-    name: Option<&str>,
+    name: Option<String>,
     topic_id: Uuid,
     may_create: bool,
-    context: &mut Context<'_, F>,
-) -> Result<Found, ErrorCode> {
+    caller: &mut Caller<'_, F>,
+) -> Found {
     // Java's admin client sends an empty name with an id.
-    let name = match topic_id {
+    let mut name = match topic_id {
         NO_ID => name,
-        id => context.caller.topic_name(id),
+        id => caller.topic_name(id).map(str::to_owned),
     };
-    let name = name.ok_or(ErrorCode::UNKNOWN_TOPIC_ID)?.to_owned();
-    if topic_id != NO_ID && name == HIDDEN_TOPIC {
-        return Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED);
+    let hidden = name.take_if(|name| topic_id != NO_ID && name == HIDDEN_TOPIC);
+    let partitions = match &name {
+        Some(name) => find_or_create(name, may_create, caller),
+        None if hidden.is_some() => Err(ErrorCode::TOPIC_AUTHORIZATION_FAILED),
+        None => Err(ErrorCode::UNKNOWN_TOPIC_ID),
+    };
+    Found {
+        name,
+        topic_id,
+        partitions,
     }
-    let partitions = find_or_create(&name, may_create, context);
-    Ok((name, partitions))
 }
 
 /// How many partitions the topic has. It is created where that is allowed; while it is being made, clients are to ask again.
 fn find_or_create<F: Fs>(
     name: &str,
     may_create: bool,
-    context: &mut Context<'_, F>,
+    caller: &mut Caller<'_, F>,
 ) -> Result<u32, ErrorCode> {
-    let (caller, topic) = (&mut context.caller, name.as_bytes());
-    caller
-        .check(Operation::Describe, Resource::Topic(topic))
-        .map_err(|error| code_of(&error))?;
+    let topic = name.as_bytes();
+    caller.check(Operation::Describe, Resource::Topic(topic))?;
     if let Some(count) = caller.partition_count(topic) {
         return Ok(count);
     }
@@ -356,52 +337,109 @@ fn find_or_create<F: Fs>(
         }
         if !may_create || !caller.defaults().creates_topics() {
             // Clients wait for a topic that is missing, and give up one that cannot be.
-            let checked = caller.check_create(topic, None, &[]);
-            let code = checked.err().map(|error| code_of(&error));
-            let code = code.filter(|code| *code == ErrorCode::INVALID_TOPIC_EXCEPTION);
-            return Err(code.unwrap_or(ErrorCode::UNKNOWN_TOPIC_OR_PARTITION));
+            return Err(match caller.check_create(topic, None, &[]).code() {
+                code @ ErrorCode::INVALID_TOPIC_EXCEPTION => code,
+                _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
+            });
         }
         if caller.is_topic_busy(topic) && caller.may(Operation::Create, Resource::Topic(topic)) {
             // A topic of this name is still being removed.
             return Err(ErrorCode::LEADER_NOT_AVAILABLE);
         }
-        let created = caller.create_aside(topic, &[configs::BATCHES]);
-        created.map_err(|error| code_of(&error))?;
+        caller.create_aside(topic, &[configs::BATCHES])?;
     }
     caller
         .partition_count(topic)
         .ok_or(ErrorCode::LEADER_NOT_AVAILABLE)
 }
 
-/// Offline partitions have no leader, so that producers send records without a key to the others.
-fn describe_partitions(count: i32, offline: &[u32], leader_epoch: i32) -> Vec<MetadataPartition> {
-    let mut partitions: Vec<_> = (0..count)
-        .map(|index| led_here(index, leader_epoch))
-        .collect();
-    for &number in offline {
-        if let Some(partition) = partitions.get_mut(number as usize) {
-            partition.error_code = ErrorCode::LEADER_NOT_AVAILABLE;
-            partition.leader_id = -1;
-            partition.offline_replicas = std::mem::take(&mut partition.isr_nodes);
+/// The most partitions in a page: Kafka's `max.request.partition.size.limit`.
+const PAGE_PARTITIONS_MAX: i32 = 2000;
+
+/// `DescribeTopicPartitions`: topics in the order of their names, in pages of partitions.
+pub(super) fn describe_in_pages<F: Fs>(
+    request: &DescribeTopicPartitionsRequest<'_>,
+    context: &mut Context<'_, F>,
+) -> Step<F> {
+    let caller = &context.caller;
+    let named: BTreeSet<&str> = request.topics.iter().map(|topic| topic.name).collect();
+    let from = request.cursor.clone().unwrap_or_default();
+    let is_stray =
+        request.cursor.is_some() && !named.is_empty() && !named.contains(from.topic_name);
+    let limit = request
+        .response_partition_limit
+        .clamp(1, PAGE_PARTITIONS_MAX);
+    let response = if is_stray || from.partition_index < 0 {
+        let topics = named.iter().map(|&name| DescribedTopic {
+            error_code: ErrorCode::INVALID_REQUEST,
+            name: Some(name),
+            ..Default::default()
+        });
+        DescribeTopicPartitionsResponse {
+            topics: topics.collect(),
+            ..Default::default()
         }
-    }
-    partitions
+    } else if named.is_empty() {
+        let all = caller.topic_names_from(from.topic_name);
+        page(all, &from, limit, caller)
+    } else {
+        let named = named.range(from.topic_name..).copied();
+        page(named, &from, limit, caller)
+    };
+    wire::encode(&response, context.call, context.out.tail_mut());
+    Step::Done
 }
 
-/// A partition as Metadata names it.
-fn led_here(partition_index: i32, leader_epoch: i32) -> MetadataPartition {
-    MetadataPartition {
-        error_code: ErrorCode::NONE,
+fn page<'a, F: Fs>(
+    names: impl Iterator<Item = &'a str>,
+    from: &Cursor<'_>,
+    mut room: i32,
+    caller: &Caller<'_, F>,
+) -> DescribeTopicPartitionsResponse<'a> {
+    let mut page = DescribeTopicPartitionsResponse::default();
+    for name in names {
+        let found = caller.find_partition_count(name.as_bytes());
+        let count = found.as_ref().map_or(0, |count| count.cast_signed());
+        let first = if name == from.topic_name {
+            from.partition_index.min(count)
+        } else {
+            0
+        };
+        let end = count.min(first + room);
+        if room > 0 {
+            page.topics.push(DescribedTopic {
+                error_code: found.code(),
+                name: Some(name),
+                topic_id: uuid_of(caller, name),
+                is_internal: is_internal(name),
+                partitions: (first..end)
+                    .map(|index| partition(index, caller.leader_epoch()))
+                    .collect(),
+                topic_authorized_operations: caller
+                    .authorized_operations(Resource::Topic(name.as_bytes())),
+            });
+        }
+        if room == 0 || end < count {
+            page.next_cursor = Some(Cursor {
+                topic_name: name,
+                partition_index: end,
+            });
+            break;
+        }
+        room -= end - first;
+    }
+    page
+}
+
+fn partition(partition_index: i32, leader_epoch: i32) -> DescribedPartition {
+    DescribedPartition {
         partition_index,
         leader_id: NODE_ID,
         leader_epoch,
         replica_nodes: vec![NODE_ID],
         isr_nodes: vec![NODE_ID],
-        offline_replicas: Vec::new(),
+        eligible_leader_replicas: Some(Vec::new()),
+        last_known_elr: Some(Vec::new()),
+        ..Default::default()
     }
-}
-
-/// A time in milliseconds as requests have it; negative ones are none.
-pub(super) fn millis(ms: i32) -> Duration {
-    Duration::from_millis(u64::try_from(ms).unwrap_or(0))
 }

@@ -1,11 +1,7 @@
 //! `DescribeProducers`, `DescribeTransactions` and `ListTransactions`.
 
 use std::collections::HashSet;
-use std::ops::ControlFlow::{Break, Continue};
 
-use super::errors::code_of;
-use super::offsets::target;
-use super::{Context, Step, once};
 use crate::api::{ProducerDescription, TxnDescription};
 use crate::fs::Fs;
 use crate::protocol::wire::messages::transactions::{
@@ -16,6 +12,9 @@ use crate::protocol::wire::messages::transactions::{
 };
 use crate::protocol::wire::{ErrorCode, encode_element};
 use crate::session::listing::Listing;
+
+use super::errors::{ErrorFields, code_of};
+use super::{Context, Step, owned_ids, target};
 
 /// The states that a filter may name.
 const STATES: [&str; 8] = [
@@ -33,27 +32,21 @@ pub(super) fn producers<F: Fs>(
     request: &DescribeProducersRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let mut seen = HashSet::new();
+    let (mut seen, caller) = (HashSet::new(), &mut context.caller);
     let topics = request.topics.iter().map(|topic| {
-        let indexes = topic
-            .partition_indexes
-            .iter()
-            .filter(|index| seen.insert((topic.name, **index)));
+        let (name, indexes) = (topic.name, topic.partition_indexes.iter());
+        let indexes = indexes.filter(|index| seen.insert((name, **index)));
         let partitions = indexes.map(|&partition_index| {
-            let found = context
-                .caller
-                .describe_producers(target(topic.name, partition_index));
+            let found = caller.describe_producers(target(name, partition_index));
             ProducersPartitionResult {
                 partition_index,
-                error_code: found.as_ref().err().map_or(ErrorCode::NONE, code_of),
+                error_code: found.code(),
                 error_message: None,
                 active_producers: found.iter().flatten().map(producer_state).collect(),
             }
         });
-        ProducersTopicResult {
-            name: topic.name,
-            partitions: partitions.collect(),
-        }
+        let partitions = partitions.collect();
+        ProducersTopicResult { name, partitions }
     });
     let topics = topics.collect();
     context.answer(&DescribeProducersResponse {
@@ -77,40 +70,30 @@ pub(super) fn describe<F: Fs>(
     request: &DescribeTransactionsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let ids = once(&request.transactional_ids, |id| *id).into_iter();
-    context.list_each(
-        DescribeTransactionsResponse::default(),
-        ids.map(|&id| id.to_owned()),
-        |id, context, out| {
-            let refused = |error_code| DescribedTransaction {
-                error_code,
-                transactional_id: &id,
-                ..DescribedTransaction::default()
-            };
-            let found = context.caller.describe_transaction(&id);
-            let state = match &found {
-                Ok(Some(txn)) => described(txn),
-                Ok(None) => refused(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND),
-                Err(error) => refused(code_of(error)),
-            };
-            encode_element::<DescribeTransactionsResponse<'_>>(&state, context.call.version, out);
-        },
-    )
+    let ids = owned_ids(&request.transactional_ids);
+    context.list_each::<DescribeTransactionsResponse<'_>, _>(ids, |id, context, row| {
+        let refused = |error_code| DescribedTransaction {
+            error_code,
+            transactional_id: &id,
+            ..DescribedTransaction::default()
+        };
+        row.write(&match &context.caller.describe_transaction(&id) {
+            Ok(Some(txn)) => described(txn),
+            Ok(None) => refused(ErrorCode::TRANSACTIONAL_ID_NOT_FOUND),
+            Err(error) => refused(code_of(error)),
+        });
+    })
 }
 
 fn described(txn: &TxnDescription) -> DescribedTransaction<'_> {
-    let topics = txn
-        .partitions
-        .chunk_by(|a, b| a.0 == b.0)
-        .filter_map(|partitions| {
-            Some(TransactionTopic {
-                topic: &partitions.first()?.0,
-                partitions: partitions
-                    .iter()
-                    .map(|(_, number)| number.cast_signed())
-                    .collect(),
-            })
-        });
+    let topics = txn.partitions.chunk_by(|a, b| a.0 == b.0);
+    let topics = topics.filter_map(|partitions| {
+        let numbers = partitions.iter().map(|(_, number)| number.cast_signed());
+        Some(TransactionTopic {
+            topic: &partitions.first()?.0,
+            partitions: numbers.collect(),
+        })
+    });
     DescribedTransaction {
         error_code: ErrorCode::NONE,
         transactional_id: &txn.id,
@@ -127,10 +110,10 @@ pub(super) fn list<F: Fs>(
     request: &ListTransactionsRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let states: HashSet<String> = request
-        .state_filters
-        .iter()
-        .map(|&state| state.to_owned())
+    let filters = request.state_filters.iter().map(|&state| state.to_owned());
+    let states: HashSet<String> = filters.clone().collect();
+    let unknown: Vec<String> = filters
+        .filter(|state| !STATES.contains(&&**state))
         .collect();
     let producers: HashSet<i64> = request.producer_id_filters.iter().copied().collect();
     let (now_ms, duration) = (context.caller.now().wall_ms, request.duration_filter);
@@ -139,16 +122,11 @@ pub(super) fn list<F: Fs>(
             && (producers.is_empty() || producers.contains(&txn.producer.id))
             && (duration < 0 || now_ms.saturating_sub(txn.started_ms) > duration)
     };
-    let unknown = request
-        .state_filters
-        .iter()
-        .filter(|state| !STATES.contains(state));
-    let unknown: Vec<String> = unknown.map(|&state| state.to_owned()).collect();
     let mut listing = Listing::default();
     context.in_slices(move |context| {
         let (caller, version) = (&context.caller, context.call.version);
         let first = String::from_utf8_lossy(&listing.next).into_owned();
-        let is_done = listing.scan(
+        let scanned = listing.scan(
             caller.transactions_from(&first),
             || caller.transaction_count(),
             context.work,
@@ -163,13 +141,12 @@ pub(super) fn list<F: Fs>(
                 }
             },
         );
-        if !is_done {
-            return Continue(listing.bytes());
-        }
-        let response = ListTransactionsResponse {
-            unknown_state_filters: unknown.iter().map(String::as_str).collect(),
-            ..ListTransactionsResponse::default()
-        };
-        Break(context.answer_list(&response, &listing))
+        scanned.map_break(|()| {
+            let response = ListTransactionsResponse {
+                unknown_state_filters: unknown.iter().map(String::as_str).collect(),
+                ..ListTransactionsResponse::default()
+            };
+            context.answer_list(&response, &listing)
+        })
     })
 }

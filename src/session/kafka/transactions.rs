@@ -2,10 +2,7 @@
 //!
 //! While the markers of an id's last transaction are being written, its requests wait. Kafka answers `CONCURRENT_TRANSACTIONS` there.
 
-use super::errors::code_of;
-use super::offsets::{METADATA_BYTES_MAX, code_of_commit, commit_refusal, target};
-use super::{Context, Step};
-use crate::api::{Asked, Code, CommittedOffset, Membership, RequestError, TxnError, TxnProducer};
+use crate::api::{Asked, Code, Membership, RequestError, TxnError, TxnProducer};
 use crate::broker::Caller;
 use crate::fs::Fs;
 use crate::protocol::wire::messages::produce_fetch::{
@@ -14,41 +11,37 @@ use crate::protocol::wire::messages::produce_fetch::{
 use crate::protocol::wire::messages::transactions::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionResult, AddPartitionsToTxnRequest,
     AddPartitionsToTxnResponse, AddPartitionsTopicResult, EndTxnRequest, EndTxnResponse,
-    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetPartitionResult,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse, TxnOffsetPartition, TxnOffsetPartitionResult,
     TxnOffsetTopicResult,
 };
 use crate::protocol::wire::{Call, ErrorCode};
 use crate::record::{ProducerEpoch, TxnOutcome};
 use crate::session::request::Event;
 
+use super::errors::{ErrorFields, code_of};
+use super::offsets::{code_of_commit, commit_refusal, to_commit};
+use super::{Context, Step, target};
+
 /// `EndTxn` and `TxnOffsetCommit` use protocol 2 from this version on.
 const V2_FROM: i16 = 5;
 const NO_PRODUCER: ProducerEpoch = ProducerEpoch { id: -1, epoch: -1 };
 
-type Status = Result<(), ErrorCode>;
-
-/// Responds once the flush has stored the change, or has failed to.
-fn after_flush<F: Fs>(
+/// Responds once the flush has stored the change. If it has failed to, that replaces a successful `result`.
+fn after_flush<F: Fs, T: 'static>(
     id: &str,
-    respond: impl FnOnce(Status, &mut Context<'_, F>) -> Step<F> + 'static,
+    result: Result<T, ErrorCode>,
+    respond: impl FnOnce(Result<T, ErrorCode>, &mut Context<'_, F>) -> Step<F> + 'static,
 ) -> Step<F> {
-    Step::after_transaction(id.into(), |is_stored, context| {
-        respond(
-            is_stored
-                .then_some(())
-                .ok_or(ErrorCode::COORDINATOR_NOT_AVAILABLE),
-            context,
-        )
+    Step::after_transaction(id.into(), |is_stored, context| match result {
+        Ok(_) if !is_stored => respond(Err(ErrorCode::COORDINATOR_NOT_AVAILABLE), context),
+        result => respond(result, context),
     })
 }
 
-fn sender(id: &str, producer_id: i64, epoch: i16, is_v2: bool) -> TxnProducer<'_> {
+fn sender(transactional_id: &str, (id, epoch): (i64, i16), is_v2: bool) -> TxnProducer<'_> {
     TxnProducer {
-        id,
-        producer: ProducerEpoch {
-            id: producer_id,
-            epoch,
-        },
+        id: transactional_id,
+        producer: ProducerEpoch { id, epoch },
         is_v2,
     }
 }
@@ -60,104 +53,73 @@ fn code(error: &RequestError, knows_fenced: bool) -> ErrorCode {
     }
 }
 
-fn error_code<T>(result: Result<T, ErrorCode>, flush: Status) -> ErrorCode {
-    result.and(flush).err().unwrap_or(ErrorCode::NONE)
-}
-
 pub(super) fn init_producer_id<F: Fs>(
     request: &InitProducerIdRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    let own = ProducerEpoch {
-        id: request.producer_id,
-        epoch: request.producer_epoch,
-    };
-    let is_valid = (own.id == -1) == (own.epoch == -1);
+    let (id, epoch) = (request.producer_id, request.producer_epoch);
+    let is_valid = (id == -1) == (epoch == -1);
+    let own = Some(ProducerEpoch { id, epoch }).filter(|own| *own != NO_PRODUCER);
     let (call, caller) = (context.call, &mut context.caller);
     let result = match request.transactional_id {
         Some(id) if caller.is_txn_completing(id) => return Step::Retry(Event::Flush),
         id if !is_valid || id == Some("") => Err(ErrorCode::INVALID_REQUEST),
         Some(id) => caller
-            .init_transactional(
-                id,
-                request.transaction_timeout_ms,
-                (own != NO_PRODUCER).then_some(own),
-            )
+            .init_transactional(id, request.transaction_timeout_ms, own)
             .map_err(|error| code(&error, call.version >= 4)),
         None => caller
             .new_producer_id()
             .map(|id| ProducerEpoch { id, epoch: 0 })
-            .map_err(|error| code_of(&error)),
+            .map_err(ErrorCode::from),
     };
-    let respond = move |flush: Status, context: &mut Context<'_, F>| {
-        let producer = flush.and(result).unwrap_or(NO_PRODUCER);
+    let respond = |result: Result<ProducerEpoch, ErrorCode>, context: &mut Context<'_, F>| {
+        let producer = result.unwrap_or(NO_PRODUCER);
         context.answer(&InitProducerIdResponse {
-            error_code: error_code(result, flush),
+            error_code: result.code(),
             producer_id: producer.id,
             producer_epoch: producer.epoch,
             ..InitProducerIdResponse::default()
         })
     };
     if let Some(id) = request.transactional_id.filter(|id| !id.is_empty()) {
-        return after_flush(id, respond);
+        return after_flush(id, result, respond);
     }
     context.profile.counted_as = Asked::KafkaOther;
-    respond(Ok(()), context)
+    respond(result, context)
 }
 
 pub(super) fn add_partitions<F: Fs>(
     request: &AddPartitionsToTxnRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    if context
-        .caller
-        .is_txn_completing(request.v3_and_below_transactional_id)
-    {
+    let (id, caller) = (request.v3_and_below_transactional_id, &mut context.caller);
+    if caller.is_txn_completing(id) {
         return Step::Retry(Event::Flush);
     }
-    let (call, caller) = (context.call, &mut context.caller);
-    let (id, topics) = (
-        request.v3_and_below_transactional_id,
-        &request.v3_and_below_topics,
-    );
-    let sender = sender(
-        id,
-        request.v3_and_below_producer_id,
-        request.v3_and_below_producer_epoch,
-        false,
-    );
-    let code = |error| code(&error, call.version >= 2);
-    let mut targets = topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|index| target(topic.name, *index))
-    });
-    let checks = targets
+    let epoch = request.v3_and_below_producer_epoch;
+    let sender = sender(id, (request.v3_and_below_producer_id, epoch), false);
+    let code = |error| code(&error, context.call.version >= 2);
+    let topics = request.v3_and_below_topics.iter();
+    let mut targets = topics
         .clone()
-        .map(|target| caller.check_txn_partition(id, target).err().map(code));
-    let refusals: Vec<_> = checks.collect();
+        .flat_map(|topic| topic.partitions.iter().map(|&at| target(topic.name, at)));
+    let check = |target| caller.check_txn_partition(id, target).err().map(code);
+    let refusals: Vec<_> = targets.clone().map(check).collect();
     let added = if refusals.iter().all(Option::is_none) {
-        targets
-            .try_for_each(|target| caller.add_txn_partition(sender, target))
-            .map_err(code)
+        targets.try_for_each(|target| caller.add_txn_partition(sender, target).map_err(code))
     } else {
         Err(ErrorCode::OPERATION_NOT_ATTEMPTED)
     };
-    let topics: Vec<_> = topics
-        .iter()
-        .map(|topic| (topic.name.to_owned(), topic.partitions.clone()))
-        .collect();
-    after_flush(id, move |flush, context| {
+    let topics = topics.map(|topic| (topic.name.to_owned(), topic.partitions.clone()));
+    let topics: Vec<_> = topics.collect();
+    after_flush(id, added, move |added, context| {
         let mut refusals = refusals.iter();
         let topics = topics.iter().map(|(name, partitions)| {
-            let results = partitions
-                .iter()
-                .zip(&mut refusals)
-                .map(|(index, refusal)| AddPartitionResult {
-                    partition_index: *index,
-                    partition_error_code: refusal.unwrap_or(error_code(added, flush)),
-                });
+            let results = partitions.iter().zip(&mut refusals);
+            let results = results.map(|(&partition_index, refusal)| AddPartitionResult {
+                partition_index,
+                partition_error_code: refusal.unwrap_or(added.code()),
+            });
             AddPartitionsTopicResult {
                 name,
                 results_by_partition: results.collect(),
@@ -174,23 +136,19 @@ pub(super) fn add_offsets<F: Fs>(
     request: &AddOffsetsToTxnRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    if context.caller.is_txn_completing(request.transactional_id) {
+    let (call, caller) = (context.call, &mut context.caller);
+    if caller.is_txn_completing(request.transactional_id) {
         return Step::Retry(Event::Flush);
     }
-    let (call, caller) = (context.call, &mut context.caller);
-    let sender = sender(
-        request.transactional_id,
-        request.producer_id,
-        request.producer_epoch,
-        false,
-    );
+    let producer = (request.producer_id, request.producer_epoch);
+    let sender = sender(request.transactional_id, producer, false);
     let added = caller
         .add_txn_group(sender, request.group_id)
         .map_err(|error| code(&error, call.version >= 2));
-    after_flush(sender.id, move |flush, context| {
+    after_flush(sender.id, added, |added, context| {
         context.answer(&AddOffsetsToTxnResponse {
             throttle_time_ms: 0,
-            error_code: error_code(added, flush),
+            error_code: added.code(),
         })
     })
 }
@@ -200,12 +158,10 @@ fn check_commit<F: Fs>(
     request: &TxnOffsetCommitRequest<'_>,
     call: Call,
     caller: &mut Caller<'_, F>,
-) -> Status {
+) -> Result<(), ErrorCode> {
     let partitions = request.topics.iter().flat_map(|topic| {
-        topic
-            .partitions
-            .iter()
-            .map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
+        let partitions = topic.partitions.iter();
+        partitions.map(|partition| (topic.name, partition.partition_index.cast_unsigned()))
     });
     let membership = Membership {
         group: request.group_id,
@@ -231,58 +187,38 @@ pub(super) fn commit_offsets<F: Fs>(
     request: &TxnOffsetCommitRequest<'_>,
     context: &mut Context<'_, F>,
 ) -> Step<F> {
-    if context.caller.is_txn_completing(request.transactional_id) {
+    let (call, caller) = (context.call, &mut context.caller);
+    if caller.is_txn_completing(request.transactional_id) {
         return Step::Retry(Event::Flush);
     }
-    let (call, caller) = (context.call, &mut context.caller);
-    let sender = sender(
-        request.transactional_id,
-        request.producer_id,
-        request.producer_epoch,
-        call.version >= V2_FROM,
-    );
+    let producer = (request.producer_id, request.producer_epoch);
+    let sender = sender(request.transactional_id, producer, call.version >= V2_FROM);
     let allowed = check_commit(sender, request, call, caller);
-    let mut topics = Vec::new();
-    for topic in &request.topics {
-        let results = topic.partitions.iter().map(|partition| {
-            allowed.map_err(|code| {
-                commit_refusal(code, topic.name, partition.partition_index, caller)
-            })?;
-            let metadata = partition.committed_metadata.unwrap_or_default();
-            if metadata.len() > METADATA_BYTES_MAX {
-                return Err(ErrorCode::OFFSET_METADATA_TOO_LARGE);
-            }
-            let offset = CommittedOffset {
-                offset: partition.committed_offset,
-                epoch: partition.committed_leader_epoch,
-                metadata: metadata.into(),
-            };
-            let staged = caller.stage_offset(
-                sender.id,
-                request.group_id,
-                target(topic.name, partition.partition_index),
-                &offset,
-            );
+    let topics = request.topics.iter().map(|topic| {
+        let mut stage = |partition: &TxnOffsetPartition<'_>| {
+            let (name, index) = (topic.name, partition.partition_index);
+            allowed.map_err(|code| commit_refusal(code, name, index, caller))?;
+            let offset = to_commit(
+                partition.committed_offset,
+                partition.committed_leader_epoch,
+                partition.committed_metadata,
+            )?;
+            let staged =
+                caller.stage_offset(sender.id, request.group_id, target(name, index), &offset);
             staged.map_err(|error| code(&error, false))
-        });
-        let indexes = topic
-            .partitions
-            .iter()
-            .map(|partition| partition.partition_index);
-        topics.push((
-            topic.name.to_owned(),
-            indexes.zip(results).collect::<Vec<_>>(),
-        ));
-    }
-    after_flush(sender.id, move |flush, context| {
+        };
+        let partitions = topic.partitions.iter();
+        let results = partitions.map(|partition| (partition.partition_index, stage(partition)));
+        (topic.name.to_owned(), results.collect::<Vec<_>>())
+    });
+    let topics: Vec<_> = topics.collect();
+    after_flush(sender.id, Ok(()), move |stored, context| {
         let topics = topics.iter().map(|(name, results)| {
-            let partitions =
-                results
-                    .iter()
-                    .map(|&(partition_index, result)| TxnOffsetPartitionResult {
-                        partition_index,
-                        error_code: error_code(result, flush),
-                    });
+            let results = results.iter();
+            let partitions = results.map(|&(partition_index, result)| TxnOffsetPartitionResult {
+                partition_index,
+                error_code: result.and(stored).code(),
+            });
             TxnOffsetTopicResult {
                 name,
                 partitions: partitions.collect(),
@@ -296,16 +232,12 @@ pub(super) fn commit_offsets<F: Fs>(
 }
 
 pub(super) fn end<F: Fs>(request: &EndTxnRequest<'_>, context: &mut Context<'_, F>) -> Step<F> {
-    if context.caller.is_txn_completing(request.transactional_id) {
+    let (call, caller) = (context.call, &mut context.caller);
+    if caller.is_txn_completing(request.transactional_id) {
         return Step::Retry(Event::Flush);
     }
-    let (call, caller) = (context.call, &mut context.caller);
-    let sender = sender(
-        request.transactional_id,
-        request.producer_id,
-        request.producer_epoch,
-        call.version >= V2_FROM,
-    );
+    let producer = (request.producer_id, request.producer_epoch);
+    let sender = sender(request.transactional_id, producer, call.version >= V2_FROM);
     let outcome = if request.committed {
         TxnOutcome::Commit
     } else {
@@ -316,11 +248,11 @@ pub(super) fn end<F: Fs>(request: &EndTxnRequest<'_>, context: &mut Context<'_, 
         Err(error) if error.code == Code::Txn(TxnError::StaleConnection) => return Step::Close,
         result => result.map_err(|error| code(&error, call.version >= 2)),
     };
-    after_flush(sender.id, move |flush, context| {
-        let next = flush.and(result).unwrap_or(NO_PRODUCER);
+    after_flush(sender.id, result, |result, context| {
+        let next = result.unwrap_or(NO_PRODUCER);
         context.answer(&EndTxnResponse {
             throttle_time_ms: 0,
-            error_code: error_code(result, flush),
+            error_code: result.code(),
             producer_id: next.id,
             producer_epoch: next.epoch,
         })

@@ -12,7 +12,7 @@ use crate::protocol::wire::messages::security::{
 };
 use crate::protocol::wire::{self, ErrorCode};
 
-use super::errors::{code_and_message, invalid_request};
+use super::errors::{ErrorFields, invalid_request};
 use super::{Context, Step};
 
 const NAMED_TWICE: &str = "the request names this user twice";
@@ -22,18 +22,14 @@ pub(super) fn describe<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let policy = context.caller.policy();
-    let (error_code, error_message) = code_and_message(&policy);
+    let (error_code, error_message) = (policy.code(), policy.message());
     let mut names: BTreeMap<&str, u32> = BTreeMap::new();
     for user in request.users.iter().flatten() {
         *names.entry(user.name).or_default() += 1;
     }
     if names.is_empty() {
-        names.extend(
-            policy
-                .iter()
-                .flat_map(|policy| policy.users().keys())
-                .map(|name| (&**name, 1)),
-        );
+        let all = policy.iter().flat_map(|policy| policy.users().keys());
+        names.extend(all.map(|name| (&**name, 1)));
     }
     let results = names.into_iter().map(|(user, count)| {
         let refused = |error_code, error_message| DescribedUser {
@@ -74,17 +70,16 @@ pub(super) fn alter<F: Fs>(
     context: &mut Context<'_, F>,
 ) -> Step<F> {
     let mut users: BTreeMap<&str, Vec<Alteration<'_>>> = BTreeMap::new();
-    for deletion in &request.deletions {
-        users
-            .entry(deletion.name)
-            .or_default()
-            .push((deletion.mechanism, None));
-    }
-    for upsertion in &request.upsertions {
-        users
-            .entry(upsertion.name)
-            .or_default()
-            .push((upsertion.mechanism, Some(upsertion)));
+    let deletions = request
+        .deletions
+        .iter()
+        .map(|one| (one.name, (one.mechanism, None)));
+    let upsertions = request
+        .upsertions
+        .iter()
+        .map(|one| (one.name, (one.mechanism, Some(one))));
+    for (user, alteration) in deletions.chain(upsertions) {
+        users.entry(user).or_default().push(alteration);
     }
     let policy = context.caller.policy_to_alter();
     let mut entries: Vec<_> = users
@@ -92,18 +87,13 @@ pub(super) fn alter<F: Fs>(
         .map(|(user, alterations)| changes(user, alterations, policy.clone()?))
         .collect();
     context.caller.change_policy_by_entry(&mut entries);
-    let results = users.keys().zip(&entries).map(|(user, entry)| {
-        let (code, error_message) = code_and_message(entry);
-        let error_code = if code == ErrorCode::INVALID_REQUEST {
-            ErrorCode::UNACCEPTABLE_CREDENTIAL
-        } else {
-            code
-        };
-        AlteredUser {
-            user,
-            error_code,
-            error_message,
-        }
+    let results = users.keys().zip(&entries).map(|(user, entry)| AlteredUser {
+        user,
+        error_code: match entry.code() {
+            ErrorCode::INVALID_REQUEST => ErrorCode::UNACCEPTABLE_CREDENTIAL,
+            code => code,
+        },
+        error_message: entry.message(),
     });
     context.answer(&AlterUserScramCredentialsResponse {
         throttle_time_ms: 0,
@@ -143,12 +133,8 @@ fn changes(
     if new.salted_password.is_empty() {
         return Err(invalid_request("the salted password is empty"));
     }
-    let credential = Credential::from_salted(
-        mechanism,
-        new.iterations.try_into().unwrap_or(0),
-        new.salt,
-        new.salted_password,
-    );
+    let iterations = new.iterations.try_into().unwrap_or(0);
+    let credential = Credential::from_salted(mechanism, iterations, new.salt, new.salted_password);
     let set = Change::SetCredential(user.to_owned(), credential);
     set.validate()?;
     let add = (!policy.users().contains_key(user)).then(|| Change::AddUser {

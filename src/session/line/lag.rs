@@ -1,7 +1,5 @@
 //! GROUPS, LAG and DIAGNOSE.
 
-use std::ops::ControlFlow::{Break, Continue};
-
 use crate::api::{GroupSummary, RequestError};
 use crate::broker::{Caller, Diagnosis, TopicLags};
 use crate::fs::Fs;
@@ -72,17 +70,16 @@ fn list<F: Fs>(
     context.in_slices(move |context| {
         let caller = &context.caller;
         let (first, mut lags) = (listing.next.clone(), TopicLags::default());
-        let is_done = listing.scan(
+        let scanned = listing.scan(
             caller.groups_from(&first),
             || caller.group_count(),
             context.work,
             |id, group, out| write(caller, (id, group), &mut lags, out),
         );
-        if !is_done {
-            return Continue(listing.bytes());
-        }
-        context.write_line(&format!("OK {}", listing.count));
-        context.out.tail_mut().extend_from_slice(&listing.encoded);
-        Break(Step::Done)
+        scanned.map_break(|()| {
+            context.write_line(&format!("OK {}", listing.count));
+            context.out.tail_mut().extend_from_slice(&listing.encoded);
+            Step::Done
+        })
     })
 }
