@@ -209,6 +209,57 @@ impl Object<'_> {
     }
 }
 
+/// What only the broker's responses need.
+#[cfg(feature = "broker")]
+impl<'o> Object<'o> {
+    /// Continues an object that has members, and is not closed yet.
+    pub(crate) fn resume(out: &'o mut Vec<u8>) -> Self {
+        let is_begun = true;
+        Self { out, is_begun }
+    }
+
+    /// A nested object.
+    pub(crate) fn object(&mut self, name: &str, write: impl FnOnce(&mut Object<'_>)) -> &mut Self {
+        self.value(name, |out| object(out, write))
+    }
+
+    /// A list with an object for each item.
+    pub(crate) fn objects<T>(
+        &mut self,
+        name: &str,
+        items: impl IntoIterator<Item = T>,
+        mut write: impl FnMut(T, &mut Object<'_>),
+    ) -> &mut Self {
+        let row = |item, out: &mut Vec<u8>| object(out, |row| write(item, row));
+        self.value(name, |out| list(items, out, row))
+    }
+
+    /// A list of texts.
+    pub(crate) fn texts(
+        &mut self,
+        name: &str,
+        texts: impl IntoIterator<Item: AsRef<str>>,
+    ) -> &mut Self {
+        self.value(name, |out| {
+            list(texts, out, |text, out| string(text.as_ref(), out));
+        })
+    }
+
+    /// A list of numbers.
+    pub(crate) fn numbers(
+        &mut self,
+        name: &str,
+        numbers: impl IntoIterator<Item: itoa::Integer>,
+    ) -> &mut Self {
+        self.value(name, |out| list(numbers, out, integer))
+    }
+
+    /// A null.
+    pub(crate) fn null(&mut self, name: &str) -> &mut Self {
+        self.some_text(name, None)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #[test]

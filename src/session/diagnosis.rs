@@ -2,24 +2,19 @@
 
 use crate::api::quoted;
 use crate::broker::Diagnosis;
-use crate::json::{self, Object};
+use crate::json::Object;
 
 pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>) {
     let (cause, summary) = diagnosis.cause.words();
     let (place, rates) = (diagnosis.place.as_ref(), diagnosis.rates);
-    let command = diagnosis
-        .command
-        .as_ref()
-        .map(|words| format!("mini-broker {words}"));
+    let command = diagnosis.command.as_ref();
+    let command = command.map(|words| format!("mini-broker {words}"));
+    let time_to_go = diagnosis.time_to_go.map(|time| time.as_millis());
     object
         .text("cause", cause)
         .flag("problem", diagnosis.is_problem)
         .text("summary", &format!("{} {summary}.", quoted(group)))
-        .value("evidence", |out| {
-            json::list(&diagnosis.evidence, out, |line, out| {
-                json::string(line, out);
-            });
-        })
+        .texts("evidence", &diagnosis.evidence)
         .some_text("advice", diagnosis.advice.as_deref())
         .some_text("command", command.as_deref())
         .some_text("topic", place.map(|place| &*place.0))
@@ -29,8 +24,5 @@ pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>
         .some_text("transaction", diagnosis.transaction.as_deref())
         .some_number("produced_per_minute", rates.map(|rates| rates.0))
         .some_number("consumed_per_minute", rates.map(|rates| rates.1))
-        .some_number(
-            "time_to_go_ms",
-            diagnosis.time_to_go.map(|time| time.as_millis()),
-        );
+        .some_number("time_to_go_ms", time_to_go);
 }

@@ -88,7 +88,7 @@ impl<F: Fs> Session<F> {
     }
 
     /// Writes its row of `/api/clients`.
-    fn describe(&self, out: &mut Vec<u8>) {
+    fn describe(&self, row: &mut json::Object<'_>) {
         let (protocol, names) = match &self.speaks {
             Speaks::Unknown(_) => (None, None),
             Speaks::Lines(_) => (Some("line"), None),
@@ -96,16 +96,14 @@ impl<F: Fs> Session<F> {
             Speaks::Http(_) => (Some("http"), None),
         };
         let [client, software] = names.unwrap_or_default();
-        json::object(out, |row| {
-            row.text("address", self.identity.peer())
-                .text("user", self.identity.principal.name())
-                .some_text("protocol", protocol)
-                .flag("tls", self.tls.is_some())
-                .some_text("client", Some(client).filter(|id| !id.is_empty()))
-                .some_text("software", Some(software).filter(|name| !name.is_empty()))
-                .number("sent_bytes", self.outbox.sent_total())
-                .number("queued_bytes", self.outbox.len());
-        });
+        row.text("address", self.identity.peer())
+            .text("user", self.identity.principal.name())
+            .some_text("protocol", protocol)
+            .flag("tls", self.tls.is_some())
+            .some_text("client", Some(client).filter(|id| !id.is_empty()))
+            .some_text("software", Some(software).filter(|name| !name.is_empty()))
+            .number("sent_bytes", self.outbox.sent_total())
+            .number("queued_bytes", self.outbox.len());
     }
 
     /// Whether records of an `ack=auto` consumer are in flight.
@@ -160,9 +158,8 @@ impl Shared {
         self.clients = std::mem::take(&mut self.wants_clients).then(|| {
             let mut out = Vec::new();
             json::object(&mut out, |list| {
-                list.number("count", count).value("clients", |out| {
-                    json::list(sessions.take(LISTED_MAX), out, Session::describe);
-                });
+                list.number("count", count);
+                list.objects("clients", sessions.take(LISTED_MAX), Session::describe);
             });
             out.push(b'\n');
             out

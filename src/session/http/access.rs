@@ -3,11 +3,16 @@
 //! A web page of somebody else can have its own name lead to this machine, and its scripts would then read what the broker answers. The browser still
 //! names that page as the Host. So a request is served only where its Host is a number or a name that is known to be this broker's.
 
-#![forbid(unsafe_code)]
-
 use std::net::{Ipv4Addr, Ipv6Addr};
+use std::task::{Poll, ready};
 
-use crate::api::quoted;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+
+use crate::api::{RequestError, quoted};
+use crate::auth::Principal;
+use crate::broker::Caller;
+use crate::fs::Fs;
 use crate::protocol::http::{BodyLength, Refusal, RequestHead, Status};
 use crate::session::tls_info::TlsInfo;
 use crate::tls::covers;
@@ -70,11 +75,11 @@ impl Access {
     /// Whether a request to this host is served.
     pub(super) fn check(&self, host: &str, tls: Option<&TlsInfo>) -> Result<(), Refusal> {
         let name = plain(without_port(host));
+        let bracketed = name
+            .strip_prefix('[')
+            .and_then(|rest| rest.strip_suffix(']'));
         let is_number = name.parse::<Ipv4Addr>().is_ok()
-            || name
-                .strip_prefix('[')
-                .and_then(|inside| inside.strip_suffix(']'))
-                .is_some_and(|inside| inside.parse::<Ipv6Addr>().is_ok());
+            || bracketed.is_some_and(|inside| inside.parse::<Ipv6Addr>().is_ok());
         let lower = name.to_ascii_lowercase();
         let is_loopback = lower == "localhost" || lower.ends_with(".localhost");
         let is_certified = tls.is_some_and(|tls| covers(&tls.names, &lower));
@@ -131,6 +136,49 @@ fn without_port(host: &str) -> &str {
         Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => name,
         _ => host,
     }
+}
+
+/// Sets the principal for one request by its Basic credentials (RFC 7617). `Pending` asks for the same request again after a pause.
+pub(super) fn authenticate<F: Fs>(
+    head: &mut RequestHead<'_>,
+    path: &[&[u8]],
+    access: &Access,
+    caller: &mut Caller<'_, F>,
+) -> Poll<Result<(), RequestError>> {
+    let identity = caller.identity_mut();
+    identity.principal = identity.initial.clone();
+    let lacks_tls = caller.lacks_tls();
+    if !caller.is_protected() && !lacks_tls {
+        return Poll::Ready(Ok(()));
+    }
+    match path {
+        [b"health"] => return Poll::Ready(Ok(())),
+        _ if lacks_tls => return Poll::Ready(caller.check_tls()),
+        [b"metrics"] if access.has_public_metrics => {
+            caller.identity_mut().principal = Principal::Monitor;
+            // On a kept connection, the time limit for a login could cut a later scrape short.
+            head.request.call.closes = true;
+            return Poll::Ready(Ok(()));
+        }
+        _ => {}
+    }
+    if let Some(field) = head.fields.authorization {
+        let Some((user, password)) = credentials(field) else {
+            let reason = "the Authorization field must be Basic, with user:password in base64";
+            return caller.refuse_malformed_login(reason).map(Err);
+        };
+        caller.identity_mut().principal = ready!(caller.check_password(&user, &password))?;
+    }
+    Poll::Ready(caller.check_admitted())
+}
+
+fn credentials(field: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+    let (_, encoded) = field
+        .split_at_checked(6)
+        .filter(|(scheme, _)| scheme.eq_ignore_ascii_case(b"basic "))?;
+    let decoded = STANDARD.decode(encoded.trim_ascii()).ok()?;
+    let mut parts = decoded.splitn(2, |&byte| byte == b':').map(<[u8]>::to_vec);
+    parts.next().zip(parts.next())
 }
 
 #[cfg(test)]

@@ -1,24 +1,134 @@
-//! Read-only views for operators: connected clients, users and ACLs, and the settings of a queue.
+//! The broker as a whole: its health and figures, connected clients, users and ACLs, and open transactions.
 
 use std::ops::ControlFlow::{Break, Continue};
 
+use crate::api::{Asked, Histogram, Request, ResourceType, Response, Times};
 use crate::auth::{Acl, Named, Operation, Resource};
 use crate::broker::Caller;
-use crate::broker::configs::Source;
 use crate::fs::Fs;
-use crate::json;
+use crate::json::Object;
+use crate::protocol::http::{Query, Status};
 use crate::session::request::Event;
 
-use super::fault::{Fault, object};
-use super::{Context, Step};
+use super::fault::{Fault, mark_filtered, object};
+use super::topics::write_config;
+use super::{Context, JSON, Step, parameters};
+
+/// Transactions in a response, and partitions listed for each.
+const TRANSACTIONS_MAX: usize = 1000;
+const PARTITIONS_MAX: usize = 100;
+
+/// `/health`: whether appends are accepted.
+pub(super) fn health<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
+    let ready = context.caller.check_appends();
+    let body = object(|health| {
+        health.flag("live", true).flag("ready", ready.is_ok());
+        if let Err(error) = &ready {
+            health.text("reason", &error.to_string());
+        }
+    });
+    context.send(
+        ready.map_or(Status::UNAVAILABLE, |()| Status::OK),
+        JSON,
+        &body,
+    )
+}
+
+/// `/api/broker`.
+pub(super) fn broker<F: Fs>(
+    query: Query<'_>,
+    context: &mut Context<'_, F>,
+) -> Result<Vec<u8>, Fault> {
+    let [] = parameters::named(query, [])?;
+    let (caller, client, now) = (&mut context.caller, &context.client, context.now);
+    let advertised = context
+        .shared
+        .kafka
+        .address_for(client.local.as_deref(), client.tls.as_deref());
+    let may_see_stats = caller.may(Operation::Describe, Resource::Cluster);
+    let stats = may_see_stats.then(|| caller.execute(&Request::Stats));
+    let stats = stats.transpose()?;
+    let (settings, started) = (caller.settings(), caller.started());
+    Ok(object(|broker| {
+        broker
+            .text("version", env!("CARGO_PKG_VERSION"))
+            .text("cluster_id", &caller.cluster_id())
+            .text("data_dir", &settings.data_dir.display().to_string())
+            .text("fsync", &settings.fsync.to_string())
+            .number("started", started.wall_ms)
+            .number("now", now.wall_ms)
+            .number(
+                "uptime_ms",
+                now.mono.saturating_sub(started.mono).as_millis(),
+            )
+            .text("advertised", &advertised.to_string())
+            .flag("filtered", caller.is_filtered())
+            .flag("writes", context.shared.http.has_writes);
+        let Some(Response::Stats(stats)) = stats else {
+            return;
+        };
+        broker.object("stats", |all| {
+            for (name, value) in stats {
+                all.number(name, value);
+            }
+        });
+        broker.object("times", |all| write_times(caller.times(), all));
+        if caller.may(Operation::DescribeConfigs, Resource::Cluster) {
+            broker.objects("configs", &caller.defaults().describe_all(), write_config);
+        }
+    }))
+}
+
+/// How often each kind of thing was done since the start, and how long all of them took together.
+fn write_times(times: Times<'_>, all: &mut Object<'_>) {
+    let mut write = |name: &str, times: &Histogram| {
+        all.object(name, |one| {
+            one.number("count", times.count());
+            one.number("total_us", times.sum().as_micros());
+        });
+    };
+    write("fsync", times.fsyncs);
+    write("turn", times.turns);
+    for (asked, times) in Asked::ALL.into_iter().zip(times.requests) {
+        let (protocol, request) = asked.names();
+        write(&format!("{protocol}_{request}"), times);
+    }
+}
+
+/// `/api/transactions`: the open transactions, oldest first.
+pub(super) fn transactions<F: Fs>(
+    query: Query<'_>,
+    caller: &Caller<'_, F>,
+) -> Result<Vec<u8>, Fault> {
+    let [] = parameters::named(query, [])?;
+    let mut open: Vec<_> = caller.open_transactions().collect();
+    open.sort_by_key(|txn| txn.started_ms);
+    Ok(object(|list| {
+        list.number("count", open.len());
+        list.objects(
+            "transactions",
+            open.iter().take(TRANSACTIONS_MAX),
+            |txn, row| {
+                let partitions = txn.partitions.iter().take(PARTITIONS_MAX);
+                let partitions = partitions.map(|(topic, number)| format!("{topic}/{number}"));
+                row.text("id", &txn.id)
+                    .text("state", txn.state)
+                    .number("age_ms", txn.age_ms(caller.now().wall_ms))
+                    .number("timeout_ms", txn.timeout_ms)
+                    .number("partition_count", txn.partitions.len())
+                    .texts("partitions", partitions);
+            },
+        );
+        let kinds = [ResourceType::TransactionalId, ResourceType::Topic];
+        mark_filtered(&kinds, caller, list);
+    }))
+}
 
 /// `/api/clients`. A session cannot see the others, so the event loop lists them before the flush.
 pub(super) fn clients<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
     context.in_steps(|context| {
-        context
-            .caller
-            .check(Operation::Describe, Resource::Cluster)?;
-        let shared = &mut *context.shared;
+        let (caller, shared) = (&context.caller, &mut *context.shared);
+        caller.check(Operation::Describe, Resource::Cluster)?;
         shared.wants_clients |= shared.clients.is_none();
         Ok(shared.clients.clone().map_or(Continue(Event::Flush), Break))
     })
@@ -28,49 +138,21 @@ pub(super) fn clients<F: Fs>(context: &mut Context<'_, F>) -> Step<F> {
 pub(super) fn security<F: Fs>(caller: &Caller<'_, F>) -> Result<Vec<u8>, Fault> {
     let policy = caller.policy()?;
     Ok(object(|security| {
-        security.value("users", |out| {
-            json::list(policy.users(), out, |(name, user), out| {
-                json::object(out, |row| {
-                    row.text("user", name).flag("admin", user.is_admin);
-                });
-            });
+        security.objects("users", policy.users(), |(name, user), row| {
+            row.text("user", name).flag("admin", user.is_admin);
         });
-        security.value("acls", |out| json::list(policy.acls(), out, write_acl));
+        security.objects("acls", policy.acls(), write_acl);
     }))
 }
 
-fn write_acl(acl: &Acl, out: &mut Vec<u8>) {
+fn write_acl(acl: &Acl, row: &mut Object<'_>) {
     let principal = acl.principal();
-    json::object(out, |row| {
-        row.text("permission", acl.permission.name())
-            .text(
-                "user",
-                principal.strip_prefix("User:").unwrap_or(&principal),
-            )
-            .text("operation", acl.operation.name())
-            .text("type", acl.kind.name())
-            .text("name", &acl.name)
-            .text("host", &acl.host)
-            .text("pattern", acl.pattern());
-    });
-}
-
-/// `/api/groups/G/configs`.
-pub(super) fn queue_configs<F: Fs>(
-    queue: &[u8],
-    caller: &mut Caller<'_, F>,
-) -> Result<Vec<u8>, Fault> {
-    let settings = caller.configure_queue(&String::from_utf8_lossy(queue), &[])?;
-    let configs = settings.iter().filter_map(|setting| setting.values.first());
-    Ok(object(|queue| {
-        queue.value("configs", |out| {
-            json::list(configs, out, |(name, value, source), out| {
-                let is_own = *source == Source::Group;
-                json::object(out, |row| {
-                    row.text("name", name).text("value", value);
-                    row.text("source", if is_own { "queue" } else { "default" });
-                });
-            });
-        });
-    }))
+    let user = principal.strip_prefix("User:").unwrap_or(&principal);
+    row.text("permission", acl.permission.name())
+        .text("user", user)
+        .text("operation", acl.operation.name())
+        .text("type", acl.kind.name())
+        .text("name", &acl.name)
+        .text("host", &acl.host)
+        .text("pattern", acl.pattern());
 }

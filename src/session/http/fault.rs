@@ -1,7 +1,5 @@
 //! Why a path has no answer, as an object.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{ApiError, Code, ErrorCode, RequestError, ResourceType};
 use crate::broker::Caller;
 use crate::fs::Fs;
@@ -34,10 +32,8 @@ impl Fault {
     /// `{"error":{"code":…,"message":…}}`
     pub(super) fn to_body(&self) -> (&'static str, Vec<u8>) {
         let body = object(|answer| {
-            answer.value("error", |out| {
-                json::object(out, |error| {
-                    error.text("code", self.code).text("message", &self.message);
-                });
+            answer.object("error", |error| {
+                error.text("code", self.code).text("message", &self.message);
             });
         });
         ("application/json", body)
@@ -98,16 +94,15 @@ fn status_of(code: ErrorCode) -> Status {
     }
 }
 
-/// Ends a listing's object, with `"filtered":true` if the caller's permissions may hide any of these kinds from it.
-pub(super) fn end_listing<F: Fs>(
+/// Adds `"filtered":true` to a listing if the caller's permissions may hide any of these kinds from it.
+pub(super) fn mark_filtered<F: Fs>(
     kinds: &[ResourceType],
     caller: &Caller<'_, F>,
-    out: &mut Vec<u8>,
+    listing: &mut json::Object<'_>,
 ) {
     if !kinds.iter().all(|&kind| caller.sees_all(kind)) {
-        out.extend_from_slice(b",\"filtered\":true");
+        listing.flag("filtered", true);
     }
-    out.extend_from_slice(b"}\n");
 }
 
 /// An object with the members that `write` gives it, and an LF behind it for who reads it in a terminal.

@@ -1,8 +1,9 @@
 //! The parameters of a query, each with its check.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
+use std::fmt::Display;
+use std::ops::RangeInclusive;
+use std::str::FromStr;
 
 use crate::api::{OffsetSpec, quoted};
 use crate::protocol::http::Query;
@@ -23,7 +24,8 @@ pub(super) fn named<'a, const N: usize>(
     names: [&str; N],
 ) -> Result<[Value<'a>; N], Fault> {
     let mut values = [const { None }; N];
-    for (name, value) in query.parameters().filter(|(name, _)| **name != *ISOLATION) {
+    let given = query.parameters();
+    for (name, value) in given.filter(|(name, _)| **name != *ISOLATION.as_bytes()) {
         let place = names.iter().position(|known| known.as_bytes() == &*name);
         let Some(place) = place.and_then(|place| values.get_mut(place)) else {
             let known = match names.as_slice() {
@@ -46,44 +48,53 @@ pub(super) fn named<'a, const N: usize>(
     Ok(values)
 }
 
-/// A number from `min` to `max`; `default` where it is left out.
-pub(super) fn number(
+/// A number in the range, if it is given.
+pub(super) fn number<T: FromStr + PartialOrd + Display>(
     name: &str,
-    value: &Value<'_>,
-    (min, max): (u64, u64),
-    default: u64,
-) -> Result<u64, Fault> {
+    value: Value<'_>,
+    range: RangeInclusive<T>,
+) -> Result<Option<T>, Fault> {
     let Some(value) = value else {
-        return Ok(default);
+        return Ok(None);
     };
-    let text = std::str::from_utf8(value).unwrap_or_default();
-    let is_plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    let number = text.parse().ok().filter(|_| is_plain);
-    number
-        .filter(|number| (min..=max).contains(number))
-        .ok_or_else(|| {
-            let value = quoted(value);
-            Fault::bad(format!(
-                "{name} '{value}' is not a number from {min} to {max}"
-            ))
-        })
+    let (min, max) = (range.start(), range.end());
+    let number = digits(&value).filter(|number| range.contains(number));
+    number.map(Some).ok_or_else(|| {
+        let value = quoted(&value);
+        Fault::bad(format!(
+            "{name} '{value}' is not a number from {min} to {max}"
+        ))
+    })
+}
+
+/// A number without a sign.
+pub(super) fn digits<T: FromStr>(text: &[u8]) -> Option<T> {
+    let number = std::str::from_utf8(text).ok()?.parse().ok();
+    number.filter(|_| text.iter().all(u8::is_ascii_digit))
+}
+
+/// The first value of a parameter.
+pub(super) fn find<'a>(query: Query<'a>, wanted: &str) -> Value<'a> {
+    let found = query
+        .parameters()
+        .find(|(name, _)| **name == *wanted.as_bytes());
+    found.map(|(_, value)| value)
 }
 
 /// A point in a partition, in every form of the line protocol. None of them has a space: that was a plus, as in `+01:00`.
 pub(super) fn offset(value: &[u8]) -> Result<OffsetSpec, Fault> {
-    let value: Vec<u8> = value
-        .iter()
-        .map(|&byte| if byte == b' ' { b'+' } else { byte })
-        .collect();
-    Ok(offsets::offset(&value)?)
+    let plus = |&byte: &u8| if byte == b' ' { b'+' } else { byte };
+    Ok(offsets::offset(
+        &value.iter().map(plus).collect::<Vec<_>>(),
+    )?)
 }
 
 /// The parameter that every path of the API takes.
-const ISOLATION: &[u8] = b"isolation";
+const ISOLATION: &str = "isolation";
 
 pub(super) fn isolation(query: Query<'_>) -> Result<Isolation, Fault> {
-    let found = query.parameters().find(|(name, _)| **name == *ISOLATION);
-    found.map_or(Ok(Isolation::Committed), |(_, value)| {
+    let found = find(query, ISOLATION);
+    found.map_or(Ok(Isolation::Committed), |value| {
         Ok(line::isolation(&value)?)
     })
 }

@@ -2,27 +2,30 @@
 //!
 //! One request covers a bounded stretch, shared out among the partitions, and says where the next one begins.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
+use std::collections::HashSet;
 use std::time::Duration;
 
 use memchr::memmem::Finder;
 
 use crate::api::{
-    ApiError, ErrorCode, OffsetSpec, Request as Ask, Response, Stretch, Target, counted, quoted,
+    ApiError, ErrorCode, OffsetSpec, Request as Ask, RequestError, Response, Stretch, Target,
+    counted, quoted,
 };
-use crate::broker::contents;
+use crate::auth::{Operation, Resource};
+use crate::broker::{Caller, contents};
 use crate::fs::Fs;
 use crate::json;
 use crate::protocol::http::Query;
-use crate::record::StoredRecord;
+use crate::record::{Isolation, Records, StoredRecord};
+use crate::session::request::{Event, Pending};
+use crate::session::target;
 
-use super::Context;
 use super::fault::Fault;
-use super::parameters::{self, Value};
-use super::record::write_records;
-use super::topic::write_offline;
+use super::parameters::Value;
+use super::pieces::{begin_list, end_list};
+use super::topics::write_offline;
+use super::{Client, Context, Started, Step, parameters};
 
 /// Records of one answer.
 const RECORDS_MAX: u64 = 1000;
@@ -53,8 +56,8 @@ struct Place {
 
 /// What was asked for. It is asked again where it waits.
 #[derive(Debug, Clone)]
-pub(super) struct Asked {
-    pub(super) topic: Vec<u8>,
+struct Asked {
+    topic: Vec<u8>,
     places: Vec<Place>,
     /// These are not read, but stay in the cursor.
     offline: Vec<Place>,
@@ -63,15 +66,6 @@ pub(super) struct Asked {
     search: Option<Finder<'static>>,
     /// Until when it waits, by the monotonic clock.
     until: Duration,
-}
-
-/// What is left for an answer to look at.
-struct Left {
-    /// Records to be given.
-    records: u64,
-    /// Records to be looked at.
-    seen: u64,
-    bytes: u64,
 }
 
 /// What an answer covers.
@@ -84,12 +78,50 @@ struct Covered {
     is_end: bool,
 }
 
+/// `/api/topics/T/records`.
+pub(super) fn start<F: Fs>(
+    topic: &[u8],
+    query: Query<'_>,
+    context: &mut Context<'_, F>,
+) -> Started<F> {
+    let caller = &mut context.caller;
+    caller.check(Operation::Read, Resource::Topic(topic))?;
+    let mut asked = Asked::parse(topic, query, caller)?;
+    if let Some(body) = asked.answer(caller)? {
+        return Ok(context.respond(Ok(body)));
+    }
+    let partitions = asked.places.iter().map(|place| place.partition);
+    caller.await_records(topic, partitions, asked.until)?;
+    Ok(Step::Continue(Box::new(asked), Event::Wakeup))
+}
+
+/// A request that waits for records.
+impl<F: Fs> Pending<F, Client> for Asked {
+    fn poll(mut self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
+        let unanswered = self.clone();
+        match self.answer(&mut context.caller).transpose() {
+            None => Step::Continue(self, Event::Wakeup),
+            Some(Ok(body)) if !context.caller.has_memory_for(body.len() as u64) => {
+                Step::Continue(unanswered, Event::Wakeup)
+            }
+            Some(body) => {
+                context.caller.stop();
+                context.respond(body)
+            }
+        }
+    }
+
+    fn reauthorize(&self, caller: &mut Caller<'_, F>) -> Result<(), RequestError> {
+        caller.check(Operation::Read, Resource::Topic(&self.topic))
+    }
+}
+
 impl Asked {
     /// Takes a request apart, and finds where it begins in each partition.
-    pub(super) fn parse<F: Fs>(
+    fn parse<F: Fs>(
         topic: &[u8],
         query: Query<'_>,
-        context: &mut Context<'_, F>,
+        caller: &mut Caller<'_, F>,
     ) -> Result<Self, Fault> {
         let names = [
             "from",
@@ -105,36 +137,27 @@ impl Asked {
             topic,
             partition: None,
         };
-        let Response::Offsets(partitions) = context.ask(&Ask::Offsets(whole))? else {
+        let Response::Offsets(partitions) = caller.execute(&Ask::Offsets(whole))? else {
             return Err(Fault::no_path("the topic has no partitions"));
         };
         let count = u32::try_from(partitions.len()).unwrap_or(u32::MAX);
-        let only = match &partition {
-            None => None,
-            Some(_) => Some(parameters::number(
-                "partition",
-                &partition,
-                (0, u64::from(u32::MAX)),
-                0,
-            )?),
-        };
-        let only = only.map(|number| u32::try_from(number).unwrap_or(u32::MAX));
-        let max = parameters::number("max", &max, (1, RECORDS_MAX), RECORDS_DEFAULT)?;
-        let wait = parameters::number("wait", &wait, (0, WAIT_MS_MAX), 0)?;
+        let only = parameters::number("partition", partition, 0..=u32::MAX)?;
+        let max = parameters::number("max", max, 1..=RECORDS_MAX)?.unwrap_or(RECORDS_DEFAULT);
+        let wait = parameters::number("wait", wait, 0..=WAIT_MS_MAX)?.map(Duration::from_millis);
         let mut asked = Self {
             topic: topic.to_owned(),
             places: Vec::new(),
             offline: Vec::new(),
             max,
             search: needle(search, search_hex)?,
-            until: context.now.mono.saturating_add(Duration::from_millis(wait)),
+            until: caller.now().mono.saturating_add(wait.unwrap_or_default()),
         };
         let from = from.as_deref().unwrap_or(b"earliest");
         if let Some(places) = cursor(from) {
-            asked.go_on(places?, count, only, context)?;
+            asked.go_on(places?, count, only, caller)?;
         } else {
             let from = parameters::offset(from)?;
-            asked.begin(from, count, only, context)?;
+            asked.begin(from, count, only, caller)?;
             for place in &mut asked.offline {
                 if let Some(&(_, earliest, latest)) = partitions.get(place.partition as usize) {
                     place.next = from.lower_bound(earliest, latest);
@@ -147,7 +170,7 @@ impl Asked {
             for place in &mut asked.places {
                 place.to = match to {
                     OffsetSpec::Offset(offset) => offset,
-                    _ => context.caller.resolve(target(topic, place.partition), to)?,
+                    _ => caller.resolve(target(topic, place.partition), to)?,
                 };
             }
         }
@@ -160,7 +183,7 @@ impl Asked {
         from: OffsetSpec,
         count: u32,
         only: Option<u32>,
-        context: &mut Context<'_, F>,
+        caller: &mut Caller<'_, F>,
     ) -> Result<(), Fault> {
         let numbers = only.map_or(0..count, |number| number..number.saturating_add(1));
         if numbers.len() > PARTITIONS_MAX {
@@ -171,11 +194,9 @@ impl Asked {
         }
         self.places.extend(numbers.map(place));
         self.check_numbered(from, "from")?;
-        self.skip_offline(context);
+        self.skip_offline(caller);
         for place in &mut self.places {
-            place.next = context
-                .caller
-                .resolve(target(&self.topic, place.partition), from)?;
+            place.next = caller.resolve(target(&self.topic, place.partition), from)?;
         }
         Ok(())
     }
@@ -186,7 +207,7 @@ impl Asked {
         places: Vec<Place>,
         count: u32,
         only: Option<u32>,
-        context: &mut Context<'_, F>,
+        caller: &mut Caller<'_, F>,
     ) -> Result<(), Fault> {
         self.places = places;
         match only {
@@ -194,8 +215,7 @@ impl Asked {
             None if self.places.len() > 1 => {
                 let known = self.places.iter().map(|place| place.partition).max();
                 let first = known.map_or(0, |known| known.saturating_add(1));
-                let first = usize::try_from(first).unwrap_or(usize::MAX);
-                self.places.extend((0..count).skip(first).map(place));
+                self.places.extend((first..count).map(place));
             }
             None => {}
         }
@@ -204,29 +224,25 @@ impl Asked {
                 "the cursor in from= does not match the partitions",
             ));
         }
-        self.skip_offline(context);
+        self.skip_offline(caller);
         for place in &self.places {
             // One that is gone is an error, and one behind the end belongs to another topic of that name.
-            let latest = context
-                .caller
-                .resolve(target(&self.topic, place.partition), OffsetSpec::Latest)?;
+            let latest =
+                caller.resolve(target(&self.topic, place.partition), OffsetSpec::Latest)?;
             if place.next > latest {
-                return Err(ApiError::new(
-                    ErrorCode::OffsetOutOfRange,
-                    format!(
-                        "the cursor is at offset {} of partition {}, which ends at {latest}",
-                        place.next, place.partition
-                    ),
-                )
-                .into());
+                let (next, number) = (place.next, place.partition);
+                let message = format!(
+                    "the cursor is at offset {next} of partition {number}, which ends at {latest}"
+                );
+                return Err(ApiError::new(ErrorCode::OffsetOutOfRange, message).into());
             }
         }
         Ok(())
     }
 
     /// Sets the offline partitions aside, unless there is no other.
-    fn skip_offline<F: Fs>(&mut self, context: &Context<'_, F>) {
-        let offline = context.caller.offline_partitions(&self.topic);
+    fn skip_offline<F: Fs>(&mut self, caller: &Caller<'_, F>) {
+        let offline = caller.offline_partitions(&self.topic);
         let is_offline = |place: &Place| offline.binary_search(&place.partition).is_ok();
         if !self.places.iter().all(is_offline) {
             (self.offline, self.places) = self.places.iter().copied().partition(is_offline);
@@ -244,76 +260,53 @@ impl Asked {
     }
 
     /// The answer as it is now; `None` where it waits for records.
-    pub(super) fn answer<F: Fs>(
-        &mut self,
-        context: &mut Context<'_, F>,
-    ) -> Result<Option<Vec<u8>>, Fault> {
-        let mut out = b"{\"records\":[".to_vec();
-        let covered = self.look(context, &mut out)?;
+    fn answer<F: Fs>(&mut self, caller: &mut Caller<'_, F>) -> Result<Option<Vec<u8>>, Fault> {
+        let mut out = begin_list("records", |_| {});
+        let covered = self.look(caller, &mut out)?;
         let has_news = covered.records > 0 || !covered.lost.is_empty();
         // What `to` ends gets no more.
         let may_come = self.places.iter().any(|place| place.next < place.to);
-        if covered.is_end && !has_news && may_come && context.now.mono < self.until {
+        if covered.is_end && !has_news && may_come && caller.now().mono < self.until {
             return Ok(None);
         }
-        out.push(b']');
         self.places.sort_by_key(|place| place.is_seen);
-        let next = self
-            .offline
-            .iter()
-            .chain(&self.places)
-            .map(|place| format!("{}:{}", place.partition, place.next));
-        let next = next.collect::<Vec<_>>().join(",");
-        out.push(b',');
-        json::text_member("next", &next, &mut out);
-        out.extend_from_slice(if covered.is_end {
-            b",\"end\":true"
-        } else {
-            b",\"end\":false"
-        });
-        write_offline(self.offline.iter().map(|place| place.partition), &mut out);
-        if !covered.lost.is_empty() {
-            out.extend_from_slice(b",\"lost\":");
-            json::list(&covered.lost, &mut out, |&(partition, from, to), out| {
-                json::object(out, |lost| {
-                    lost.number("partition", partition)
-                        .number("from", from)
-                        .number("to", to);
+        let places = self.offline.iter().chain(&self.places);
+        let next = places.map(|place| format!("{}:{}", place.partition, place.next));
+        let offline = self.offline.iter().map(|place| place.partition);
+        end_list(&mut out, |object| {
+            object.text("next", &next.collect::<Vec<_>>().join(","));
+            write_offline(offline.collect(), object.flag("end", covered.is_end));
+            if !covered.lost.is_empty() {
+                object.objects("lost", covered.lost, |(partition, from, to), lost| {
+                    lost.number("partition", partition);
+                    lost.number("from", from).number("to", to);
                 });
+            }
+            object.object("covered", |sum| {
+                sum.number("records", covered.records);
+                sum.number("bytes", covered.bytes);
             });
-        }
-        out.extend_from_slice(b",\"covered\":");
-        json::object(&mut out, |object| {
-            object
-                .number("records", covered.records)
-                .number("bytes", covered.bytes);
         });
-        out.extend_from_slice(b"}\n");
         Ok(Some(out))
     }
 
     /// Looks at each partition in turn, and writes what is found. What one does not use is left for those behind it.
     fn look<F: Fs>(
         &mut self,
-        context: &mut Context<'_, F>,
+        caller: &mut Caller<'_, F>,
         out: &mut Vec<u8>,
     ) -> Result<Covered, Fault> {
         let mut covered = Covered {
             is_end: true,
             ..Covered::default()
         };
-        let mut left = Left {
-            records: self.max,
-            seen: if self.search.is_some() {
-                SEEN_MAX
-            } else {
-                self.max
-            },
-            bytes: BYTES_MAX.min(context.caller.fetch_allowance("").unwrap_or(u64::MAX)),
-        };
+        // What is left: records to return, records to look at, and bytes.
+        let mut records = self.max;
+        let mut seen = self.search.as_ref().map_or(self.max, |_| SEEN_MAX);
+        let mut bytes = BYTES_MAX.min(caller.fetch_allowance("").unwrap_or(u64::MAX));
         let count = self.places.len() as u64;
         for (at, place) in (0..).zip(&mut self.places) {
-            if left.records == 0 || left.seen == 0 || left.bytes == 0 {
+            if records == 0 || seen == 0 || bytes == 0 {
                 covered.is_end = false;
                 break;
             }
@@ -321,41 +314,27 @@ impl Asked {
             let stretch = Stretch {
                 from: place.next,
                 to: place.to,
-                max_records: left.records.div_ceil(share),
-                max_seen: left.seen.div_ceil(share),
-                max_bytes: left.bytes.div_ceil(share),
+                max_records: records.div_ceil(share),
+                max_seen: seen.div_ceil(share),
+                max_bytes: bytes.div_ceil(share),
             };
-            let search = &self.search;
-            let browsed =
-                context
-                    .caller
-                    .browse(target(&self.topic, place.partition), stretch, |stored| {
-                        search.as_ref().is_none_or(|search| holds(stored, search))
-                    })?;
-            let from = target(&self.topic, place.partition);
-            write_records(from, &browsed.records, &mut context.caller, out)?;
-            covered
-                .lost
-                .extend(browsed.lost.map(|(from, to)| (place.partition, from, to)));
+            let (from, search) = (target(&self.topic, place.partition), self.search.as_ref());
+            let browsed = caller.browse(from, stretch, |stored| {
+                search.is_none_or(|search| holds(stored, search))
+            })?;
+            write_records(from, &browsed.records, caller, out)?;
+            let lost = browsed.lost.map(|(from, to)| (place.partition, from, to));
+            covered.lost.extend(lost);
             covered.records += browsed.seen_records;
             covered.bytes += browsed.seen_bytes;
             covered.is_end &= browsed.is_end;
-            left.records = left.records.saturating_sub(browsed.records.len() as u64);
-            left.seen = left.seen.saturating_sub(browsed.seen_records);
-            left.bytes = left.bytes.saturating_sub(browsed.seen_bytes);
+            records = records.saturating_sub(browsed.records.len() as u64);
+            seen = seen.saturating_sub(browsed.seen_records);
+            bytes = bytes.saturating_sub(browsed.seen_bytes);
             place.next = browsed.next_offset;
             place.is_seen = true;
         }
         Ok(covered)
-    }
-
-    /// Has the broker name the connection when there is more, or the time is over.
-    pub(super) fn wait<F: Fs>(&self, context: &mut Context<'_, F>) -> Result<(), Fault> {
-        let partitions = self.places.iter().map(|place| place.partition);
-
-        Ok(context
-            .caller
-            .await_records(&self.topic, partitions, self.until)?)
     }
 }
 
@@ -365,13 +344,6 @@ fn place(partition: u32) -> Place {
         next: 0,
         to: i64::MAX,
         is_seen: false,
-    }
-}
-
-fn target(topic: &[u8], partition: u32) -> Target<'_> {
-    Target {
-        topic,
-        partition: Some(partition),
     }
 }
 
@@ -389,14 +361,9 @@ fn cursor(text: &[u8]) -> Option<Result<Vec<Place>, Fault>> {
     is_cursor.then(|| {
         let text = std::str::from_utf8(text).unwrap_or_default();
         let places: Option<Vec<Place>> = text.split(',').map(part).collect();
-        let mut numbers: Vec<u32> = places
-            .iter()
-            .flatten()
-            .map(|place| place.partition)
-            .collect();
-        numbers.sort_unstable();
-        let is_twice = numbers.windows(2).any(|pair| pair.first() == pair.last());
-        places.filter(|_| !is_twice).ok_or_else(|| {
+        let mut seen = HashSet::new();
+        let is_unique = |all: &Vec<Place>| all.iter().all(|one| seen.insert(one.partition));
+        places.filter(is_unique).ok_or_else(|| {
             let words = format!(
                 "from '{}' is not a cursor: pass the `next` of a response unchanged, or a time with @ before it",
                 quoted(text.as_bytes())
@@ -413,16 +380,13 @@ fn needle(text: Value<'_>, hex: Value<'_>) -> Result<Option<Finder<'static>>, Fa
             return Err(Fault::bad("search= and search_hex= are mutually exclusive"));
         }
         (Some(text), None) => text,
-        (None, Some(hex)) => Cow::Owned(bytes_of_hex(&hex).ok_or_else(|| {
-            Fault::bad(format!(
-                "search_hex '{}' is not pairs of hex digits",
-                quoted(&hex)
-            ))
-        })?),
+        (None, Some(hex)) => {
+            let invalid = format!("search_hex '{}' is not pairs of hex digits", quoted(&hex));
+            Cow::Owned(bytes_of_hex(&hex).ok_or_else(|| Fault::bad(invalid))?)
+        }
         (None, None) => return Ok(None),
     };
-    let is_any = bytes.is_empty();
-    Ok((!is_any).then(|| Finder::new(&bytes).into_owned()))
+    Ok((!bytes.is_empty()).then(|| Finder::new(&bytes).into_owned()))
 }
 
 fn bytes_of_hex(text: &[u8]) -> Option<Vec<u8>> {
@@ -436,6 +400,90 @@ fn bytes_of_hex(text: &[u8]) -> Option<Vec<u8>> {
 
 fn holds(stored: &StoredRecord<'_>, search: &Finder<'_>) -> bool {
     contents(&stored.record).any(|part| search.find(part).is_some())
+}
+
+/// The limits for reading the first record of a range.
+pub(super) fn first_record(from: i64, to: i64) -> Stretch {
+    Stretch {
+        from,
+        to,
+        max_records: 1,
+        max_seen: 1,
+        max_bytes: 1,
+    }
+}
+
+/// A field of a record is cut behind so many bytes: the whole one is a path of its own.
+const FIELD_BYTES_MAX: usize = 64 * 1024;
+
+/// Appends records to an open JSON list. An uncommitted read marks those that are aborted or in an open transaction.
+fn write_records<F: Fs>(
+    from: Target<'_>,
+    records: &Records,
+    caller: &mut Caller<'_, F>,
+    out: &mut Vec<u8>,
+) -> Result<(), RequestError> {
+    let (mut state, mut known_to) = (None, -1);
+    for stored in records.iter() {
+        if stored.offset > known_to && caller.isolation() == Isolation::Uncommitted {
+            (state, known_to) = caller.record_state(from, stored.offset)?;
+        }
+        if out.last() != Some(&b'[') {
+            out.push(b',');
+        }
+        write_record(from.partition.unwrap_or(0), &stored, state, out);
+    }
+    Ok(())
+}
+
+/// Appends a record as READ does; what is too long is cut, and its length told.
+fn write_record(
+    partition: u32,
+    stored: &StoredRecord<'_>,
+    transaction: Option<&str>,
+    out: &mut Vec<u8>,
+) {
+    let mut shown = *stored;
+    let record = &mut shown.record;
+    let mut lengths = Vec::new();
+    for (name, field) in [
+        ("key_bytes", &mut record.key),
+        ("value_bytes", &mut record.value),
+    ] {
+        if let Some(bytes) = field
+            && bytes.len() > FIELD_BYTES_MAX
+        {
+            lengths.push((name, bytes.len()));
+            *bytes = cut(bytes);
+        }
+    }
+    if record.headers.len() > FIELD_BYTES_MAX {
+        lengths.push(("headers_bytes", record.headers.len()));
+        record.headers = &[];
+    }
+    json::object(out, |object| {
+        json::record_members(partition, &shown, object.member());
+        for (name, length) in &lengths {
+            object.number(name, *length);
+        }
+        if let Some(state) = transaction {
+            object.text("transaction", state);
+        }
+        if !lengths.is_empty() {
+            object.flag("cut", true);
+        }
+    });
+}
+
+/// The beginning of a long field. Text stays text: no character is cut through.
+fn cut(bytes: &[u8]) -> &[u8] {
+    let begin = bytes.get(..FIELD_BYTES_MAX).unwrap_or(bytes);
+    match std::str::from_utf8(begin) {
+        Err(error) if error.error_len().is_none() => {
+            begin.get(..error.valid_up_to()).unwrap_or(begin)
+        }
+        _ => begin,
+    }
 }
 
 #[cfg(test)]

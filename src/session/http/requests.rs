@@ -1,7 +1,5 @@
 //! From the requests of an HTTP client to their handlers.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
 use std::task::Poll;
 
@@ -17,8 +15,7 @@ use crate::session::Shared;
 use crate::session::request::{Decoded, Event, Growth, Profile, Protocol};
 use crate::work::{self, Budget};
 
-use super::access::check_sender;
-use super::basic::authenticate;
+use super::access::{authenticate, check_sender};
 use super::fault::Fault;
 use super::{Client, Context, Input, Step, parameters, writes};
 
@@ -119,7 +116,7 @@ impl Protocol for Client {
                 {
                     return Step::Retry(Event::NextTurn);
                 }
-                super::route(&input, context)
+                super::route(&input, context).unwrap_or_else(|fault| context.respond(Err(fault)))
             }
             Incoming::AwaitsLogin => Step::Retry(Event::Unpause),
             Incoming::ExpectsContinue => {
@@ -176,12 +173,7 @@ impl Client {
 /// Loads the segments that the request's lookups by time pass. Returns false if that continues in a later turn.
 fn preload<F: Fs>(input: &Input<'_>, caller: &mut Caller<'_, F>, budget: Budget) -> bool {
     let Input { path, query, .. } = *input;
-    let parameter = |wanted: &str| {
-        query
-            .parameters()
-            .find(|(name, _)| **name == *wanted.as_bytes())
-            .map(|(_, value)| value)
-    };
+    let parameter = |name| parameters::find(query, name);
     let (topic, number) = match *path {
         [b"api", b"topics", topic, b"records"] => (topic, parameter("partition")),
         [b"api", b"topics", topic, b"partitions", number, b"lookup"] => {

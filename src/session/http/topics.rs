@@ -1,137 +1,190 @@
-//! The list of topics.
+//! The list of topics, and one topic: its settings, its partitions, the groups that read it, and what retention deletes next.
 
-#![forbid(unsafe_code)]
-
+use std::borrow::Cow;
 use std::collections::HashMap;
 use std::rc::Rc;
 
-use crate::api::{ResourceType, TopicSummary};
-use crate::broker::Caller;
+use crate::api::{
+    ConfigSource, PartitionOverview, Request, ResourceType, Response, RetentionOutlook,
+    TopicSummary, Traffic,
+};
+use crate::broker::TopicLags;
 use crate::fs::Fs;
-use crate::json;
+use crate::json::Object;
 use crate::protocol::http::Query;
-use crate::session::listing::is_piece_full;
-use crate::work::{self, Budget};
+use crate::session::target;
+use crate::work;
 
-use super::fault::{Fault, end_listing};
-use super::parameters;
+use super::fault::mark_filtered;
+use super::pieces::begin_list;
+use super::{Context, JSON, Started, parameters};
 
-/// Topics that one answer lists at most.
+/// Topics that one response lists at most.
 const TOPICS_MAX: u64 = 1000;
 
-/// `/api/topics`: a list that is made in pieces.
-#[derive(Debug)]
-pub(super) struct TopicList {
-    /// The last name that was listed or asked to begin after.
-    after: Option<Vec<u8>>,
-    /// How many more may be listed.
-    left: u64,
-    /// Whether the list is open, and whether it has a topic.
-    is_open: bool,
-    is_begun: bool,
-    groups: GroupCount,
-}
-
-/// How many groups read each topic. They are counted before the list begins: a topic does not know its groups.
-#[derive(Debug, Default)]
-struct GroupCount {
-    by_topic: HashMap<String, u64>,
-    /// The last group that was counted.
-    after: Option<Rc<[u8]>>,
-    is_done: bool,
-}
-
-impl GroupCount {
-    /// Goes on counting; returns whether all are counted.
-    fn go_on<F: Fs>(&mut self, caller: &Caller<'_, F>, budget: Budget) -> bool {
-        while !self.is_done {
-            if budget.is_spent() {
-                return false;
-            }
-            let Some(group) = caller.group_after(self.after.as_deref()) else {
-                self.is_done = true;
-                break;
-            };
-            for topic in caller.topics_of_group(&group) {
-                work::charge(work::CALL);
-                *self.by_topic.entry(topic.to_owned()).or_default() += 1;
-            }
-            work::charge(work::CALL);
-            self.after = Some(group);
-        }
-        true
-    }
-}
-
 /// `/api/topics`.
-pub(super) fn list(query: Query<'_>) -> Result<TopicList, Fault> {
+pub(super) fn list<F: Fs>(query: Query<'_>, context: &mut Context<'_, F>) -> Started<F> {
     let [after, limit] = parameters::named(query, ["after", "limit"])?;
-    let left = parameters::number("limit", &limit, (1, TOPICS_MAX), TOPICS_MAX)?;
-    Ok(TopicList {
-        after: after.map(std::borrow::Cow::into_owned),
-        left,
-        is_open: false,
-        is_begun: false,
-        groups: GroupCount::default(),
-    })
-}
-
-impl TopicList {
-    pub(super) fn write<F: Fs>(
-        &mut self,
-        caller: &Caller<'_, F>,
-        budget: Budget,
-        out: &mut Vec<u8>,
-    ) -> bool {
-        if !self.groups.go_on(caller, budget) {
-            return false;
-        }
-        if !std::mem::replace(&mut self.is_open, true) {
-            out.extend_from_slice(b"{\"topics\":[");
-        }
-        while self.left > 0 {
-            if is_piece_full(budget, out) {
-                return false;
+    let mut left = parameters::number("limit", limit, 1..=TOPICS_MAX)?.unwrap_or(TOPICS_MAX);
+    let mut after = after.map(Cow::into_owned);
+    let mut groups: HashMap<String, u64> = HashMap::new();
+    let (mut last_group, mut are_counted): (Option<Rc<[u8]>>, _) = (None, false);
+    let start = begin_list("topics", |_| {});
+    Ok(context.in_pieces(JSON, start, move |caller, piece| {
+        // The groups of each topic are counted first, because a topic does not know them.
+        while !are_counted {
+            piece.check_room()?;
+            last_group = caller.group_after(last_group.as_deref());
+            are_counted = last_group.is_none();
+            if let Some(group) = &last_group {
+                for topic in caller.topics_of_group(group) {
+                    work::charge(work::CALL);
+                    *groups.entry(topic.to_owned()).or_default() += 1;
+                }
+                work::charge(work::CALL);
             }
-            let Some(topic) = caller.topic_after(self.after.as_deref()) else {
+        }
+        while left > 0 {
+            piece.check_room()?;
+            let Some(topic) = caller.topic_after(after.as_deref()) else {
                 break;
             };
-            if std::mem::replace(&mut self.is_begun, true) {
-                out.push(b',');
-            }
-            let groups = self.groups.by_topic.get(&topic.info.name);
-            write_topic(&topic, groups.copied().unwrap_or(0), out);
+            let groups = groups.get(&topic.info.name).copied().unwrap_or(0);
+            piece.row(|row| write_topic(&topic, groups, row));
             work::charge(topic.info.partitions as usize * work::CALL);
-            self.after = Some(topic.info.name.into_bytes());
-            self.left -= 1;
+            after = Some(topic.info.name.into_bytes());
+            left -= 1;
         }
-        let after = self.after.as_deref();
-        let has_more = caller.topic_after(after).is_some();
-        let next = after.filter(|_| has_more).map(String::from_utf8_lossy);
-        out.extend_from_slice(b"],\"next\":");
-        match next {
-            Some(name) => json::string(&name, out),
-            None => out.extend_from_slice(b"null"),
-        }
-        end_listing(&[ResourceType::Topic, ResourceType::Group], caller, out);
-        true
-    }
+        let has_more = caller.topic_after(after.as_deref()).is_some();
+        let next = after.as_deref().filter(|_| has_more);
+        piece.end(|list| {
+            list.some_text("next", next.map(String::from_utf8_lossy).as_deref());
+            mark_filtered(&[ResourceType::Topic, ResourceType::Group], caller, list);
+        });
+        Ok(())
+    }))
 }
 
-fn write_topic(topic: &TopicSummary, groups: u64, out: &mut Vec<u8>) {
-    let (info, traffic) = (&topic.info, &topic.traffic);
-    json::object(out, |object| {
-        object
-            .text("name", &info.name)
-            .number("partitions", info.partitions)
-            .number("records", info.records)
-            .number("bytes", info.bytes)
-            .number("records_in", traffic.records_in)
-            .number("bytes_in", traffic.bytes_in)
-            .number("records_out", traffic.records_out)
-            .number("bytes_out", traffic.bytes_out)
-            .text("cleanup_policy", topic.cleanup_policy)
-            .text("health", topic.health.word())
-            .number("groups", groups);
+fn write_topic(topic: &TopicSummary, groups: u64, row: &mut Object<'_>) {
+    row.text("name", &topic.info.name)
+        .number("partitions", topic.info.partitions)
+        .number("records", topic.info.records)
+        .number("bytes", topic.info.bytes);
+    write_traffic(&topic.traffic, row);
+    row.text("cleanup_policy", topic.cleanup_policy)
+        .text("health", topic.health.word())
+        .number("groups", groups);
+}
+
+/// `/api/topics/T`.
+pub(super) fn describe<F: Fs>(
+    topic: &[u8],
+    query: Query<'_>,
+    context: &mut Context<'_, F>,
+) -> Started<F> {
+    let [] = parameters::named(query, [])?;
+    let described = context.caller.execute(&Request::Describe(topic))?;
+    let name = String::from_utf8_lossy(topic).into_owned();
+    let start = begin_list("partitions", |object| {
+        object.text("name", &name);
+        if let Response::Described { configs, .. } = &described {
+            object.objects("configs", configs, write_config);
+        }
+        write_offline(context.caller.offline_partitions(topic), object);
     });
+    // The next partition, and then the last group that was looked at.
+    let (mut next, mut after): (_, Option<Rc<[u8]>>) = (Some(0), None);
+    let mut soonest = None;
+    Ok(context.in_pieces(JSON, start, move |caller, piece| {
+        while let Some(partition) = next {
+            let target = target(&name, partition);
+            let Ok(overview) = caller.partition_overview(target) else {
+                piece.next_list("groups");
+                next = None;
+                break;
+            };
+            piece.check_room()?;
+            // The first look at a segment opens its time index.
+            work::charge(work::FILE);
+            let outlook = caller.retention_outlook(target).ok().flatten();
+            let both = soonest.into_iter().chain(outlook.map(|it| (partition, it)));
+            soonest = both.min_by_key(|(_, outlook)| retention_order(outlook));
+            piece.row(|row| {
+                write_overview(&overview, row);
+                row.number("segments", overview.info.segments);
+            });
+            next = Some(partition + 1);
+        }
+        let mut lags = TopicLags::default();
+        while let Some(group) = caller.group_after(after.as_deref()) {
+            piece.check_room()?;
+            work::charge(work::CALL);
+            if caller.has_group_in(&group, &name) {
+                piece.row(|row| {
+                    row.bytes("group", Some(&group));
+                    row.number("lag", caller.lag_in(&group, &name, &mut lags));
+                    let overview = caller.group_overview(&group);
+                    row.number("members", overview.map_or(0, |group| group.members));
+                });
+            }
+            after = Some(group);
+        }
+        piece.end(|object| {
+            write_retention(soonest, object);
+            mark_filtered(&[ResourceType::Group], caller, object);
+        });
+        Ok(())
+    }))
+}
+
+/// What waits for no time is deleted before what does. `retention.bytes` without a time may mean that the size is not reached.
+fn retention_order(outlook: &RetentionOutlook) -> Option<i64> {
+    (outlook.reason != "log start").then(|| outlook.at.unwrap_or(i64::MAX))
+}
+
+fn write_retention(soonest: Option<(u32, RetentionOutlook)>, object: &mut Object<'_>) {
+    match soonest {
+        None => object.null("retention"),
+        Some((partition, outlook)) => object.object("retention", |next| {
+            next.some_number("next_at", outlook.at)
+                .number("partition", partition)
+                .number("segment", outlook.segment)
+                .number("bytes", outlook.bytes)
+                .text("reason", outlook.reason);
+        }),
+    };
+}
+
+pub(super) fn write_config(
+    (name, value, source): &(&str, String, ConfigSource),
+    row: &mut Object<'_>,
+) {
+    row.text("name", name).text("value", value);
+    row.text("source", source.word());
+}
+
+/// The members that a partition has on its own page, too.
+pub(super) fn write_overview(overview: &PartitionOverview, row: &mut Object<'_>) {
+    let info = &overview.info;
+    row.number("partition", info.partition)
+        .number("earliest", info.earliest)
+        .number("latest", info.latest)
+        .number("records", overview.records)
+        .number("bytes", info.bytes)
+        .text("health", info.health.word());
+    write_traffic(&overview.traffic, row);
+}
+
+fn write_traffic(traffic: &Traffic, row: &mut Object<'_>) {
+    row.number("records_in", traffic.records_in)
+        .number("bytes_in", traffic.bytes_in)
+        .number("records_out", traffic.records_out)
+        .number("bytes_out", traffic.bytes_out);
+}
+
+/// Adds the member `offline`, unless the list is empty.
+pub(super) fn write_offline(partitions: Vec<u32>, object: &mut Object<'_>) {
+    if !partitions.is_empty() {
+        object.numbers("offline", partitions);
+    }
 }

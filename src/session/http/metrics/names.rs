@@ -1,9 +1,7 @@
 //! Names, kinds and help texts of the metrics. A name is not changed once it is released: alerts and dashboards hold it.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{CommitFigures, PartitionFigures, PartitionHealth};
-use crate::protocol::prometheus::Kind;
+use crate::protocol::prometheus::{Kind, metric};
 
 /// A metric with one series, or one for each of something.
 #[derive(Debug)]
@@ -13,6 +11,13 @@ pub(super) struct Metric<V> {
     pub(super) help: &'static str,
     /// Where its value comes from.
     pub(super) value: V,
+}
+
+impl<V> Metric<V> {
+    /// Appends the lines before its first series.
+    pub(super) fn begin(&self, out: &mut Vec<u8>) {
+        metric(self.name, self.kind, self.help, out);
+    }
 }
 
 const fn counter<V: Copy>(value: V, name: &'static str, help: &'static str) -> Metric<V> {
@@ -269,107 +274,113 @@ pub(super) const STATS: &[Metric<&str>] = &[
     ),
 ];
 
-/// What a partition's metric shows of it.
-pub(super) type OfPartition = fn(&PartitionFigures) -> i128;
+/// What a metric has a series for.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Series {
+    /// Each partition, labelled with `topic` and `partition`.
+    Partitions(fn(&PartitionFigures) -> i128),
+    /// Each committed offset, labelled with `group`, `topic` and `partition`.
+    Commits(fn(&CommitFigures<'_>) -> i128),
+    /// Each group, labelled with `group`.
+    Members,
+    /// The same, and with `type` and `state`.
+    GroupInfo,
+    /// The same, and with `cause`.
+    Problems,
+    /// Each partition of a queue, labelled with `group`, `topic`, `partition` and `state`. Its states count as one series.
+    Queues,
+}
 
-/// The metrics that have a series for each partition, labelled with `topic` and `partition`.
-pub(super) const PARTITIONS: &[Metric<OfPartition>] = &[
+/// This metric also has series for partitions without a committed offset.
+pub(super) const LAG: &str = "mini_broker_group_lag_records";
+
+/// The metrics with many series, in the order of a response.
+pub(super) const LISTED: &[Metric<Series>] = &[
     counter(
-        |partition| partition.traffic.records_in.into(),
+        Series::Partitions(|partition| partition.traffic.records_in.into()),
         "mini_broker_partition_received_records_total",
         "Records appended to the partition since the broker started.",
     ),
     counter(
-        |partition| partition.traffic.bytes_in.into(),
+        Series::Partitions(|partition| partition.traffic.bytes_in.into()),
         "mini_broker_partition_received_bytes_total",
         "Bytes of the records appended, as they are stored.",
     ),
     counter(
-        |partition| partition.traffic.records_out.into(),
+        Series::Partitions(|partition| partition.traffic.records_out.into()),
         "mini_broker_partition_sent_records_total",
         "Records of the partition sent to readers since the broker started.",
     ),
     counter(
-        |partition| partition.traffic.bytes_out.into(),
+        Series::Partitions(|partition| partition.traffic.bytes_out.into()),
         "mini_broker_partition_sent_bytes_total",
         "Bytes of the records sent to readers.",
     ),
     gauge(
-        |partition| partition.info.earliest.into(),
+        Series::Partitions(|partition| partition.info.earliest.into()),
         "mini_broker_partition_earliest_offset",
         "Log start offset.",
     ),
     gauge(
-        |partition| partition.info.latest.into(),
+        Series::Partitions(|partition| partition.info.latest.into()),
         "mini_broker_partition_latest_offset",
         "Offset after the last record that readers get.",
     ),
     gauge(
-        |partition| partition.info.bytes.into(),
+        Series::Partitions(|partition| partition.info.bytes.into()),
         "mini_broker_partition_size_bytes",
         "Bytes of the partition's log files.",
     ),
     gauge(
-        |partition| partition.info.segments.into(),
+        Series::Partitions(|partition| partition.info.segments.into()),
         "mini_broker_partition_segments",
         "Segments of the partition.",
     ),
     gauge(
-        |partition| i128::from(partition.info.health == PartitionHealth::ReadOnly),
+        Series::Partitions(|partition| {
+            i128::from(partition.info.health == PartitionHealth::ReadOnly)
+        }),
         "mini_broker_partition_read_only",
         "1 if the partition refuses records after a disk error.",
     ),
     gauge(
-        |partition| i128::from(partition.info.health == PartitionHealth::Damaged),
+        Series::Partitions(|partition| {
+            i128::from(partition.info.health == PartitionHealth::Damaged)
+        }),
         "mini_broker_partition_damaged",
         "1 if corruption was found in the partition.",
     ),
-];
-
-/// This one of [`COMMITS`] also has series for partitions without a committed offset.
-pub(super) const LAG: &str = "mini_broker_group_lag_records";
-
-/// What a metric shows of an offset that a group has committed.
-pub(super) type OfCommit = fn(&CommitFigures<'_>) -> i128;
-
-/// The metrics that have a series for each committed offset, labelled with `group`, `topic` and `partition`.
-pub(super) const COMMITS: &[Metric<OfCommit>] = &[
     gauge(
-        |commit| commit.lag.into(),
+        Series::Commits(|commit| commit.lag.into()),
         LAG,
         "Offsets between the group's committed offset, or else the log start, and the end of the partition.",
     ),
     gauge(
-        |commit| commit.offset.into(),
+        Series::Commits(|commit| commit.offset.into()),
         "mini_broker_group_committed_offset",
         "Next offset that the group reads after a restart.",
     ),
+    gauge(
+        Series::Members,
+        "mini_broker_group_members",
+        "Consumers in the group.",
+    ),
+    gauge(
+        Series::GroupInfo,
+        "mini_broker_group_info",
+        "Always 1; the labels hold the group's type and state.",
+    ),
+    gauge(
+        Series::Problems,
+        "mini_broker_group_problem",
+        "1 if the group needs attention, otherwise 0; the label holds the cause that `groups explain` names.",
+    ),
+    gauge(
+        Series::Queues,
+        "mini_broker_queue_records",
+        "Unfinished records of a queue: ready, locked, delayed, or failed and waiting for their dead letter.",
+    ),
 ];
-
-/// The metric that has a series for each group, labelled with `group`.
-pub(super) const MEMBERS: Metric<()> =
-    gauge((), "mini_broker_group_members", "Consumers in the group.");
-
-/// Labelled with `group`, `type` and `state`.
-pub(super) const GROUP_INFO: Metric<()> = gauge(
-    (),
-    "mini_broker_group_info",
-    "Always 1; the labels hold the group's type and state.",
-);
-
-/// Labelled with `group` and `cause`.
-pub(super) const GROUP_PROBLEM: Metric<()> = gauge(
-    (),
-    "mini_broker_group_problem",
-    "1 if the group needs attention, otherwise 0; the label holds the cause that `groups explain` names.",
-);
-
-/// Labelled with `group`, `topic`, `partition` and `state`.
-pub(super) const QUEUE_RECORDS: Metric<()> = gauge(
-    (),
-    "mini_broker_queue_records",
-    "Unfinished records of a queue: ready, locked, delayed, or failed and waiting for their dead letter.",
-);
 
 /// What has no series of its own, because there are too many or it is hidden.
 pub(super) const OMITTED: Metric<()> = gauge(

@@ -1,7 +1,5 @@
 //! The process as the system sees it, by the names that every exporter gives these figures.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::protocol::prometheus::{Kind, metric, number, seconds};

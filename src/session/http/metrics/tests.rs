@@ -6,6 +6,9 @@ use crate::broker::{Broker, Identity, Outcome, Settings};
 use crate::clock::ManualClock;
 use crate::fs::mem::MemFs;
 
+/// The metrics of partitions.
+const PARTITIONS: &[Metric<Series>] = LISTED.split_at(10).0;
+
 /// Partitions that each topic gets.
 const EACH: usize = 100;
 

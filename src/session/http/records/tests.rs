@@ -68,3 +68,13 @@ fn a_search_finds_what_stands_in_headers_and_not_how_long_they_are() {
         assert_eq!(holds(&stored, &Finder::new(search)), is_there, "{search:?}");
     }
 }
+
+#[test]
+fn a_cut_keeps_text_text() {
+    let text = "é".repeat(FIELD_BYTES_MAX);
+    assert_eq!(cut(text.as_bytes()).len(), FIELD_BYTES_MAX);
+    let odd = format!("x{text}");
+    assert_eq!(cut(odd.as_bytes()).len(), FIELD_BYTES_MAX - 1);
+    let bytes = vec![0xff; FIELD_BYTES_MAX + 1];
+    assert_eq!(cut(&bytes).len(), FIELD_BYTES_MAX);
+}

@@ -4,18 +4,15 @@ mod replay;
 mod reset;
 mod topics;
 
-use std::ops::ControlFlow::{Break, Continue};
-
 use serde::de::DeserializeOwned;
 
 use crate::api::{ErrorCode, RequestError, quoted};
 use crate::auth::{Operation, Resource};
 use crate::fs::Fs;
 use crate::protocol::http::{Method, Refusal, Status};
-use crate::session::request::Event;
 
 use super::fault::{Fault, object};
-use super::{Access, Context, Input, Progress, Step, parameters};
+use super::{Access, Context, Input, Started, Step, parameters};
 
 /// Refuses a method that the broker's own paths do not serve.
 pub(super) fn check_method(method: Method, path: &[&[u8]], access: &Access) -> Result<(), Refusal> {
@@ -35,7 +32,7 @@ pub(super) fn serve<F: Fs>(
     path: &[&[u8]],
     input: &Input<'_>,
     context: &mut Context<'_, F>,
-) -> Result<Step<F>, Fault> {
+) -> Started<F> {
     let [] = parameters::named(input.query, [])?;
     let body = input.body;
     match (input.method, path) {
@@ -75,7 +72,7 @@ fn text_of(value: &serde_json::Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), Into::into)
 }
 
-fn abort<F: Fs>(id: &str, context: &mut Context<'_, F>) -> Result<Step<F>, Fault> {
+fn abort<F: Fs>(id: &str, context: &mut Context<'_, F>) -> Started<F> {
     let caller = &mut context.caller;
     caller.check(Operation::Write, Resource::TransactionalId(id.as_bytes()))?;
     if !caller.open_transactions().any(|open| *open.id == *id) {
@@ -85,25 +82,16 @@ fn abort<F: Fs>(id: &str, context: &mut Context<'_, F>) -> Result<Step<F>, Fault
         )));
     }
     caller.abort_transaction(id)?;
-    let id = id.to_owned();
-    Ok(Step::after(Event::Flush, move |context| {
-        context.in_steps(move |context| {
-            Ok(match await_transaction(&id, context)? {
-                Continue(event) => Continue(event),
-                Break(()) => Break(object(|_| {})),
-            })
-        })
+    Ok(Step::after_transaction(id.into(), |is_stored, context| {
+        context.respond(
+            is_stored
+                .then(|| object(|_| {}))
+                .ok_or_else(unknown_outcome),
+        )
     }))
 }
 
-/// After a flush: whether the end of a transaction is stored, or needs another flush.
-fn await_transaction<F: Fs>(id: &str, context: &Context<'_, F>) -> Progress<()> {
-    if context.caller.is_txn_completing(id) {
-        return Ok(Continue(Event::Flush));
-    }
-    if context.caller.is_txn_settled(id) {
-        return Ok(Break(()));
-    }
+fn unknown_outcome() -> Fault {
     let message = "the outcome of the transaction is unknown: the broker could not store it, and decides once the disk accepts writes; see its log";
-    Err(RequestError::new(ErrorCode::Storage, message).into())
+    RequestError::new(ErrorCode::Storage, message).into()
 }

@@ -7,20 +7,20 @@ use serde::Deserialize;
 
 use crate::api::replay::{DeadLetters, Letter, is_original_header};
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{OffsetSpec, Payload, Run, Stretch, Target, quoted, word};
+use crate::api::{OffsetSpec, Payload, Run, Stretch, quoted, word};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
 use crate::format::{header_block, headers};
 use crate::fs::Fs;
-use crate::json;
 use crate::record::{Record, TxnOutcome};
 use crate::session::http::fault::{Fault, object};
-use crate::session::http::{Context, Progress, Step};
+use crate::session::http::{Context, Progress, Started};
 use crate::session::request::Event;
+use crate::session::target;
 
-use super::await_transaction;
 use super::topics::check_stored;
+use super::unknown_outcome;
 
 /// A request ends after about so many letters, because it remembers each.
 const LETTERS_MAX: usize = 100_000;
@@ -58,11 +58,7 @@ struct Replay {
     stage: Stage,
 }
 
-pub(super) fn start<F: Fs>(
-    queue: &[u8],
-    body: &Body,
-    context: &mut Context<'_, F>,
-) -> Result<Step<F>, Fault> {
+pub(super) fn start<F: Fs>(queue: &[u8], body: &Body, context: &mut Context<'_, F>) -> Started<F> {
     let (caller, name) = (&mut context.caller, String::from_utf8_lossy(queue));
     caller.check(Operation::Read, Resource::Group(queue))?;
     let settings = caller.configure_queue(&name, &[])?;
@@ -93,16 +89,15 @@ pub(super) fn start<F: Fs>(
         stage: Stage::Reading,
     };
     Ok(context.in_steps(move |context| {
-        let abort = |caller: &mut Caller<'_, F>| drop(caller.end_transaction(TxnOutcome::Abort));
-        let progress = replay.advance(context);
-        progress.inspect_err(|_| abort(&mut context.caller))
+        let progress = replay.advance(&mut context.caller);
+        progress.inspect_err(|_| drop(context.caller.end_transaction(TxnOutcome::Abort)))
     }))
 }
 
 impl Replay {
     /// After a flush it only checks the result, because nothing may be appended in that phase of a turn.
-    fn advance<F: Fs>(&mut self, context: &mut Context<'_, F>) -> Progress<Vec<u8>> {
-        let caller = &mut context.caller;
+    fn advance<F: Fs>(&mut self, caller: &mut Caller<'_, F>) -> Progress<Vec<u8>> {
+        let group = &self.letters.group;
         let (stage, event) = match &self.stage {
             Stage::Reading => return self.read(caller),
             Stage::Written(runs) => {
@@ -113,10 +108,11 @@ impl Replay {
                 caller.end_transaction(TxnOutcome::Commit)?;
                 (Stage::Committing, Event::Flush)
             }
-            Stage::Committing => match await_transaction(&self.letters.group, context)? {
-                Continue(event) => (Stage::Committing, event),
-                Break(()) => (Stage::Reading, Event::NextTurn),
-            },
+            Stage::Committing if caller.is_txn_completing(group) => {
+                (Stage::Committing, Event::Flush)
+            }
+            Stage::Committing if caller.is_txn_settled(group) => (Stage::Reading, Event::NextTurn),
+            Stage::Committing => return Err(unknown_outcome()),
         };
         self.stage = stage;
         Ok(Continue(event))
@@ -203,23 +199,12 @@ impl Replay {
     fn summary(&self) -> Vec<u8> {
         let counts = self.letters.counts.iter().filter(|(_, count)| **count > 0);
         object(|replay| {
-            replay.value("partitions", |out| {
-                json::list(counts, out, |((topic, partition), count), out| {
-                    json::object(out, |row| {
-                        row.text("topic", topic).number("partition", *partition);
-                        row.number("records", *count);
-                    });
-                });
+            replay.objects("partitions", counts, |((topic, partition), count), row| {
+                row.text("topic", topic).number("partition", *partition);
+                row.number("records", *count);
             });
             replay.number("skipped", self.skipped);
             replay.flag("end", self.unread.is_empty());
         })
-    }
-}
-
-fn target(topic: &str, partition: u32) -> Target<'_> {
-    Target {
-        topic: topic.as_bytes(),
-        partition: Some(partition),
     }
 }

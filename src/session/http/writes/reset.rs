@@ -4,16 +4,17 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use serde::Deserialize;
 
-use crate::api::{OffsetSpec, Request, Stretch, Target, counted, word};
+use crate::api::{OffsetSpec, Request, Target, counted, word};
 use crate::auth::{Operation, Resource};
 use crate::broker::{Caller, Outcome, Ticket};
 use crate::fs::Fs;
-use crate::json;
 use crate::protocol::http::Status;
 use crate::protocol::line::offsets;
 use crate::session::http::fault::{Fault, object};
-use crate::session::http::{Context, Progress, Step};
+use crate::session::http::records::first_record;
+use crate::session::http::{Context, Progress, Started};
 use crate::session::request::Event;
+use crate::session::target;
 use crate::work;
 
 use super::{invalid_body, text_of};
@@ -45,11 +46,7 @@ struct Reset {
     unflushed: Option<Ticket>,
 }
 
-pub(super) fn start<F: Fs>(
-    group: &[u8],
-    body: Body,
-    context: &mut Context<'_, F>,
-) -> Result<Step<F>, Fault> {
+pub(super) fn start<F: Fs>(group: &[u8], body: Body, context: &mut Context<'_, F>) -> Started<F> {
     let (caller, topic) = (&context.caller, body.topic.as_bytes());
     caller.check(Operation::Read, Resource::Group(group))?;
     caller.check(Operation::Read, Resource::Topic(topic))?;
@@ -77,10 +74,7 @@ pub(super) fn start<F: Fs>(
 impl Reset {
     fn advance<F: Fs>(&mut self, context: &mut Context<'_, F>) -> Progress<Vec<u8>> {
         let (caller, topic) = (&mut context.caller, self.body.topic.as_bytes());
-        let target = |partition| Target {
-            topic,
-            partition: Some(partition),
-        };
+        let target = |partition| target(topic, partition);
         if let Some(ticket) = self.unflushed.take() {
             let error = caller.commit_error(ticket).cloned();
             return error.map_or(Ok(Continue(Event::NextTurn)), |error| Err(error.into()));
@@ -130,7 +124,10 @@ impl Reset {
             Some(_) => Continue(Event::Flush),
             None => Break(object(|reset| {
                 reset.number("members", members);
-                reset.value("partitions", |out| json::list(&self.moves, out, write_move));
+                reset.objects("partitions", &self.moves, |&(partition, from, to), row| {
+                    row.number("partition", partition);
+                    row.some_number("from", from).number("to", to);
+                });
             })),
         })
     }
@@ -148,25 +145,12 @@ impl Reset {
         } else {
             let log = caller.partition_overview(target)?.info;
             // Markers, aborted records and compacted offsets may precede the record.
-            let stretch = Stretch {
-                from: progress.committed.unwrap_or(0).max(log.earliest),
-                to: log.latest,
-                max_records: 1,
-                max_seen: 1,
-                max_bytes: 1,
-            };
-            let found = caller.browse(target, stretch, |_| true)?;
+            let from = progress.committed.unwrap_or(0).max(log.earliest);
+            let found = caller.browse(target, first_record(from, log.latest), |_| true)?;
             let first = found.records.iter().next().map(|first| first.offset + 1);
             let first = first.or(found.lost.map(|(_, end)| end));
             first.ok_or_else(|| Fault::bad(format!("{topic}/{partition} has no record to skip")))?
         };
         Ok((progress.committed, to))
     }
-}
-
-fn write_move(&(partition, from, to): &(u32, Option<i64>, i64), out: &mut Vec<u8>) {
-    json::object(out, |moved| {
-        moved.number("partition", partition);
-        moved.some_number("from", from).number("to", to);
-    });
 }

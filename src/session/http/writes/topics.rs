@@ -12,7 +12,7 @@ use crate::format::header_block;
 use crate::fs::Fs;
 use crate::protocol::json_record::JsonRecord;
 use crate::session::http::fault::{Fault, object};
-use crate::session::http::{Context, Step};
+use crate::session::http::{Context, Started, Step};
 use crate::session::request::Event;
 
 use super::{invalid_body, text_of};
@@ -34,7 +34,7 @@ impl Topic {
     }
 }
 
-pub(super) fn create<F: Fs>(body: &Topic, context: &mut Context<'_, F>) -> Result<Step<F>, Fault> {
+pub(super) fn create<F: Fs>(body: &Topic, context: &mut Context<'_, F>) -> Started<F> {
     let name = body.name.as_ref();
     let topic = name.ok_or_else(|| invalid_body("it needs a name"))?;
     let (topic, partitions) = (topic.as_bytes(), body.partitions);
@@ -48,18 +48,13 @@ pub(super) fn create<F: Fs>(body: &Topic, context: &mut Context<'_, F>) -> Resul
     })
 }
 
-pub(super) fn alter<F: Fs>(
-    topic: &[u8],
-    body: &Topic,
-    context: &mut Context<'_, F>,
-) -> Result<Step<F>, Fault> {
+pub(super) fn alter<F: Fs>(topic: &[u8], body: &Topic, context: &mut Context<'_, F>) -> Started<F> {
     if body.name.is_some() || body.partitions.is_none() && body.configs.is_empty() {
         return Err(invalid_body("it needs partitions or configs, and no name"));
     }
     // A refused count must not leave the settings changed.
-    if let Some(count) = body
-        .partitions
-        .filter(|_| !context.caller.is_topic_busy(topic))
+    if let Some(count) = body.partitions
+        && !context.caller.is_topic_busy(topic)
     {
         context.caller.check_partitions(topic, count)?;
         let current = context.caller.find_partition_count(topic)?;
@@ -76,7 +71,7 @@ pub(super) fn alter<F: Fs>(
     })
 }
 
-pub(super) fn delete<F: Fs>(topic: &[u8], context: &mut Context<'_, F>) -> Result<Step<F>, Fault> {
+pub(super) fn delete<F: Fs>(topic: &[u8], context: &mut Context<'_, F>) -> Started<F> {
     change(topic, &[Request::Delete(topic)], context)
 }
 
@@ -85,7 +80,7 @@ fn change<F: Fs>(
     topic: &[u8],
     requests: &[Request<'_>],
     context: &mut Context<'_, F>,
-) -> Result<Step<F>, Fault> {
+) -> Started<F> {
     if context.caller.is_topic_busy(topic) {
         return Ok(Step::Retry(Event::NextTurn));
     }
@@ -106,7 +101,7 @@ pub(super) fn produce<F: Fs>(
     topic: &[u8],
     body: &[u8],
     context: &mut Context<'_, F>,
-) -> Result<Step<F>, Fault> {
+) -> Started<F> {
     let record = JsonRecord::parse(body).map_err(|reason| invalid_body(&reason))?;
     if record.headers.len() > usize::from(u16::MAX) {
         return Err(invalid_body("a record has at most 65535 headers"));
@@ -136,13 +131,13 @@ pub(super) fn produce<F: Fs>(
         (run, None) => run.ok_or_else(not_stored)?,
     };
     Ok(Step::after(Event::Flush, move |context| {
-        context.in_steps(move |context| {
-            check_stored(&run, &context.caller)?;
-            Ok(Break(object(|stored| {
+        let stored = check_stored(&run, &context.caller).map_err(Fault::from);
+        context.respond(stored.map(|()| {
+            object(|stored| {
                 stored.number("partition", run.partition);
                 stored.number("offset", run.first_offset);
-            })))
-        })
+            })
+        }))
     }))
 }
 
