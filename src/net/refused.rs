@@ -95,7 +95,7 @@ impl Refused {
             } else if connection.wants_input() {
                 return true;
             } else {
-                connection.session.tell_refusal(now);
+                connection.session.send_refusal(&[], now);
             }
             table.attend(slot);
             false

@@ -136,9 +136,19 @@ impl<F: Fs, T: Transport> Table<F, T> {
         served.map(|(_, connection)| &connection.session)
     }
 
-    /// Every slot that is taken.
-    pub(super) fn slots(&self) -> Vec<usize> {
-        self.slots.iter().map(|(slot, _)| slot).collect()
+    /// The connections with their slots.
+    pub(super) fn connections(&self) -> impl Iterator<Item = (usize, &Connection<F, T>)> {
+        self.slots.iter()
+    }
+
+    /// Lets `change` act on each connection, and attends to it.
+    pub(super) fn update_all(&mut self, mut change: impl FnMut(&mut Connection<F, T>, &Memory)) {
+        for slot in 0..self.slots.capacity() {
+            if let Some(connection) = self.slots.get_mut(slot) {
+                change(connection, &self.memory);
+                self.attend(slot);
+            }
+        }
     }
 
     /// Puts a connection that something happened to where its state belongs.

@@ -346,7 +346,7 @@ impl<F: Fs> Session<F> {
     /// The peer will send no more: whole requests get their responses, a part of one is dropped.
     pub(crate) fn end_of_input(&mut self, turn: &mut Turn<'_, F>) {
         self.is_ended = true;
-        self.tell_refusal(turn.gate.now());
+        self.send_refusal(&[], turn.gate.now());
         self.run(Trigger::EndOfInput, turn);
     }
 

@@ -111,7 +111,7 @@ impl<F: Fs> Session<F> {
         self.lines().is_some_and(line::Client::has_receipts)
     }
 
-    /// Refuses the connection, with the reason. [`Session::tell_refusal`] follows, at the latest when the peer's protocol is known.
+    /// Refuses the connection, with the reason. [`Session::send_refusal`] follows, at the latest when the peer's protocol is known.
     pub(crate) fn refuse(&mut self, error: ApiError) {
         self.refusal = Some(Box::new(error));
     }
@@ -121,13 +121,8 @@ impl<F: Fs> Session<F> {
         self.refusal.is_some()
     }
 
-    /// Tells the peer why it is refused, if it is. Kafka's protocol has no words for that: there the end of the connection says it, as with Kafka.
-    pub(crate) fn tell_refusal(&mut self, now: Now) {
-        self.send_refusal(&[], now);
-    }
-
-    /// As [`Self::tell_refusal`], in response to `input`.
-    fn send_refusal(&mut self, input: &[u8], now: Now) {
+    /// Tells the peer why it is refused, if it is, in response to `input`. Kafka's protocol has no words for that: there the end of the connection says it, as with Kafka.
+    pub(crate) fn send_refusal(&mut self, input: &[u8], now: Now) {
         let Some(error) = self.refusal.take() else {
             return;
         };

@@ -70,17 +70,14 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let now = self.now.mono;
         if self.stall_check.take_if(|due| *due <= now).is_some() {
             self.table.has_partial_requests = false;
-            for slot in self.table.slots() {
-                if let Some((connection, memory)) = self.table.get_with_memory(slot)
-                    && let Some(reason) = connection.check_stall(memory)
-                {
+            self.table.update_all(|connection, memory| {
+                if let Some(reason) = connection.check_stall(memory) {
                     if self.stalled.is_due(now) {
                         log::warn!("peer={} is disconnected: {reason}", connection.peer);
                     }
                     connection.stage = Stage::Dead;
                 }
-                self.table.attend(slot);
-            }
+            });
         }
         if self.table.has_partial_requests || self.table.memory.waiting() > 0 {
             self.stall_check.get_or_insert(now + CHECK_INTERVAL);

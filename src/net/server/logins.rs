@@ -1,10 +1,10 @@
 //! The turn's part in security: limits for peers that must still log in, the end of pauses, and policy changes on open connections.
 
-use std::collections::{BinaryHeap, HashSet, VecDeque};
+use std::collections::{BinaryHeap, HashSet};
 use std::path::Path;
 use std::time::Duration;
 
-use crate::api::{ConnectionId, Now};
+use crate::api::Now;
 use crate::fs::Fs;
 use crate::net::connection::Stage;
 use crate::net::socket::Peer;
@@ -15,24 +15,10 @@ use crate::work::{self, Budget};
 use super::Server;
 
 /// How long a peer may take to log in.
-const LOGIN_TIMEOUT: Duration = Duration::from_mins(1);
+pub(super) const LOGIN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// With more peers that have not logged in, the oldest are dropped.
 const UNAUTHENTICATED_MAX: usize = 1024;
-
-/// Connections that had not logged in when last seen, by deadline.
-#[derive(Debug, Default)]
-pub(super) struct Unauthenticated(VecDeque<(Duration, ConnectionId)>);
-
-impl Unauthenticated {
-    pub(super) fn add(&mut self, id: ConnectionId, now: Now) {
-        self.0.push_back((now.mono + LOGIN_TIMEOUT, id));
-    }
-
-    pub(super) fn next_deadline(&self) -> Option<Duration> {
-        self.0.front().map(|(at, _)| *at)
-    }
-}
 
 impl<F: Fs, T: Transport> Server<F, T> {
     /// Adds a connection of the control socket. Connection limits do not apply, so that an operator can always remove a user.
@@ -42,7 +28,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
             .table
             .insert(transport, peer, self.limits.max_backlog_bytes);
         connection.session.set_control();
-        self.unauthenticated.add(connection.session.id(), now);
+        let deadline = (now.mono + LOGIN_TIMEOUT, connection.session.id());
+        self.unauthenticated.push_back(deadline);
         self.table.attend(slot);
     }
 
@@ -69,15 +56,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return;
         }
         let mut holders = BinaryHeap::new();
-        for slot in self.table.slots() {
-            match self.table.get_mut(slot) {
-                Some(gone) if gone.stage == Stage::Dead => {
-                    excess = excess.saturating_sub(gone.account.unauthenticated);
-                }
-                Some(connection) if connection.account.unauthenticated > 0 => {
-                    holders.push((connection.account.unauthenticated, slot));
-                }
-                _ => {}
+        for (slot, connection) in self.table.connections() {
+            match connection.account.unauthenticated {
+                bytes if connection.stage == Stage::Dead => excess = excess.saturating_sub(bytes),
+                0 => {}
+                bytes => holders.push((bytes, slot)),
             }
         }
         while excess > 0
@@ -97,27 +80,25 @@ impl<F: Fs, T: Transport> Server<F, T> {
     }
 
     fn recheck_all(&mut self) {
-        let listed: HashSet<_> = self.unauthenticated.0.iter().map(|(_, id)| *id).collect();
+        let listed: HashSet<_> = self.unauthenticated.iter().map(|(_, id)| *id).collect();
         let turn = &mut Turn {
             gate: self.broker.gate(self.now),
             clock: &*self.clock,
             work: Budget::new(work::PHASE),
             shared: &mut self.shared,
         };
-        for slot in self.table.slots() {
-            if let Some(connection) = self.table.get_mut(slot) {
-                let session = &mut connection.session;
-                session.recheck(turn);
-                if session.needs_login(&mut turn.gate) && !listed.contains(&session.id()) {
-                    self.unauthenticated.add(session.id(), self.now);
-                }
-                self.table.attend(slot);
+        let deadline = self.now.mono + LOGIN_TIMEOUT;
+        self.table.update_all(|connection, _| {
+            let session = &mut connection.session;
+            session.recheck(turn);
+            if session.needs_login(&mut turn.gate) && !listed.contains(&session.id()) {
+                self.unauthenticated.push_back((deadline, session.id()));
             }
-        }
+        });
     }
 
     fn drop_unauthenticated(&mut self) {
-        let (queue, gate) = (&mut self.unauthenticated.0, &mut self.broker.gate(self.now));
+        let (queue, gate) = (&mut self.unauthenticated, &mut self.broker.gate(self.now));
         if queue.len() > UNAUTHENTICATED_MAX {
             queue.retain(|(_, id)| {
                 self.table

@@ -15,6 +15,7 @@ mod budgets;
 mod logins;
 mod tails;
 
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::api::{ConnectionId, Now};
@@ -28,6 +29,7 @@ use crate::session::input::ReadBuffer;
 use crate::session::{Shared, Turn};
 use crate::work::{self, Budget};
 
+use self::logins::LOGIN_TIMEOUT;
 use self::tails::Tails;
 use super::connection::Stage;
 use super::refused::{Limit, Refused};
@@ -83,7 +85,8 @@ pub(crate) struct Server<F: Fs, T> {
     pub(crate) tls: Acceptor,
     pub(super) max_connections_per_ip: Option<u32>,
     refused: Refused,
-    unauthenticated: logins::Unauthenticated,
+    /// Connections that had not logged in when last seen, by deadline.
+    unauthenticated: VecDeque<(Duration, ConnectionId)>,
     /// Of connections that speak something else.
     foreign: Warnings,
     /// Of connections whose lines are no requests.
@@ -117,7 +120,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             tls: Acceptor::default(),
             max_connections_per_ip: None,
             refused: Refused::default(),
-            unauthenticated: logins::Unauthenticated::default(),
+            unauthenticated: VecDeque::new(),
             foreign: Warnings::default(),
             strangers: Warnings::default(),
             stalled: Warnings::default(),
@@ -158,14 +161,11 @@ impl<F: Fs, T: Transport> Server<F, T> {
         }
         log::info!("stopping: connections={}", self.table.served());
         self.stopping = Some((now.mono, now.mono));
-        for slot in self.table.slots() {
-            if let Some(connection) = self.table.get_mut(slot) {
-                if connection.stage == Stage::Serving {
-                    connection.session.finish();
-                }
-                self.table.attend(slot);
+        self.table.update_all(|connection, _| {
+            if connection.stage == Stage::Serving {
+                connection.session.finish();
             }
-        }
+        });
     }
 
     /// Once the loop is stopping: until when peers may still take what they are owed.
@@ -212,7 +212,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             (!self.cold.is_empty()).then_some(self.cold_retry),
             self.underway.next_deadline(),
             self.refused.next_deadline(),
-            self.unauthenticated.next_deadline(),
+            self.unauthenticated.front().map(|(at, _)| *at),
             self.broker.security_deadline(),
             self.tls.next_deadline(),
             self.stop_deadline(),
@@ -252,7 +252,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         session.note_admission(&mut self.broker.gate(now));
         let id = session.id();
         if self.broker.is_protected() {
-            self.unauthenticated.add(id, now);
+            self.unauthenticated
+                .push_back((now.mono + LOGIN_TIMEOUT, id));
         }
         log::debug!("connection={} peer={peer} refused={is_full}", id.0);
         self.table.attend(slot);

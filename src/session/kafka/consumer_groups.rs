@@ -1,5 +1,7 @@
 //! `ConsumerGroupHeartbeat` and `ConsumerGroupDescribe` (KIP-848).
 
+use std::iter::zip;
+
 use crate::api::{
     Code, GroupDetails, GroupKind, Heartbeat, HeartbeatFault, HeartbeatReply, PartitionSet,
     RequestError,
@@ -14,7 +16,7 @@ use crate::protocol::wire::messages::consumer_groups::{
 };
 
 use super::errors::{ErrorFields, code_of};
-use super::groups::{Hosts, state_name};
+use super::groups::{client_host, state_name};
 use super::slices::Element;
 use super::{Context, Step, as_millis, owned_ids};
 
@@ -116,7 +118,7 @@ pub(super) fn describe_groups<F: Fs, R: Response + Default + 'static>(
     context.list_each(owned_ids(ids), move |id, context, row| {
         let found = context.caller.group_details(&id, kind);
         let members = found.iter().flat_map(|group| &group.members);
-        let hosts = Hosts::of(members.map(|member| &*member.profile.host));
+        let hosts: Vec<_> = members.map(|one| client_host(&one.profile.host)).collect();
         let mut group = ConsumerGroup::default();
         if let Ok(details) = &found {
             group = described(details, &hosts);
@@ -129,7 +131,7 @@ pub(super) fn describe_groups<F: Fs, R: Response + Default + 'static>(
     })
 }
 
-fn described<'a>(group: &'a GroupDetails<'_>, hosts: &'a Hosts<'_>) -> ConsumerGroup<'a> {
+fn described<'a>(group: &'a GroupDetails<'_>, hosts: &'a [String]) -> ConsumerGroup<'a> {
     let named = |partitions| {
         let topics = by_topic(partitions).into_iter().filter_map(|topic| {
             Some(NamedTopicPartitions {
@@ -142,13 +144,13 @@ fn described<'a>(group: &'a GroupDetails<'_>, hosts: &'a Hosts<'_>) -> ConsumerG
             topic_partitions: topics.collect(),
         }
     };
-    let members = group.members.iter().map(|member| ConsumerGroupMember {
+    let members = zip(&group.members, hosts).map(|(member, client_host)| ConsumerGroupMember {
         member_id: member.id,
         instance_id: member.profile.instance.as_deref(),
         rack_id: member.profile.rack.as_deref(),
         member_epoch: member.epoch,
         client_id: &member.profile.client,
-        client_host: hosts.get(&member.profile.host),
+        client_host,
         subscribed_topic_names: member.profile.topics.iter().map(String::as_str).collect(),
         subscribed_topic_regex: Some(&member.profile.regex),
         assignment: named(&member.assignment),

@@ -1,6 +1,7 @@
 //! Members of consumer groups, and the groups themselves.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
+use std::iter::zip;
 
 use crate::api::{
     GroupDescription, GroupKind, GroupState, GroupSummary, Join, JoinRefusal, Joined, MemberAnswer,
@@ -138,7 +139,7 @@ pub(super) fn describe_groups<F: Fs>(
     context.list_each::<DescribeGroupsResponse<'_>, _>(ids, move |id, context, row| {
         let found = context.caller.describe_group(&id);
         let members = found.iter().flat_map(|group| &group.members);
-        let hosts = Hosts::of(members.map(|member| &*member.host));
+        let hosts: Vec<_> = members.map(|member| client_host(&member.host)).collect();
         row.write(&match &found {
             Ok(group) => DescribedGroup {
                 authorized_operations: context.operations(
@@ -219,18 +220,9 @@ pub(super) fn delete_groups<F: Fs>(
     )
 }
 
-/// Member hosts in Kafka's form, which is Java's: with a leading `/`.
-pub(super) struct Hosts<'a>(BTreeMap<&'a str, String>);
-
-impl<'a> Hosts<'a> {
-    pub(super) fn of(hosts: impl Iterator<Item = &'a str>) -> Self {
-        let hosts = hosts.map(|host| (host, format!("/{}", host.trim_matches(['[', ']']))));
-        Self(hosts.collect())
-    }
-
-    pub(super) fn get(&self, host: &str) -> &str {
-        self.0.get(host).map_or("", String::as_str)
-    }
+/// A member's host in Kafka's form, which is Java's: with a leading `/`.
+pub(super) fn client_host(host: &str) -> String {
+    format!("/{}", host.trim_matches(['[', ']']))
 }
 
 impl MemberRequest {
@@ -319,17 +311,17 @@ fn joined_response(joined: &Joined) -> JoinGroupResponse<'_> {
 fn described<'a>(
     group_id: &'a str,
     group: &'a GroupDescription,
-    hosts: &'a Hosts<'_>,
+    hosts: &'a [String],
     version: i16,
 ) -> DescribedGroup<'a> {
     // During a rebalance the protocol is undecided, and the assignments are those of the previous generation.
     let is_stable = group.state == GroupState::Stable;
     let is_missing = group.state == GroupState::Dead && version >= 6;
-    let members = group.members.iter().map(|member| DescribedMember {
+    let members = zip(&group.members, hosts).map(|(member, client_host)| DescribedMember {
         member_id: &member.id,
         group_instance_id: member.instance.as_deref(),
         client_id: &member.client,
-        client_host: hosts.get(&member.host),
+        client_host,
         member_metadata: if is_stable { &member.metadata } else { &[] },
         member_assignment: &member.assignment,
     });

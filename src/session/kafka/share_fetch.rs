@@ -66,8 +66,8 @@ pub(super) fn share_fetch<F: Fs>(
         deadline: caller.now().mono + millis(request.max_wait_ms),
     });
     pending.result = pending.check_ids(caller).and_then(|()| {
-        let (bytes, wait) = ([request.max_bytes, request.min_bytes], request.max_wait_ms);
-        if request.is_renew_ack && (bytes, request.max_records, wait) != ([0; 2], 0, 0) {
+        let limits = [request.max_bytes, request.min_bytes, request.max_records];
+        if request.is_renew_ack && (limits != [0; 3] || request.max_wait_ms != 0) {
             return Err(invalid_request(
                 "a request that renews locks must fetch nothing: set its limits and its wait to 0",
             ));
@@ -82,8 +82,7 @@ pub(super) fn share_fetch<F: Fs>(
         let epoch = (epoch != CLOSE).then_some(epoch);
         caller.enter_share_session(&pending.key, epoch, &added, &forgotten)
     });
-    pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
-    pending.start(context)
+    pending.start(&request.topics, request.is_renew_ack, epoch, context)
 }
 
 pub(super) fn share_acknowledge<F: Fs>(
@@ -99,8 +98,7 @@ pub(super) fn share_acknowledge<F: Fs>(
         )),
         _ => caller.enter_share_session(&pending.key, (epoch != CLOSE).then_some(epoch), &[], &[]),
     });
-    pending.acknowledge(&request.topics, request.is_renew_ack, epoch, caller);
-    pending.start(context)
+    pending.start(&request.topics, request.is_renew_ack, epoch, context)
 }
 
 impl<F: Fs> Pending<F, Client> for PendingShare {
@@ -141,14 +139,6 @@ impl<F: Fs> Pending<F, Client> for PendingShare {
 }
 
 impl PendingShare {
-    fn start<F: Fs>(self: Box<Self>, context: &mut Context<'_, F>) -> Step<F> {
-        if self.awaits_flush {
-            Step::Continue(self, Event::Flush)
-        } else {
-            self.poll(context)
-        }
-    }
-
     fn new(group: Option<&str>, member: Option<&str>) -> Box<Self> {
         let key = SessionKey {
             group: group.unwrap_or_default().into(),
@@ -176,17 +166,18 @@ impl PendingShare {
         )))
     }
 
-    /// Applies the acknowledgements, and closes the session after its last request.
-    fn acknowledge<F: Fs>(
-        &mut self,
+    /// Applies the acknowledgements, closes the session after its last request, and continues after the flush if that stores any.
+    fn start<F: Fs>(
+        mut self: Box<Self>,
         topics: &[ShareTopic],
         may_renew: bool,
         epoch: i32,
-        caller: &mut Caller<'_, F>,
-    ) {
+        context: &mut Context<'_, F>,
+    ) -> Step<F> {
         if self.result.is_err() {
-            return;
+            return self.poll(context);
         }
+        let caller = &mut context.caller;
         // As in Kafka, the last entry of a repeated partition counts.
         for (id, batches) in partitions(topics).collect::<BTreeMap<_, _>>() {
             let mut acknowledged = Ok(false);
@@ -204,6 +195,10 @@ impl PendingShare {
         {
             self.result = Err(error);
         }
+        if self.awaits_flush {
+            return Step::Continue(self, Event::Flush);
+        }
+        self.poll(context)
     }
 
     /// Returns false if the request waits for records.

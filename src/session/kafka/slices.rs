@@ -13,7 +13,7 @@ use super::{Context, Step};
 /// The memory of an item and its result, if that is at most an error message.
 const ITEM_BYTES: usize = 256;
 
-/// Where an element of the last field of the response `R` is encoded.
+/// Where an element of the last field of the response `R` is encoded, and for which version.
 pub(super) struct Element<'a, R>(&'a mut Vec<u8>, i16, PhantomData<R>);
 
 impl<R: Response> Element<'_, R> {
