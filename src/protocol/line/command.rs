@@ -84,16 +84,9 @@ pub(super) enum Command<'a> {
     /// The session executes the request.
     Request(LineRequest<'a>, Remember),
     /// The codec answers by itself.
-    Own(Own, Then),
-}
-
-/// What becomes of the connection after a reply.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Then {
-    /// It goes on.
-    GoOn,
-    /// It ends.
-    Close,
+    Own(Own),
+    /// The codec responds with OK, and the connection ends.
+    Quit,
 }
 
 pub(super) fn broker(request: Request<'_>) -> Command<'_> {
@@ -107,10 +100,6 @@ pub(super) fn request(request: LineRequest<'_>) -> Command<'_> {
 /// A request for the broker whose response has a format or an isolation level.
 pub(super) fn reading(request: Request<'_>, remember: Remember) -> Command<'_> {
     Command::Request(LineRequest::Api(request), remember)
-}
-
-pub(super) fn own<'a>(own: Own) -> Command<'a> {
-    Command::Own(own, Then::GoOn)
 }
 
 pub(super) fn alone<'a>(args: Args<'a>, command: Command<'a>) -> Result<Command<'a>, ApiError> {

@@ -6,8 +6,6 @@
 //! a third of the time.
 #![forbid(unsafe_code)]
 
-use std::slice::Iter;
-
 use memchr::memchr;
 
 use crate::api::Target;
@@ -33,11 +31,18 @@ pub(super) struct Append<'a> {
 /// A PRODUCE or PUT in its plainest form at the front of the input.
 #[inline]
 pub(super) fn append<'a>(input: &'a [u8], limits: &Limits) -> Option<Append<'a>> {
-    match input.first_chunk::<4>()? {
-        b"PROD" => produce(input, limits),
-        b"PUT " => put(input, limits),
-        _ => None,
-    }
+    let rest = input
+        .strip_prefix(b"PUT ")
+        .or_else(|| input.strip_prefix(b"PRODUCE "))?;
+    let (target, rest) = target(rest)?;
+    let named = input.len() - rest.len();
+    let (record, used) = record(input, named, limits)?;
+    Some(Append {
+        target,
+        record,
+        named,
+        used,
+    })
 }
 
 /// What [`append`] would find at the front of the input, where that begins with the same verb and target as the request
@@ -48,63 +53,31 @@ pub(super) fn again<'a>(
     named: &[u8],
     limits: &Limits,
 ) -> Option<(PlainRecord<'a>, usize)> {
-    let rest = input.strip_prefix(named)?;
-    let behind = match named.get(1)? {
-        b'R' => produced(rest, named.len(), limits),
-        b'U' => put_behind(rest, named.len(), limits),
-        _ => None,
+    input
+        .starts_with(named)
+        .then(|| record(input, named.len(), limits))?
+}
+
+/// A record, and how many bytes were read for it.
+type Found<'a> = Option<(PlainRecord<'a>, usize)>;
+
+/// The record of a request whose verb and target are its first `named` bytes.
+#[inline]
+fn record<'a>(input: &'a [u8], named: usize, limits: &Limits) -> Found<'a> {
+    let (record, used) = match input.split_at_checked(named)? {
+        ([_, b'R', ..], rest) => produced(rest, named, limits)?,
+        (_, rest) => put_behind(rest, named, limits)?,
     };
-    behind.map(|(record, used)| (record, named.len() + used))
-}
-
-#[inline]
-fn produce<'a>(input: &'a [u8], limits: &Limits) -> Option<Append<'a>> {
-    let mut bytes = input.strip_prefix(b"PRODUCE ")?.iter();
-    let target = target(&mut bytes)?;
-    whole(input, bytes.as_slice(), target, limits, produced)
-}
-
-#[inline]
-fn put<'a>(input: &'a [u8], limits: &Limits) -> Option<Append<'a>> {
-    let mut bytes = input.strip_prefix(b"PUT ")?.iter();
-    let target = target(&mut bytes)?;
-    whole(input, bytes.as_slice(), target, limits, put_behind)
-}
-
-/// What stands behind a target: a record, and the bytes up to its end.
-type Behind<'a> = Option<(PlainRecord<'a>, usize)>;
-
-/// The request of which verb and target were read, and `rest` not.
-#[inline]
-fn whole<'a>(
-    input: &'a [u8],
-    rest: &'a [u8],
-    target: Target<'a>,
-    limits: &Limits,
-    behind: impl FnOnce(&'a [u8], usize, &Limits) -> Behind<'a>,
-) -> Option<Append<'a>> {
-    let named = input.len() - rest.len();
-    let (record, used) = behind(rest, named, limits)?;
-    Some(Append {
-        target,
-        record,
-        named,
-        used: named + used,
-    })
+    Some((record, named + used))
 }
 
 /// The rest of a PRODUCE, of which `named` bytes stood before.
 #[inline]
-fn produced<'a>(rest: &'a [u8], named: usize, limits: &Limits) -> Behind<'a> {
-    let mut bytes = rest.strip_prefix(b" ")?.iter();
-    let (key, b' ') = length(&mut bytes)? else {
-        return None;
-    };
-    let (value, b'\n') = length(&mut bytes)? else {
-        return None;
-    };
+fn produced<'a>(rest: &'a [u8], named: usize, limits: &Limits) -> Found<'a> {
+    let (key, after_key) = length(rest.strip_prefix(b" ")?)?;
+    let (value, after_value) = length(after_key.strip_prefix(b" ")?)?;
+    let payload = after_value.strip_prefix(b"\n")?;
     let size = key.unwrap_or(0) + value.unwrap_or(0);
-    let payload = bytes.as_slice();
     let line_bytes = rest.len() - payload.len();
     if size > limits.record_bytes_max || named + line_bytes > limits.line_bytes_max {
         return None;
@@ -122,7 +95,7 @@ fn produced<'a>(rest: &'a [u8], named: usize, limits: &Limits) -> Behind<'a> {
 
 /// The rest of a PUT, of which `named` bytes stood before.
 #[inline]
-fn put_behind<'a>(behind: &'a [u8], named: usize, limits: &Limits) -> Behind<'a> {
+fn put_behind<'a>(behind: &'a [u8], named: usize, limits: &Limits) -> Found<'a> {
     let (&end, mut rest) = behind.split_first()?;
     let key = match end {
         b' ' => None,
@@ -148,55 +121,36 @@ fn put_behind<'a>(behind: &'a [u8], named: usize, limits: &Limits) -> Behind<'a>
     Some((PlainRecord { key, value }, used))
 }
 
-/// A target; the byte behind it stays.
+/// A target, and the bytes after it.
 #[inline]
-fn target<'a>(bytes: &mut Iter<'a, u8>) -> Option<Target<'a>> {
-    let from = bytes.as_slice();
-    let len = from
-        .iter()
-        .position(|&byte| byte <= b' ' || matches!(byte, b'/' | b':' | 0x7f..))?;
-    let (topic, rest) = from.split_at_checked(len)?;
-    if topic.is_empty() {
-        return None;
-    }
-    *bytes = rest.iter();
-    let partition = match rest.strip_prefix(b"/") {
-        None => None,
-        Some(number) => {
-            let mut number = number.iter();
-            let (partition, _) = digits(&mut number)?;
-            // The byte behind the digits was taken, too.
-            let taken = rest.len() - number.as_slice().len() - 1;
-            *bytes = rest.get(taken..)?.iter();
-            Some(partition)
-        }
+fn target(bytes: &[u8]) -> Option<(Target<'_>, &[u8])> {
+    let is_end = |&byte: &u8| byte <= b' ' || matches!(byte, b'/' | b':' | 0x7f..);
+    let (topic, rest) = bytes.split_at_checked(bytes.iter().position(is_end)?)?;
+    let (partition, rest) = match rest.strip_prefix(b"/") {
+        None => (None, rest),
+        Some(number) => digits(number).map(|(partition, rest)| (Some(partition), rest))?,
     };
-    Some(Target { topic, partition })
+    (!topic.is_empty()).then_some((Target { topic, partition }, rest))
 }
 
-/// A length, `None` for -1, and the byte behind it.
+/// A length, `None` for -1, and the bytes after it.
 #[inline]
-fn length(bytes: &mut Iter<'_, u8>) -> Option<(Option<usize>, u8)> {
-    if let Some(tail) = bytes.as_slice().strip_prefix(b"-1") {
-        *bytes = tail.iter();
-        return Some((None, *bytes.next()?));
+fn length(bytes: &[u8]) -> Option<(Option<usize>, &[u8])> {
+    match bytes.strip_prefix(b"-1") {
+        Some(rest) => Some((None, rest)),
+        None => digits(bytes).map(|(number, rest)| (Some(number as usize), rest)),
     }
-    let (number, end) = digits(bytes)?;
-    Some((Some(usize::try_from(number).ok()?), end))
 }
 
-/// A plain number of at most [`DIGITS_MAX`] digits, and the byte behind it.
+/// A plain number of at most [`DIGITS_MAX`] digits, and the bytes after it.
 #[inline]
-fn digits(bytes: &mut Iter<'_, u8>) -> Option<(u32, u8)> {
+fn digits(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let mut number = 0;
-    for count in 0..=DIGITS_MAX {
-        let byte = *bytes.next()?;
-        let digit = byte.wrapping_sub(b'0');
-        if digit > 9 {
-            return (count > 0).then_some((number, byte));
-        }
-        if count < DIGITS_MAX {
-            number = number * 10 + u32::from(digit);
+    for (count, byte) in bytes.iter().enumerate() {
+        match byte.wrapping_sub(b'0') {
+            10.. if count > 0 => return Some((number, bytes.get(count..)?)),
+            digit @ ..10 if count < DIGITS_MAX => number = number * 10 + u32::from(digit),
+            _ => break,
         }
     }
     None

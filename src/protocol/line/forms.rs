@@ -7,7 +7,7 @@ use crate::record::Isolation;
 use crate::record::StoredRecord;
 use crate::text::is_plain;
 
-use super::lexer::{bad, check_clean};
+use super::lexer::{bad, check_clean, either};
 
 /// A form of records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -103,14 +103,9 @@ fn json(partition: u32, stored: &StoredRecord<'_>, out: &mut Vec<u8>) {
 
 /// The value of `isolation=`.
 pub(crate) fn isolation(value: &[u8]) -> Result<Isolation, ApiError> {
-    match value {
-        b"committed" => Ok(Isolation::Committed),
-        b"uncommitted" => Ok(Isolation::Uncommitted),
-        _ => Err(bad(format!(
-            "isolation '{}' is not committed or uncommitted",
-            quoted(value)
-        ))),
-    }
+    use Isolation::{Committed, Uncommitted};
+    let levels = [("committed", Committed), ("uncommitted", Uncommitted)];
+    either("isolation", value, levels)
 }
 #[cfg(test)]
 mod tests {

@@ -28,6 +28,13 @@ pub(super) fn next_field<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     Some(field)
 }
 
+/// What precedes the first separator, and what follows it if there is one.
+#[inline]
+pub(super) fn split_once(field: &[u8], separator: u8) -> (&[u8], Option<&[u8]>) {
+    let mut parts = field.splitn(2, |&byte| byte == separator);
+    (parts.next().unwrap_or_default(), parts.next())
+}
+
 /// Whether no control character (below space, or DEL) is in the field.
 #[inline]
 pub(super) fn is_clean(field: &[u8]) -> bool {
@@ -46,6 +53,27 @@ pub(super) fn check_clean(field: &[u8]) -> Result<(), ApiError> {
         "the field '{}' holds a control character; fields are separated by spaces alone",
         quoted(field)
     )))
+}
+
+/// Refuses a field with this message, unless a control character in it explains more.
+#[cold]
+pub(super) fn bad_field(field: &[u8], message: String) -> ApiError {
+    check_clean(field).err().unwrap_or_else(|| bad(message))
+}
+
+/// What the value of an option stands for, of the two that it may have.
+///
+/// # Errors
+/// `BAD_ARGUMENT` for any other value.
+pub(super) fn either<T>(name: &str, value: &[u8], choices: [(&str, T); 2]) -> Result<T, ApiError> {
+    match choices {
+        [(word, choice), _] if word.as_bytes() == value => Ok(choice),
+        [_, (word, choice)] if word.as_bytes() == value => Ok(choice),
+        [(first, _), (second, _)] => Err(bad(format!(
+            "{name} '{}' is not {first} or {second}",
+            quoted(value)
+        ))),
+    }
 }
 
 /// A plain number: decimal digits and nothing else, at most `u64::MAX`.
@@ -74,12 +102,8 @@ pub(super) fn number<T: TryFrom<u64>>(what: &str, field: &[u8], min: u64) -> Res
         .filter(|&number| number >= min)
         .and_then(|number| T::try_from(number).ok())
         .ok_or_else(|| {
-            check_clean(field).err().unwrap_or_else(|| {
-                bad(format!(
-                    "{what} '{}' is not a plain number of {min} or more (or is too large)",
-                    quoted(field)
-                ))
-            })
+            let problem = format!("is not a plain number of {min} or more (or is too large)");
+            bad_field(field, format!("{what} '{}' {problem}", quoted(field)))
         })
 }
 
@@ -89,40 +113,25 @@ pub(super) fn number<T: TryFrom<u64>>(what: &str, field: &[u8], min: u64) -> Res
 /// `BAD_ARGUMENT` for a control character, an empty topic or a partition that is no plain number of 31 bits.
 #[inline]
 pub(super) fn target(field: &[u8]) -> Result<Target<'_>, ApiError> {
-    let mut slash = None;
-    for (at, &byte) in field.iter().enumerate() {
-        if byte < b' ' || byte == 0x7f {
-            check_clean(field)?;
-        }
-        if byte == b'/' {
-            slash = Some(at);
-            break;
-        }
+    let (topic, digits) = split_once(field, b'/');
+    if !is_clean(topic) {
+        check_clean(field)?;
     }
-    let Some((topic, partition)) = slash.and_then(|at| field.split_at_checked(at)) else {
-        return Ok(Target {
-            topic: field,
-            partition: None,
-        });
+    let parse = |digits| {
+        let number = plain(digits).and_then(|number| i32::try_from(number).ok());
+        let number = number.filter(|_| !topic.is_empty());
+        number
+            .map(i32::unsigned_abs)
+            .ok_or_else(|| bad_target(field))
     };
-    let digits = partition.get(1..).unwrap_or_default();
-    match plain(digits).and_then(|number| i32::try_from(number).ok()) {
-        Some(number) if !topic.is_empty() => Ok(Target {
-            topic,
-            partition: Some(number.unsigned_abs()),
-        }),
-        _ => Err(bad_target(field)),
-    }
+    let partition = digits.map(parse).transpose()?;
+    Ok(Target { topic, partition })
 }
 
 #[cold]
 fn bad_target(field: &[u8]) -> ApiError {
-    check_clean(field).err().unwrap_or_else(|| {
-        bad(format!(
-            "'{}' is not <topic> or <topic>/<partition> with a plain partition number",
-            quoted(field)
-        ))
-    })
+    let problem = "is not <topic> or <topic>/<partition> with a plain partition number";
+    bad_field(field, format!("'{}' {problem}", quoted(field)))
 }
 
 /// The value of `version=`, which only names record batches: without it, records are exchanged as every version has them.
@@ -210,13 +219,8 @@ impl<'a> Args<'a> {
         let Some((name, value)) = self.pair()? else {
             return Ok(None);
         };
-        let known = self
-            .verb
-            .options
-            .iter()
-            .zip(0_u32..)
-            .find(|(known, _)| known.as_bytes() == name);
-        let Some((&known, at)) = known else {
+        let mut options = self.verb.options.iter().zip(0_u32..);
+        let Some((&known, at)) = options.find(|(known, _)| known.as_bytes() == name) else {
             return Err(self.unknown_option(name));
         };
         let bit = 1_u32.checked_shl(at).unwrap_or(0);
@@ -238,15 +242,10 @@ impl<'a> Args<'a> {
             return Ok(None);
         };
         check_clean(field)?;
-        let Some(equals) = memchr::memchr(b'=', field) else {
-            return Err(bad(format!(
-                "'{}' is an unexpected argument; usage: {}",
-                quoted(field),
-                self.verb.usage
-            )));
-        };
-        let (name, value) = field.split_at_checked(equals).unwrap_or((field, &[]));
-        Ok(Some((name, value.get(1..).unwrap_or_default())))
+        match split_once(field, b'=') {
+            (name, Some(value)) => Ok(Some((name, value))),
+            (_, None) => Err(self.unexpected(field)),
+        }
     }
 
     /// Checks that nothing is left.
@@ -254,16 +253,16 @@ impl<'a> Args<'a> {
     /// # Errors
     /// `BAD_ARGUMENT` for a field too many.
     pub(super) fn end(mut self) -> Result<(), ApiError> {
-        match next_field(&mut self.rest) {
-            None => Ok(()),
-            Some(field) => Err(check_clean(field).err().unwrap_or_else(|| {
-                bad(format!(
-                    "'{}' is an unexpected argument; usage: {}",
-                    quoted(field),
-                    self.verb.usage
-                ))
-            })),
-        }
+        next_field(&mut self.rest).map_or(Ok(()), |field| Err(self.unexpected(field)))
+    }
+
+    #[cold]
+    fn unexpected(&self, field: &[u8]) -> ApiError {
+        let (text, usage) = (quoted(field), self.verb.usage);
+        bad_field(
+            field,
+            format!("'{text}' is an unexpected argument; usage: {usage}"),
+        )
     }
 
     #[cold]

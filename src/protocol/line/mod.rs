@@ -38,7 +38,7 @@ use crate::api::{
 use crate::outbox::Outbox;
 use crate::record::{Isolation, PAYLOAD_BYTES_DEFAULT, PlainRecord};
 
-use self::command::{Command, Then};
+use self::command::Command;
 pub(crate) use self::command::{LineRequest, TakeRequest, TxnRequest};
 pub use self::forms::Form;
 use self::forms::Remember;
@@ -211,27 +211,14 @@ impl LineCodec {
     fn request<'a>(&mut self, line: &'a [u8], input: &'a [u8], end: usize) -> Parsed<'a> {
         let used = end + 1;
         let mut rest = line;
-        let Some(word) = next_field(&mut rest) else {
+        let Some(word) = next_field(&mut rest).filter(|word| !word.starts_with(b"#")) else {
             self.consume();
             return Parsed::Skip { used };
         };
         match word {
             b"PRODUCE" => self.counted(CountedVerb::Produce, rest, input, end),
             b"BATCH" => self.counted(CountedVerb::Batch, rest, input, end),
-            b"PUT" => {
-                self.consume();
-                match table::parse::put(rest) {
-                    Ok((target, payload)) => Parsed::Request {
-                        request: LineRequest::Api(Request::Append(target, payload)),
-                        used,
-                    },
-                    Err(error) => self.reply(Own::Error(error), used),
-                }
-            }
-            [b'#', ..] => {
-                self.consume();
-                Parsed::Skip { used }
-            }
+
             _ => match check_clean(word).and_then(|()| table::find(word)) {
                 Ok(verb) => match verb.syntax {
                     Syntax::Counted(kind) => self.counted(kind, rest, input, end),
@@ -252,11 +239,10 @@ impl LineCodec {
                 }
                 Parsed::Request { request, used }
             }
-            Ok(Command::Own(own, then)) => {
-                if then == Then::Close {
-                    self.mode = Mode::Closing;
-                }
-                self.reply(own, used)
+            Ok(Command::Own(own)) => self.reply(own, used),
+            Ok(Command::Quit) => {
+                self.mode = Mode::Closing;
+                self.reply(Own::Static("OK\n"), used)
             }
             Err(error) => self.reply(Own::Error(error), used),
         }
@@ -273,16 +259,11 @@ impl LineCodec {
     ) -> Parsed<'a> {
         let used = end + 1;
         let counted = match payload::head(kind, rest, &self.limits) {
-            Head::Good(counted) => counted,
-            Head::Refused(left, error) => {
-                self.consume();
-                self.mode = Mode::Discard {
-                    left,
-                    error: Some(Box::new(error)),
-                };
-                return Parsed::Skip { used };
-            }
-            Head::Broken(error) => return self.close_with(Own::Error(error), input),
+            Ok(Head { bytes, counted }) => match counted {
+                Ok(counted) => counted,
+                Err(error) => return self.refuse_payload(bytes, error, used),
+            },
+            Err(error) => return self.close_with(error, input),
         };
         let behind = input.get(used..).unwrap_or_default();
         let Some((body, &[terminator, ..])) = behind.split_at_checked(counted.bytes) else {
@@ -292,25 +273,27 @@ impl LineCodec {
             return Parsed::NeedMore;
         };
         if terminator != b'\n' {
-            return self.close_with(Own::Error(no_lf(counted.bytes as u64)), input);
+            return self.close_with(no_lf(counted.bytes), input);
         }
+        self.consume();
+        let used = used + counted.bytes + 1;
         match counted.payload(body) {
-            Ok(payload) => {
-                self.consume();
-                let used = used + counted.bytes + 1;
-                Parsed::Request {
-                    request: LineRequest::Api(Request::Append(counted.target, payload)),
-                    used,
-                }
-            }
-            Err(error) if error.code == ErrorCode::Framing => {
-                self.close_with(Own::Error(error), input)
-            }
-            Err(error) => {
-                self.consume();
-                self.reply(Own::Error(error), used + counted.bytes + 1)
-            }
+            Ok(payload) => Parsed::Request {
+                request: LineRequest::Api(Request::Append(counted.target, payload)),
+                used,
+            },
+            Err(error) if error.code == ErrorCode::Framing => self.close_with(error, input),
+            Err(error) => self.reply(Own::Error(error), used),
         }
+    }
+
+    /// Skips a line of `used` bytes and its payload, and then responds with the error.
+    #[cold]
+    fn refuse_payload<'a>(&mut self, left: u64, error: ApiError, used: usize) -> Parsed<'a> {
+        self.consume();
+        let error = Some(Box::new(error));
+        self.mode = Mode::Discard { left, error };
+        Parsed::Skip { used }
     }
 
     #[cold]
@@ -323,7 +306,7 @@ impl LineCodec {
                 let error = framing(format!(
                     "the first byte is {byte:#04x}; this port takes lines of text, such as HELP"
                 ));
-                self.close_with(Own::Error(error), input)
+                self.close_with(error, input)
             }
             _ => self.line(input),
         }
@@ -342,7 +325,8 @@ impl LineCodec {
             return Parsed::Skip { used };
         }
         if input.first() != Some(&b'\n') {
-            return self.close_with(Own::Error(no_lf_refused()), input);
+            let error = framing("no LF follows the payload, which was refused");
+            return self.close_with(error, input);
         }
         let error = error.take();
         self.mode = if self.is_consuming {
@@ -377,7 +361,7 @@ impl LineCodec {
                 counted(self.limits.line_bytes_max, "byte")
             ),
         );
-        self.close_with(Own::Error(error), input)
+        self.close_with(error, input)
     }
 
     #[inline]
@@ -388,10 +372,10 @@ impl LineCodec {
 
     /// Refuses everything from here on.
     #[cold]
-    fn close_with<'a>(&mut self, own: Own, input: &'a [u8]) -> Parsed<'a> {
+    fn close_with<'a>(&mut self, error: ApiError, input: &'a [u8]) -> Parsed<'a> {
         self.consume();
         self.mode = Mode::Closing;
-        self.reply(own, input.len())
+        self.reply(Own::Error(error), input.len())
     }
 }
 
@@ -408,13 +392,9 @@ impl LineCodec {
             Mode::Lines if self.scanned == 0 => {
                 if let Some(append) = fast::append(input, &self.limits) {
                     self.named = append.named;
-                    return Parsed::Request {
-                        request: LineRequest::Api(Request::Append(
-                            append.target,
-                            append.record.into(),
-                        )),
-                        used: append.used,
-                    };
+                    let request = Request::Append(append.target, append.record.into());
+                    let (request, used) = (LineRequest::Api(request), append.used);
+                    return Parsed::Request { request, used };
                 }
                 self.line(input)
             }
@@ -497,11 +477,7 @@ impl LineCodec {
     }
 
     pub(crate) fn tail_form(&self) -> Option<u8> {
-        let form = match self.remember.form {
-            Form::Tsv => 0,
-            Form::Json => 1,
-            Form::Value => 2,
-        };
+        let form = self.remember.form as u8;
         let runs = self.is_consuming || matches!(self.mode, Mode::Tail);
         let sees_all = self.remember.isolation == Isolation::Uncommitted;
         runs.then_some(form + 6 * u8::from(sees_all) + 3 * u8::from(self.remember.with_partition))
@@ -522,14 +498,7 @@ impl LineCodec {
 }
 
 #[cold]
-fn no_lf(bytes: u64) -> ApiError {
-    framing(format!(
-        "no LF follows the payload of {}",
-        counted(bytes, "byte")
-    ))
-}
-
-#[cold]
-fn no_lf_refused() -> ApiError {
-    framing("no LF follows the payload, which was refused")
+fn no_lf(bytes: usize) -> ApiError {
+    let size = counted(bytes, "byte");
+    framing(format!("no LF follows the payload of {size}"))
 }

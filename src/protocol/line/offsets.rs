@@ -7,7 +7,7 @@ use time::format_description::well_known::Rfc3339;
 use crate::api::units::DURATIONS;
 use crate::api::{ApiError, OffsetSpec, TimeSpec, quoted};
 
-use super::lexer::{bad, check_clean, plain};
+use super::lexer::{bad, bad_field, plain};
 
 /// A number, `earliest`, `latest`, `-<n>`, or `@` and a time; before one that is so long ago, the `@` may be left out.
 ///
@@ -30,13 +30,9 @@ pub fn offset(field: &[u8]) -> Result<OffsetSpec, ApiError> {
             .map(OffsetSpec::Offset),
     };
     spec.ok_or_else(|| {
-        check_clean(field).err().unwrap_or_else(|| {
-            bad(format!(
-                "'{}' is not an offset: a number, earliest, latest, -<n> for the last n, \
-                 @<ms>, @<RFC 3339 time> or @-<n>s|m|h|d",
-                quoted(field)
-            ))
-        })
+        let forms = "a number, earliest, latest, -<n> for the last n, @<ms>, @<RFC 3339 time> or @-<n>s|m|h|d";
+let message = format!("'{}' is not an offset: {forms}", quoted(field));
+bad_field(field, message)
     })
 }
 
@@ -55,13 +51,8 @@ pub fn time(field: &[u8]) -> Result<TimeSpec, ApiError> {
             .map(TimeSpec::At),
     };
     spec.ok_or_else(|| {
-        check_clean(field).err().unwrap_or_else(|| {
-            bad(format!(
-                "'{}' is not a time: milliseconds since 1970, RFC 3339 with its time zone as 2026-01-31T18:30:00Z, \
-                 or -<n>s|m|h|d",
-                quoted(field)
-            ))
-        })
+        let forms = "milliseconds since 1970, RFC 3339 with its time zone as 2026-01-31T18:30:00Z, or -<n>s|m|h|d";
+bad_field(field, format!("'{}' is not a time: {forms}", quoted(field)))
     })
 }
 
@@ -97,14 +88,7 @@ fn milliseconds_ago(field: &[u8]) -> Option<i64> {
 fn rfc3339(field: &[u8]) -> Option<i64> {
     let text = std::str::from_utf8(field).ok()?;
     let time = OffsetDateTime::parse(text, &Rfc3339).ok()?;
-    let nanos = time.unix_timestamp_nanos();
-    let whole = nanos.div_euclid(1_000_000);
-    let ms = if nanos.rem_euclid(1_000_000) == 0 {
-        whole
-    } else {
-        whole + 1
-    };
-    i64::try_from(ms).ok()
+    i64::try_from((time.unix_timestamp_nanos() + 999_999).div_euclid(1_000_000)).ok()
 }
 
 #[cfg(test)]

@@ -16,13 +16,11 @@ const LENGTH_MAX: u64 = i32::MAX as u64;
 
 /// What the line of a counted request says.
 #[derive(Debug)]
-pub(super) enum Head<'a> {
-    /// It is right; that payload follows.
-    Good(Counted<'a>),
-    /// It is refused; so many bytes and an LF follow, to be read past.
-    Refused(u64, ApiError),
-    /// It cannot be told what follows.
-    Broken(ApiError),
+pub(super) struct Head<'a> {
+    /// The bytes of the payload, without its LF.
+    pub(super) bytes: u64,
+    /// An error if the request is refused: its payload is then skipped.
+    pub(super) counted: Result<Counted<'a>, ApiError>,
 }
 
 /// The payload that a line announces.
@@ -112,154 +110,86 @@ fn checked_headers(block: &[u8]) -> Result<&[u8], ApiError> {
 }
 
 /// Reads the line of a PRODUCE or BATCH, `rest` being what follows the verb.
-#[inline]
-pub(super) fn head<'a>(kind: CountedVerb, rest: &'a [u8], limits: &Limits) -> Head<'a> {
-    if kind == CountedVerb::Batch {
-        batch(rest, limits)
-    } else {
-        produce(rest, limits)
-    }
+///
+/// # Errors
+/// `FRAMING` if the line does not say how many bytes follow.
+pub(super) fn head<'a>(
+    kind: CountedVerb,
+    mut rest: &'a [u8],
+    limits: &Limits,
+) -> Result<Head<'a>, ApiError> {
+    let (verb, what, max) = match kind {
+        CountedVerb::Produce => (&PRODUCE, "record", limits.record_bytes_max),
+        CountedVerb::Batch => (&BATCH, "batch", limits.batch_bytes_max),
+    };
+    let [Some(to), Some(first), Some(second)] = [(); 3].map(|()| next_field(&mut rest)) else {
+        let usage = verb.usage;
+        return Err(framing(format!("a length is missing; usage: {usage}")));
+    };
+    let (bytes, shape) = match kind {
+        CountedVerb::Produce => {
+            let (key, value) = (length("key", first)?, length("value", second)?);
+            let bytes = key.unwrap_or(0) + value.unwrap_or(0) + headers_length(rest)?;
+            (bytes, record_shape(key, value, Args::new(verb, rest)))
+        }
+        CountedVerb::Batch => {
+            let bytes = length("payload", second)?
+                .ok_or_else(|| framing("the payload's length is -1; a BATCH has a payload"))?;
+            (bytes, batch_shape(first, Args::new(verb, rest)))
+        }
+    };
+    let counted = shape.and_then(|shape| {
+        let target = target(to)?;
+        let size = usize::try_from(bytes).ok().filter(|&size| size <= max);
+        let bytes = size.ok_or_else(|| too_large(what, bytes, max))?;
+        Ok(Counted {
+            target,
+            bytes,
+            shape,
+        })
+    });
+    Ok(Head { bytes, counted })
 }
 
 /// How many payload bytes follow a line, where that can be told.
 pub(super) fn announced(kind: CountedVerb, rest: &[u8], limits: &Limits) -> Option<u64> {
-    match head(kind, rest, limits) {
-        Head::Good(counted) => Some(counted.bytes as u64),
-        Head::Refused(bytes, _) => Some(bytes),
-        Head::Broken(_) => None,
-    }
+    head(kind, rest, limits).ok().map(|head| head.bytes)
 }
 
-fn produce<'a>(rest: &'a [u8], limits: &Limits) -> Head<'a> {
-    let mut fields = rest;
-    let (Some(to), Some(key), Some(value)) = (
-        next_field(&mut fields),
-        next_field(&mut fields),
-        next_field(&mut fields),
-    ) else {
-        return Head::Broken(framing(format!(
-            "a length is missing; usage: {}",
-            PRODUCE.usage
-        )));
-    };
-    let (key, value) = match (length("key", key), length("value", value)) {
-        (Ok(key), Ok(value)) => (key, value),
-        (Err(error), _) | (_, Err(error)) => return Head::Broken(error),
-    };
-    let mut bytes = key.unwrap_or(0) + value.unwrap_or(0);
+fn record_shape(
+    key: Option<u64>,
+    value: Option<u64>,
+    mut options: Args<'_>,
+) -> Result<Shape, ApiError> {
     let mut timestamp = None;
-    let mut refused = None;
-    if !fields.is_empty() {
-        match options(fields) {
-            Ok((headers, parsed)) => {
-                bytes += headers;
-                match parsed {
-                    Ok(parsed) => timestamp = parsed,
-                    Err(error) => refused = Some(error),
-                }
-            }
-            Err(error) => return Head::Broken(error),
+    while let Some((name, value)) = options.option()? {
+        if name == "ts" {
+            let invalid = || format!("ts '{}' is not a signed 64-bit number", quoted(value));
+            timestamp = Some(signed(value).ok_or_else(|| bad(invalid()))?);
         }
     }
-    if let Some(error) = refused {
-        return Head::Refused(bytes, error);
-    }
-    let shape = |key: Option<u64>, value: Option<u64>| Shape::Record {
+    let [key, value] = [key, value].map(|len| len?.try_into().ok());
+    Ok(Shape::Record {
         timestamp,
-        key: key.and_then(|len| len.try_into().ok()),
-        value: value.and_then(|len| len.try_into().ok()),
-    };
-    finish(
-        to,
-        bytes,
-        limits.record_bytes_max,
-        "record",
-        shape(key, value),
-    )
+        key,
+        value,
+    })
 }
 
-fn batch<'a>(rest: &'a [u8], limits: &Limits) -> Head<'a> {
-    let mut fields = rest;
-    let (Some(to), Some(count), Some(bytes)) = (
-        next_field(&mut fields),
-        next_field(&mut fields),
-        next_field(&mut fields),
-    ) else {
-        return Head::Broken(framing(format!(
-            "a length is missing; usage: {}",
-            BATCH.usage
-        )));
-    };
-    let bytes = match length("payload", bytes) {
-        Ok(Some(bytes)) => bytes,
-        Ok(None) => {
-            return Head::Broken(framing("the payload's length is -1; a BATCH has a payload"));
-        }
-        Err(error) => return Head::Broken(error),
-    };
-    match is_encoded(fields).and_then(|is_encoded| {
-        let count = number("the count", count, 1)?;
-        Ok(Shape::Batch { count, is_encoded })
-    }) {
-        Ok(shape) => finish(to, bytes, limits.batch_bytes_max, "batch", shape),
-        Err(error) => Head::Refused(bytes, error),
-    }
-}
-
-/// The option of a BATCH: whether its payload is a record batch.
-fn is_encoded(fields: &[u8]) -> Result<bool, ApiError> {
-    let mut args = Args::new(&BATCH, fields);
+fn batch_shape(count: &[u8], mut options: Args<'_>) -> Result<Shape, ApiError> {
     let mut is_encoded = false;
-    while let Some((_, value)) = args.option()? {
+    while let Some((_, value)) = options.option()? {
         is_encoded = is_batch_version(value)?;
     }
-    Ok(is_encoded)
+    let count = number("the count", count, 1)?;
+    Ok(Shape::Batch { count, is_encoded })
 }
 
-#[inline]
-fn finish<'a>(to: &'a [u8], bytes: u64, max: usize, what: &str, shape: Shape) -> Head<'a> {
-    match (target(to), usize::try_from(bytes)) {
-        (Ok(target), Ok(size)) if size <= max => Head::Good(Counted {
-            target,
-            bytes: size,
-            shape,
-        }),
-        (Err(error), _) => Head::Refused(bytes, error),
-        (Ok(_), _) => Head::Refused(
-            bytes,
-            ApiError::new(
-                ErrorCode::MessageTooLarge,
-                format!(
-                    "the {what} has {}; at most {max} are allowed (--max-batch-bytes)",
-                    counted(bytes, "byte")
-                ),
-            ),
-        ),
-    }
-}
-
-/// The options of a PRODUCE: the bytes of its headers, and its timestamp or what is wrong with anything but a length.
-///
-/// # Errors
-/// `FRAMING` where the length of the headers cannot be told.
-fn options(fields: &[u8]) -> Result<(u64, Result<Option<i64>, ApiError>), ApiError> {
-    let headers = headers_length(fields)?;
-    let mut args = Args::new(&PRODUCE, fields);
-    let mut timestamp = None;
-    loop {
-        match args.option() {
-            Ok(Some(("ts", value))) => {
-                let Some(ts) = signed(value) else {
-                    let error = format!("ts '{}' is not a signed 64-bit number", quoted(value));
-                    return Ok((headers, Err(bad(error))));
-                };
-                timestamp = Some(ts);
-            }
-            Ok(Some(_)) => {}
-            Ok(None) => return Ok((headers, Ok(timestamp))),
-            Err(error) => return Ok((headers, Err(error))),
-        }
-    }
+#[cold]
+fn too_large(what: &str, bytes: u64, max: usize) -> ApiError {
+    let size = counted(bytes, "byte");
+    let message = format!("the {what} has {size}; at most {max} are allowed (--max-batch-bytes)");
+    ApiError::new(ErrorCode::MessageTooLarge, message)
 }
 
 /// The length that the one `headers=` option names; 0 without one.

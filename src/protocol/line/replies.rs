@@ -1,9 +1,11 @@
 //! The bytes of replies.
 #![forbid(unsafe_code)]
 
+use std::io::{self, Write as _};
+
 use crate::api::{
     ApiError, CommitAnswer, CommittedInfo, ConfigSource, Explanation, PartitionInfo, RecordState,
-    Response, SegmentInfo, TailEvent, TopicInfo, counted,
+    Response, SegmentInfo, TailEvent, counted,
 };
 use crate::json::integer;
 use crate::outbox::Outbox;
@@ -40,11 +42,7 @@ impl Own {
 /// `OK <n>` and so many lines.
 pub(super) fn listing(lines: &[String]) -> Vec<u8> {
     let mut out = Vec::new();
-    ok(&[as_i128(lines.len())], &mut out);
-    for line in lines {
-        out.extend_from_slice(line.as_bytes());
-        out.push(b'\n');
-    }
+    list(lines, &mut out, |line, out| writeln!(out, "{line}"));
     out
 }
 
@@ -57,13 +55,7 @@ pub(super) fn write_error_line(code: &str, message: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b"ERR ");
     out.extend_from_slice(code.as_bytes());
     out.push(b' ');
-    out.extend(message.bytes().map(|byte| {
-        if matches!(byte, b'\n' | b'\r') {
-            b' '
-        } else {
-            byte
-        }
-    }));
+    out.extend(message.replace(['\n', '\r'], " ").bytes());
     out.push(b'\n');
 }
 
@@ -77,13 +69,8 @@ pub(super) fn write_response(response: &Response, remember: &Remember, out: &mut
             next_offset,
             high_watermark,
         } => {
-            write_records(
-                remember.form,
-                *partition,
-                records,
-                [*next_offset, *high_watermark],
-                tail,
-            );
+            let ends = [*next_offset, *high_watermark];
+            write_records(remember.form, *partition, records, ends, tail);
         }
         Response::Fetched {
             range,
@@ -105,7 +92,7 @@ pub(super) fn write_response(response: &Response, remember: &Remember, out: &mut
             ok(&[(*earliest).into(), (*latest).into()], tail);
         }
         Response::Offsets(rows) => list(rows, tail, |&(partition, earliest, latest), out| {
-            row(&[partition.into(), earliest.into(), latest.into()], out);
+            writeln!(out, "{partition}\t{earliest}\t{latest}")
         }),
         Response::At(found) => {
             let (offset, timestamp) = found.unwrap_or((-1, -1));
@@ -114,7 +101,11 @@ pub(super) fn write_response(response: &Response, remember: &Remember, out: &mut
         Response::Explained { explanation, .. } => {
             tail.extend_from_slice(&listing(&explain(explanation, remember.asked)));
         }
-        Response::Topics(topics) => list(topics, tail, write_topic),
+        Response::Topics(topics) => list(topics, tail, |topic, out| {
+            field(Some(topic.name.as_bytes()), out);
+            let (partitions, records, bytes) = (topic.partitions, topic.records, topic.bytes);
+            writeln!(out, "\t{partitions}\t{records}\t{bytes}")
+        }),
         Response::Described {
             configs,
             partitions,
@@ -123,23 +114,21 @@ pub(super) fn write_response(response: &Response, remember: &Remember, out: &mut
         Response::Committed(rows) => list(rows, tail, write_committed),
         Response::Groups(groups) => list(groups, tail, |group, out| {
             field(Some(&group.group), out);
-            out.push(b'\t');
-            row(&[group.members.into(), group.topics.into()], out);
+            writeln!(out, "\t{}\t{}", group.members, group.topics)
         }),
         Response::Stats(stats) => list(stats, tail, |(name, value), out| {
-            out.extend_from_slice(name.as_bytes());
-            out.push(b'\t');
-            row(&[(*value).into()], out);
+            writeln!(out, "{name}\t{value}")
         }),
         Response::Error(error) => write_error(error, tail),
     }
 }
 
 /// `OK <n>`, and a line for each item.
-fn list<T>(items: &[T], out: &mut Vec<u8>, line: impl Fn(&T, &mut Vec<u8>)) {
+fn list<T>(items: &[T], out: &mut Vec<u8>, line: impl Fn(&T, &mut Vec<u8>) -> io::Result<()>) {
     ok(&[as_i128(items.len())], out);
     for item in items {
-        line(item, out);
+        // Writing to a `Vec` cannot fail.
+        let _ = line(item, out);
     }
 }
 
@@ -157,44 +146,19 @@ pub(super) fn write_event(event: &TailEvent, remember: &Remember, out: &mut Vec<
             partition,
             offset,
             next,
-        } => {
-            note("corrupt", &[(*partition).into(), *offset, *next], out);
-        }
+        } => drop(writeln!(out, "# corrupt {partition} {offset} {next}")),
+        TailEvent::Assigned(partitions) if partitions.is_empty() => out.extend(b"# assigned -\n"),
         TailEvent::Assigned(partitions) => {
-            out.extend_from_slice(b"# assigned ");
-            for (at, &partition) in partitions.iter().enumerate() {
-                if at > 0 {
-                    out.push(b',');
-                }
-                integer(partition, out);
-            }
-            out.extend_from_slice(if partitions.is_empty() {
-                &b"-\n"[..]
-            } else {
-                b"\n"
-            });
+            let numbers: Vec<_> = partitions.iter().map(ToString::to_string).collect();
+            drop(writeln!(out, "# assigned {}", numbers.join(",")));
         }
         TailEvent::Reset {
             partition,
             from,
             to,
-        } => note("reset", &[(*partition).into(), *from, *to], out),
-        TailEvent::Inflight(count) => {
-            let count = i64::try_from(*count).unwrap_or(i64::MAX);
-            note("inflight", &[count], out);
-        }
+        } => drop(writeln!(out, "# reset {partition} {from} {to}")),
+        TailEvent::Inflight(count) => drop(writeln!(out, "# inflight {count}")),
     }
-}
-
-/// A line among the records that is none.
-fn note(word: &str, numbers: &[i64], out: &mut Vec<u8>) {
-    out.extend_from_slice(b"# ");
-    out.extend_from_slice(word.as_bytes());
-    for &number in numbers {
-        out.push(b' ');
-        integer(number, out);
-    }
-    out.push(b'\n');
 }
 
 fn write_records(form: Form, partition: u32, records: &Records, ends: [i64; 2], out: &mut Vec<u8>) {
@@ -225,21 +189,15 @@ pub(super) fn write_read_header(
     }
 }
 
-fn write_committed(info: &CommittedInfo, out: &mut Vec<u8>) {
-    let committed = info.committed.unwrap_or(-1);
-    row(
-        &[
-            info.partition.into(),
-            committed.into(),
-            info.latest.into(),
-            info.lag.into(),
-        ],
+fn write_committed(info: &CommittedInfo, out: &mut Vec<u8>) -> io::Result<()> {
+    let (partition, committed) = (info.partition, info.committed.unwrap_or(-1));
+    write!(
         out,
-    );
-    out.pop();
-    out.push(b'\t');
+        "{partition}\t{committed}\t{}\t{}\t",
+        info.latest, info.lag
+    )?;
     field(Some(info.owner.as_deref().unwrap_or("-").as_bytes()), out);
-    out.push(b'\n');
+    writeln!(out)
 }
 
 /// The good answer to an ACK or COMMIT.
@@ -248,19 +206,6 @@ pub(super) fn write_commit(answer: CommitAnswer, out: &mut Vec<u8>) {
         CommitAnswer::Done => b"OK\n",
         CommitAnswer::Held => b"OK held\n",
     });
-}
-
-fn write_topic(topic: &TopicInfo, out: &mut Vec<u8>) {
-    field(Some(topic.name.as_bytes()), out);
-    out.push(b'\t');
-    row(
-        &[
-            topic.partitions.into(),
-            topic.records.into(),
-            topic.bytes.into(),
-        ],
-        out,
-    );
 }
 
 fn write_described(
@@ -277,44 +222,24 @@ fn write_described(
         out.extend_from_slice(source.word().as_bytes());
         out.push(b'\n');
     }
-    for partition in partitions {
-        out.extend_from_slice(b"partition\t");
-        row(
-            &[
-                partition.partition.into(),
-                partition.earliest.into(),
-                partition.latest.into(),
-                partition.bytes.into(),
-                partition.segments.into(),
-            ],
+    for info in partitions {
+        let health = info.health.word();
+        let _ = writeln!(
             out,
+            "partition\t{}\t{}\t{}\t{}\t{}\t{health}",
+            info.partition, info.earliest, info.latest, info.bytes, info.segments
         );
-        out.pop();
-        out.push(b'\t');
-        out.extend_from_slice(partition.health.word().as_bytes());
-        out.push(b'\n');
     }
 }
 
-fn write_segment(segment: &SegmentInfo, out: &mut Vec<u8>) {
-    row(
-        &[
-            segment.base_offset.into(),
-            segment.bytes.into(),
-            segment.records.into(),
-            segment.index_entries.into(),
-        ],
+fn write_segment(segment: &SegmentInfo, out: &mut Vec<u8>) -> io::Result<()> {
+    let [first, last] = [segment.first_timestamp, segment.last_timestamp]
+        .map(|timestamp| timestamp.map_or("-".to_owned(), |ms| ms.to_string()));
+    writeln!(
         out,
-    );
-    out.pop();
-    for timestamp in [segment.first_timestamp, segment.last_timestamp] {
-        out.push(b'\t');
-        match timestamp {
-            Some(timestamp) => integer(timestamp, out),
-            None => out.push(b'-'),
-        }
-    }
-    out.push(b'\n');
+        "{}\t{}\t{}\t{}\t{first}\t{last}",
+        segment.base_offset, segment.bytes, segment.records, segment.index_entries
+    )
 }
 
 /// The lines of EXPLAIN. The first word of each and the order of its figures are binding.
@@ -338,10 +263,11 @@ fn explain(way: &Explanation, asked: Option<i64>) -> Vec<String> {
             "index    no entry at or below it: the scan starts at the segment's start".to_owned()
         }
     };
+    let entry = way.in_batch.map_or("record", |_| "batch");
     let scan = format!(
         "scan     {} from there, {} passed over",
         counted(way.scanned_bytes, "byte"),
-        passed_over(way)
+        counted(way.passed_over, entry)
     );
     let state = match way.state {
         RecordState::Good => "crc ok",
@@ -349,34 +275,20 @@ fn explain(way: &Explanation, asked: Option<i64>) -> Vec<String> {
         RecordState::BadCrc => "crc bad",
         RecordState::Damaged => "damaged",
     };
-    let record = match way.state {
-        RecordState::Good | RecordState::NoCrc | RecordState::BadCrc => format!(
-            "record   offset {} at position {}, {}, timestamp {}, {state}{}{}",
-            way.offset,
-            way.position,
-            counted(way.bytes, "byte"),
-            way.timestamp,
-            in_batch(way),
-            removed(way.offset, asked)
-        ),
-        RecordState::Damaged => {
-            format!(
-                "record   offset {} at position {}, {state}",
-                way.offset, way.position
-            )
-        }
+    let place = format!(
+        "record   offset {} at position {}",
+        way.offset, way.position
+    );
+    let record = if way.state == RecordState::Damaged {
+        format!("{place}, {state}")
+    } else {
+        let (size, timestamp) = (counted(way.bytes, "byte"), way.timestamp);
+        let (in_batch, removed) = (in_batch(way), removed(way.offset, asked));
+        format!("{place}, {size}, timestamp {timestamp}, {state}{in_batch}{removed}")
     };
     let tenths = way.took.as_nanos().div_ceil(100);
     let time = format!("time     {}.{} us", tenths / 10, tenths % 10);
     vec![segment, index, scan, record, time]
-}
-
-/// What the scan went past: whole entries.
-fn passed_over(way: &Explanation) -> String {
-    match (way.in_batch, way.passed_over) {
-        (None, count) => counted(count, "record"),
-        (Some(_), count) => counted(count, "batch"),
-    }
 }
 
 /// Says that position and length are a batch's, and which of its records it is.
@@ -395,21 +307,10 @@ fn removed(found: i64, asked: Option<i64>) -> String {
 }
 
 /// `OK` and numbers.
-fn ok(numbers: &[i128], out: &mut Vec<u8>) {
+pub(super) fn ok(numbers: &[i128], out: &mut Vec<u8>) {
     out.extend_from_slice(b"OK");
     for &number in numbers {
         out.push(b' ');
-        integer(number, out);
-    }
-    out.push(b'\n');
-}
-
-/// Numbers separated by tabs, and an LF.
-fn row(numbers: &[i128], out: &mut Vec<u8>) {
-    for (at, &number) in numbers.iter().enumerate() {
-        if at > 0 {
-            out.push(b'\t');
-        }
         integer(number, out);
     }
     out.push(b'\n');

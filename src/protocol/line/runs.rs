@@ -15,16 +15,12 @@ pub(super) fn write(run: &Run, verdict: &Verdict, out: &mut Vec<u8>) {
     let good = end.min(verdict.good_below).max(run.first_offset);
     let refused = if run.is_batch {
         if good == end {
-            out.extend_from_slice(b"OK");
-            for number in [
-                i64::from(run.partition),
+            let numbers = [
+                run.partition.into(),
                 run.first_offset,
                 end.saturating_sub(1),
-            ] {
-                out.push(b' ');
-                integer(number, out);
-            }
-            out.push(b'\n');
+            ];
+            replies::ok(&numbers.map(i128::from), out);
         }
         i64::from(good < end)
     } else {

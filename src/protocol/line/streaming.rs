@@ -4,7 +4,7 @@
 use crate::api::{Request, quoted};
 
 use super::lexer::{Args, bad, next_field};
-use super::payload::{self, Head};
+use super::payload;
 use super::replies::Own;
 use super::table::{self, Syntax};
 use super::{AfterStop, LineCodec, LineRequest, Mode, Parsed};
@@ -49,10 +49,8 @@ impl LineCodec {
             quoted(word)
         ));
         let Ok(verb) = table::find(word) else {
-            return self.reply(
-                Own::Error(table::auth::without_password(line, refused)),
-                used,
-            );
+            let error = table::auth::without_password(line, refused);
+            return self.reply(Own::Error(error), used);
         };
         match (verb.name, verb.syntax) {
             ("ACK" | "PING", Syntax::Line(parse)) => self.plain(parse(Args::new(verb, rest)), used),
@@ -67,18 +65,10 @@ impl LineCodec {
                 }
                 Err(error) => self.reply(Own::Error(error), used),
             },
-            (_, Syntax::Counted(kind)) => {
-                let left = match payload::head(kind, rest, &self.limits) {
-                    Head::Good(counted) => counted.bytes as u64,
-                    Head::Refused(left, _) => left,
-                    Head::Broken(error) => return self.close_with(Own::Error(error), input),
-                };
-                self.mode = Mode::Discard {
-                    left,
-                    error: Some(Box::new(refused)),
-                };
-                Parsed::Skip { used }
-            }
+            (_, Syntax::Counted(kind)) => match payload::head(kind, rest, &self.limits) {
+                Ok(head) => self.refuse_payload(head.bytes, refused, used),
+                Err(error) => self.close_with(error, input),
+            },
             _ => self.reply(Own::Error(refused), used),
         }
     }

@@ -4,11 +4,11 @@
 use std::time::Duration;
 
 use crate::api::share::Receipt;
-use crate::api::{AckMode, ApiError, Consume, INFLIGHT_MAX, Request, StartAt, quoted};
+use crate::api::{AckMode, ApiError, Consume, INFLIGHT_MAX, Request, StartAt};
 
 use crate::protocol::line::command::{Command, alone, broker, reading};
 use crate::protocol::line::forms::{Form, Remember, form, isolation};
-use crate::protocol::line::lexer::{Args, bad, number, target};
+use crate::protocol::line::lexer::{Args, bad, either, number, target};
 use crate::protocol::line::offsets;
 
 /// `max_inflight=` of CONSUME where it is left out.
@@ -58,25 +58,13 @@ pub(super) fn consume(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 }
 
 pub(super) fn start(value: &[u8]) -> Result<StartAt, ApiError> {
-    match value {
-        b"earliest" => Ok(StartAt::Earliest),
-        b"latest" => Ok(StartAt::Latest),
-        _ => Err(bad(format!(
-            "from '{}' is not earliest or latest",
-            quoted(value)
-        ))),
-    }
+    let starts = [("earliest", StartAt::Earliest), ("latest", StartAt::Latest)];
+    either("from", value, starts)
 }
 
 fn mode(value: &[u8]) -> Result<AckMode, ApiError> {
-    match value {
-        b"manual" => Ok(AckMode::Manual),
-        b"auto" => Ok(AckMode::Auto),
-        _ => Err(bad(format!(
-            "ack '{}' is not manual or auto",
-            quoted(value)
-        ))),
-    }
+    let modes = [("manual", AckMode::Manual), ("auto", AckMode::Auto)];
+    either("ack", value, modes)
 }
 
 fn inflight(value: &[u8]) -> Result<u64, ApiError> {

@@ -1,5 +1,7 @@
 //! LAG: every group with its type, state and total lag, or the topics of one group.
 
+use std::io::Write as _;
+
 use crate::api::word::group_name;
 use crate::api::{ApiError, GroupSummary, escape};
 use crate::protocol::line::command::{Command, LineRequest, alone, request};
@@ -30,10 +32,13 @@ pub(crate) fn write_group(
     out: &mut Vec<u8>,
 ) {
     escape(id, out);
-    out.extend_from_slice(format!("\t{}\t{topics}", group.members).as_bytes());
+    let _ = write!(out, "\t{}\t{topics}", group.members);
     if let Some(lag) = lag {
-        out.extend_from_slice(
-            format!("\t{}\t{}\t{lag}", group.kind.name(), group.state_name()).as_bytes(),
+        let _ = write!(
+            out,
+            "\t{}\t{}\t{lag}",
+            group.kind.name(),
+            group.state_name()
         );
     }
     out.push(b'\n');

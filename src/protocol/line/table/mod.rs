@@ -6,13 +6,13 @@
 pub(super) mod auth;
 mod groups;
 pub(crate) mod lag;
-pub(super) mod parse;
+mod parse;
 pub(crate) mod queue;
 pub(crate) mod transactions;
 
 use crate::api::{ApiError, ErrorCode, Request, quoted};
 
-use super::command::{Command, LineRequest, Then, alone, broker, own, request};
+use super::command::{Command, LineRequest, alone, broker, request};
 use super::lexer::Args;
 use super::replies::Own;
 
@@ -75,7 +75,7 @@ const PUT: VerbSpec = VerbSpec {
         "Appends one record. The value is everything after the single space that follows the target, unchanged.",
         "A colon starts the key; without a colon the record has no key.",
     ],
-    syntax: Syntax::Line(parse::put_line),
+    syntax: Syntax::Line(parse::put),
 };
 
 pub(super) const PRODUCE: VerbSpec = VerbSpec {
@@ -375,7 +375,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         shape: Shape::Line,
         options: &[],
         about: &["Shows the version of the broker."],
-        syntax: Syntax::Line(|args| alone(args, own(Own::Static(VERSION_RESPONSE)))),
+        syntax: Syntax::Line(|args| alone(args, Command::Own(Own::Static(VERSION_RESPONSE)))),
     },
     VerbSpec {
         name: "PING",
@@ -384,7 +384,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         shape: Shape::Line,
         options: &[],
         about: &["Checks that the broker responds."],
-        syntax: Syntax::Line(|args| alone(args, own(Own::Static("OK PONG\n")))),
+        syntax: Syntax::Line(|args| alone(args, Command::Own(Own::Static("OK PONG\n")))),
     },
     VerbSpec {
         name: "QUIT",
@@ -393,7 +393,7 @@ pub(crate) const TABLE: &[VerbSpec] = &[
         shape: Shape::Line,
         options: &[],
         about: &["Closes the connection after all earlier requests are answered."],
-        syntax: Syntax::Line(|args| alone(args, Command::Own(Own::Static("OK\n"), Then::Close))),
+        syntax: Syntax::Line(|args| alone(args, Command::Quit)),
     },
     VerbSpec {
         name: "LAG",

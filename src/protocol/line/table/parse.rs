@@ -5,15 +5,18 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use crate::api::{
-    ApiError, CrcMode, ErrorCode, OffsetSpec, Payload, Portion, Request, TailFrom, Target, quoted,
+    ApiError, CrcMode, ErrorCode, OffsetSpec, Portion, Request, TailFrom, Target, quoted,
 };
 
 use super::PUT;
-use crate::protocol::line::command::{Command, LineRequest, alone, broker, own, reading, request};
+use crate::protocol::line::command::{Command, LineRequest, alone, broker, reading, request};
 use crate::protocol::line::forms::{Remember, form, isolation};
-use crate::protocol::line::lexer::{Args, bad, is_batch_version, next_field, number, target};
+use crate::protocol::line::lexer::{
+    Args, bad, either, is_batch_version, next_field, number, split_once, target,
+};
 use crate::protocol::line::offsets;
 use crate::protocol::line::replies::{Own, listing};
+use crate::record::PlainRecord;
 
 /// `max=` of READ where it is left out, records.
 const READ_MAX_DEFAULT: u64 = 100;
@@ -22,45 +25,25 @@ const FETCH_MAX_BYTES_DEFAULT: u64 = 1024 * 1024;
 /// `min_bytes=` of FETCH where it is left out: one record of any size.
 const FETCH_MIN_BYTES_DEFAULT: u64 = 1;
 
-/// The target and value of a PUT, `rest` being what follows the verb.
+/// PUT.
 ///
 /// # Errors
-/// `BAD_ARGUMENT` where there is no space behind the target, or the target is none.
-#[inline]
-pub(in crate::protocol::line) fn put(rest: &[u8]) -> Result<(Target<'_>, Payload<'_>), ApiError> {
-    let mut tail = rest;
-    let field = next_field(&mut tail);
-    let (Some(field), Some((_, value))) = (field, tail.split_first()) else {
+/// `BAD_ARGUMENT` if no space follows the target, or the target is invalid.
+pub(super) fn put(args: Args<'_>) -> Result<Command<'_>, ApiError> {
+    let mut rest = args.rest();
+    let (Some(field), value @ Some(_)) = (next_field(&mut rest), rest.get(1..)) else {
         return Err(bad(format!(
             "there is no value; usage: {} (an empty value has the space before it)",
             PUT.usage
         )));
     };
-    let (to, key) = match field.iter().position(|&byte| byte == b':') {
-        None => (field, None),
-        Some(colon) => {
-            let (to, key) = field.split_at_checked(colon).unwrap_or((field, &[]));
-            (to, key.get(1..))
-        }
-    };
+    let (to, key) = split_once(field, b':');
     let target = target(to)?;
     if target.topic.is_empty() {
         return Err(bad(format!("'{}' names no topic", quoted(field))));
     }
-    Ok((
-        target,
-        Payload::Record {
-            timestamp: None,
-            key,
-            value: Some(value),
-            headers: &[],
-        },
-    ))
-}
-
-pub(super) fn put_line(args: Args<'_>) -> Result<Command<'_>, ApiError> {
-    let (target, payload) = put(args.rest())?;
-    Ok(broker(Request::Append(target, payload)))
+    let record = PlainRecord { key, value };
+    Ok(broker(Request::Append(target, record.into())))
 }
 
 pub(super) fn one_target<'a>(
@@ -93,46 +76,41 @@ pub(super) fn read(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
             _ => crc = crc_mode(value)?,
         }
     }
-    Ok(reading(
-        Request::Read {
-            target,
-            from,
-            max_records,
-            wait,
-            crc,
-        },
-        remember,
-    ))
+    let read = Request::Read {
+        target,
+        from,
+        max_records,
+        wait,
+        crc,
+    };
+    Ok(reading(read, remember))
 }
 
 pub(super) fn fetch(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let from = offsets::offset(args.required("the offset")?)?;
-    let (mut max_bytes, mut min_bytes) = (FETCH_MAX_BYTES_DEFAULT, FETCH_MIN_BYTES_DEFAULT);
-    let mut remember = Remember::default();
-    let (mut wait, mut takes_batches) = (Duration::ZERO, false);
+    let mut portion = Portion {
+        max_bytes: FETCH_MAX_BYTES_DEFAULT,
+        min_bytes: FETCH_MIN_BYTES_DEFAULT,
+        takes_batches: false,
+    };
+    let (mut wait, mut remember) = (Duration::ZERO, Remember::default());
     while let Some((name, value)) = args.option()? {
         match name {
-            "max_bytes" => max_bytes = number("max_bytes", value, 1)?,
-            "min_bytes" => min_bytes = number("min_bytes", value, 0)?,
+            "max_bytes" => portion.max_bytes = number(name, value, 1)?,
+            "min_bytes" => portion.min_bytes = number(name, value, 0)?,
             "isolation" => remember.isolation = isolation(value)?,
-            "version" => takes_batches = is_batch_version(value)?,
+            "version" => portion.takes_batches = is_batch_version(value)?,
             _ => wait = milliseconds(value)?,
         }
     }
-    Ok(reading(
-        Request::Fetch {
-            target,
-            from,
-            portion: Portion {
-                max_bytes,
-                min_bytes,
-                takes_batches,
-            },
-            wait,
-        },
-        remember,
-    ))
+    let fetch = Request::Fetch {
+        target,
+        from,
+        portion,
+        wait,
+    };
+    Ok(reading(fetch, remember))
 }
 
 pub(super) fn tail(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
@@ -190,20 +168,11 @@ fn with_isolation<'a>(mut args: Args<'a>, request: Request<'a>) -> Result<Comman
 pub(super) fn explain(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let target = target(args.required("the topic")?)?;
     let offset = offsets::offset(args.required("the offset")?)?;
-    let asked = match offset {
-        OffsetSpec::Offset(offset) => Some(offset),
-        OffsetSpec::Earliest | OffsetSpec::Latest | OffsetSpec::Last(_) | OffsetSpec::Time(_) => {
-            None
-        }
-    };
-    args.end()?;
-    Ok(reading(
-        Request::Explain(target, offset),
-        Remember {
-            asked,
-            ..Remember::default()
-        },
-    ))
+    let mut remember = Remember::default();
+    if let OffsetSpec::Offset(asked) = offset {
+        remember.asked = Some(asked);
+    }
+    alone(args, reading(Request::Explain(target, offset), remember))
 }
 
 pub(super) fn create(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
@@ -251,19 +220,12 @@ fn check_new<'a>(names: &mut HashSet<&'a [u8]>, name: &'a [u8]) -> Result<(), Ap
 }
 
 fn config<'a>(name: &'a [u8], value: &'a [u8]) -> Result<(&'a str, &'a str), ApiError> {
-    let pair = std::str::from_utf8(name)
-        .ok()
-        .zip(std::str::from_utf8(value).ok());
-    pair.ok_or_else(|| {
-        ApiError::new(
-            ErrorCode::InvalidConfig,
-            format!(
-                "'{}={}' is not a config: it is not UTF-8",
-                quoted(name),
-                quoted(value)
-            ),
-        )
-    })
+    if let (Ok(name), Ok(value)) = (str::from_utf8(name), str::from_utf8(value)) {
+        return Ok((name, value));
+    }
+    let (name, value) = (quoted(name), quoted(value));
+    let message = format!("'{name}={value}' is not a config: it is not UTF-8");
+    Err(ApiError::new(ErrorCode::InvalidConfig, message))
 }
 
 pub(super) fn partitions(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
@@ -296,7 +258,7 @@ pub(super) fn help(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         }
     };
     args.end()?;
-    Ok(own(Own::Text(listing(&lines))))
+    Ok(Command::Own(Own::Text(listing(&lines))))
 }
 
 fn milliseconds(value: &[u8]) -> Result<Duration, ApiError> {
@@ -304,9 +266,6 @@ fn milliseconds(value: &[u8]) -> Result<Duration, ApiError> {
 }
 
 fn crc_mode(value: &[u8]) -> Result<CrcMode, ApiError> {
-    match value {
-        b"check" => Ok(CrcMode::Check),
-        b"skip" => Ok(CrcMode::Skip),
-        _ => Err(bad(format!("crc '{}' is not check or skip", quoted(value)))),
-    }
+    let modes = [("check", CrcMode::Check), ("skip", CrcMode::Skip)];
+    either("crc", value, modes)
 }

@@ -1,5 +1,6 @@
 //! The verbs of work queues.
 
+use std::io::Write as _;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -12,7 +13,7 @@ use crate::api::{ApiError, quoted};
 use crate::json;
 use crate::protocol::line::Form;
 use crate::protocol::line::command::{Command, LineRequest, TakeRequest, alone, request};
-use crate::protocol::line::lexer::{Args, bad, number, plain, target};
+use crate::protocol::line::lexer::{Args, bad, either, number, plain, target};
 
 pub(super) fn accept(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let mut receipts = first_receipt(&mut args)?;
@@ -25,13 +26,10 @@ pub(super) fn accept(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
 pub(super) fn release(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
     let receipts = first_receipt(&mut args)?;
     let (mut delay, mut counts) = (Duration::ZERO, true);
-    while let Some(option) = args.option()? {
-        match option {
-            ("delay", value) => delay = duration("delay", value, 0)?,
-            (_, value @ (b"yes" | b"no")) => counts = value == b"yes",
-            (_, value) => {
-                return Err(bad(format!("count '{}' is not yes or no", quoted(value))));
-            }
+    while let Some((name, value)) = args.option()? {
+        match name {
+            "delay" => delay = duration(name, value, 0)?,
+            _ => counts = either(name, value, [("yes", true), ("no", false)])?,
         }
     }
     let ack = if counts {
@@ -97,21 +95,16 @@ pub(super) fn take(mut args: Args<'_>) -> Result<Command<'_>, ApiError> {
         release_on_close: false,
     };
     while let Some((name, value)) = args.option()? {
-        match (name, value) {
-            ("max", _) => options.max = number(name, value, 1)?,
-            ("wait", _) => options.wait = Duration::from_millis(number(name, value, 0)?),
-            ("lock", _) => options.lock = Some(duration(name, value, *LOCK_MS.start())?),
-            ("from", _) => options.from = Some(start(value)?),
-            ("on_close", b"keep") | ("as", b"tsv") => {}
-            ("on_close", b"release") => options.release_on_close = true,
-            ("on_close", _) => {
-                return Err(bad(format!(
-                    "on_close '{}' is not keep or release",
-                    quoted(value)
-                )));
+        match name {
+            "max" => options.max = number(name, value, 1)?,
+            "wait" => options.wait = Duration::from_millis(number(name, value, 0)?),
+            "lock" => options.lock = Some(duration(name, value, *LOCK_MS.start())?),
+            "from" => options.from = Some(start(value)?),
+            "as" => form = either(name, value, [("tsv", Form::Tsv), ("json", Form::Json)])?,
+            _ => {
+                options.release_on_close =
+                    either(name, value, [("keep", false), ("release", true)])?;
             }
-            (_, b"json") => form = Form::Json,
-            _ => return Err(bad(format!("as '{}' is not tsv or json", quoted(value)))),
         }
     }
     Ok(request(LineRequest::Take(TakeRequest {
@@ -161,17 +154,15 @@ fn duration(name: &str, value: &[u8], min: u32) -> Result<Duration, ApiError> {
 
 /// Writes the response to `TAKE`.
 pub(crate) fn write_jobs(jobs: &Jobs, form: Form, out: &mut Vec<u8>) {
-    out.extend_from_slice(format!("OK {}\n", jobs.deliveries.len()).as_bytes());
+    let _ = writeln!(out, "OK {}", jobs.deliveries.len());
     for (delivery, stored) in jobs.deliveries.iter().zip(jobs.records.iter()) {
         let (receipt, count) = (delivery.receipt, delivery.count);
         if form == Form::Json {
-            out.extend_from_slice(
-                format!(r#"{{"receipt":"{receipt}","delivery":{count},"#).as_bytes(),
-            );
+            let _ = write!(out, r#"{{"receipt":"{receipt}","delivery":{count},"#);
             json::record_members(delivery.partition, &stored, out);
             out.extend_from_slice(b"}\n");
         } else {
-            out.extend_from_slice(format!("{receipt}\t{count}\t").as_bytes());
+            let _ = write!(out, "{receipt}\t{count}\t");
             form.line(delivery.partition, true, &stored, out);
         }
     }
@@ -183,13 +174,13 @@ pub(crate) fn write_queue(
     partitions: &[(&str, u32, ShareProgress)],
     out: &mut Vec<u8>,
 ) {
-    out.extend_from_slice(format!("OK {}\n", configs.len() + partitions.len()).as_bytes());
+    let _ = writeln!(out, "OK {}", configs.len() + partitions.len());
     for &(name, value, is_set) in configs {
         let source = if is_set { "queue" } else { "default" };
-        out.extend_from_slice(format!("config\t{name}\t{value}\t{source}\n").as_bytes());
+        let _ = writeln!(out, "config\t{name}\t{value}\t{source}");
     }
     for (topic, number, progress) in partitions {
-        out.extend_from_slice(format!("partition\t{topic}\t{number}").as_bytes());
+        let _ = write!(out, "partition\t{topic}\t{number}");
         for (_, count) in progress.by_state() {
             out.push(b'\t');
             json::integer(count, out);

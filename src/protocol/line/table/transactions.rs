@@ -1,5 +1,7 @@
 //! `TXN`.
 
+use std::io::Write as _;
+
 use crate::api::word::{escape, unescape};
 use crate::api::{ApiError, TxnDescription, quoted};
 use crate::protocol::line::command::{Command, LineRequest, TxnRequest, request};
@@ -69,7 +71,7 @@ pub(crate) fn breaks_transaction(line: &[u8], is_open: bool) -> bool {
 
 /// Writes the response to `TXN LIST`.
 pub(crate) fn write_list(open: &[TxnDescription], now_ms: i64, out: &mut Vec<u8>) {
-    out.extend_from_slice(format!("OK {}\n", open.len()).as_bytes());
+    let _ = writeln!(out, "OK {}", open.len());
     for txn in open {
         let partitions: Vec<_> = txn
             .partitions
@@ -83,14 +85,7 @@ pub(crate) fn write_list(open: &[TxnDescription], now_ms: i64, out: &mut Vec<u8>
         };
         // In a field of a response, a backslash begins an escape.
         let id = String::from_utf8_lossy(&escape(txn.id.as_bytes())).replace('\\', "=5C");
-        out.extend_from_slice(id.as_bytes());
-        out.extend_from_slice(
-            format!(
-                "\t{}\t{}\t{partitions}\n",
-                txn.age_ms(now_ms),
-                txn.timeout_ms
-            )
-            .as_bytes(),
-        );
+        let (age_ms, timeout_ms) = (txn.age_ms(now_ms), txn.timeout_ms);
+        let _ = writeln!(out, "{id}\t{age_ms}\t{timeout_ms}\t{partitions}");
     }
 }
