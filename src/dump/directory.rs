@@ -71,14 +71,6 @@ pub struct Totals {
     pub damaged: u64,
 }
 
-/// A topic's file.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Topic {
-    partitions: u32,
-    is_compacted: bool,
-    is_deleted: bool,
-}
-
 /// What a caller knows of the configs in a topic's file: each that is wrong, as a sentence.
 pub type ConfigFaults<'c> = &'c dyn Fn(&TopicFile) -> Vec<String>;
 
@@ -95,7 +87,7 @@ struct Check<'c, F: Fs> {
     totals: Totals,
     recovery_points: Offsets,
     log_starts: Offsets,
-    topics: BTreeMap<String, Topic>,
+    topics: BTreeMap<String, Found>,
 }
 
 /// Checks everything in the data directory `root`, and tells `sink` what is damaged. `pause` waits a moment, for a broker to finish what it
@@ -161,6 +153,14 @@ impl<'c, F: Fs> Check<'c, F> {
             self.unserved(&topic, partition)?;
         }
         Ok(())
+    }
+
+    /// The entries of a directory; none if it is missing.
+    fn entries(&self, dir: &Path) -> Result<Vec<DirEntry>, Error> {
+        match self.fs.read_dir(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries.map_err(Error::read(dir)),
+        }
     }
 
     fn found(
@@ -234,33 +234,24 @@ impl<'c, F: Fs> Check<'c, F> {
             let what = format!("{reason}; the next startup writes a new one");
             self.found(None, LEADER_EPOCHS, What::File(what))?;
         }
-        for name in ["recovery-point", "log-start-offset"] {
-            match read_checkpoint(self.fs, &self.root.join(name)) {
-                Ok(offsets) if name == "recovery-point" => self.recovery_points = offsets,
-                Ok(offsets) => self.log_starts = offsets,
-                Err(words) => {
-                    let what = match name {
-                        "recovery-point" => {
-                            "the next startup checks every log from its beginning and writes a new one"
-                        }
-                        _ => {
-                            "records deleted by TRIM can reappear: repeat the TRIM; the next clean shutdown writes a new file"
-                        }
-                    };
-                    let what = format!("{words}; all of it counts as 0: {what}");
-                    self.found(None, name, What::File(what))?;
-                }
-            }
-        }
+        self.recovery_points = self.checkpoint(
+            "recovery-point",
+            "the next startup checks every log from its beginning and writes a new one",
+        )?;
+        self.log_starts = self.checkpoint("log-start-offset", "records deleted by TRIM can reappear: repeat the TRIM; the next clean shutdown writes a new file")?;
         Ok(())
     }
 
+    fn checkpoint(&mut self, name: &str, consequence: &str) -> Result<Offsets, Error> {
+        read_checkpoint(self.fs, &self.root.join(name)).or_else(|reason| {
+            let what = format!("{reason}; all of it counts as 0: {consequence}");
+            self.found(None, name, What::File(what))?;
+            Ok(Offsets::new())
+        })
+    }
+
     fn topics(&mut self) -> Result<(), Error> {
-        let dir = self.root.join("topics");
-        let entries = match self.fs.read_dir(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            entries => entries.map_err(Error::read(&dir))?,
-        };
+        let entries = self.entries(&self.root.join("topics"))?;
         let mut names: Vec<String> = entries
             .into_iter()
             .filter_map(|entry| entry.name.into_string().ok())
@@ -275,7 +266,7 @@ impl<'c, F: Fs> Check<'c, F> {
                         Found::Topic(file) => (self.config_faults)(file),
                         Found::Deleted(..) => Vec::new(),
                     };
-                    self.topics.insert(name.clone(), found.into());
+                    self.topics.insert(name.clone(), found);
                     faults
                 }
                 Err(fault) => vec![format!(
@@ -311,35 +302,28 @@ impl<'c, F: Fs> Check<'c, F> {
 
     fn partitions(&mut self) -> Result<(), Error> {
         let mut partitions = self.directories()?;
-        for (name, topic) in &self.topics {
-            partitions.extend((0..topic.partitions).map(|partition| (name.clone(), partition)));
+        for (name, found) in &self.topics {
+            if let Found::Topic(file) = found {
+                partitions.extend((0..file.partitions).map(|partition| (name.clone(), partition)));
+            }
         }
         for (topic, partition) in partitions {
-            if self
-                .topics
-                .get(&topic)
-                .is_some_and(|topic| topic.is_deleted)
-            {
-                continue;
+            if !matches!(self.topics.get(&topic), Some(Found::Deleted(..))) {
+                partition::check(self, &topic, partition)?;
             }
-            self.partition(&topic, partition)
-                .or_else(|error| self.name_unreadable((&topic, partition), error))?;
         }
         Ok(())
     }
 
     /// A directory with records that no topic's file speaks of. A broker writes the file before it makes the directory, and removes it after.
     fn unserved(&mut self, topic: &str, partition: u32) -> Result<(), Error> {
-        let is_known = |topic: &Topic| topic.is_deleted || partition < topic.partitions;
+        let is_known =
+            |found: &Found| !matches!(found, Found::Topic(file) if file.partitions <= partition);
         if self.topics.get(topic).is_some_and(is_known) {
             return Ok(());
         }
         let name = partition_dir_name(topic, partition);
-        let dir = self.root.join(&name);
-        let entries = match self.fs.read_dir(&dir) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-            entries => entries.map_err(Error::read(&dir))?,
-        };
+        let entries = self.entries(&self.root.join(&name))?;
         let has_records = |entry: &DirEntry| {
             entry.len > 0 && matches!(file_kind(&entry.name.to_string_lossy()), FileKind::Log(_))
         };
@@ -361,56 +345,10 @@ impl<'c, F: Fs> Check<'c, F> {
     }
 
     fn is_being_deleted(&self, topic: &str) -> Result<bool, Error> {
-        Ok(match self.topic(topic)? {
-            Ok(None | Some(Found::Deleted(..))) => true,
-            Ok(Some(Found::Topic(_))) | Err(_) => false,
-        })
-    }
-}
-
-/// What the other files of a partition's directory tell.
-#[derive(Debug, Default)]
-struct Marks {
-    /// When each `.log` was last written to, by the file system's clock.
-    written_ms: BTreeMap<i64, i64>,
-    /// The newest timestamp of each segment, and that time.
-    times: BTreeMap<i64, (i64, i64)>,
-}
-
-impl Marks {
-    /// Takes note of the newest timestamp in a segment.
-    fn note_newest(&mut self, base: i64, newest: Option<i64>) {
-        let written_ms = self.written_ms.get(&base).copied();
-        self.times
-            .extend(newest.zip(written_ms).map(|times| (base, times)));
-    }
-
-    fn of<F: Fs>(fs: &F, dir: &Path) -> Result<Self, Error> {
-        let mut marks = Self::default();
-        for entry in fs.read_dir(dir).map_err(Error::read(dir))? {
-            if let FileKind::Log(base) = file_kind(&entry.name.to_string_lossy()) {
-                let written_ms = entry.modified_ms;
-                marks.written_ms.extend(written_ms.map(|ms| (base, ms)));
-            }
-        }
-        Ok(marks)
-    }
-}
-
-impl From<Found> for Topic {
-    fn from(found: Found) -> Self {
-        match found {
-            Found::Topic(file) => Self {
-                partitions: file.partitions,
-                is_compacted: file.is_compacted(),
-                is_deleted: false,
-            },
-            Found::Deleted(_, partitions) => Self {
-                partitions: partitions.unwrap_or(0),
-                is_compacted: false,
-                is_deleted: true,
-            },
-        }
+        Ok(matches!(
+            self.topic(topic)?,
+            Ok(None | Some(Found::Deleted(..)))
+        ))
     }
 }
 

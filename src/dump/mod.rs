@@ -16,17 +16,16 @@ pub mod print;
 pub mod rows;
 mod search;
 pub mod segment;
-mod summary;
 pub(crate) mod transactions;
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
 /// Why a dump or a verification ended early.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file could not be read.
+    #[error("cannot read {path}: {source}")]
     Read {
         /// Which.
         path: PathBuf,
@@ -34,8 +33,10 @@ pub enum Error {
         source: io::Error,
     },
     /// What was found could not be handed on (a closed pipe, as a rule).
-    Write(io::Error),
+    #[error("cannot write: {0}")]
+    Write(#[source] io::Error),
     /// It is not what it was said to be; a sentence.
+    #[error("{0}")]
     Unfit(String),
 }
 
@@ -44,26 +45,5 @@ impl Error {
     pub fn read(path: &Path) -> impl FnOnce(io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Read { path, source }
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read { path, source } => {
-                write!(f, "cannot read {}: {source}", path.display())
-            }
-            Self::Write(source) => write!(f, "cannot write: {source}"),
-            Self::Unfit(sentence) => f.write_str(sentence),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Read { source, .. } | Self::Write(source) => Some(source),
-            Self::Unfit(_) => None,
-        }
     }
 }

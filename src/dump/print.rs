@@ -1,8 +1,6 @@
 //! The lines of dump and verify, for people and for machines.
 #![forbid(unsafe_code)]
 
-use std::fmt::Write as _;
-
 use crate::api::escape;
 use crate::format::Layout;
 use crate::json::{self, integer};
@@ -31,11 +29,8 @@ pub fn event(style: Style, event: &Event<'_>, out: &mut Vec<u8>) {
             layout,
             stored,
         } => {
-            let crc = match layout {
-                Layout::V1 => None,
-                Layout::V2 | Layout::V3 => Some("ok"),
-            };
-            record(style, *position, stored, crc, None, out);
+            let crc = (*layout != Layout::V1).then_some("ok");
+            record(style, *position, stored, crc, out).end();
         }
         Event::Batch {
             position,
@@ -44,7 +39,7 @@ pub fn event(style: Style, event: &Event<'_>, out: &mut Vec<u8>) {
         } if style.json => {
             let is_marker = head.attributes.is_control();
             for stored in records.clone().filter(|_| !is_marker) {
-                record(style, *position, &stored, Some("ok"), None, out);
+                record(style, *position, &stored, Some("ok"), out).end();
             }
         }
         Event::Batch {
@@ -52,47 +47,32 @@ pub fn event(style: Style, event: &Event<'_>, out: &mut Vec<u8>) {
             head,
             records,
         } => batches::lines(style.payload, *position, head, records.clone(), out),
-        Event::Damage {
-            damage,
-            stored: Some(stored),
-        } => {
-            record(
-                style,
-                damage.position,
-                stored,
-                Some("bad"),
-                Some(damage),
-                out,
-            );
-        }
-        Event::Damage {
-            damage,
-            stored: None,
-        } => stretch(style, damage, out),
-        Event::Remains { damage, records } if style.payload => {
-            for stored in records.clone() {
-                record(
-                    style,
-                    damage.position,
-                    &stored,
-                    Some("bad"),
-                    Some(damage),
-                    out,
-                );
+        Event::Damage { damage, stored } => match stored {
+            Some(stored) => damaged_record(style, damage, stored, out),
+            None => stretch(style, damage, out),
+        },
+        Event::Remains { damage, records } => {
+            for stored in records.clone().filter(|_| style.payload) {
+                damaged_record(style, damage, &stored, out);
             }
         }
-        Event::Remains { .. } => {}
     }
 }
 
-fn record(
+fn damaged_record(style: Style, damage: &Damage, stored: &StoredRecord<'_>, out: &mut Vec<u8>) {
+    let mut line = record(style, damage.position, stored, Some("bad"), out);
+    line.text("error", &damage.error_text());
+    line.end();
+}
+
+/// Begins the line of a record.
+fn record<'o>(
     style: Style,
     position: u64,
     stored: &StoredRecord<'_>,
     crc: Option<&str>,
-    damage: Option<&Damage>,
-    out: &mut Vec<u8>,
-) {
+    out: &'o mut Vec<u8>,
+) -> Line<'o> {
     let record = &stored.record;
     let size = |field: Option<&[u8]>| {
         field.map_or(-1, |field| i64::try_from(field.len()).unwrap_or(i64::MAX))
@@ -111,19 +91,13 @@ fn record(
             line.headers(record.headers);
         }
     }
-    if let Some(damage) = damage {
-        line.text("error", &damage.error_text());
-    }
-    line.end();
+    line
 }
 
 fn stretch(style: Style, damage: &Damage, out: &mut Vec<u8>) {
     if !style.json {
-        out.extend_from_slice(if damage.is_torn {
-            b"torn "
-        } else {
-            b"damaged "
-        });
+        let word = if damage.is_torn { "torn " } else { "damaged " };
+        out.extend_from_slice(word.as_bytes());
     }
     let mut line = Line::begin(style.json, out);
     line.number("offset", damage.offset);
@@ -199,73 +173,50 @@ fn finding_json(finding: &Finding, out: &mut Vec<u8>) {
     line.text_or_null("topic", finding.topic.as_deref(), "-");
     line.number_or_null("partition", finding.partition);
     line.text("file", &finding.file);
-    match &finding.what {
-        What::Damage(damage) => {
-            line.number("offset", damage.offset);
-            line.number("position", i128::from(damage.position));
-            line.number_or_null("next_offset", damage.next_offset);
-        }
-        What::Lost {
-            offset,
-            position,
-            next_offset,
-        } => {
-            line.number("offset", *offset);
-            line.number("position", i128::from(*position));
-            line.number("next_offset", *next_offset);
-        }
-        What::Row(fault) => line.number_or_null("row", Some(fault.row).filter(|row| *row > 0)),
-        What::File(_) => {}
+    if let Some((offset, position, next_offset)) = finding.what.place() {
+        line.number("offset", offset);
+        line.number("position", position);
+        line.number_or_null("next_offset", next_offset);
+    } else if let What::Row(fault) = &finding.what {
+        line.number_or_null("row", Some(fault.row).filter(|row| *row > 0));
     }
     line.text("error", &finding.what.error_text());
     line.end();
 }
 
 fn finding_text(finding: &Finding, out: &mut Vec<u8>) {
-    let mut text = match (&finding.topic, finding.partition) {
-        (Some(topic), Some(partition)) => format!("topic: {topic} partition: {partition} "),
-        (Some(topic), None) => format!("topic: {topic} "),
-        (None, _) => String::new(),
-    };
-    match &finding.what {
-        What::Damage(damage) => {
-            // Writing to a String cannot fail.
-            let _ = write!(
-                text,
-                "offset: {} position: {} ",
-                damage.offset, damage.position
-            );
+    let mut line = Line::begin(false, out);
+    if let Some(topic) = &finding.topic {
+        line.text("topic", topic);
+        if let Some(partition) = finding.partition {
+            line.number("partition", partition);
         }
-        What::Lost {
-            offset, position, ..
-        } => {
-            let _ = write!(text, "offset: {offset} position: {position} ");
-        }
-        What::Row(_) | What::File(_) => {}
     }
-    let _ = write!(
-        text,
-        "file: {} error: {}",
-        finding.file,
-        finding.what.error_text()
-    );
-    match &finding.what {
-        What::Damage(Damage {
-            next_offset: Some(next),
-            ..
-        })
-        | What::Lost {
-            next_offset: next, ..
-        } => {
-            let _ = write!(text, "; reading continues at offset {next}");
-        }
-        What::Damage(_) | What::Row(_) | What::File(_) => {}
+    let mut error = finding.what.error_text();
+    if let Some((offset, position, next_offset)) = finding.what.place() {
+        line.number("offset", offset);
+        line.number("position", position);
+        error.extend(next_offset.map(|next| format!("; reading continues at offset {next}")));
     }
-    out.extend_from_slice(text.as_bytes());
-    out.push(b'\n');
+    line.text("file", &finding.file);
+    line.text("error", &error);
+    line.end();
 }
 
 impl What {
+    /// The offset and position in a log, and the offset at which reading continues.
+    fn place(&self) -> Option<(i64, u64, Option<i64>)> {
+        match *self {
+            Self::Damage(damage) => Some((damage.offset, damage.position, damage.next_offset)),
+            Self::Lost {
+                offset,
+                position,
+                next_offset,
+            } => Some((offset, position, Some(next_offset))),
+            Self::Row(_) | Self::File(_) => None,
+        }
+    }
+
     /// What is wrong, in words.
     #[must_use]
     pub fn error_text(&self) -> String {
@@ -304,24 +255,21 @@ impl<'o> Line<'o> {
             .extend_from_slice(if self.json { b"}\n" } else { b"\n" });
     }
 
-    fn separate(&mut self) {
-        if !self.is_first {
+    /// Begins a field. In JSON, the member's encoder writes the name.
+    fn field(&mut self, name: &str) {
+        if !std::mem::take(&mut self.is_first) {
             self.out.push(if self.json { b',' } else { b' ' });
         }
-        self.is_first = false;
-    }
-
-    fn label(&mut self, name: &str) {
-        self.out.extend_from_slice(name.as_bytes());
-        self.out.extend_from_slice(b": ");
+        if !self.json {
+            self.out.extend(name.bytes().chain(*b": "));
+        }
     }
 
     fn number(&mut self, name: &str, number: impl itoa::Integer) {
-        self.separate();
+        self.field(name);
         if self.json {
             json::number_member(name, number, self.out);
         } else {
-            self.label(name);
             integer(number, self.out);
         }
     }
@@ -338,38 +286,29 @@ impl<'o> Line<'o> {
     }
 
     fn text_or_null(&mut self, name: &str, text: Option<&str>, none: &str) {
-        self.separate();
+        self.field(name);
         if self.json {
             json::bytes_member(name, text.map(str::as_bytes), self.out);
         } else {
-            self.label(name);
             self.out.extend_from_slice(text.unwrap_or(none).as_bytes());
         }
     }
 
     fn bytes(&mut self, name: &str, bytes: Option<&[u8]>) {
-        self.separate();
-        if self.json {
-            json::bytes_member(name, bytes, self.out);
-        } else {
-            self.label(name);
-            match bytes {
-                Some(bytes) => escape(bytes, self.out),
-                None => self.out.extend_from_slice(b"\\N"),
-            }
+        self.field(name);
+        match bytes {
+            _ if self.json => json::bytes_member(name, bytes, self.out),
+            Some(bytes) => escape(bytes, self.out),
+            None => self.out.extend_from_slice(b"\\N"),
         }
     }
 
     fn headers(&mut self, block: &[u8]) {
-        self.separate();
-        if self.json {
-            json::headers_member(block, self.out);
-            return;
+        self.field("headers");
+        let start = self.out.len();
+        json::headers_member(block, self.out);
+        if !self.json {
+            self.out.drain(start..start + r#""headers":"#.len());
         }
-        self.label("headers");
-        let mut text = Vec::new();
-        json::headers_member(block, &mut text);
-        let list = text.strip_prefix(b"\"headers\":").unwrap_or(&text);
-        self.out.extend_from_slice(list);
     }
 }

@@ -10,16 +10,15 @@ use crate::format::batch::{
 use crate::format::{Content, DecodeError, EntryHead, LAYOUT_BYTES, Layout};
 use crate::fs::{File, Fs, OpenMode};
 use crate::record::StoredRecord;
+use crate::storage::Row;
 use crate::storage::names::{FileKind, file_kind, segment_file};
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
-use crate::storage::{OffsetRow, Row};
 
 use super::Error;
 use super::index_check::Checks;
 use super::rows::{self, RowFault, Rows};
 use super::search;
-pub use super::summary::Summary;
 
 /// Bytes of a log read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -92,6 +91,53 @@ pub struct Damage {
     pub is_torn: bool,
 }
 
+/// What a walk found.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Summary {
+    /// Undamaged entries.
+    pub records: u64,
+    /// Bytes walked.
+    pub bytes: u64,
+    /// One past the last offset, lost ones included.
+    pub end_offset: i64,
+    /// Whether the last segment's end is damaged, so that nothing tells how many offsets were lost with it.
+    pub is_end_damaged: bool,
+    /// Damaged entries and stretches.
+    pub damaged: u64,
+    /// Whether offsets are missing between two entries, as compaction leaves it.
+    pub has_gaps: bool,
+    /// The largest timestamp of an undamaged record.
+    pub max_timestamp: Option<i64>,
+    /// Faults of the offset index.
+    pub offset_faults: Vec<RowFault>,
+    /// Faults of the time index.
+    pub time_faults: Vec<RowFault>,
+}
+
+impl Summary {
+    /// Whether anything is wrong with an index.
+    #[must_use]
+    pub fn has_faults(&self) -> bool {
+        !(self.offset_faults.is_empty() && self.time_faults.is_empty())
+    }
+
+    /// Takes note of damage behind which reading goes on there, if anywhere.
+    pub(super) fn skip(&mut self, next_offset: Option<i64>) {
+        match next_offset {
+            Some(next) => self.end_offset = next,
+            None => self.is_end_damaged = true,
+        }
+    }
+
+    /// Drops the faults that another look did not find.
+    pub fn keep_faults_of(&mut self, again: &Self) {
+        self.offset_faults
+            .retain(|fault| again.offset_faults.contains(fault));
+        self.time_faults
+            .retain(|fault| again.time_faults.contains(fault));
+    }
+}
+
 /// Whether an index of a segment is wrong, given its `.log` and the base of the segment behind it, where no broker runs.
 ///
 /// # Errors
@@ -106,37 +152,24 @@ pub fn are_indexes_wrong<F: Fs>(fs: &F, log: &Path, upper: Option<i64>) -> io::R
     }
 }
 
-/// An index's rows; `Ok(None)` where there is no such file.
-type Found<R> = Option<Rows<R>>;
-
 impl Segment {
     /// The segment of a log or index file, with the next one's base from the directory it is in.
     ///
     /// # Errors
     /// Where the directory cannot be read.
     pub fn of_file<F: Fs>(fs: &F, path: &Path) -> Result<Self, Error> {
-        let name = path
-            .file_name()
-            .map(|name| name.to_string_lossy().into_owned());
-        let base = match file_kind(&name.unwrap_or_default()) {
+        let base = match file_kind(&path.file_name().unwrap_or_default().to_string_lossy()) {
             FileKind::Log(base) | FileKind::Index(base) | FileKind::TimeIndex(base) => Some(base),
             _ => None,
         };
-        let dir = match path.parent() {
-            Some(dir) if !dir.as_os_str().is_empty() => dir,
-            _ => Path::new("."),
-        };
-        let path = match base {
-            Some(base) => segment_file(dir, base, "log"),
-            None => path.to_owned(),
-        };
-        let upper = match base {
-            Some(base) => bases(fs, dir)
-                .map_err(Error::read(dir))?
-                .into_iter()
-                .find(|other| *other > base),
-            None => None,
-        };
+        let (mut path, mut upper) = (path.to_owned(), None);
+        if let Some(base) = base {
+            let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+            let dir = dir.unwrap_or(Path::new("."));
+            let bases = bases(fs, dir).map_err(Error::read(dir))?;
+            upper = bases.into_iter().find(|other| *other > base);
+            path = segment_file(dir, base, "log");
+        }
         Ok(Self { path, base, upper })
     }
 
@@ -154,11 +187,10 @@ impl Segment {
         // The indexes first: what they point at is then in the log, also while a broker appends.
         let offsets = self.rows(fs, "index")?;
         let times = self.rows(fs, "timeindex")?;
-        let file = fs
-            .open(&self.path, OpenMode::Read)
-            .map_err(Error::read(&self.path))?;
-        let len = file.len().map_err(Error::read(&self.path))?;
-        let found = search::entries(self.base, &file, len).map_err(Error::read(&self.path))?;
+        let read = |error| Error::read(&self.path)(error);
+        let file = fs.open(&self.path, OpenMode::Read).map_err(read)?;
+        let len = file.len().map_err(read)?;
+        let found = search::entries(self.base, &file, len).map_err(read)?;
         let offset_rows = offsets.as_ref().map_or(&found, |rows| &rows.rows);
         let checks = Checks::new(offsets.as_ref(), times.as_ref(), self.base);
         let summary = Summary {
@@ -166,7 +198,13 @@ impl Segment {
             ..Summary::default()
         };
         let mut window = Window::new(&file, len, CHUNK_BYTES, Vec::new());
-        let Some(bounds) = self.bounds(&mut window, offset_rows)? else {
+        // A file with a name of its own has offsets of its own: they count from its first.
+        let base = self
+            .base
+            .map_or_else(|| search::first_offset(&mut window), Ok);
+        let (base, upper) = (base.map_err(read)?, self.upper.unwrap_or(i64::MAX));
+        let Some(bounds) = detect_bounds(&mut window, base, upper, offset_rows).map_err(read)?
+        else {
             return self.check_without_layout(len, summary, checks, sink);
         };
         let mut pass = Pass {
@@ -180,17 +218,14 @@ impl Segment {
         let mut walk = Walk::new(bounds, 0, bounds.base);
         loop {
             let expected = walk.expected();
-            match walk
-                .step(&mut pass.window, offset_rows)
-                .map_err(Error::read(&self.path))?
-            {
+            match walk.step(&mut pass.window, offset_rows).map_err(read)? {
                 Step::End => break,
                 Step::Entry { position, head } => pass.entry(position, &head, expected)?,
                 Step::Damage(bad) => {
                     let is_torn = self.upper.is_none()
                         && bad.next_position == pass.window.limit()
                         && matches!(bad.error, DecodeError::Incomplete(_));
-                    if is_torn && self.is_being_written(&file, &bounds, &bad, pause)? {
+                    if is_torn && is_being_written(&file, &bounds, &bad, pause).map_err(read)? {
                         break;
                     }
                     pass.damage(Damage {
@@ -204,37 +239,13 @@ impl Segment {
                 }
             }
         }
-        let Pass {
-            window,
-            checks,
-            mut summary,
-            ..
-        } = pass;
-        checks.finish(window.limit(), self.upper.is_none(), &mut summary);
-        Ok(summary)
+        Ok(pass
+            .checks
+            .finish(pass.window.limit(), self.upper.is_none(), pass.summary))
     }
 
-    /// Whether the entry that the end of the log cuts short is whole after a while.
-    fn is_being_written<F: File>(
-        &self,
-        file: &F,
-        bounds: &Bounds,
-        cut: &Stretch,
-        pause: &dyn Fn(),
-    ) -> Result<bool, Error> {
-        for _ in 0..LOOKS_AT_END {
-            pause();
-            let len = file.len().map_err(Error::read(&self.path))?;
-            let mut window = Window::new(file, len, CHUNK_BYTES, Vec::new());
-            let entry = bounds.good_entry(&mut window, cut.position, cut.offset);
-            if entry.map_err(Error::read(&self.path))?.is_ok() {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
-
-    fn rows<R: Row>(&self, fs: &impl Fs, suffix: &str) -> Result<Found<R>, Error> {
+    /// The entries of an index; `None` if there is no such file.
+    fn rows<R: Row>(&self, fs: &impl Fs, suffix: &str) -> Result<Option<Rows<R>>, Error> {
         let (Some(base), Some(dir)) = (self.base, self.path.parent()) else {
             return Ok(None);
         };
@@ -255,21 +266,6 @@ impl Segment {
             })),
             Err(error) => Err(Error::read(&path)(error)),
         }
-    }
-
-    /// The layout and the range of offsets; `None` where there is no entry, not even one that looks like one.
-    fn bounds(
-        &self,
-        window: &mut Window<'_>,
-        rows: &Vec<OffsetRow>,
-    ) -> Result<Option<Bounds>, Error> {
-        let upper = self.upper.unwrap_or(i64::MAX);
-        // A file with a name of its own has offsets of its own: they count from its first.
-        let base = match self.base {
-            Some(base) => base,
-            None => search::first_offset(window).map_err(Error::read(&self.path))?,
-        };
-        detect_bounds(window, base, upper, rows).map_err(Error::read(&self.path))
     }
 
     /// A log in which nothing looks like an entry.
@@ -297,9 +293,26 @@ impl Segment {
                 stored: None,
             })?;
         }
-        checks.finish(len, self.upper.is_none(), &mut summary);
-        Ok(summary)
+        Ok(checks.finish(len, self.upper.is_none(), summary))
     }
+}
+
+/// Whether the entry that the end of the log cuts short is whole after a while.
+fn is_being_written(
+    file: &impl File,
+    bounds: &Bounds,
+    cut: &Stretch,
+    pause: &dyn Fn(),
+) -> io::Result<bool> {
+    for _ in 0..LOOKS_AT_END {
+        pause();
+        let mut window = Window::new(file, file.len()?, CHUNK_BYTES, Vec::new());
+        let entry = bounds.good_entry(&mut window, cut.position, cut.offset)?;
+        if entry.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// A walk through a log, and what is noted on the way.
@@ -374,7 +387,10 @@ impl Pass<'_> {
         self.checks.damage(stretch.position, stretch.next_position);
         self.summary.bytes = stretch.next_position;
         self.summary.skip(stretch.next_offset);
-        let ends = self.frame_ends(stretch.position, stretch.next_position)?;
+        let read = |error| Error::read(self.path)(error);
+        let ends = self
+            .frame_ends(stretch.position, stretch.next_position)
+            .map_err(read)?;
         let mut part = stretch;
         let is_framed = ends.is_some();
         for (end, last_offset) in ends.unwrap_or_else(|| vec![(stretch.next_position, 0)]) {
@@ -390,10 +406,7 @@ impl Pass<'_> {
             };
             // Without frames there are no fields, and the stretch may be as long as the file.
             let len = if is_framed { end - part.position } else { 0 };
-            let bytes = self
-                .window
-                .slice(part.position, len)
-                .map_err(Error::read(self.path))?;
+            let bytes = self.window.slice(part.position, len).map_err(read)?;
             let fields = self.bounds.layout.decode_lenient(bytes);
             let stored = fields.ok().map(|(_, stored)| stored);
             (self.sink)(Event::Damage {
@@ -417,26 +430,16 @@ impl Pass<'_> {
             let next = self
                 .bounds
                 .good_entry(&mut self.window, part.position, part.offset);
-            part.error = next
-                .map_err(Error::read(self.path))?
-                .err()
-                .unwrap_or(part.error);
+            part.error = next.map_err(read)?.err().unwrap_or(part.error);
         }
         Ok(())
     }
 
     /// Where each frame between two positions ends, and the last offset that a batch claims, else 0; `None` where they do not hold all the way.
-    fn frame_ends(
-        &mut self,
-        mut position: u64,
-        end: u64,
-    ) -> Result<Option<Vec<(u64, i64)>>, Error> {
+    fn frame_ends(&mut self, mut position: u64, end: u64) -> io::Result<Option<Vec<(u64, i64)>>> {
         let mut ends = Vec::new();
         while position < end {
-            let head = self
-                .window
-                .head(self.bounds.layout, position)
-                .map_err(Error::read(self.path))?;
+            let head = self.window.head(self.bounds.layout, position)?;
             let Ok(head) = head else { return Ok(None) };
             position += u64::from(head.length);
             let is_batch = self.bounds.layout == Layout::V3;
