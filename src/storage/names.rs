@@ -42,51 +42,37 @@ pub enum FileKind {
 #[must_use]
 pub fn file_kind(name: &str) -> FileKind {
     match name {
-        APPEND_TIMES => return FileKind::AppendTimes,
-        CLEANED => return FileKind::Cleaned,
-        PRODUCERS => return FileKind::Producers,
-        "leader-epoch-checkpoint" | "partition.metadata" => return FileKind::Kafka,
-        _ => {}
+        APPEND_TIMES => FileKind::AppendTimes,
+        CLEANED => FileKind::Cleaned,
+        PRODUCERS => FileKind::Producers,
+        "leader-epoch-checkpoint" | "partition.metadata" => FileKind::Kafka,
+        _ => segment_file_kind(name).unwrap_or(FileKind::Unknown),
     }
-    let Some((digits, suffix)) = name.split_once('.') else {
-        return FileKind::Unknown;
-    };
-    if digits.len() != DIGITS || !digits.bytes().all(|b| b.is_ascii_digit()) {
-        return FileKind::Unknown;
-    }
+}
+
+fn segment_file_kind(name: &str) -> Option<FileKind> {
+    let is_number = |text: &str| !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
+    let (digits, suffix) = name.split_once('.')?;
+    let base: i64 = digits.parse().ok()?;
     // Every offset of a segment is within 31 bits of its base.
-    let Some(base) = digits
-        .parse()
-        .ok()
-        .filter(|base| *base <= i64::MAX - i64::from(i32::MAX))
-    else {
-        return FileKind::Unknown;
-    };
-    match suffix {
+    if digits.len() != DIGITS || !is_number(digits) || base > i64::MAX - i64::from(i32::MAX) {
+        return None;
+    }
+    Some(match suffix {
         "log" => FileKind::Log(base),
         "index" => FileKind::Index(base),
         "timeindex" => FileKind::TimeIndex(base),
         "replace" => FileKind::Replace(base),
-        "torn" => FileKind::Torn(base),
         "snapshot" | "txnindex" => FileKind::Kafka,
-        other => {
-            let is_numbered = other
-                .strip_prefix("torn.")
-                .is_some_and(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_digit()));
-            if is_numbered {
-                FileKind::Torn(base)
-            } else if other == "damaged" || other.starts_with("damaged.") {
-                FileKind::Damaged(base)
-            } else if [".deleted", ".cleaned", ".swap"]
-                .iter()
-                .any(|end| other.ends_with(end))
-            {
-                FileKind::Leftover
-            } else {
-                FileKind::Unknown
-            }
+        _ if suffix == "torn" || suffix.strip_prefix("torn.").is_some_and(is_number) => {
+            FileKind::Torn(base)
         }
-    }
+        _ if suffix == "damaged" || suffix.starts_with("damaged.") => FileKind::Damaged(base),
+        _ if matches!(suffix.rsplit_once('.')?.1, "deleted" | "cleaned" | "swap") => {
+            FileKind::Leftover
+        }
+        _ => return None,
+    })
 }
 
 /// The meaning of an entry in a partition's directory. The broker makes no directories there, whatever their names.

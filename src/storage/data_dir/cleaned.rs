@@ -88,10 +88,15 @@ impl Cleaned {
         };
         // One that makes no sense still tells that records were removed.
         let parsed = Self::parse(&String::from_utf8_lossy(&text));
-        parsed.unwrap_or(Self {
+        parsed.unwrap_or_else(Self::unknown)
+    }
+
+    /// A file of which only the existence counts.
+    fn unknown() -> Self {
+        Self {
             is_there: true,
             ..Self::default()
-        })
+        }
     }
 
     fn parse(text: &str) -> Option<Self> {
@@ -120,10 +125,8 @@ impl Cleaned {
                     cleaned.records.insert(base, count.parse().ok()?);
                 }
                 ("round", end, Some(at)) => {
-                    cleaned.rounds.push(Round {
-                        end,
-                        at_ms: at.parse().ok()?,
-                    });
+                    let at_ms = at.parse().ok()?;
+                    cleaned.rounds.push(Round { end, at_ms });
                 }
                 _ => return None,
             }
@@ -249,10 +252,7 @@ impl Cleaned {
     pub(in crate::storage) fn check(&mut self, log_end: i64) -> bool {
         let is_good = self.dirty >= 0 && self.end() <= log_end;
         if !is_good {
-            *self = Self {
-                is_there: true,
-                ..Self::default()
-            };
+            *self = Self::unknown();
         }
         is_good
     }
@@ -279,16 +279,9 @@ impl Cleaned {
         self.dirty = self.dirty.max(end);
         // Rounds whose tombstones may all go need one line together.
         let over = self.tombstones_end(retention_ms, |time, _| now_ms.saturating_sub(time));
-        let last_over = self
-            .rounds
-            .iter()
-            .rev()
-            .find(|round| round.end == over)
-            .copied();
+        let last_over = self.rounds.iter().rfind(|round| round.end == over).copied();
         self.rounds.retain(|round| round.end > over);
-        if let Some(round) = last_over {
-            self.rounds.insert(0, round);
-        }
+        self.rounds.splice(..0, last_over);
         if self.rounds.last().is_none_or(|last| last.end < end) {
             self.rounds.push(Round { end, at_ms: now_ms });
         }

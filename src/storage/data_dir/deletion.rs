@@ -2,7 +2,7 @@
 
 #![forbid(unsafe_code)]
 
-use std::io;
+use std::io::ErrorKind::{DirectoryNotEmpty, NotADirectory, NotFound};
 use std::path::{Path, PathBuf};
 
 use crate::fs::Fs;
@@ -201,10 +201,7 @@ impl<F: Fs> DataDir<F> {
             let dir = self.partition_dir(&deletion.topic, number);
             let files = match self.list(&dir) {
                 Err(Error::Io { source, .. })
-                    if matches!(
-                        source.kind(),
-                        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
-                    ) =>
+                    if matches!(source.kind(), NotFound | NotADirectory) =>
                 {
                     None
                 }
@@ -230,7 +227,7 @@ impl<F: Fs> DataDir<F> {
 
     pub(super) fn remove_partition_dir(&self, dir: &Path) -> Result<(), Error> {
         match self.fs.remove_dir(dir) {
-            Err(e) if e.kind() == io::ErrorKind::DirectoryNotEmpty => {
+            Err(e) if e.kind() == DirectoryNotEmpty => {
                 log::warn!(
                     "{} stays: it holds files that are not the broker's",
                     dir.display()
@@ -238,7 +235,7 @@ impl<F: Fs> DataDir<F> {
                 // Else a power cut could bring back what was removed from it.
                 self.sync(dir)
             }
-            Err(e) if e.kind() != io::ErrorKind::NotFound => Err(Error::io("removal", dir)(e)),
+            Err(e) if e.kind() != NotFound => Err(Error::io("removal", dir)(e)),
             Ok(()) | Err(_) => Ok(()),
         }
     }

@@ -21,7 +21,6 @@ mod leader_epochs;
 pub(super) mod listing;
 mod owner;
 mod parents;
-mod read_only;
 pub(super) mod replace;
 pub(crate) mod security;
 mod topic_file;
@@ -29,7 +28,6 @@ mod topic_files;
 pub(super) mod torn;
 
 use std::cell::RefCell;
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -134,7 +132,7 @@ impl<F: Fs> DataDir<F> {
     /// Where another broker owns the directory, or its format is newer, in words that say what to do; and what the system says.
     pub fn lock(fs: F, root: &Path) -> Result<Self, Error> {
         create_with_parents(&fs, root).map_err(|error| match error {
-            error if error.is_read_only() => read_only::nothing_there(root),
+            error if error.is_read_only() => nothing_there(root),
             error => error,
         })?;
         let path = root.join(LOCK);
@@ -150,23 +148,21 @@ impl<F: Fs> DataDir<F> {
             // Not every file system locks directories.
             lock => lock.ok(),
         };
+        // What a person is to change is the directory, whatever stands in it.
+        let unfit = |kind, words| Error::io("opening", root)(io::Error::new(kind, words));
         let lock = match fs.lock(&path) {
             // Nobody can put one there, and nobody writes.
             Err(e) if is_read_only(&e) => None,
-            lock => Some(lock),
+            lock => Some(lock.map_err(|e| match e.kind() {
+                io::ErrorKind::WouldBlock => is_owned(),
+                io::ErrorKind::NotADirectory => unfit(e.kind(), "it is not a directory"),
+                io::ErrorKind::PermissionDenied => unfit(
+                    e.kind(),
+                    "this user may not write in it; choose another --data-dir, or change its owner",
+                ),
+                _ => Error::io("lock", &path)(e),
+            })?),
         };
-        let lock = lock.transpose().map_err(|e| match e.kind() {
-            io::ErrorKind::WouldBlock => is_owned(),
-            // What a person is to change is the directory, whatever stands in it.
-            io::ErrorKind::NotADirectory => {
-                Error::io("opening", root)(io::Error::new(e.kind(), "it is not a directory"))
-            }
-            io::ErrorKind::PermissionDenied => Error::io("opening", root)(io::Error::new(
-                e.kind(),
-                "this user may not write in it; choose another --data-dir, or change its owner",
-            )),
-            _ => Error::io("lock", &path)(e),
-        })?;
         let identity = read_identity(&fs, &root.join(PROPERTIES))?;
         let checkpoints = Rc::new(Checkpoints::load(fs.clone(), root));
         checkpoints.check_log_starts()?;
@@ -190,18 +186,26 @@ impl<F: Fs> DataDir<F> {
     /// What the system says.
     pub fn begin(&mut self) -> Result<bool, Error> {
         match self.begin_to_write() {
-            Err(error) if error.is_read_only() => self.begin_to_read(),
-            begun => begun,
+            Err(error) if error.is_read_only() => {}
+            begun => return begun,
         }
+        if self.identity.is_none() {
+            return Err(nothing_there(&self.root));
+        }
+        self.checkpoints.note_read_only();
+        exists(&self.fs, &self.root.join(CLEAN_SHUTDOWN))
+    }
+
+    /// Whether the file system can only be read, as far as the start found out.
+    #[must_use]
+    pub fn is_read_only(&self) -> bool {
+        self.checkpoints.is_read_only()
     }
 
     fn begin_to_write(&mut self) -> Result<bool, Error> {
         self.move_directories_aside()?;
         let marker = self.root.join(CLEAN_SHUTDOWN);
-        let is_clean = self
-            .fs
-            .exists(&marker)
-            .map_err(Error::io("look-up", &marker))?;
+        let is_clean = exists(&self.fs, &marker)?;
         if is_clean {
             self.fs
                 .remove_file(&marker)
@@ -263,11 +267,7 @@ impl<F: Fs> DataDir<F> {
         ];
         let read = self.fs.read_dir(&self.root);
         for entry in read.map_err(Error::io("read", &self.root))? {
-            let is_ours = entry
-                .name
-                .to_str()
-                .is_some_and(|name| NAMES.contains(&name));
-            if entry.is_dir && is_ours {
+            if entry.is_dir && NAMES.iter().any(|name| entry.name == *name) {
                 let path = self.root.join(&entry.name);
                 move_directory_aside(&self.fs, &path).map_err(Error::io("rename", &path))?;
             }
@@ -343,6 +343,18 @@ impl<F: Fs> DataDir<F> {
     }
 }
 
+/// A new data directory cannot be made.
+fn nothing_there(root: &Path) -> Error {
+    let words =
+        "the file system is read-only and holds no data of a broker; choose another --data-dir";
+    Error::io("creation", root)(io::Error::new(io::ErrorKind::ReadOnlyFilesystem, words))
+}
+
+/// Whether something has this name.
+pub(super) fn exists(fs: &impl Fs, path: &Path) -> Result<bool, Error> {
+    fs.exists(path).map_err(Error::io("look-up", path))
+}
+
 /// `<topic>-<partition>`.
 #[must_use]
 pub fn partition_dir_name(topic: &str, partition: u32) -> String {
@@ -402,30 +414,21 @@ fn unread_lines(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// Why broker.properties is not to be gone by. Displayed, it says what to do.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PropertiesFault {
     /// It was written by another version.
+    #[error(
+        "it has format={0}, and this version knows only format={FORMAT} to {FORMAT_4}; use the version that wrote it, or another --data-dir"
+    )]
     OtherFormat(u32),
     /// It names no format.
+    #[error(
+        "it has no line format={FORMAT}; restore the file, or give another --data-dir if this is not a data directory of mini-broker"
+    )]
     NoFormat,
     /// `broker.id` is no number.
+    #[error("broker.id is not a number; restore the file")]
     BrokerId,
-}
-
-impl fmt::Display for PropertiesFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherFormat(format) => write!(
-                f,
-                "it has format={format}, and this version knows only format={FORMAT} to {FORMAT_4}; use the version that wrote it, or another --data-dir"
-            ),
-            Self::NoFormat => write!(
-                f,
-                "it has no line format={FORMAT}; restore the file, or give another --data-dir if this is not a data directory of mini-broker"
-            ),
-            Self::BrokerId => f.write_str("broker.id is not a number; restore the file"),
-        }
-    }
 }
 
 /// Reads the text of broker.properties, for the broker and for whoever checks it.
@@ -455,13 +458,9 @@ fn read_identity<F: Fs>(fs: &F, path: &Path) -> Result<Option<Identity>, Error> 
     let Some(text) = read_text(fs, path).map_err(Error::io("read", path))? else {
         return Ok(None);
     };
-    let refused = |fault: PropertiesFault| {
-        Error::io("check", path)(io::Error::new(
-            io::ErrorKind::InvalidData,
-            fault.to_string(),
-        ))
-    };
-    let identity = parse_properties(&text).map_err(refused)?;
+    let identity = parse_properties(&text)
+        .map_err(|fault| io::Error::new(io::ErrorKind::InvalidData, fault))
+        .map_err(Error::io("check", path))?;
     for line in unread_lines(&text) {
         log::warn!(
             "{} has a line that has no effect: {}; a config is set with --config <name>=<value> or for a topic",

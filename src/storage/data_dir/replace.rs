@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use crate::fs::{Fs, read_file};
 
-use super::{remove_if_there, replace_whole};
+use super::{exists, remove_if_there, replace_whole};
 use crate::storage::Error;
 use crate::storage::names::{FileKind, SEGMENT_SUFFIXES, entry_kind, segment_file};
 
@@ -31,12 +31,8 @@ pub(in crate::storage) fn announce<F: Fs>(
         .iter()
         .map(|(base, bytes)| format!("{base} {bytes}\n"));
     let text = format!("{}end\n", lines.collect::<String>());
-    replace_whole(
-        fs,
-        &text_file(dir, *base),
-        &segment_file(dir, *base, "replace"),
-        &text,
-    )
+    let manifest = segment_file(dir, *base, "replace");
+    replace_whole(fs, &text_file(dir, *base), &manifest, text)
 }
 
 /// The name under which compaction writes a text file. `tmp` is the loop's, which may want it at the same time.
@@ -69,10 +65,7 @@ pub(in crate::storage) fn finish<F: Fs>(fs: &F, dir: &Path, bases: &[i64]) -> Re
     for suffix in SEGMENT_SUFFIXES {
         let cleaned = segment_file(dir, base, &format!("{suffix}.cleaned"));
         // One that is not there has taken its name already.
-        if fs
-            .exists(&cleaned)
-            .map_err(Error::io("look-up", &cleaned))?
-        {
+        if exists(fs, &cleaned)? {
             set_aside(fs, dir, base, suffix)?;
             waiting.push((cleaned, segment_file(dir, base, suffix)));
         }
@@ -169,15 +162,11 @@ pub(in crate::storage) fn finish_all<F: Fs>(fs: &F, dir: &Path) -> Result<bool, 
 /// # Errors
 /// One is half done, so that segments are missing.
 pub(super) fn check_whole<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
-    let is_there = |base, suffix| {
-        let path = segment_file(dir, base, suffix);
-        fs.exists(&path).map_err(Error::io("look-up", &path))
-    };
+    let is_there = |base, suffix| exists(fs, &segment_file(dir, base, suffix));
     for bases in Manifests::read(fs, dir)?.announced {
-        let Some(&first) = bases.first() else {
-            continue;
-        };
-        if !is_there(first, "log.cleaned")? {
+        if let Some(&first) = bases.first()
+            && !is_there(first, "log.cleaned")?
+        {
             continue;
         }
         for base in bases {

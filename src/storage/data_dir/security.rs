@@ -24,14 +24,11 @@ fn read_properties<F: Fs>(fs: &F, root: &Path) -> Result<String, Error> {
 pub(crate) fn read<F: Fs>(fs: &F, root: &Path) -> Result<(Option<String>, bool), Error> {
     let path = root.join(SECURITY);
     let is_marked = read_properties(fs, root)?.lines().any(is_marker);
-    match read_file(fs, &path, TEXT_BYTES_MAX) {
-        Ok(bytes) => Ok((
-            Some(String::from_utf8_lossy(&bytes).into_owned()),
-            is_marked,
-        )),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok((None, is_marked)),
-        Err(error) => Err(Error::io("read", &path)(error)),
-    }
+    let bytes = match read_file(fs, &path, TEXT_BYTES_MAX) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((None, is_marked)),
+        bytes => bytes.map_err(Error::io("read", &path))?,
+    };
+    Ok((Some(String::from_utf8_lossy(&bytes).into()), is_marked))
 }
 
 impl<F: Fs> DataDir<F> {

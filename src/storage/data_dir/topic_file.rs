@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::fmt;
 use std::io;
 use std::path::Path;
 
@@ -48,15 +47,19 @@ pub enum Found {
 }
 
 /// Why a topic's file says nothing, so that the topic cannot be served. Displayed, it says what is missing.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TopicFault {
     /// It is a directory.
+    #[error("it is a directory")]
     Directory,
     /// There are no bytes in it.
+    #[error("it is empty, without a line partitions=<n>")]
     Empty,
     /// It is no UTF-8, or larger than any text file of ours.
+    #[error("it is not UTF-8 text")]
     NoText,
     /// The number of partitions is missing or impossible.
+    #[error("it has no line partitions=<n> with a number from 1 to {PARTITIONS_MAX}")]
     NoPartitions,
 }
 
@@ -184,18 +187,4 @@ pub fn topics_of<F: Fs>(fs: &F, root: &Path) -> Result<Vec<TopicFile>, Error> {
     }
     topics.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(topics)
-}
-
-impl fmt::Display for TopicFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Directory => write!(f, "it is a directory"),
-            Self::Empty => write!(f, "it is empty, without a line partitions=<n>"),
-            Self::NoText => write!(f, "it is not UTF-8 text"),
-            Self::NoPartitions => write!(
-                f,
-                "it has no line partitions=<n> with a number from 1 to {PARTITIONS_MAX}"
-            ),
-        }
-    }
 }

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
-use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -15,9 +14,8 @@ use crate::storage::names::{FileKind, entry_kind};
 
 use super::checkpoints::{LOG_START, RECOVERY_POINT, SPARE, TMP, remove_if_there};
 use super::deletion::Deletion;
-use super::partition_dir_name;
 use super::topic_file::{Found, TopicFile};
-use super::{DataDir, TOPICS, is_topic_name, parse_partition_dir};
+use super::{DataDir, TOPICS, exists, is_topic_name, parse_partition_dir, partition_dir_name};
 
 /// What a start found.
 #[derive(Debug, Default)]
@@ -37,18 +35,27 @@ pub struct Loaded {
 }
 
 /// Why a topic was not created.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// A directory of that name is there, belongs to no topic, and holds records.
+    #[error("{0} holds records of an unknown topic; move it away, or choose another name")]
     Stranger(PathBuf),
     /// The disk takes its name for that of this topic, which differs in upper and lower case.
+    #[error(
+        "the file system of the data directory does not distinguish it from topic {0}, which differs only in upper and lower case: choose another name"
+    )]
     Twin(String),
     /// Its file is there though the topic is not: the file is damaged.
+    #[error(
+        "{0} is damaged, so its topic is not served: put its line partitions=<n> back and restart, or move the file away"
+    )]
     Damaged(PathBuf),
     /// Refused before anything was changed.
-    Refused(Error),
+    #[error("{0}")]
+    Refused(#[source] Error),
     /// The system refused something half-way; what had been made was taken back as far as possible.
-    Storage(Error),
+    #[error("{0}")]
+    Storage(#[source] Error),
 }
 
 impl<F: Fs> DataDir<F> {
@@ -130,17 +137,11 @@ impl<F: Fs> DataDir<F> {
     /// As [`DataDir::create_topic`].
     pub fn begin_topic(&self, topic: &TopicFile) -> Result<Vec<bool>, CreateError> {
         let path = self.topic_path(&topic.name);
-        match self.fs.exists(&path) {
-            Ok(false) => {}
-            Ok(true) => {
-                let dir = self.root.join(TOPICS);
-                let names = self.list(&dir).map_err(CreateError::Refused)?;
-                return Err(match twin_of(&topic.name, &names) {
-                    Some(twin) => CreateError::Twin(twin),
-                    None => CreateError::Damaged(path),
-                });
-            }
-            Err(e) => return Err(CreateError::Refused(Error::io("look-up", &path)(e))),
+        if exists(&self.fs, &path).map_err(CreateError::Refused)? {
+            let dir = self.root.join(TOPICS);
+            let names = self.list(&dir).map_err(CreateError::Refused)?;
+            let twin = twin_of(&topic.name, &names);
+            return Err(twin.map_or(CreateError::Damaged(path), CreateError::Twin));
         }
         let is_new = self.claim_dirs(topic, 0)?;
         if let Err(error) = self.write_new(topic, 0) {
@@ -200,11 +201,8 @@ impl<F: Fs> DataDir<F> {
         loaded: &mut Loaded,
     ) -> Result<Option<Found>, Error> {
         let path = dir.join(&entry.name);
-        let Some(name) = entry
-            .name
-            .to_str()
-            .filter(|name| is_topic_name(name) && !entry.is_dir)
-        else {
+        let name = entry.name.to_str().filter(|name| is_topic_name(name));
+        let Some(name) = name.filter(|_| !entry.is_dir) else {
             log::warn!("{} is not a topic and is ignored", path.display());
             return Ok(None);
         };
@@ -277,7 +275,7 @@ impl<F: Fs> DataDir<F> {
         let mut made = Vec::new();
         for partition in 0..topic.partitions {
             let dir = self.partition_dir(&topic.name, partition);
-            if self.fs.exists(&dir).map_err(Error::io("look-up", &dir))? {
+            if exists(&self.fs, &dir)? {
                 continue;
             }
             if topic.partitions > 1 && loaded.strangers.contains(&dir) {
@@ -305,14 +303,10 @@ impl<F: Fs> DataDir<F> {
     /// Makes directories and syncs them; their names are synced with the data directory.
     fn make_dirs(&self, dirs: &[PathBuf]) -> Result<(), Error> {
         for dir in dirs {
-            self.fs.create_dir(dir).map_err(|error| {
-                let is_link = error.kind() == io::ErrorKind::AlreadyExists;
-                let words = "it is a dangling symbolic link";
-                let error = if is_link {
-                    io::Error::new(error.kind(), words)
-                } else {
-                    error
-                };
+            self.fs.create_dir(dir).map_err(|mut error| {
+                if error.kind() == io::ErrorKind::AlreadyExists {
+                    error = io::Error::new(error.kind(), "it is a dangling symbolic link");
+                }
                 Error::io("creation", dir)(error)
             })?;
         }
@@ -329,11 +323,7 @@ impl<F: Fs> DataDir<F> {
 
     /// The directories that are to be made for some partitions.
     fn new_dirs(&self, topic: &TopicFile, partitions: Range<u32>, is_new: &[bool]) -> Vec<PathBuf> {
-        let is_wanted = |partition: &u32| {
-            let place = usize::try_from(*partition).unwrap_or(usize::MAX);
-            is_new.get(place).copied().unwrap_or(false)
-        };
-        let dirs = partitions.filter(is_wanted);
+        let dirs = partitions.filter(|&partition| is_new.get(partition as usize) == Some(&true));
         dirs.map(|partition| self.partition_dir(&topic.name, partition))
             .collect()
     }
@@ -462,37 +452,6 @@ fn is_report(name: &str) -> bool {
     let stamp = name.strip_prefix("repair-");
     let stamp = stamp.and_then(|rest| rest.strip_suffix(".txt"));
     stamp.is_some_and(|stamp| stamp.bytes().all(|byte| byte.is_ascii_digit()))
-}
-
-impl fmt::Display for CreateError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Stranger(dir) => write!(
-                f,
-                "{} holds records of an unknown topic; move it away, or choose another name",
-                dir.display()
-            ),
-            Self::Twin(twin) => write!(
-                f,
-                "the file system of the data directory does not distinguish it from topic {twin}, which differs only in upper and lower case: choose another name"
-            ),
-            Self::Damaged(file) => write!(
-                f,
-                "{} is damaged, so its topic is not served: put its line partitions=<n> back and restart, or move the file away",
-                file.display()
-            ),
-            Self::Refused(e) | Self::Storage(e) => write!(f, "{e}"),
-        }
-    }
-}
-
-impl std::error::Error for CreateError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Stranger(_) | Self::Twin(_) | Self::Damaged(_) => None,
-            Self::Refused(e) | Self::Storage(e) => Some(e),
-        }
-    }
 }
 
 #[cfg(test)]
