@@ -24,8 +24,7 @@ pub fn open<F: Fs>(fs: &F, path: &Path) -> Result<F::File, Error> {
     let file = fs.open(path, OpenMode::Read).map_err(Error::read(path))?;
     let len = file.len().map_err(Error::read(path))?;
     let window = Window::new(&file, len, CHUNK_BYTES, Vec::new());
-    let (bytes, filled) = window.peek(0).map_err(Error::read(path))?;
-    if let Ok(layout @ Layout::V2) = Layout::of(bytes.get(..filled).unwrap_or_default()) {
+    if let Some(layout @ Layout::V2) = window.layout_at(0).map_err(Error::read(path))? {
         return Err(Error::Unfit(format!(
             "{} holds records of version {}; import takes a flat file of version 1",
             path.display(),

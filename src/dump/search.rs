@@ -36,12 +36,7 @@ pub(super) fn entries<F: File>(
             position += 1;
             continue;
         };
-        if let (Ok(relative), Ok(position)) = (
-            u32::try_from(head.last_offset - base),
-            u32::try_from(position),
-        ) {
-            rows.push(OffsetRow { relative, position });
-        }
+        rows.extend(OffsetRow::of(base, position, &head));
         position += u64::from(head.length);
         expected = head.last_offset + 1;
     }
@@ -50,8 +45,7 @@ pub(super) fn entries<F: File>(
 
 /// The offset that the file's first bytes name, 0 where they name none.
 pub(super) fn first_offset(window: &mut Window<'_>) -> io::Result<i64> {
-    let (bytes, filled) = window.peek(0)?;
-    let Ok(layout) = Layout::of(bytes.get(..filled).unwrap_or_default()) else {
+    let Some(layout) = window.layout_at(0)? else {
         return Ok(0);
     };
     Ok(window.head(layout, 0)?.map_or(0, |head| head.first_offset))

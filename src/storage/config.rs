@@ -141,15 +141,18 @@ impl LogConfig {
     ) -> Result<(Record<'r>, u32), Error> {
         let mut record = *record;
         record.timestamp = self.stamp(&record, now_ms);
+        self.check_timestamp(record.timestamp, now_ms)?;
+        Ok((record, self.stored_bytes(&record)?))
+    }
+
+    /// Refuses a timestamp that is too far in the future.
+    #[inline]
+    pub(super) fn check_timestamp(&self, timestamp: i64, now_ms: i64) -> Result<(), Error> {
         let latest = now_ms.saturating_add(self.timestamp_after_max_ms);
-        if record.timestamp > latest {
-            return Err(Error::FutureTimestamp {
-                timestamp: record.timestamp,
-                latest,
-            });
+        if timestamp > latest {
+            return Err(Error::FutureTimestamp { timestamp, latest });
         }
-        let bytes = self.stored_bytes(&record)?;
-        Ok((record, bytes))
+        Ok(())
     }
 
     /// The timestamp that a record is stored with.
@@ -166,12 +169,9 @@ impl LogConfig {
     /// The stored size of a record in bytes, where its size and key allow it to be stored.
     #[inline]
     pub(super) fn stored_bytes(&self, record: &Record<'_>) -> Result<u32, Error> {
-        let (payload, max) = (record.payload_bytes(), self.max_message_bytes);
-        if payload > max as usize {
-            return Err(Error::TooLarge {
-                bytes: payload,
-                max: max as usize,
-            });
+        let (bytes, max) = (record.payload_bytes(), self.max_message_bytes as usize);
+        if bytes > max {
+            return Err(Error::TooLarge { bytes, max });
         }
         if record.key.is_none() && self.cleanup.compacts() {
             return Err(Error::NoKey);

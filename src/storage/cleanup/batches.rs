@@ -71,11 +71,9 @@ impl Chunk {
     /// The batches, each with its records.
     fn by_batch(&self) -> impl Iterator<Item = (&SeenBatch, &[Seen])> {
         let mut rest = self.seen.as_slice();
-        self.batches.iter().map(move |batch| {
-            let (records, behind) = rest.split_at_checked(batch.records).unwrap_or((rest, &[]));
-            rest = behind;
-            (batch, records)
-        })
+        self.batches
+            .iter()
+            .map(move |batch| (batch, rest.split_off(..batch.records).unwrap_or_default()))
     }
 
     /// Marks the records of aborted transactions.
@@ -101,10 +99,8 @@ impl Chunk {
     ) {
         let mut rest = self.seen.as_slice();
         for batch in &mut self.batches {
-            let (head, records) = (
-                batch.head,
-                rest.split_off(..batch.records).unwrap_or_default(),
-            );
+            let records = rest.split_off(..batch.records).unwrap_or_default();
+            let head = batch.head;
             if head.attributes.is_control() {
                 batch.is_obsolete =
                     !self.live_transactions.remove(&head.producer_id) && head.base_offset < end;
@@ -182,9 +178,8 @@ impl Chunk {
     ) -> io::Result<()> {
         let (mut rest, mut unpacked, mut shrunk) = (self.bytes.as_slice(), Vec::new(), Vec::new());
         for (batch, records) in self.by_batch() {
-            let length = batch.head.length as usize;
-            let (entry, behind) = rest.split_at_checked(length).unwrap_or((rest, &[]));
-            rest = behind;
+            let entry = rest.split_off(..batch.head.length as usize);
+            let entry = entry.unwrap_or_default();
             let (head, entry) = match judge.fate(batch, records) {
                 Fate::Goes => continue,
                 Fate::Stays => (batch.head, entry),

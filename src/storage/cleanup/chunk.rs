@@ -8,15 +8,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::ops::Range;
-use std::rc::Rc;
 
 use crate::format::batch::BatchHead;
 use crate::format::{EntryHead, Layout};
 use crate::fs::{Fs, ReadAt};
 use crate::record::Record;
 
-use super::offset_map::KeyHash;
-use super::offset_map::OffsetMap;
+use super::offset_map::{KeyHash, OffsetMap};
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::segment::index_rows::SCAN_CHUNK_BYTES;
@@ -62,15 +60,6 @@ pub(in crate::storage) enum Key {
     Passed,
     /// The hash by which the map knows the key.
     Hashed(KeyHash),
-}
-
-impl Key {
-    fn hash(self) -> Option<KeyHash> {
-        match self {
-            Self::Hashed(hash) => Some(hash),
-            Self::None | Self::Passed | Self::Aborted => None,
-        }
-    }
 }
 
 /// Which entries of a chunk need their keys hashed, and which are checked already.
@@ -126,11 +115,6 @@ impl Chunk {
         records.chain(batches).map(u64::from).sum()
     }
 
-    /// Whether it holds no entry.
-    fn is_empty(&self) -> bool {
-        self.seen.is_empty() && self.batches.is_empty()
-    }
-
     /// Goes past all entries.
     pub(in crate::storage) fn pass(&self, at: &mut Place) {
         self.seen.iter().for_each(|seen| at.pass(&seen.head));
@@ -172,13 +156,12 @@ impl Chunk {
         let (mut rest, mut expected) = (bytes.get(..filled).unwrap_or_default(), at.expected);
         if view.bounds.layout == Layout::V3 {
             self.take_batches(view, at, rest, ask);
-            self.bytes = bytes;
-            return Ok(());
-        }
-        while let Some((head, stored)) = view.bounds.good_in(rest, expected, &ask.checked) {
-            self.push(head, &stored.record, ask);
-            expected = head.last_offset + 1;
-            rest = rest.get(head.length as usize..).unwrap_or_default();
+        } else {
+            while let Some((head, stored)) = view.bounds.good_in(rest, expected, &ask.checked) {
+                self.push(head, &stored.record, ask);
+                expected = head.last_offset + 1;
+                rest = rest.get(head.length as usize..).unwrap_or_default();
+            }
         }
         self.bytes = bytes;
         Ok(())
@@ -191,12 +174,11 @@ impl Chunk {
         at: Place,
         ask: &Ask<'_>,
     ) -> io::Result<Option<(u64, i64, i64)>> {
-        let log = Rc::clone(view.log);
-        let mut window = Window::new(&*log, view.limit, SCAN_CHUNK_BYTES, Vec::new());
+        let mut window = Window::new(&**view.log, view.limit, SCAN_CHUNK_BYTES, Vec::new());
         let mut walk = Walk::new(view.bounds, at.position, at.expected);
         match walk.step(&mut window, view.index)? {
             Step::Entry { position, head } => {
-                let entry = window.slice(position, u64::from(head.length))?;
+                let entry = window.entry(position, &head)?;
                 self.bytes.clear();
                 self.bytes.extend_from_slice(entry);
                 if view.bounds.layout == Layout::V3 {
@@ -232,19 +214,23 @@ impl<F: Fs> Log<F> {
         chunk.batches.clear();
         let damage = self.with_view(at.base, |view: &View<'_, F>, _| {
             chunk.read(view, at, budget_bytes, ask)?;
-            let damage = if chunk.is_empty() && at.position < view.limit {
-                chunk.step(view, at, ask)?
-            } else {
-                None
-            };
+            let damage =
+                if chunk.seen.is_empty() && chunk.batches.is_empty() && at.position < view.limit {
+                    chunk.step(view, at, ask)?
+                } else {
+                    None
+                };
             chunk.is_end = at.position + chunk.taken() >= view.limit;
             Ok(damage)
         })?;
         chunk
             .drop_aborted(self)
             .map_err(|error| self.aborts_error(error))?;
-        let keys = chunk.seen.iter().filter_map(|seen| seen.key.hash());
-        ask.map.warm(keys);
+        ask.map
+            .warm(chunk.seen.iter().filter_map(|seen| match seen.key {
+                Key::Hashed(hash) => Some(hash),
+                Key::None | Key::Passed | Key::Aborted => None,
+            }));
         match damage {
             Some((position, offset, next)) => Err(self.damage(at.base, position, offset, next)),
             None => Ok(()),

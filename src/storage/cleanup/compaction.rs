@@ -126,10 +126,7 @@ impl<F: Fs> Log<F> {
         }
         let result = match &mut cleaning.pass {
             Pass::Map { .. } => self.map_slice(cleaning, budget_bytes),
-            Pass::Next { from } => {
-                let from = *from;
-                self.next_merge(cleaning, from, now_ms)
-            }
+            &mut Pass::Next { from } => self.next_merge(cleaning, from, now_ms),
             Pass::Merge(_) => self.go_on_merging(cleaning, budget_bytes, now_ms),
             Pass::Note(work) => {
                 if work.is_over() {
@@ -184,7 +181,7 @@ impl<F: Fs> Log<F> {
         cleaning: &mut Cleaning<F>,
         budget_bytes: u64,
     ) -> Result<CleanProgress<F::File>, Error> {
-        let Pass::Map { at, until } = cleaning.pass else {
+        let Pass::Map { mut at, until } = cleaning.pass else {
             return Ok(CleanProgress::More);
         };
         if !self.segments.contains_key(&at.base) {
@@ -194,7 +191,6 @@ impl<F: Fs> Log<F> {
         let next = self.next_base(at.base).unwrap_or(until);
         let Cleaning { keys, chunk, .. } = cleaning;
         let map = &mut keys.map;
-        let mut at = at;
         let ask = Ask {
             map,
             offsets: keys.dirty..i64::MAX,
@@ -217,13 +213,9 @@ impl<F: Fs> Log<F> {
         }
         let is_over = chunk.is_end && !is_full;
         keys.end = if is_over { next } else { at.expected };
+        let at = if is_over { Place::start(next) } else { at };
         cleaning.pass = if is_full || is_over && next >= until {
             Pass::Next { from: i64::MIN }
-        } else if is_over {
-            Pass::Map {
-                at: Place::start(next),
-                until,
-            }
         } else {
             Pass::Map { at, until }
         };
@@ -298,17 +290,13 @@ impl<F: Fs> Log<F> {
     /// The segments from `first` on that may become one: together within `segment.bytes` and 31 bits of offsets, of one layout.
     fn sources_from(&mut self, first: i64, end: i64) -> Result<Vec<(i64, u64)>, Error> {
         let layout = self.layout_of(first)?;
-        let candidates: Vec<(i64, u64)> = self
-            .segments
-            .range(first..end)
-            .map(|(base, segment)| (*base, segment.bytes))
-            .collect();
         let mut sources: Vec<(i64, u64)> = Vec::new();
         let mut bytes = 0;
         let rows_max = u64::from(self.config.segment_index_bytes) / 12;
         // Until the round is noted, what the file `cleaned` says of a short segment's length could fit a merged one.
         let is_torn = self.cleaned.has_torn_end(first);
-        for (base, size) in candidates {
+        for base in self.segments.bases(first..end) {
+            let size = self.segments.bytes_in(base..=base);
             bytes += size;
             let upper = self.next_base(base).unwrap_or(self.active.base);
             let rows = bytes / u64::from(self.config.index_interval_bytes.max(1)) + 2;

@@ -29,25 +29,17 @@ impl<F: Fs> Log<F> {
         now_ms: i64,
     ) -> Result<i64, Error> {
         let youngest = now_ms.saturating_sub(self.config.min_compaction_lag_ms);
-        let bases: Vec<i64> = self
-            .segments
-            .range(self.floor_base(dirty)..)
-            .map(|(b, _)| *b)
-            .collect();
         let first_lost = self.cleaned.lost().next().unwrap_or(i64::MAX);
         let stable = self.last_stable_offset().min(self.marks.durable().offset);
-        for base in bases {
+        for base in self.segments.bases(self.floor_base(dirty)..) {
             let end = self.next_base(base).unwrap_or(self.active.base);
             if end > stable.min(first_lost) {
                 return Ok(base);
             }
             if self.config.min_compaction_lag_ms > 0 {
                 let largest = self.largest_timestamp(base)?;
-                let time = [largest, self.segments.append_times().get(base)]
-                    .into_iter()
-                    .flatten()
-                    .min();
-                if time.is_some_and(|time| time > youngest) {
+                let times = [largest, self.segments.append_times().get(base)];
+                if times.into_iter().flatten().min() > Some(youngest) {
                     return Ok(base);
                 }
             }
@@ -77,32 +69,19 @@ impl<F: Fs> Log<F> {
         let dirty = self.first_dirty();
         let until = self.uncleanable(dirty, now_ms)?;
         let first = self.floor_base(dirty);
-        let bytes: u64 = self
-            .segments
-            .range(first.min(until)..until)
-            .map(|(_, s)| s.bytes)
-            .sum();
+        let bytes = self.segments.bytes_in(first.min(until)..until);
         if bytes == 0 || dirty >= until {
             return Ok(None);
         }
-        let clean: u64 = self
-            .segments
-            .range(..first.min(until))
-            .map(|(_, s)| s.bytes)
-            .sum();
+        let clean = self.segments.bytes_in(..first.min(until));
         #[expect(
             clippy::cast_precision_loss,
             reason = "a ratio of byte counts, compared with a config"
         )]
         let ratio = bytes as f64 / (bytes + clean) as f64;
-        let oldest = self.with_view(first, |view, window| {
-            Ok(window
-                .head(view.bounds.layout, 0)?
-                .ok()
-                .map(|head| head.max_timestamp))
-        })?;
-        let waits = oldest.is_some_and(|oldest| {
-            now_ms.saturating_sub(oldest) > self.config.max_compaction_lag_ms
+        let oldest = self.with_view(first, |view, window| window.head(view.bounds.layout, 0))?;
+        let waits = oldest.is_ok_and(|head| {
+            now_ms.saturating_sub(head.max_timestamp) > self.config.max_compaction_lag_ms
         });
         let is_due = ratio > self.config.min_cleanable_dirty_ratio || waits;
         Ok(Some(Dirtiness {

@@ -11,7 +11,7 @@ use crate::fs::{Fs, OpenMode};
 
 use super::retention::{Reason, SegmentFacts, due};
 use crate::storage::data_dir::append_times::{AppendTimes, last_append_by_file};
-use crate::storage::names::{FileKind, file_kind, segment_file};
+use crate::storage::names::{FileKind, entry_kind, segment_file};
 use crate::storage::segment::SealedName;
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::sealed::SealedFiles;
@@ -46,9 +46,7 @@ pub fn forecast<F: Fs>(
 ) -> Result<Forecast, Error> {
     let (mut logs, mut written_ms) = (BTreeMap::new(), BTreeMap::new());
     for entry in fs.read_dir(dir).map_err(Error::io("read", dir))? {
-        if let FileKind::Log(base) = file_kind(&entry.name.to_string_lossy())
-            && !entry.is_dir
-        {
+        if let FileKind::Log(base) = entry_kind(&entry) {
             logs.insert(base, entry.len);
             written_ms.insert(base, entry.modified_ms);
         }
@@ -68,21 +66,14 @@ pub fn forecast<F: Fs>(
         };
         let files = SealedFiles::open_checked(fs, &name)
             .map_err(Error::io("read", &segment_file(dir, base, "log")))?;
-        let newest = files
-            .and_then(|files| files.time.last())
-            .map(|row| row.timestamp);
-        let written_ms = written_ms.get(&base).copied().flatten();
+        let newest = files.and_then(|files| Some(files.time.last()?.timestamp));
+        let written_ms = times.get(base).or(written_ms.get(&base).copied().flatten());
         let facts = SegmentFacts {
             base,
             next_base,
             bytes,
             largest_timestamp: newest,
-            last_append_ms: last_append_by_file(
-                times.get(base).or(written_ms),
-                newest,
-                config,
-                now_ms,
-            ),
+            last_append_ms: last_append_by_file(written_ms, newest, config, now_ms),
         };
         // The first that stays keeps those behind it.
         let is_oldest = forecast.left.is_empty();

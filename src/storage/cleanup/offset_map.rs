@@ -84,17 +84,12 @@ impl OffsetMap {
         if before.is_none() && is_full {
             return false;
         }
-        Slot::new(hash, distance + 1).write(slot);
-        match before {
-            None => self.used += 1,
-            Some(before) => {
-                let place = self.bit(before);
-                if let Some((byte, bit)) = place
-                    && let Some(byte) = self.superseded.bytes_mut().get_mut(byte)
-                {
-                    *byte |= bit;
-                }
-            }
+        *slot = Slot::new(hash, distance + 1).0.to_ne_bytes();
+        self.used += usize::from(before.is_none());
+        if let Some((byte, bit)) = before.and_then(|before| self.bit(before))
+            && let Some(byte) = self.superseded.bytes_mut().get_mut(byte)
+        {
+            *byte |= bit;
         }
         true
     }
@@ -163,58 +158,39 @@ impl OffsetMap {
     fn find(&self, hash: KeyHash) -> usize {
         let slots = self.slots();
         let mut at = self.home(hash);
-        loop {
-            match slots.get(at).map(Slot::read) {
-                Some(slot) if slot.distance().is_some() && !slot.holds(hash) => {
-                    at += 1;
-                    if at == slots.len() {
-                        at = 0;
-                    }
-                }
-                _ => return at,
-            }
+        let is_other = |slot: Slot| slot.distance().is_some() && !slot.holds(hash);
+        while slots.get(at).map(Slot::read).is_some_and(is_other) {
+            at = if at + 1 == slots.len() { 0 } else { at + 1 };
         }
+        at
     }
 }
 
 /// What stands in a slot.
 #[derive(Debug, Clone, Copy)]
-struct Slot([u64; 2]);
+struct Slot(u128);
 
 impl Slot {
     #[inline]
     fn new(hash: KeyHash, stored: u64) -> Self {
-        Self([hash.h1, hash.h2 << DISTANCE_BITS | stored])
+        Self(u128::from(hash.h1) << 64 | u128::from(hash.h2 << DISTANCE_BITS | stored))
     }
 
     #[inline]
     fn read(bytes: &[u8; SLOT_BYTES]) -> Self {
-        let (words, _) = bytes.as_chunks();
-        Self(std::array::from_fn(|at| {
-            words
-                .get(at)
-                .map_or(0, |word: &[u8; 8]| u64::from_ne_bytes(*word))
-        }))
-    }
-
-    #[inline]
-    fn write(self, bytes: &mut [u8; SLOT_BYTES]) {
-        let (words, _) = bytes.as_chunks_mut();
-        for (word, number) in words.iter_mut().zip(self.0) {
-            *word = number.to_ne_bytes();
-        }
+        Self(u128::from_ne_bytes(*bytes))
     }
 
     /// How far the offset is from the first; `None` where the slot is free.
     #[inline]
     fn distance(self) -> Option<u64> {
-        (self.0[1] & DISTANCE_MASK).checked_sub(1)
+        let stored = u64::try_from(self.0 & u128::from(DISTANCE_MASK));
+        stored.ok()?.checked_sub(1)
     }
 
     #[inline]
     fn holds(self, hash: KeyHash) -> bool {
-        let other = Self::new(hash, 0).0;
-        (self.0[0] ^ other[0]) | (self.0[1] ^ other[1]) & !DISTANCE_MASK == 0
+        (self.0 ^ Self::new(hash, 0).0) >> DISTANCE_BITS == 0
     }
 }
 

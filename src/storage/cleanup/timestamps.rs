@@ -5,7 +5,7 @@
 use crate::fs::Fs;
 use crate::storage::Error;
 use crate::storage::log::Log;
-use crate::storage::segment::walk::{Step, Walk};
+use crate::storage::segment::walk::Walk;
 
 /// Bytes that one slice checks.
 const SLICE_BYTES: u64 = 1024 * 1024;
@@ -25,16 +25,13 @@ impl<F: Fs> Log<F> {
         let (to, mut largest) = self.with_view(base, |view, window| {
             window.read_at_least(READ_BYTES);
             let (mut walk, mut largest) = (Walk::new(view.bounds, from, base), indexed);
-            loop {
-                match walk.step(window, view.index)? {
-                    Step::Entry { position, .. } if position >= from + SLICE_BYTES => {
-                        return Ok((position, largest));
-                    }
-                    Step::Entry { head, .. } => largest = largest.max(Some(head.max_timestamp)),
-                    Step::Damage(_) => {}
-                    Step::End => return Ok((segment.bytes, largest)),
+            while let Some((position, head)) = walk.next_entry(window, view.index)? {
+                if position >= from + SLICE_BYTES {
+                    return Ok((position, largest));
                 }
+                largest = largest.max(Some(head.max_timestamp));
             }
+            Ok((segment.bytes, largest))
         })?;
         if largest > indexed && self.mend_index(base) {
             largest = largest.max(self.largest_timestamp(base)?);

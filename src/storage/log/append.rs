@@ -41,10 +41,16 @@ impl<F: Fs> Log<F> {
             self.roll(now_ms, is_final)?;
         }
         self.encode(&record, bytes, now_ms);
+        self.spill_if_full()?;
+        Ok(offset)
+    }
+
+    #[inline]
+    pub(super) fn spill_if_full(&mut self) -> Result<(), Error> {
         if self.buffer.len() >= WRITE_BUFFER_BYTES {
             self.spill()?;
         }
-        Ok(offset)
+        Ok(())
     }
 
     /// Appends records one after the other, as [`Log::append`] would, until one is refused. Returns how many were appended, and the error
@@ -79,7 +85,7 @@ impl<F: Fs> Log<F> {
     /// Where there is no record at all.
     pub fn append_batch<'a>(
         &mut self,
-        records: impl Iterator<Item = Record<'a>> + Clone,
+        mut records: impl Iterator<Item = Record<'a>> + Clone,
         now_ms: i64,
     ) -> Result<(i64, i64), Error> {
         let mut total = 0;
@@ -95,16 +101,13 @@ impl<F: Fs> Log<F> {
         let first = self.marks.next();
         let last = first.checked_add(count).ok_or(Error::Exhausted)? - 1;
         if self.make_room(first..=last, latest, total)? {
-            let mut records = records;
             let mut next = records.next();
             while let Some(record) = next {
                 let (record, bytes) = self.admit(&record, now_ms)?;
                 self.encode(&record, bytes, now_ms);
                 (_, next) = self.encode_alike(&mut records, record.timestamp, u64::MAX, now_ms);
             }
-            if self.buffer.len() >= WRITE_BUFFER_BYTES {
-                self.spill()?;
-            }
+            self.spill_if_full()?;
         } else {
             self.write()?;
             self.append_in_steps(records, now_ms)?;
@@ -131,9 +134,7 @@ impl<F: Fs> Log<F> {
             let total = payload + u64::from(batch.count) * head_bytes as u64;
             if self.make_room(first..=end - 1, now_ms, total)? {
                 self.encode_packed(batch, now_ms);
-                if self.buffer.len() >= WRITE_BUFFER_BYTES {
-                    self.spill()?;
-                }
+                self.spill_if_full()?;
                 return Ok((first, end - 1));
             }
         }
@@ -164,31 +165,25 @@ impl<F: Fs> Log<F> {
     /// Appends a batch that may roll. On an error its new segments are removed, and the segment it began in is active again.
     fn append_in_steps<'a>(
         &mut self,
-        records: impl Iterator<Item = Record<'a>>,
+        mut records: impl Iterator<Item = Record<'a>>,
         now_ms: i64,
     ) -> Result<(), Error> {
         let (savepoint, first) = (self.savepoint(), self.marks.next());
-        let mut records = records;
         let result = records
             .try_for_each(|record| self.append_one(&record, now_ms, false).map(drop))
-            .and_then(|()| self.write())
             .and_then(|()| {
+                self.write()?;
                 // The roll made the first records durable. If the rest cannot be synced, they must be removed too.
-                let is_partly_durable = self.context.fsync == FsyncPolicy::Always
-                    && self.marks.durable().offset > first;
-                if is_partly_durable {
-                    self.sync_active()
-                } else {
-                    Ok(())
+                if self.context.fsync == FsyncPolicy::Always && self.marks.durable().offset > first
+                {
+                    self.sync_active()?;
                 }
+                Ok(())
             });
-        match &result {
-            Ok(()) => {
-                if self.active.base != savepoint.base() {
-                    self.after_rolls();
-                }
-            }
-            Err(_) => self.go_back(&savepoint, now_ms),
+        if result.is_err() {
+            self.go_back(&savepoint, now_ms);
+        } else if self.active.base != savepoint.base() {
+            self.after_rolls();
         }
         result
     }
@@ -196,12 +191,7 @@ impl<F: Fs> Log<F> {
     /// Checks whether a record may be stored. Returns it with its final timestamp, and its stored size.
     #[inline]
     fn admit<'r>(&mut self, record: &Record<'r>, now_ms: i64) -> Result<(Record<'r>, u32), Error> {
-        if self.health.is_read_only {
-            return Err(self.refusal());
-        }
-        if self.pending_cut.is_some() {
-            self.cut_pending(now_ms)?;
-        }
+        self.check_writable(now_ms)?;
         let (record, bytes) = self.config.check_record(record, now_ms)?;
         if self.marks.next() == i64::MAX {
             return Err(Error::Exhausted);

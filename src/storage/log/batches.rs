@@ -109,11 +109,15 @@ impl<F: Fs> Log<F> {
     }
 
     /// Fails if the log takes no appends.
+    #[inline]
     pub(super) fn check_writable(&mut self, now_ms: i64) -> Result<(), Error> {
         if self.health.is_read_only {
             return Err(self.refusal());
         }
-        self.cut_pending(now_ms)
+        if self.pending_cut.is_some() {
+            self.cut_pending(now_ms)?;
+        }
+        Ok(())
     }
 
     /// Appends a batch that has passed all checks. `create_time` is its largest, unless the broker sets the timestamps.
@@ -155,9 +159,7 @@ impl<F: Fs> Log<F> {
                 producers.note(sequence, first, timestamp, now_ms);
             });
         }
-        if self.buffer.len() >= WRITE_BUFFER_BYTES {
-            self.spill()?;
-        }
+        self.spill_if_full()?;
         Ok(Placed {
             first_offset: first,
             last_offset: last,
@@ -265,14 +267,7 @@ impl<F: Fs> LogContext<F> {
         {
             return Ok(None);
         }
-        let newest = summary.max_timestamp;
-        let latest = now_ms.saturating_add(config.timestamp_after_max_ms);
-        if newest > latest {
-            return Err(Error::FutureTimestamp {
-                timestamp: newest,
-                latest,
-            });
-        }
-        Ok(Some(newest))
+        config.check_timestamp(summary.max_timestamp, now_ms)?;
+        Ok(Some(summary.max_timestamp))
     }
 }

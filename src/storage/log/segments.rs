@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Deref;
+use std::ops::{Deref, RangeBounds};
 use std::rc::{Rc, Weak};
 
 use crate::api::SegmentInfo;
@@ -113,6 +113,19 @@ impl<T> Segments<T> {
     /// Bytes of all .log files in it.
     pub(in crate::storage) fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// The base offsets within a range.
+    pub(in crate::storage) fn bases(&self, range: impl RangeBounds<i64>) -> Vec<i64> {
+        self.by_base.range(range).map(|(base, _)| *base).collect()
+    }
+
+    /// Bytes of the segments whose base offsets are within a range.
+    pub(in crate::storage) fn bytes_in(&self, range: impl RangeBounds<i64>) -> u64 {
+        self.by_base
+            .range(range)
+            .map(|(_, sealed)| sealed.bytes)
+            .sum()
     }
 
     /// When each segment was last appended to.

@@ -2,10 +2,9 @@
 
 #![forbid(unsafe_code)]
 
-use std::ops::Range;
 use std::rc::Rc;
 
-use crate::api::{CrcMode, Piece};
+use crate::api::Piece;
 use crate::format::Layout;
 use crate::format::batch::{BatchBuilder, set_append_time, set_place, without_records};
 use crate::format::compression::Codec;
@@ -13,11 +12,10 @@ use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
 use super::fetch::fetch_end;
-use crate::storage::data_dir::EpochHistory;
 use crate::storage::log::Log;
 use crate::storage::{Aborted, Error, TimestampType};
 
-/// At most so many bytes of records are made into one batch: a slice of work, and a size that every client takes.
+/// At most so many bytes of records are converted for one read: a slice of work, and a size that every client takes.
 pub(super) const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
 
 /// What [`Log::read_batches`] found.
@@ -82,11 +80,9 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
     ) -> Result<(BatchRun, Vec<Aborted>), Error> {
         let end = self.read_end(isolation);
-        let Some((batches, next_offset)) = self.stored_batches(offset..end, limits)? else {
-            return Ok((
-                self.converted_batches(isolation, offset, limits)?,
-                Vec::new(),
-            ));
+        let Some((batches, next_offset)) = self.stored_batches(offset, end, limits)? else {
+            let converted = self.converted_batches(isolation, offset, limits)?;
+            return Ok((converted, Vec::new()));
         };
         let is_listed = isolation == Isolation::Committed && next_offset > offset;
         let aborted = is_listed
@@ -103,31 +99,17 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
     ) -> Result<BatchRun, Error> {
         let end = self.read_end(isolation);
-        let BatchLimits {
-            max_bytes,
-            made_bytes,
-            has_to,
-        } = limits;
-
-        if made_bytes == 0 && !has_to {
+        if limits.made_bytes == 0 && !limits.has_to {
             return Ok(BatchRun::default());
         }
-        let mut records = Records::new();
-        let max_bytes = max_bytes.min(made_bytes);
+        let max_bytes = limits.max_bytes.min(limits.made_bytes);
         let most = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
-        self.read_isolated(
-            isolation,
-            offset,
-            (u64::MAX, most),
-            CrcMode::Check,
-            &mut records,
-        )?;
+        let (records, _) = self.read_for_conversion(isolation, offset, (u64::MAX, most))?;
         let Some(first_offset) = records.iter().next().map(|first| first.offset) else {
             return Ok(self.nothing_from(offset, end));
         };
-        let (bytes, next_offset) =
-            convert(&records, &self.epochs, self.config.timestamp_type, most);
-        if !has_to && bytes.len() as u64 > max_bytes {
+        let (bytes, next_offset) = self.convert(&records, most);
+        if !limits.has_to && bytes.len() as u64 > max_bytes {
             return Ok(BatchRun::default());
         }
         Ok(BatchRun {
@@ -143,23 +125,16 @@ impl<F: Fs> Log<F> {
         set_place(&mut batch, offset, self.epochs.epoch_at(end - 1));
         BatchRun {
             piece: Some(Piece::Bytes(batch)),
-            records: 0,
-            has_more: false,
+            ..BatchRun::default()
         }
     }
 
     /// The batches and the offset after them; `None` where the segment has another layout.
     fn stored_batches(
         &mut self,
-        Range {
-            start: offset,
-            end: stop,
-        }: Range<i64>,
-        BatchLimits {
-            max_bytes,
-            made_bytes,
-            has_to,
-        }: BatchLimits,
+        offset: i64,
+        stop: i64,
+        limits: BatchLimits,
     ) -> Result<Option<(BatchRun, i64)>, Error> {
         self.check_range(offset)?;
         if offset >= stop {
@@ -175,18 +150,18 @@ impl<F: Fs> Log<F> {
             if view.bounds.layout != Layout::V3 {
                 return Ok(None);
             }
-            let (end, next) = fetch_end(view, window, &found, max_bytes, is_exact)?;
+            let (end, next) = fetch_end(view, window, &found, limits.max_bytes, is_exact)?;
             let next = next.unwrap_or(view.bounds.upper);
             Ok(Some((Rc::clone(view.log), end, next)))
         })?;
         let Some((file, end, next_offset)) = file else {
             return Ok(None);
         };
-        if !has_to && u64::from(found.head.length) > max_bytes {
+        if !limits.has_to && u64::from(found.head.length) > limits.max_bytes {
             return Ok(Some((BatchRun::default(), offset)));
         }
         let (end, next_offset) = self.cut_range(base, (end, next_offset), stop)?;
-        let range = self.range_for_reader((base, file), found.position..end, made_bytes);
+        let range = self.range_for_reader((base, file), found.position..end, limits.made_bytes);
         let batches = BatchRun {
             piece: Some(Piece::File(range)),
             records: next_offset.abs_diff(found.head.first_offset),
@@ -194,41 +169,36 @@ impl<F: Fs> Log<F> {
         };
         Ok(Some((batches, next_offset)))
     }
-}
 
-/// Encodes records as batches, and returns the offset after the last one encoded. Only the first batch may exceed `max_bytes`. Under `LogAppendTime`
-/// a batch has a single timestamp, so each timestamp starts a new batch. So does each leader epoch.
-pub(super) fn convert(
-    records: &Records,
-    epochs: &EpochHistory,
-    timestamp_type: TimestampType,
-    max_bytes: u64,
-) -> (Vec<u8>, i64) {
-    let is_append_time = timestamp_type == TimestampType::LogAppendTime;
-    let (mut bytes, mut next_offset) = (Vec::new(), 0);
-    let mut records = records.iter().peekable();
-    while let Some(first) = records.peek() {
-        let (start, timestamp) = (bytes.len(), first.record.timestamp);
-        let epoch = epochs.epoch_at(first.offset);
-        let mut batch = BatchBuilder::new(first.offset, timestamp, &mut bytes);
-        while let Some(next) = records.peek()
-            && (!is_append_time || next.record.timestamp == timestamp)
-            && epochs.epoch_at(next.offset) == epoch
-            && batch.push(next.offset, &next.record, &mut bytes)
-        {
-            records.next();
+    /// Encodes records as batches, and returns the offset after the last one encoded. Only the first batch may exceed `max_bytes`. Under `LogAppendTime`
+    /// a batch has a single timestamp, so each timestamp starts a new batch. So does each leader epoch.
+    pub(super) fn convert(&self, records: &Records, max_bytes: u64) -> (Vec<u8>, i64) {
+        let is_append_time = self.config.timestamp_type == TimestampType::LogAppendTime;
+        let (mut bytes, mut next_offset) = (Vec::new(), 0);
+        let mut records = records.iter().peekable();
+        while let Some(first) = records.peek() {
+            let (start, timestamp) = (bytes.len(), first.record.timestamp);
+            let epoch = self.epochs.epoch_at(first.offset);
+            let mut batch = BatchBuilder::new(first.offset, timestamp, &mut bytes);
+            while let Some(next) = records.peek()
+                && (!is_append_time || next.record.timestamp == timestamp)
+                && self.epochs.epoch_at(next.offset) == epoch
+                && batch.push(next.offset, &next.record, &mut bytes)
+            {
+                records.next();
+            }
+            let head = batch.finish(Codec::None, &mut Vec::new(), &mut bytes);
+            if start > 0 && bytes.len() as u64 > max_bytes {
+                bytes.truncate(start);
+                break;
+            }
+            let converted = bytes.get_mut(start..).unwrap_or_default();
+            set_place(converted, head.first_offset, epoch);
+            if is_append_time {
+                set_append_time(converted, timestamp);
+            }
+            next_offset = head.last_offset + 1;
         }
-        let head = batch.finish(Codec::None, &mut Vec::new(), &mut bytes);
-        if start > 0 && bytes.len() as u64 > max_bytes {
-            bytes.truncate(start);
-            break;
-        }
-        let converted = bytes.get_mut(start..).unwrap_or_default();
-        set_place(converted, head.first_offset, epoch);
-        if is_append_time {
-            set_append_time(converted, timestamp);
-        }
-        next_offset = head.last_offset + 1;
+        (bytes, next_offset)
     }
-    (bytes, next_offset)
 }

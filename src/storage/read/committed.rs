@@ -20,11 +20,10 @@ impl<F: Fs> Log<F> {
         &mut self,
         offset: i64,
     ) -> Result<(Option<&'static str>, i64), Error> {
-        let Some((entry, head)) = self.batch_at(offset)? else {
-            return Ok((None, offset));
-        };
-        let Some(head) = head else {
-            return Ok((None, entry.last_offset));
+        let (entry, head) = match self.batch_at(offset)? {
+            Some((entry, Some(head))) => (entry, head),
+            Some((entry, None)) => return Ok((None, entry.last_offset)),
+            None => return Ok((None, offset)),
         };
         let open = self
             .open_transaction(head.producer_id)

@@ -5,11 +5,12 @@
 use std::io;
 use std::rc::Rc;
 
-use crate::api::{CrcMode, FileRange};
+use crate::api::FileRange;
 use crate::format::Layout;
 use crate::fs::{Fs, ReadAt};
-use crate::record::{Isolation, Records};
+use crate::record::Isolation;
 
+use super::batches::CONVERTED_BYTES_MAX;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::views::LOOKUP_CHUNK_BYTES;
@@ -19,9 +20,6 @@ use crate::storage::segment::window::{MemoryRange, Window};
 
 /// Fetches of fewer bytes are not worth a look ahead.
 const LOOK_AHEAD_BYTES: u64 = 64 * 1024;
-
-/// At most so many bytes of layout 3 are converted for one fetch, so that it does not hold up the event loop.
-const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
 
 /// What [`Log::fetch`] found.
 #[derive(Debug, Clone)]
@@ -88,12 +86,11 @@ impl<F: Fs> Log<F> {
             }
             Ok(Some((Rc::clone(view.log), end, next)))
         })?;
+        let transactions = &self.producers.transactions;
+        let stored = stored.filter(|(_, _, next)| !transactions.may_overlap(offset, *next));
         let Some((file, end, next_offset)) = stored else {
             return self.fetch_converted(isolation, offset, max_bytes);
         };
-        if self.producers.transactions.may_overlap(offset, next_offset) {
-            return self.fetch_converted(isolation, offset, max_bytes);
-        }
         let range = self.range_for_reader((base, file), found.position..end, u64::MAX);
         Ok(Fetched {
             range: Some(range),
@@ -109,16 +106,9 @@ impl<F: Fs> Log<F> {
         offset: i64,
         max_bytes: u64,
     ) -> Result<Fetched, Error> {
-        let mut records = Records::new();
         let most = max_bytes.min(CONVERTED_BYTES_MAX);
-        let read = self.read_isolated(
-            isolation,
-            offset,
-            (u64::MAX, most),
-            CrcMode::Check,
-            &mut records,
-        )?;
-        let mut next_offset = read.next_offset;
+        let (records, mut next_offset) =
+            self.read_for_conversion(isolation, offset, (u64::MAX, most))?;
         let mut bytes = Vec::new();
         for stored in records.iter() {
             let len = Layout::V2.encoded_len(&stored.record);
@@ -164,10 +154,7 @@ pub(super) fn fetch_end<F: Fs>(
     let mut last = found.head.last_offset;
     if let Some(row) = last_row(view, end_max.min(view.limit.saturating_sub(1)))
         && u64::from(row.position) >= position
-        && let Ok(head) = view
-            .bounds
-            .good_head(window, u64::from(row.position), last + 1)?
-        && head.last_offset == view.bounds.base + i64::from(row.relative)
+        && let Some(head) = view.bounds.indexed_head(window, row, last + 1)?
     {
         position = u64::from(row.position);
         if !has_rest {

@@ -5,7 +5,6 @@
 use crate::fs::Fs;
 
 use crate::storage::log::Log;
-use crate::storage::log::marks::Mark;
 use crate::storage::segment::lookup::{Found, Located, Look, Trail};
 use crate::storage::{Damage, Error};
 
@@ -35,21 +34,12 @@ impl<F: Fs> Log<F> {
         look: Look,
     ) -> Result<Option<(i64, Found)>, Error> {
         // Compaction can rewrite any other segment.
-        let Mark {
-            offset,
-            base,
-            position,
-        } = self.marks.newest();
-        if offset == asked
+        let newest = self.marks.newest();
+        let (base, start) = (newest.base, (newest.position, asked));
+        if newest.offset == asked
             && base == self.active.base
             && let Some(Located::Found(found)) = self.with_view(base, |view, window| {
-                view.scan(
-                    window,
-                    (position, asked),
-                    asked,
-                    look,
-                    &mut Trail::default(),
-                )
+                view.scan(window, start, asked, look, &mut Trail::default())
             })?
             && found.head.first_offset == asked
         {
@@ -66,17 +56,10 @@ impl<F: Fs> Log<F> {
                 }
                 Located::PastEnd => {}
             }
-            let next = self
-                .next_base(base)
-                .filter(|_| base != self.marks.published().base);
-            let gap_end = next.unwrap_or(self.marks.published().offset);
-            if let Err(Error::Corrupt(damage)) = self.check_gap(base, offset, gap_end) {
-                return Err(Error::Corrupt(Damage {
-                    offset: asked,
-                    ..damage
-                }));
-            }
-            let Some(next) = next else { return Ok(None) };
+            let next = self.pass_segment(base, offset);
+            let Some(next) = next.map_err(|error| asked_at(asked, error))? else {
+                return Ok(None);
+            };
             base = next;
             offset = offset.max(next);
         }
@@ -98,19 +81,28 @@ impl<F: Fs> Log<F> {
             || base != self.marks.published().base && !may_have_gaps
     }
 
-    /// Reports offsets between a segment's end and the next segment that were lost. A gap is a loss if startup recorded it as one, or if
-    /// neither compaction nor repair can have made it.
-    pub(in crate::storage) fn check_gap(
-        &mut self,
-        base: i64,
-        offset: i64,
-        next: i64,
-    ) -> Result<(), Error> {
-        if offset < next && self.may_lack_records(base) {
+    /// The next visible segment, for a reader that found nothing from `offset` on in segment `base`.
+    ///
+    /// # Errors
+    /// `Corrupt` if offsets between the two were lost. A gap is a loss if startup recorded it as one, or if neither compaction nor repair can
+    /// have made it.
+    pub(super) fn pass_segment(&mut self, base: i64, offset: i64) -> Result<Option<i64>, Error> {
+        let published = self.marks.published();
+        let next = self.next_base(base).filter(|_| base != published.base);
+        let gap_end = next.unwrap_or(published.offset);
+        if offset < gap_end && self.may_lack_records(base) {
             let bytes = self.segments.get(&base).map(|segment| segment.bytes);
             let position = bytes.unwrap_or(self.active.written.bytes);
-            return Err(self.damage(base, position, offset, next));
+            return Err(self.damage(base, position, offset, gap_end));
         }
-        Ok(())
+        Ok(next)
+    }
+}
+
+/// Reports damage at the offset that the reader asked for.
+pub(super) fn asked_at(offset: i64, error: Error) -> Error {
+    match error {
+        Error::Corrupt(damage) => Error::Corrupt(Damage { offset, ..damage }),
+        error => error,
     }
 }

@@ -3,6 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::io;
+use std::ops::Range;
 
 use crate::api::{CrcMode, Explanation, RecordState, SegmentInfo};
 use crate::format::batch::BatchHead;
@@ -11,12 +12,13 @@ use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
 use super::limits::{Give, ReadLimits};
+use super::locate::asked_at;
+use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
-use crate::storage::segment::lookup::{Found, Located, Look, Trail, View};
+use crate::storage::segment::lookup::{Found, Located, Look, View};
 use crate::storage::segment::records::Place;
 use crate::storage::segment::window::Window;
-use crate::storage::{Damage, Error};
 
 /// What [`Log::read`] gave beside the records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,15 +42,18 @@ enum Ended {
 impl<F: Fs> Log<F> {
     pub(crate) fn check_range(&self, offset: i64) -> Result<(), Error> {
         self.check_online()?;
-        let (earliest, latest) = (self.earliest, self.marks.published().offset);
-        if offset < earliest || offset > latest {
-            return Err(Error::OutOfRange {
-                offset,
-                earliest,
-                latest,
-            });
+        if offset < self.earliest || offset > self.high_watermark() {
+            return Err(self.out_of_range(offset));
         }
         Ok(())
+    }
+
+    pub(in crate::storage) fn out_of_range(&self, offset: i64) -> Error {
+        Error::OutOfRange {
+            offset,
+            earliest: self.earliest,
+            latest: self.high_watermark(),
+        }
     }
 
     /// Appends committed records from `offset` on to `out`: at most `max_records`, and none more once `max_bytes` as they are stored were read; at least one where
@@ -64,13 +69,8 @@ impl<F: Fs> Log<F> {
         crc: CrcMode,
         out: &mut Records,
     ) -> Result<ReadOutcome, Error> {
-        self.read_isolated(
-            Isolation::Committed,
-            offset,
-            (max_records, max_bytes),
-            crc,
-            out,
-        )
+        let limits = (max_records, max_bytes);
+        self.read_isolated(Isolation::Committed, offset, limits, crc, out)
     }
 
     /// [`Log::read`] at an isolation level.
@@ -84,6 +84,18 @@ impl<F: Fs> Log<F> {
     ) -> Result<ReadOutcome, Error> {
         let limits = ReadLimits::new(max_records, max_bytes, false);
         Ok(self.read_part(isolation, offset, limits, crc, out)?.0)
+    }
+
+    /// Reads records that are to be converted to another layout, and returns the next offset.
+    pub(super) fn read_for_conversion(
+        &mut self,
+        isolation: Isolation,
+        offset: i64,
+        limits: (u64, u64),
+    ) -> Result<(Records, i64), Error> {
+        let mut records = Records::new();
+        let read = self.read_isolated(isolation, offset, limits, CrcMode::Check, &mut records)?;
+        Ok((records, read.next_offset))
     }
 
     /// As [`Log::read_isolated`]. If the read pauses, also returns the limits with which it continues.
@@ -109,10 +121,7 @@ impl<F: Fs> Log<F> {
                 }
                 // What was found is given; the next read begins with the error.
                 Err(_) if give.has_some() => break,
-                Err(Error::Corrupt(damage)) => {
-                    return Err(Error::Corrupt(Damage { offset, ..damage }));
-                }
-                Err(error) => return Err(error),
+                Err(error) => return Err(asked_at(offset, error)),
             };
             // Without the pause, the read would have entered this batch and counted its records one by one.
             let is_resumed = limits.is_continued
@@ -168,18 +177,11 @@ impl<F: Fs> Log<F> {
     /// `OutOfRange` (also at the high watermark itself); `Io`.
     pub fn explain(&mut self, offset: i64) -> Result<Explanation, Error> {
         self.check_range(offset)?;
-        let (earliest, latest) = (self.earliest, self.marks.published().offset);
-        let out_of_range = || Error::OutOfRange {
-            offset,
-            earliest,
-            latest,
-        };
-        if offset == latest {
-            return Err(out_of_range());
+        if offset == self.high_watermark() {
+            return Err(self.out_of_range(offset));
         }
-        let mut base = self.floor_base(offset);
-        // Above the offset asked for, once a batch was passed that has no record from there on.
-        let mut from = offset;
+        // `from` is above the offset asked for, once a batch was passed that has no record from there on.
+        let (mut base, mut from) = (self.floor_base(offset), offset);
         loop {
             let (located, trail) =
                 self.locate_in(base, from.max(base), Look::Inside(CrcMode::Check))?;
@@ -200,11 +202,10 @@ impl<F: Fs> Log<F> {
             };
             match located {
                 Located::Found(found) => {
-                    if self.explain_found(base, &found, from, &mut explanation)? {
-                        return Ok(explanation);
+                    if !self.explain_found(&found, from, &mut explanation)? {
+                        from = found.head.last_offset + 1;
+                        continue;
                     }
-                    from = found.head.last_offset + 1;
-                    continue;
                 }
                 Located::Damaged {
                     position,
@@ -213,35 +214,28 @@ impl<F: Fs> Log<F> {
                 } => {
                     self.health.is_damaged = true;
                     explanation.position = position;
-                    self.explain_damage(base, position, offset, next, &mut explanation)?;
-                    return Ok(explanation);
+                    self.explain_damage(offset..next, &mut explanation)?;
                 }
-                Located::PastEnd => {}
+                Located::PastEnd => match self.pass_segment(base, from.max(base)) {
+                    Err(Error::Corrupt(damage)) => explanation.position = damage.position,
+                    next => {
+                        base = next?.ok_or_else(|| self.out_of_range(offset))?;
+                        continue;
+                    }
+                },
             }
-            let next = self
-                .next_base(base)
-                .filter(|_| base != self.marks.published().base);
-            let gap_end = next.unwrap_or(self.marks.published().offset);
-            if let Err(Error::Corrupt(damage)) = self.check_gap(base, from.max(base), gap_end) {
-                explanation.position = damage.position;
-                return Ok(explanation);
-            }
-            let Some(next) = next else {
-                return Err(out_of_range());
-            };
-            base = next;
+            return Ok(explanation);
         }
     }
 
     /// Returns whether the entry has anything at or above an offset.
     fn explain_found(
         &mut self,
-        base: i64,
         found: &Found,
         from: i64,
-        explanation: &mut Explanation,
+        way: &mut Explanation,
     ) -> Result<bool, Error> {
-        let (layout, record) = self.with_view(base, |view, window| {
+        let (layout, record) = self.with_view(way.segment, |view, window| {
             Ok((view.bounds.layout, view.record_in(window, found, from)?))
         })?;
         let state = match layout {
@@ -249,35 +243,27 @@ impl<F: Fs> Log<F> {
             Layout::V2 | Layout::V3 => RecordState::Good,
         };
         match record {
-            Ok(Some(record)) => explanation.fill(found, &record, state),
+            Ok(Some(record)) => way.fill(found, &record, state),
             Ok(None) => return Ok(false),
             // The records of a batch whose checksum is right.
-            Err(_) => explanation.position = found.position,
+            Err(_) => way.position = found.position,
         }
         Ok(true)
     }
 
-    fn explain_damage(
-        &mut self,
-        base: i64,
-        position: u64,
-        offset: i64,
-        next: i64,
-        explanation: &mut Explanation,
-    ) -> Result<(), Error> {
-        let found = self.with_view(base, |view, window| {
-            let stretch = position..view.limit;
-            let found = view.lenient(window, stretch, view.bounds.base, offset)?;
-            let Some(found) = found.filter(|found| !found.crc_ok) else {
-                return Ok(None);
-            };
-            let record = view.record_in(window, &found, offset)?;
-            Ok(record.ok().flatten().map(|record| (found, record)))
-        })?;
-        if let Some((found, record)) = found.filter(|(_, record)| record.offset < next) {
-            explanation.fill(&found, &record, RecordState::BadCrc);
-        }
-        Ok(())
+    /// Adds the fields of the damaged record at `way.position`, if they hold together.
+    fn explain_damage(&mut self, lost: Range<i64>, way: &mut Explanation) -> Result<(), Error> {
+        self.with_view(way.segment, |view, window| {
+            let stretch = way.position..view.limit;
+            if let Some(found) = view.lenient(window, stretch, view.bounds.base, lost.start)?
+                && !found.crc_ok
+                && let Ok(Some(record)) = view.record_in(window, &found, lost.start)?
+                && record.offset < lost.end
+            {
+                way.fill(&found, &record, RecordState::BadCrc);
+            }
+            Ok(())
+        })
     }
 
     /// What SEGMENTS shows. A sealed segment is looked into once, then remembered.
@@ -285,16 +271,9 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn segments(&mut self) -> Result<Vec<SegmentInfo>, Error> {
-        let bases: Vec<i64> = self
-            .segments
-            .keys()
-            .copied()
-            .chain([self.active.base])
-            .collect();
-        bases
-            .into_iter()
-            .map(|base| self.segment_info(base))
-            .collect()
+        let mut bases = self.segments.bases(..);
+        bases.push(self.active.base);
+        bases.iter().map(|&base| self.segment_info(base)).collect()
     }
 
     pub(super) fn segment_info(&mut self, base: i64) -> Result<SegmentInfo, Error> {
@@ -359,7 +338,7 @@ fn read_from<F: Fs>(
     mut is_hidden: impl FnMut(&BatchHead) -> io::Result<bool>,
     give: &mut Give<'_>,
 ) -> io::Result<Ended> {
-    let bytes = window.slice(found.position, u64::from(found.head.length))?;
+    let bytes = window.entry(found.position, &found.head)?;
     let Ok((mut head, mut content)) = view.bounds.layout.content_lenient(bytes) else {
         return Ok(Ended::Here);
     };
@@ -437,12 +416,11 @@ fn timestamp_at<F: Fs>(
     offset: i64,
     is_last: bool,
 ) -> io::Result<Option<i64>> {
-    let (located, _): (Located, Trail) =
-        view.locate(window, offset, Look::Inside(CrcMode::Check))?;
-    let Located::Found(found) = located else {
+    let (Located::Found(found), _) = view.locate(window, offset, Look::Inside(CrcMode::Check))?
+    else {
         return Ok(None);
     };
-    let bytes = window.slice(found.position, u64::from(found.head.length))?;
+    let bytes = window.entry(found.position, &found.head)?;
     let mut timestamp = None;
     if let Ok((_, content)) = view.bounds.layout.content(bytes) {
         let look = |records: StoredRecords<'_>| {

@@ -3,15 +3,16 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::batches::{BatchLimits, CONVERTED_BYTES_MAX, convert};
-use crate::api::{CrcMode, Piece};
+use super::batches::{BatchLimits, CONVERTED_BYTES_MAX};
+use crate::api::Piece;
 use crate::format::Layout;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
 use crate::fs::Fs;
-use crate::record::{Isolation, Records};
+use crate::record::Isolation;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
+use crate::storage::segment::walk::Walk;
 use crate::work;
 
 /// The batch headers that one call looks at.
@@ -80,22 +81,20 @@ impl<F: Fs> Log<F> {
             if view.bounds.layout != Layout::V3 {
                 return Ok(None);
             }
-            let (mut position, mut expected) = (found.position, found.head.first_offset);
-            let (mut bytes, mut batches_end) = (position..position, start);
+            let mut walk = Walk::new(view.bounds, found.position, found.head.first_offset);
+            let (mut bytes, mut batches_end) = (found.position..found.position, start);
             let mut filter = AbortFilter::default();
             for _ in 0..BATCHES_MAX {
                 work::charge(work::ITEM);
                 // The next lookup reports a damaged batch.
-                if position >= view.limit
-                    || view.bounds.good_head(window, position, expected)?.is_err()
-                {
+                let Some((position, _)) = walk.next_head(window)? else {
                     break;
-                }
+                };
                 let head = BatchHead::parse(window.slice(position, HEAD_BYTES as u64)?).ok();
                 let Some(head) = head.filter(|head| head.base_offset < end) else {
                     break;
                 };
-                (position, expected) = (position + u64::from(head.length), head.last_offset() + 1);
+                let (position, expected) = (position + u64::from(head.length), walk.expected());
                 let is_aborted =
                     wanted.isolation == Isolation::Committed && filter.is_aborted(log, &head)?;
                 if is_aborted || head.attributes.is_control() || head.count == 0 {
@@ -135,24 +134,11 @@ impl<F: Fs> Log<F> {
         limits: BatchLimits,
     ) -> Result<Selection, Error> {
         let Range { start, end } = wanted.offsets;
-        let max_bytes = limits
-            .max_bytes
-            .min(limits.made_bytes)
-            .clamp(1, CONVERTED_BYTES_MAX);
-        let mut records = Records::new();
-        self.read_isolated(
-            wanted.isolation,
-            start,
-            (wanted.enough, max_bytes),
-            CrcMode::Check,
-            &mut records,
-        )?;
-        let (bytes, batches_end) = convert(
-            &records,
-            &self.epochs,
-            self.config.timestamp_type,
-            max_bytes,
-        );
+        let max_bytes = limits.max_bytes.min(limits.made_bytes);
+        let max_bytes = max_bytes.clamp(1, CONVERTED_BYTES_MAX);
+        let (records, _) =
+            self.read_for_conversion(wanted.isolation, start, (wanted.enough, max_bytes))?;
+        let (bytes, batches_end) = self.convert(&records, max_bytes);
         let mut selection = Selection::skipping(start);
         if limits.has_to || bytes.len() as u64 <= max_bytes {
             for stored in records

@@ -103,12 +103,7 @@ impl<F: Fs> Log<F> {
         let is_seen = |row: &TimeRow| active.base + i64::from(row.relative) < seen_end;
         let newest = rows.into_iter().flatten().find(is_seen);
         let mut largest = newest.map(|row| row.timestamp);
-        let bases: Vec<i64> = self
-            .segments
-            .range(i64::MIN..)
-            .map(|(base, _)| *base)
-            .collect();
-        for base in bases {
+        for base in self.segments.bases(..) {
             largest = largest.max(self.largest_timestamp(base)?);
         }
         Ok(largest)

@@ -80,16 +80,8 @@ impl<F: Fs> Active<F> {
         if log.len()? > 0 {
             log.set_len(0)?;
         }
-        Self::open(
-            files,
-            dir,
-            base,
-            log,
-            config,
-            Extent::default(),
-            config.record_version,
-            now_ms,
-        )
+        let (extent, layout) = (Extent::default(), config.record_version);
+        Self::open(files, dir, base, log, config, extent, layout, now_ms)
     }
 
     /// Opens the log of a segment, for [`Active::open`].
@@ -298,19 +290,22 @@ impl<F: Fs> Active<F> {
         bytes: u32,
         config: &LogConfig,
     ) -> bool {
-        let age = |first: i64| timestamp.saturating_sub(first);
         if self.now.bytes == 0 {
             return offset != self.base && (self.must_roll || self.is_beyond_range(offset));
         }
-        self.must_roll
+        let is_old = |first: i64| timestamp.saturating_sub(first) >= config.segment_ms_in_force();
+        self.is_ending(config)
             || self.now.bytes + u64::from(bytes) > u64::from(config.segment_bytes)
-            || self
-                .now
-                .first_timestamp
-                .is_some_and(|first| age(first) >= config.segment_ms_in_force())
+            || self.now.first_timestamp.is_some_and(is_old)
+            || self.is_beyond_range(offset)
+    }
+
+    /// Whether any further entry needs a new segment.
+    #[inline]
+    fn is_ending(&self, config: &LogConfig) -> bool {
+        self.must_roll
             || self.index.is_full(0)
             || self.time.is_full(1)
-            || self.is_beyond_range(offset)
             || self.layout != config.record_version
     }
 
@@ -330,11 +325,7 @@ impl<F: Fs> Active<F> {
     /// either, and in layout 3, where records are gathered.
     #[inline]
     pub(in crate::storage) fn window(&self, config: &LogConfig) -> Option<Window> {
-        let is_ending = self.must_roll
-            || self.index.is_full(0)
-            || self.time.is_full(1)
-            || self.layout != config.record_version
-            || self.layout == Layout::V3;
+        let is_ending = self.is_ending(config) || self.layout == Layout::V3;
         let last = self.index.last().filter(|_| !is_ending)?;
         Some(Window {
             row_due: u64::from(last.position) + u64::from(config.index_interval_bytes).max(1),

@@ -4,13 +4,14 @@
 
 use std::collections::HashSet;
 use std::io;
+use std::path::Path;
 
 use crate::format::EntryHead;
 use crate::fs::{File, Fs, OpenMode, is_no_file};
 
 use super::SealedName;
 use super::offset_index::{OffsetRow, OffsetRows};
-use super::sparse_index::{Row, SparseIndex};
+use super::sparse_index::{Row, SparseIndex, encode};
 use super::time_index::TimeRow;
 use super::walk::{Step, Walk, detect_bounds};
 use super::window::Window;
@@ -73,10 +74,8 @@ impl RowBuilder {
         interval: u32,
         is_kept: bool,
     ) {
-        let (Ok(relative), Ok(position)) = (
-            u32::try_from(head.last_offset - base),
-            u32::try_from(position),
-        ) else {
+        let Some(row @ OffsetRow { relative, position }) = OffsetRow::of(base, position, head)
+        else {
             return;
         };
         self.note_max(relative, head.max_timestamp);
@@ -91,7 +90,6 @@ impl RowBuilder {
                 && (is_kept || position - last.position >= interval)
         });
         if is_due {
-            let row = OffsetRow { relative, position };
             self.offset_rows.push(row);
             self.last_offset_row = Some(row);
             self.note_time();
@@ -174,28 +172,18 @@ impl<'r> OldRows<'r> {
 
     /// Whether a row of the old index that is to be kept stands for the entry.
     pub(in crate::storage) fn has(&self, base: i64, position: u64, head: &EntryHead) -> bool {
-        let Some(by_place) = &self.by_place else {
-            return false;
-        };
-        match (
-            u32::try_from(head.last_offset - base),
-            u32::try_from(position),
-        ) {
-            (Ok(relative), Ok(position)) => by_place.contains(&(relative, position)),
-            _ => false,
-        }
+        let kept = self
+            .by_place
+            .as_ref()
+            .zip(OffsetRow::of(base, position, head));
+        kept.is_some_and(|(kept, row)| kept.contains(&(row.relative, row.position)))
     }
 }
 
 /// The rows of an index file, whatever they are; none where the file is missing.
-pub(in crate::storage) fn read_rows<F: Fs>(
-    fs: &F,
-    path: &std::path::Path,
-) -> io::Result<Vec<OffsetRow>> {
+pub(in crate::storage) fn read_rows<F: Fs>(fs: &F, path: &Path) -> io::Result<Vec<OffsetRow>> {
     match SparseIndex::<F, OffsetRow>::open_unsure(fs, path) {
-        Ok(index) => Ok((0..index.len())
-            .filter_map(|number| index.get(number))
-            .collect()),
+        Ok(index) => Ok(index.iter().collect()),
         Err(error) if is_no_file(&error) => Ok(Vec::new()),
         Err(error) => Err(error),
     }
@@ -205,7 +193,7 @@ pub(in crate::storage) fn read_rows<F: Fs>(
 /// relies on both having been written together, and would not see that they were not.
 pub(in crate::storage) fn cut_index<F: Fs, R: Row>(
     fs: &F,
-    path: &std::path::Path,
+    path: &Path,
     rows: usize,
 ) -> io::Result<()> {
     let file = fs.open(path, OpenMode::CreateOrKeep)?;
@@ -221,15 +209,11 @@ pub(in crate::storage) fn cut_index<F: Fs, R: Row>(
 /// Replaces the rows of an index file. Cut short by a crash, the file does not pass the next open's check.
 pub(in crate::storage) fn write_rows<F: Fs, R: Row>(
     fs: &F,
-    path: &std::path::Path,
+    path: &Path,
     rows: &[R],
 ) -> io::Result<()> {
     let file = fs.open(path, OpenMode::CreateOrKeep)?;
     file.set_len(0)?;
-    let mut bytes = Vec::with_capacity(rows.len() * R::BYTES);
-    for row in rows {
-        row.encode(&mut bytes);
-    }
-    file.write_all_at(&bytes, 0)?;
+    file.write_all_at(&encode(rows.len(), rows.iter().copied()), 0)?;
     file.sync_data()
 }

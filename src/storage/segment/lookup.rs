@@ -114,14 +114,10 @@ impl<F: Fs> View<'_, F> {
                 continue;
             };
             let position = u64::from(row.position);
-            let offset = self.bounds.base + i64::from(row.relative);
-            let head = if position < self.limit && row.relative <= relative {
-                let head = self.bounds.good_head(window, position, self.bounds.base)?;
-                head.ok().filter(|head| head.last_offset == offset)
-            } else {
-                None
-            };
-            if let Some(head) = head {
+            if position < self.limit
+                && row.relative <= relative
+                && let Some(head) = self.bounds.indexed_head(window, row, self.bounds.base)?
+            {
                 trail.step = Some(IndexStep {
                     entry: number as u64 + 1,
                     entries: self.index.len() as u64,
@@ -202,10 +198,8 @@ impl<F: Fs> View<'_, F> {
                     }));
                 }
                 Step::Entry { .. } => trail.passed_over += 1,
+                Step::Damage(bad) if bad.next_offset <= offset => {}
                 Step::Damage(bad) => {
-                    if bad.next_offset <= offset {
-                        continue;
-                    }
                     trail.scanned_bytes = bad.position - start;
                     let stretch = bad.position..bad.next_position;
                     if look == Look::Inside(CrcMode::Skip)
@@ -229,31 +223,32 @@ impl<F: Fs> View<'_, F> {
         &self,
         window: &mut Window<'_>,
         stretch: std::ops::Range<u64>,
-        mut at_least: i64,
+        at_least: i64,
         offset: i64,
     ) -> io::Result<Option<Found>> {
-        let mut position = stretch.start;
-        while position < stretch.end {
-            let Ok(head) = self.bounds.good_head(window, position, at_least)? else {
-                return Ok(None);
+        let (mut walk, mut end) = (
+            Walk::new(self.bounds, stretch.start, at_least),
+            stretch.start,
+        );
+        while end < stretch.end
+            && let Some((position, head)) = walk.next_head(window)?
+        {
+            end += u64::from(head.length);
+            if end > stretch.end {
+                break;
+            }
+            let bytes = window.entry(position, &head)?;
+            let Ok((head, content)) = self.bounds.layout.content_lenient(bytes) else {
+                break;
             };
-            if position + u64::from(head.length) > stretch.end {
-                return Ok(None);
+            if head.last_offset >= offset {
+                let crc_ok = content.crc_ok();
+                return Ok(Some(Found {
+                    position,
+                    head,
+                    crc_ok,
+                }));
             }
-            let bytes = window.slice(position, u64::from(head.length))?;
-            match self.bounds.layout.content_lenient(bytes) {
-                Ok((head, content)) if head.last_offset >= offset => {
-                    return Ok(Some(Found {
-                        position,
-                        head,
-                        crc_ok: content.crc_ok(),
-                    }));
-                }
-                Ok(_) => {}
-                Err(_) => return Ok(None),
-            }
-            position += u64::from(head.length);
-            at_least = head.last_offset + 1;
         }
         Ok(None)
     }
@@ -264,12 +259,9 @@ impl<F: Fs> View<'_, F> {
         let (start, expected) = self.start(window, self.index.len(), u32::MAX, 0, &mut trail)?;
         let mut walk = Walk::new(self.bounds, start, expected);
         let mut end = self.bounds.base;
-        loop {
-            match walk.step(window, self.index)? {
-                Step::Entry { head, .. } => end = head.last_offset + 1,
-                Step::Damage(_) => {}
-                Step::End => return Ok(end),
-            }
+        while let Some((_, head)) = walk.next_entry(window, self.index)? {
+            end = head.last_offset + 1;
         }
+        Ok(end)
     }
 }

@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use crate::format::EntryHead;
 use crate::fs::{Fs, Map};
 
 use super::sparse_index::{Row, SparseIndex};
@@ -13,6 +14,16 @@ pub struct OffsetRow {
     pub relative: u32,
     /// Where the entry starts in `.log`, bytes.
     pub position: u32,
+}
+
+impl OffsetRow {
+    /// The row of an entry in segment `base`, if its offset and position fit.
+    pub(crate) fn of(base: i64, position: u64, head: &EntryHead) -> Option<Self> {
+        Some(Self {
+            relative: (head.last_offset - base).try_into().ok()?,
+            position: position.try_into().ok()?,
+        })
+    }
 }
 
 impl Row for OffsetRow {

@@ -70,7 +70,7 @@ impl<F: Fs> View<'_, F> {
         found: &Found,
         offset: i64,
     ) -> io::Result<Result<Option<Place>, DecodeError>> {
-        let bytes = window.slice(found.position, u64::from(found.head.length))?;
+        let bytes = window.entry(found.position, &found.head)?;
         let content = self.bounds.layout.content_lenient(bytes);
         Ok(content
             .and_then(|(_, content)| self.first_record(content, |stored| stored.offset >= offset)))

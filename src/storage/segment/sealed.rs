@@ -19,7 +19,7 @@ use super::offset_index::{OffsetIndex, OffsetRow};
 use super::open_files::Spare;
 use super::sparse_index::SparseIndex;
 use super::time_index::TimeIndex;
-use super::walk::{Bounds, detect_bounds};
+use super::walk::{Bounds, Walk, detect_bounds};
 use super::window::Window;
 use crate::storage::names::segment_file;
 
@@ -37,13 +37,6 @@ pub(in crate::storage) struct SealedFiles<F: Fs> {
     pub(in crate::storage) time: TimeIndex<F>,
     pub(in crate::storage) layout: Layout,
 }
-
-/// The three files of a segment as they were opened; each index beside whether its size is odd.
-type Opened<F> = (
-    <F as Fs>::File,
-    (OffsetIndex<F>, bool),
-    (TimeIndex<F>, bool),
-);
 
 impl<F: Fs> SealedFiles<F> {
     /// Opens the files and checks the indexes: all of their rows, few records, and the checksum of the time index if it is known. An index that does not pass is rebuilt from the log first. Where that fails (on a full disk, say) lookups scan: an index makes answers fast, it is not needed for them.
@@ -69,16 +62,13 @@ impl<F: Fs> SealedFiles<F> {
 
     fn without_indexes(fs: &F, name: &SealedName<'_>) -> io::Result<Self> {
         let path = |suffix| segment_file(name.dir, name.base, suffix);
-        let log = fs.open(&path("log"), OpenMode::Read)?;
-        let index = (SparseIndex::empty(&path("index")), false);
-        let layout = Self::layout(&log, name, &index)?.unwrap_or(Layout::V2);
-        let time = SparseIndex::empty(&path("timeindex"));
-        Ok(Self {
-            log: Rc::new(log),
-            index: index.0,
-            time,
-            layout,
-        })
+        let files = Self {
+            log: Rc::new(fs.open(&path("log"), OpenMode::Read)?),
+            index: SparseIndex::empty(&path("index")),
+            time: SparseIndex::empty(&path("timeindex")),
+            layout: Layout::V2,
+        };
+        files.with_layout(name)
     }
 
     /// Rebuilds both indexes from the log, and opens the files.
@@ -89,42 +79,38 @@ impl<F: Fs> SealedFiles<F> {
             path.display()
         );
         index_rows::sealed_indexes(fs, name)?;
-        Self::trusted(name, Self::open_files(fs, name, "")?)
+        Self::open_files(fs, name, "")?.0.with_layout(name)
     }
 
     /// Opens the files of a segment that compaction has just written, and that have no other names yet.
     pub(in crate::storage) fn open_cleaned(fs: &F, name: &SealedName<'_>) -> io::Result<Self> {
-        Self::trusted(name, Self::open_files(fs, name, ".cleaned")?)
+        Self::open_files(fs, name, ".cleaned")?.0.with_layout(name)
     }
 
-    /// Files that we have written ourselves.
-    fn trusted(name: &SealedName<'_>, (log, index, time): Opened<F>) -> io::Result<Self> {
-        let layout = Self::layout(&log, name, &index)?.unwrap_or(Layout::V2);
-        Ok(Self {
-            log: Rc::new(log),
-            index: index.0,
-            time: time.0,
-            layout,
-        })
+    /// Sets the layout of files that need no check.
+    fn with_layout(mut self, name: &SealedName<'_>) -> io::Result<Self> {
+        self.layout = self.bounds(name)?.map_or(self.layout, |found| found.layout);
+        Ok(self)
     }
 
-    fn layout(
-        log: &F::File,
-        name: &SealedName<'_>,
-        index: &(OffsetIndex<F>, bool),
-    ) -> io::Result<Option<Layout>> {
-        let mut window = Window::new(log, name.size, CHECK_CHUNK_BYTES, Vec::new());
-        let bounds = detect_bounds(&mut window, name.base, name.upper, &index.0)?;
-        Ok(bounds.map(|bounds| bounds.layout))
+    fn bounds(&self, name: &SealedName<'_>) -> io::Result<Option<Bounds>> {
+        let mut window = Window::new(&*self.log, name.size, CHECK_CHUNK_BYTES, Vec::new());
+        detect_bounds(&mut window, name.base, name.upper, &self.index)
     }
 
-    /// Opens files whose names end with `end`.
-    fn open_files(fs: &F, name: &SealedName<'_>, end: &str) -> io::Result<Opened<F>> {
+    /// Opens files whose names end with `end`, with a provisional layout. Also returns whether the size of an index is odd.
+    fn open_files(fs: &F, name: &SealedName<'_>, end: &str) -> io::Result<(Self, bool)> {
         let path = |suffix| segment_file(name.dir, name.base, &format!("{suffix}{end}"));
-        let log = fs.open(&path("log"), OpenMode::Read)?;
-        let index = SparseIndex::open_sealed(fs, &path("index"))?;
-        let time = SparseIndex::open_sealed(fs, &path("timeindex"))?;
-        Ok((log, index, time))
+        let log = Rc::new(fs.open(&path("log"), OpenMode::Read)?);
+        let (index, is_index_odd) = SparseIndex::open_sealed(fs, &path("index"))?;
+        let (time, is_time_odd) = SparseIndex::open_sealed(fs, &path("timeindex"))?;
+        let files = Self {
+            log,
+            index,
+            time,
+            layout: Layout::V2,
+        };
+        Ok((files, is_index_odd || is_time_odd))
     }
 
     /// The files, or `None` where an index is missing or does not pass.
@@ -132,43 +118,30 @@ impl<F: Fs> SealedFiles<F> {
         fs: &F,
         name: &SealedName<'_>,
     ) -> io::Result<Option<Self>> {
-        let (log, index, time) = match Self::open_files(fs, name, "") {
-            Ok(files) => files,
+        let (mut files, is_odd) = match Self::open_files(fs, name, "") {
             Err(error) if is_no_file(&error) => return Ok(None),
-            Err(error) => return Err(error),
+            opened => opened?,
         };
-        let layout = Self::layout(&log, name, &index)?;
-        let has_rows = index.0.len() + time.0.len() > 0;
-        let files = |layout| Self {
-            log: Rc::new(log),
-            index: index.0,
-            time: time.0,
-            layout,
-        };
-        if index.1 || time.1 {
-            return Ok(None);
-        }
-        let Some(layout) = layout else {
+        let passes = match files.bounds(name)? {
+            _ if is_odd => false,
             // No entry at all: there can be no row. Or none that is good: the rows have nothing to say.
-            return Ok((name.size > 0 || !has_rows).then(|| files(Layout::V2)));
+            None => name.size > 0 || files.index.len() + files.time.len() == 0,
+            Some(bounds) => {
+                files.layout = bounds.layout;
+                files.passes(bounds, name.size)?
+            }
         };
-        let files = files(layout);
-        Ok(files.passes(name)?.then_some(files))
+        Ok(passes.then_some(files))
     }
 
-    fn passes(&self, name: &SealedName<'_>) -> io::Result<bool> {
-        let bounds = Bounds {
-            base: name.base,
-            upper: name.upper,
-            layout: self.layout,
-        };
-        let mut window = Window::new(&*self.log, name.size, CHECK_CHUNK_BYTES, Vec::new());
+    fn passes(&self, bounds: Bounds, size: u64) -> io::Result<bool> {
+        let mut window = Window::new(&*self.log, size, CHECK_CHUNK_BYTES, Vec::new());
         let Some(last) = self.index.last() else {
             return Ok(false);
         };
         // All of them: a lookup reads around a row that is out of its place, and nobody would mend it.
         let rises = self.index.rising_rows() == self.index.len();
-        if !rises || !bounds.is_met(&mut window, last, name.base)? {
+        if !rises || !bounds.is_met(&mut window, last, bounds.base)? {
             return Ok(false);
         }
         self.time_passes(&bounds, last, &mut window)
@@ -199,20 +172,16 @@ impl<F: Fs> SealedFiles<F> {
             (from.map_or(0, |row| row.position), false),
             (last_row.position, true),
         ] {
-            let mut position = u64::from(start);
-            let mut at_least = bounds.base;
+            let mut walk = Walk::new(*bounds, start.into(), bounds.base);
             // Damage ends the look: what lies behind it cannot speak against the row.
-            while let Ok(head) = bounds.good_head(window, position, at_least)? {
+            while let Some((_, head)) = walk.next_head(window)? {
                 let relative = head.last_offset - bounds.base;
                 if head.max_timestamp > last.timestamp {
                     return Ok(false);
                 }
                 is_named |=
                     relative == i64::from(last.relative) && head.max_timestamp == last.timestamp;
-                position += u64::from(head.length);
-                at_least = head.last_offset + 1;
-                if position >= window.limit() || (!is_tail && relative >= i64::from(last.relative))
-                {
+                if !is_tail && relative >= i64::from(last.relative) {
                     break;
                 }
             }
@@ -254,23 +223,17 @@ impl<F: Fs> Handles<F> {
             held.used = use_number;
             return Ok(Rc::clone(&held.files));
         }
-        let files = Rc::new(open()?);
+        let opened = Rc::new(open()?);
         let mut held = self.held.borrow_mut();
         if held.len() >= OPEN_SEALED_MAX {
-            let oldest = held
-                .iter()
-                .min_by_key(|(_, held)| held.used)
-                .map(|(key, _)| *key);
-            oldest.and_then(|key| held.remove(&key));
+            let oldest = held.iter().min_by_key(|(_, held)| held.used);
+            if let Some((&key, _)) = oldest {
+                held.remove(&key);
+            }
         }
-        held.insert(
-            (log, base),
-            Held {
-                files: Rc::clone(&files),
-                used: use_number,
-            },
-        );
-        Ok(files)
+        let (files, used) = (Rc::clone(&opened), use_number);
+        held.insert((log, base), Held { files, used });
+        Ok(opened)
     }
 
     /// Forgets one segment of a log.

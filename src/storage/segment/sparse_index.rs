@@ -8,7 +8,6 @@
 
 use std::cell::RefCell;
 use std::io;
-use std::marker::PhantomData;
 use std::path::Path;
 use std::rc::Rc;
 
@@ -48,7 +47,6 @@ pub(in crate::storage) struct SparseIndex<F: Fs, R: Row> {
     last: Option<R>,
     /// Gathered rows, encoded.
     pending: Vec<u8>,
-    row: PhantomData<R>,
 }
 
 impl<F: Fs, R: Row> SparseIndex<F, R> {
@@ -82,12 +80,7 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
             file => file?.get()?,
         };
         let there = usize::try_from(file.len()?).unwrap_or(usize::MAX) / R::BYTES;
-        let rows = rows.min(there);
-        if rows > 0 {
-            index.map = Some(file.map((rows * R::BYTES) as u64)?);
-        }
-        (index.rows, index.capacity) = (rows, rows);
-        index.last = index.last_written();
+        index.map_rows(&file, (rows.min(there) * R::BYTES) as u64)?;
         Ok(index)
     }
 
@@ -103,22 +96,18 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
             // Unused room, and maybe a hole: never to be mapped.
             return Ok((Self::empty(path), true));
         }
-        let map = if len == 0 { None } else { Some(file.map(len)?) };
-        let rows = map.as_ref().map_or(0, Map::len) / R::BYTES;
-        let is_odd = len % R::BYTES as u64 != 0;
-        let mut index = Self {
-            path: Rc::from(path),
-            file: None,
-            map,
-            chunks: None,
-            rows,
-            capacity: rows,
-            last: None,
-            pending: Vec::new(),
-            row: PhantomData,
-        };
-        index.last = index.last_written();
-        Ok((index, is_odd))
+        let mut index = Self::empty(path);
+        index.map_rows(&file, len)?;
+        Ok((index, len % R::BYTES as u64 != 0))
+    }
+
+    /// Maps the first `len` bytes of a file that takes no more rows.
+    fn map_rows(&mut self, file: &F::File, len: u64) -> io::Result<()> {
+        self.map = (len > 0).then(|| file.map(len)).transpose()?;
+        self.rows = self.map.as_ref().map_or(0, Map::len) / R::BYTES;
+        self.capacity = self.rows;
+        self.last = self.last_written();
+        Ok(())
     }
 
     /// Opens an index file that a killed broker may have left with unused room, for looking at its rows. They are read and not mapped, and
@@ -147,7 +136,6 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
             capacity: 0,
             last: None,
             pending: Vec::new(),
-            row: PhantomData,
         }
     }
 
@@ -229,13 +217,14 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         }
     }
 
+    /// The rows that lookups see.
+    pub(in crate::storage) fn iter(&self) -> impl Iterator<Item = R> {
+        (0..self.rows).filter_map(|number| self.get(number))
+    }
+
     /// The CRC-32C of the rows that lookups see.
     pub(in crate::storage) fn checksum(&self) -> u32 {
-        let mut bytes = Vec::with_capacity(self.rows * R::BYTES);
-        for row in (0..self.rows).filter_map(|number| self.get(number)) {
-            row.encode(&mut bytes);
-        }
-        crc32c::crc32c(&bytes)
+        crc32c::crc32c(&encode(self.rows, self.iter()))
     }
 
     /// The last row, gathered ones included.
@@ -305,31 +294,24 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         &self,
         is_before: impl Fn(&R) -> bool,
     ) -> (usize, u32) {
-        let (mut low, mut high, mut probes) = (0, self.rows, 0);
-        while low < high {
-            let middle = low + (high - low) / 2;
+        let mut probes = 0;
+        let point = partition_point(self.rows, |number| {
             probes += 1;
-            if self.get(middle).is_some_and(|row| is_before(&row)) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        (low, probes)
+            self.get(number).is_some_and(|row| is_before(&row))
+        });
+        (point, probes)
     }
 
     /// How many rows from the first on rise.
     pub(in crate::storage) fn rising_rows(&self) -> usize {
         let mut before: Option<R> = None;
-        for number in 0..self.rows {
-            match self.get(number) {
-                Some(row) if before.is_none_or(|before| row.may_follow(&before)) => {
-                    before = Some(row);
-                }
-                _ => return number,
-            }
-        }
-        self.rows
+        let rises = |row: &R| {
+            before
+                .replace(*row)
+                .is_none_or(|last| row.may_follow(&last))
+        };
+        let rows = (0..self.rows).map_while(|number| self.get(number));
+        rows.take_while(rises).count()
     }
 
     /// Whether entries are out of order in a way that no crash explains. An unsynced tail leaves zeros, or half an entry at a sector boundary.
@@ -386,17 +368,33 @@ impl Map for Vec<u8> {
 
 /// The numbers of the rows at which [`SparseIndex::partition_point`] looked among so many, where it gave `point`.
 pub(in crate::storage) fn probed(rows: usize, point: usize) -> impl Iterator<Item = usize> {
-    let (mut low, mut high) = (0, rows);
-    std::iter::from_fn(move || {
+    let mut numbers = Vec::new();
+    partition_point(rows, |number| {
+        numbers.push(number);
+        number < point
+    });
+    numbers.into_iter()
+}
+
+/// A binary search for the first of `count` numbers for which `is_before` is false.
+pub(super) fn partition_point(count: usize, mut is_before: impl FnMut(usize) -> bool) -> usize {
+    let (mut low, mut high) = (0, count);
+    while low < high {
         let middle = low + (high - low) / 2;
-        let is_left = low < high;
-        if middle < point {
+        if is_before(middle) {
             low = middle + 1;
         } else {
             high = middle;
         }
-        is_left.then_some(middle)
-    })
+    }
+    low
+}
+
+/// The bytes of `count` rows in a file.
+pub(super) fn encode<R: Row>(count: usize, rows: impl Iterator<Item = R>) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(count * R::BYTES);
+    rows.for_each(|row| row.encode(&mut bytes));
+    bytes
 }
 
 #[cfg(test)]

@@ -10,10 +10,11 @@ use crate::record::StoredRecord;
 use super::lookup::View;
 use super::offset_index::OffsetRow;
 use super::time_index::TimeRow;
-use super::walk::{Step, Walk};
+use super::walk::Walk;
 use super::window::Window;
 
 /// What a segment has to say of a time.
+#[derive(Default)]
 pub(in crate::storage) struct Answer {
     /// Offset and timestamp of the record.
     pub(in crate::storage) found: Option<(i64, i64)>,
@@ -38,10 +39,7 @@ pub(in crate::storage) fn find_time<F: Fs>(
     let row = view.time.get(number);
     // Only an active segment may hold something later than its last time row, and one whose index could not be had.
     if row.is_none() && !is_active && view.time.len() > 0 {
-        return Ok(Answer {
-            found: None,
-            is_odd: false,
-        });
+        return Ok(Answer::default());
     }
     let mut is_odd = false;
     let before = number
@@ -71,33 +69,24 @@ pub(in crate::storage) fn find_time<F: Fs>(
         start = start_below(view, window, 0, from_start)?;
     }
     let mut walk = Walk::new(view.bounds, start, view.bounds.base);
-    loop {
-        match walk.step(window, view.index)? {
-            Step::Entry { position, head } => {
-                if head.max_timestamp < timestamp || head.last_offset < log_start {
-                    continue;
-                }
-                let bytes = window.slice(position, u64::from(head.length))?;
-                let content = view.bounds.layout.content(bytes);
-                let is_wanted = |stored: &StoredRecord<'_>| {
-                    stored.record.timestamp >= timestamp && stored.offset >= log_start
-                };
-                let record = content.and_then(|(_, content)| view.first_record(content, is_wanted));
-                // A batch that compaction took records from may have had later ones.
-                if let Ok(Some(record)) = record {
-                    let found = Some((record.offset, record.timestamp));
-                    return Ok(Answer { found, is_odd });
-                }
-            }
-            Step::Damage(_) => {}
-            Step::End => {
-                return Ok(Answer {
-                    found: None,
-                    is_odd,
-                });
-            }
+    let is_wanted = |stored: &StoredRecord<'_>| {
+        stored.record.timestamp >= timestamp && stored.offset >= log_start
+    };
+    let mut found = None;
+    while found.is_none()
+        && let Some((position, head)) = walk.next_entry(window, view.index)?
+    {
+        if head.max_timestamp < timestamp || head.last_offset < log_start {
+            continue;
+        }
+        let content = view.bounds.layout.content(window.entry(position, &head)?);
+        let record = content.and_then(|(_, content)| view.first_record(content, is_wanted));
+        // A batch that compaction took records from may have had later ones.
+        if let Ok(Some(record)) = record {
+            found = Some((record.offset, record.timestamp));
         }
     }
+    Ok(Answer { found, is_odd })
 }
 
 /// The position of the last entry that a row leads to, with a row below `below` or not above `from_start`; 0 where there is none.
@@ -123,17 +112,12 @@ fn start_below<F: Fs>(
 /// Whether the record that a time row names is there with the row's timestamp.
 fn is_named<F: Fs>(view: &View<'_, F>, window: &mut Window<'_>, row: TimeRow) -> io::Result<bool> {
     let offset = view.bounds.base + i64::from(row.relative);
-    let mut position = start_below(view, window, row.relative, 0)?;
-    let mut at_least = view.bounds.base;
-    while position < view.limit {
-        let Ok(head) = view.bounds.good_head(window, position, at_least)? else {
-            return Ok(false);
-        };
+    let start = start_below(view, window, row.relative, 0)?;
+    let mut walk = Walk::new(view.bounds, start, view.bounds.base);
+    while let Some((_, head)) = walk.next_head(window)? {
         if head.last_offset >= offset {
             return Ok(head.last_offset == offset && head.max_timestamp == row.timestamp);
         }
-        position += u64::from(head.length);
-        at_least = head.last_offset + 1;
     }
     Ok(false)
 }

@@ -14,6 +14,7 @@ use crate::format::{Content, DecodeError, EntryHead, Layout, MAGIC, Reason};
 use crate::record::StoredRecord;
 
 use super::offset_index::{OffsetRow, OffsetRows};
+use super::sparse_index::partition_point;
 use super::window::Window;
 
 /// Magic and offset of a layout-1 entry.
@@ -51,10 +52,7 @@ impl Bounds {
         position: u64,
         at_least: i64,
     ) -> io::Result<Result<(EntryHead, Content<'w>), DecodeError>> {
-        match self.good_head(window, position, at_least)? {
-            Ok(head) => self.read_entry(window, position, at_least, &head),
-            Err(error) => Ok(Err(error)),
-        }
+        self.good_entry_by(window, &Vec::new(), position, at_least)
     }
 
     /// As [`Bounds::good_entry`], but a long entry is not read where a row of the segment's index meets another one in its midst: its length is wrong, and
@@ -74,44 +72,26 @@ impl Bounds {
             Err(error) => return Ok(Err(error)),
         };
         let end = position + u64::from(head.length);
-        if head.length >= LONG_BYTES
+        let is_belied = head.length >= LONG_BYTES
             && self
                 .met_between(window, rows, position..end, at_least)?
-                .is_some()
-        {
-            let length = i64::from(head.length);
-            return Ok(Err(DecodeError::Corrupt(Reason::Length(length))));
-        }
-        self.read_entry(window, position, at_least, &head)
-    }
-
-    /// Reads the entry of a good head, and checks the rest of it.
-    fn read_entry<'w>(
-        &self,
-        window: &'w mut Window<'_>,
-        position: u64,
-        at_least: i64,
-        head: &EntryHead,
-    ) -> io::Result<Result<(EntryHead, Content<'w>), DecodeError>> {
-        let is_sure = match self.layout {
-            Layout::V1 => self.is_followed(window, position, head)?,
-            Layout::V2 => true,
-            Layout::V3 if head.first_offset == at_least => true,
-            Layout::V3 => {
-                let next = window.head(self.layout, position + u64::from(head.length))?;
-                next.is_ok_and(|next| next.first_offset > head.last_offset) || next.is_err()
-            }
-        };
+                .is_some();
+        let is_sure = !is_belied
+            && match self.layout {
+                Layout::V1 => self.is_followed(window, position, &head)?,
+                Layout::V2 => true,
+                Layout::V3 if head.first_offset == at_least => true,
+                Layout::V3 => {
+                    let next = window.head(self.layout, end)?;
+                    next.is_ok_and(|next| next.first_offset > head.last_offset) || next.is_err()
+                }
+            };
         if !is_sure {
-            return Ok(Err(DecodeError::Corrupt(Reason::Length(i64::from(
-                head.length,
-            )))));
+            let reason = Reason::Length(head.length.into());
+            return Ok(Err(DecodeError::Corrupt(reason)));
         }
-        let bytes = window.slice(position, u64::from(head.length))?;
-        Ok(self
-            .layout
-            .content(bytes)
-            .map(|(_, content)| (*head, content)))
+        let content = self.layout.content(window.entry(position, &head)?);
+        Ok(content.map(|(_, content)| (head, content)))
     }
 
     /// The entry at the start of `bytes`, if these alone tell that it is good by the rules of [`Bounds::good_entry`], but that the checksums of
@@ -227,21 +207,27 @@ impl Bounds {
     ) -> io::Result<bool> {
         let position = u64::from(row.position);
         // An index may hold a million garbage rows: most are told by a few bytes.
-        let (bytes, filled) = window.peek(position)?;
-        let looks_right = bytes
-            .get(..filled)
-            .is_some_and(|bytes| Layout::of(bytes).is_ok_and(|layout| layout == self.layout));
-        if !looks_right {
+        if window.layout_at(position)? != Some(self.layout) {
             return Ok(false);
         }
-        let offset = self.base + i64::from(row.relative);
-        let head = self.good_head(window, position, at_least)?;
-        let Some(head) = head.ok().filter(|head| head.last_offset == offset) else {
+        let Some(head) = self.indexed_head(window, row, at_least)? else {
             return Ok(false);
         };
         // The row vouches for the offset.
         let entry = self.good_entry(window, position, head.first_offset)?;
         Ok(entry.is_ok())
+    }
+
+    /// The head at a row's position, if it is good and has the row's offset.
+    pub(in crate::storage) fn indexed_head(
+        &self,
+        window: &mut Window<'_>,
+        row: OffsetRow,
+        at_least: i64,
+    ) -> io::Result<Option<EntryHead>> {
+        let offset = self.base + i64::from(row.relative);
+        let head = self.good_head(window, row.position.into(), at_least)?;
+        Ok(head.ok().filter(|head| head.last_offset == offset))
     }
 
     /// Position and first offset of the first good entry that a row meets behind the start of a range of positions and before its end.
@@ -281,19 +267,12 @@ impl Bounds {
 
 /// How many rows point to a position or before it, in an index whose rows rise; unused ones of zeros may follow them.
 fn rows_up_to(rows: &dyn OffsetRows, position: u64) -> usize {
-    let (mut low, mut high) = (0, rows.row_count());
-    while low < high {
-        let middle = low + (high - low) / 2;
-        let is_before = |row: OffsetRow| {
-            u64::from(row.position) <= position && (row.position > 0 || middle == 0)
-        };
-        if rows.row(middle).is_some_and(is_before) {
-            low = middle + 1;
-        } else {
-            high = middle;
-        }
-    }
-    low
+    partition_point(rows.row_count(), |number| {
+        let row = rows.row(number);
+        row.is_some_and(|row| {
+            u64::from(row.position) <= position && (row.position > 0 || number == 0)
+        })
+    })
 }
 
 /// What is known of a segment, with the layout of the first good entry, the one at 0 or one that an index row meets; where
@@ -308,10 +287,7 @@ pub fn detect_bounds(
     rows: &dyn OffsetRows,
 ) -> io::Result<Option<Bounds>> {
     let mut guess = None;
-    let first = OffsetRow {
-        relative: 0,
-        position: 0,
-    };
+    let first = OffsetRow::default();
     let candidates = (0..rows.row_count()).filter_map(|number| rows.row(number));
     for (number, row) in std::iter::once(first).chain(candidates).enumerate() {
         let position = u64::from(row.position);
@@ -319,8 +295,7 @@ pub fn detect_bounds(
         if is_unused || position >= window.limit() {
             continue;
         }
-        let (bytes, filled) = window.peek(position)?;
-        let Ok(layout) = Layout::of(bytes.get(..filled).unwrap_or_default()) else {
+        let Some(layout) = window.layout_at(position)? else {
             continue;
         };
         let bounds = Bounds {
@@ -437,6 +412,35 @@ impl Walk {
             next_position: self.position,
             error,
         }))
+    }
+
+    /// The next good entry and its position, past any damage.
+    pub(in crate::storage) fn next_entry(
+        &mut self,
+        window: &mut Window<'_>,
+        rows: &dyn OffsetRows,
+    ) -> io::Result<Option<(u64, EntryHead)>> {
+        loop {
+            match self.step(window, rows)? {
+                Step::Entry { position, head } => return Ok(Some((position, head))),
+                Step::Damage(_) => {}
+                Step::End => return Ok(None),
+            }
+        }
+    }
+
+    /// The next entry and its position, judged by its head alone; `None` at the limit, and at a bad head.
+    pub(in crate::storage) fn next_head(
+        &mut self,
+        window: &mut Window<'_>,
+    ) -> io::Result<Option<(u64, EntryHead)>> {
+        let position = self.position;
+        let Ok(head) = self.bounds.good_head(window, position, self.expected)? else {
+            return Ok(None);
+        };
+        self.position += u64::from(head.length);
+        self.expected = head.last_offset + 1;
+        Ok(Some((position, head)))
     }
 
     /// The good entry (or the limit) that stands behind bad entries whose frames hold, one after another.

@@ -143,10 +143,8 @@ impl<'f> Window<'f> {
         let from = usize::try_from(position - self.start).unwrap_or(usize::MAX);
         let len = usize::try_from(len).unwrap_or(usize::MAX);
         // Behind `filled`, the buffer has what its last user left.
-        self.buffer
-            .get(..self.filled)
-            .and_then(|held| held.get(from..))
-            .and_then(|rest| rest.get(..len))
+        let held = self.buffer.get(..self.filled).unwrap_or_default();
+        held.get(from..from.saturating_add(len))
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
@@ -156,13 +154,25 @@ impl<'f> Window<'f> {
     /// What the system says.
     pub fn peek(&self, position: u64) -> io::Result<([u8; PEEK_BYTES], usize)> {
         let mut bytes = [0; PEEK_BYTES];
-        let len = self.limit.saturating_sub(position).min(PEEK_BYTES as u64);
-        let len = usize::try_from(len).unwrap_or(PEEK_BYTES);
-        let filled = match bytes.get_mut(..len) {
-            Some(space) => self.file.read_at(space, position)?,
-            None => 0,
-        };
+        let left = usize::try_from(self.limit.saturating_sub(position)).unwrap_or(PEEK_BYTES);
+        let (space, _) = bytes.split_at_mut(left.min(PEEK_BYTES));
+        let filled = self.file.read_at(space, position)?;
         Ok((bytes, filled))
+    }
+
+    /// The layout that the bytes at `position` have, without moving the window.
+    pub(crate) fn layout_at(&self, position: u64) -> io::Result<Option<Layout>> {
+        let (bytes, filled) = self.peek(position)?;
+        Ok(Layout::of(bytes.get(..filled).unwrap_or_default()).ok())
+    }
+
+    /// The bytes of the entry with this head.
+    pub(in crate::storage) fn entry(
+        &mut self,
+        position: u64,
+        head: &EntryHead,
+    ) -> io::Result<&[u8]> {
+        self.slice(position, u64::from(head.length))
     }
 
     fn load(&mut self, position: u64, len: u64) -> io::Result<()> {

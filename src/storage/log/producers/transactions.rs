@@ -94,10 +94,7 @@ impl Transactions {
     /// Applies the next event of the log.
     pub(in crate::storage) fn apply(&mut self, event: TxnEvent) {
         let TxnEvent {
-            segment,
-            offset,
-            producer,
-            outcome,
+            segment, offset, ..
         } = event;
         self.is_used = true;
         if let Some((&sealed, index)) = self.indexes.last_key_value()
@@ -108,10 +105,10 @@ impl Transactions {
         }
         let index = self.indexes.entry(segment).or_default();
         index.last_offset = offset;
-        let Some(outcome) = outcome else {
-            return self.begin(producer, offset);
+        let Some(outcome) = event.outcome else {
+            return self.begin(event.producer, offset);
         };
-        let Some(OpenTxn { first_offset, .. }) = self.open.remove(&producer.id) else {
+        let Some(OpenTxn { first_offset, .. }) = self.open.remove(&event.producer.id) else {
             return;
         };
         self.unpublished.push_back((offset, first_offset));
@@ -119,7 +116,7 @@ impl Transactions {
             let others = self.unstable.iter().find(|first| **first != first_offset);
             let stable_offset = others.copied().unwrap_or(offset + 1);
             let entry = Aborted {
-                producer_id: producer.id,
+                producer_id: event.producer.id,
                 first_offset,
                 marker_offset: offset,
                 stable_offset,
