@@ -2,7 +2,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -24,9 +23,10 @@ pub struct Damage {
 }
 
 /// An error of the log engine.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The system refused an operation.
+    #[error("{operation} of {path} failed: {source}")]
     Io {
         /// What was tried: "write", "fdatasync" ...
         operation: &'static str,
@@ -36,6 +36,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The offset is below the log start or above the end that readers may see.
+    #[error("offset {offset} is out of range ({earliest} to {latest})")]
     OutOfRange {
         /// The offset asked for.
         offset: i64,
@@ -45,8 +46,16 @@ pub enum Error {
         latest: i64,
     },
     /// The read begins at damage.
+    #[error(
+        "damage at position {} of segment {:020}: offset {} cannot be read, reading continues at {}",
+        .0.position, .0.segment, .0.offset, .0.next
+    )]
     Corrupt(Damage),
     /// The record's key, value and headers are larger than `max.message.bytes`.
+    #[error(
+        "the record has {}, max.message.bytes is {max}",
+        counted(bytes, "byte")
+    )]
     TooLarge {
         /// Bytes given.
         bytes: usize,
@@ -54,6 +63,7 @@ pub enum Error {
         max: usize,
     },
     /// The batch is larger than `segment.bytes`.
+    #[error("the batch has {}, segment.bytes is {max}", counted(bytes, "byte"))]
     LargerThanSegment {
         /// Bytes given.
         bytes: usize,
@@ -61,12 +71,20 @@ pub enum Error {
         max: usize,
     },
     /// The records in a batch cannot be read, where they must be looked at.
+    #[error("the batch cannot be read: {0}{advice}", advice = advice(*.0))]
     Unreadable(Reason),
     /// An earlier batch used up the decompression limit of the request, so this one was not decoded.
+    #[error(
+        "an earlier batch of the request exceeded the decompression limit; send this one again"
+    )]
     Busy,
     /// The record does not fit the partition's record version.
+    #[error("{0}")]
     Unstorable(EncodeError),
     /// Records of the producer are missing before the batch, or it is older than the batches that are remembered.
+    #[error(
+        "the batch of producer {producer} begins with sequence {sequence}, which does not follow its last batch"
+    )]
     OutOfOrder {
         /// The producer's id.
         producer: i64,
@@ -74,6 +92,7 @@ pub enum Error {
         sequence: i32,
     },
     /// The producer has begun anew since, with a higher epoch.
+    #[error("producer {producer} has a newer epoch than the batch's epoch {epoch}")]
     Fenced {
         /// The producer's id.
         producer: i64,
@@ -81,8 +100,12 @@ pub enum Error {
         epoch: i16,
     },
     /// A record without a key, where compaction keeps the last one of each key.
+    #[error("the topic is compacted, so a record needs a key")]
     NoKey,
     /// The timestamp is too far in the future.
+    #[error(
+        "timestamp {timestamp} is later than {latest}, the broker's clock plus message.timestamp.after.max.ms"
+    )]
     FutureTimestamp {
         /// The record's, milliseconds.
         timestamp: i64,
@@ -90,9 +113,18 @@ pub enum Error {
         latest: i64,
     },
     /// No append is taken: an fsync failed, or a log could not be cut back.
+    #[error("the partition is read-only after a disk error; restart the broker")]
     ReadOnly,
     /// The offsets are used up.
+    #[error("the partition has no offsets left")]
     Exhausted,
+}
+
+fn advice(reason: Reason) -> &'static str {
+    match reason {
+        Reason::TooLarge(_) => "; send smaller batches or records",
+        _ => "",
+    }
 }
 
 impl Error {
@@ -136,80 +168,5 @@ impl Error {
     #[must_use]
     pub fn is_disk_full(&self) -> bool {
         matches!(self, Self::Io { source, .. } if is_disk_full(source))
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Io {
-                operation,
-                path,
-                source,
-            } => {
-                write!(f, "{operation} of {} failed: {source}", path.display())
-            }
-            Self::OutOfRange {
-                offset,
-                earliest,
-                latest,
-            } => {
-                write!(
-                    f,
-                    "offset {offset} is out of range ({earliest} to {latest})"
-                )
-            }
-            Self::Corrupt(damage) => write!(
-                f,
-                "damage at position {} of segment {:020}: offset {} cannot be read, reading continues at {}",
-                damage.position, damage.segment, damage.offset, damage.next
-            ),
-            Self::TooLarge { bytes, max } => {
-                write!(
-                    f,
-                    "the record has {}, max.message.bytes is {max}",
-                    counted(bytes, "byte")
-                )
-            }
-            Self::LargerThanSegment { bytes, max } => {
-                write!(
-                    f,
-                    "the batch has {}, segment.bytes is {max}",
-                    counted(bytes, "byte")
-                )
-            }
-            Self::Unreadable(reason @ Reason::TooLarge(_)) => write!(f, "the batch cannot be read: {reason}; send smaller batches or records"),
-            Self::Unreadable(reason) => write!(f, "the batch cannot be read: {reason}"),
-            Self::Busy => f.write_str(
-                "an earlier batch of the request exceeded the decompression limit; send this one again",
-            ),
-            Self::Unstorable(reason) => write!(f, "{reason}"),
-            Self::OutOfOrder { producer, sequence } => write!(
-                f,
-                "the batch of producer {producer} begins with sequence {sequence}, which does not follow its last batch"
-            ),
-            Self::Fenced { producer, epoch } => write!(
-                f,
-                "producer {producer} has a newer epoch than the batch's epoch {epoch}"
-            ),
-            Self::NoKey => f.write_str("the topic is compacted, so a record needs a key"),
-            Self::FutureTimestamp { timestamp, latest } => write!(
-                f,
-                "timestamp {timestamp} is later than {latest}, the broker's clock plus message.timestamp.after.max.ms"
-            ),
-            Self::ReadOnly => {
-                f.write_str("the partition is read-only after a disk error; restart the broker")
-            }
-            Self::Exhausted => f.write_str("the partition has no offsets left"),
-        }
-    }
-}
-
-impl std::error::Error for Error {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Io { source, .. } => Some(source),
-            _ => None,
-        }
     }
 }

@@ -16,11 +16,10 @@ use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 
 use super::batches::Judge;
 use super::chunk::{Ask, Chunk, Key, Place, Seen};
+use super::compaction::{CleanProgress, CleanStats, Replaced};
 use super::offset_map::OffsetMap;
-use super::progress::{CleanProgress, CleanStats, Replaced};
 use crate::storage::Error;
-use crate::storage::data_dir::replace;
-use crate::storage::data_dir::{remove_if_there, replace_whole};
+use crate::storage::data_dir::{remove_if_there, replace, replace_whole};
 use crate::storage::log::Log;
 use crate::storage::names::{APPEND_TIMES, CLEANED, SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::SealedName;
@@ -159,13 +158,12 @@ impl<F: Fs> Merge<F> {
         log_start: i64,
         judge: &Judge<impl Fn(&Seen) -> bool, impl Fn(&BatchHead) -> bool>,
     ) -> io::Result<()> {
-        let stays = &judge.stays;
-        let output = &mut self.output;
+        let (stays, output) = (&judge.stays, &mut self.output);
+        let is_lost = |seen: &&Seen| {
+            seen.key == Key::None && !stays(seen) && seen.head.last_offset >= log_start
+        };
+        self.counted.without_key += chunk.seen.iter().filter(is_lost).count() as u64;
         if !chunk.batches.is_empty() {
-            let is_lost = |seen: &&Seen| {
-                seen.key == Key::None && !stays(seen) && seen.head.last_offset >= log_start
-            };
-            self.counted.without_key += chunk.seen.iter().filter(is_lost).count() as u64;
             return chunk.copy_batches(output, interval, judge, &mut self.counted);
         }
         let bytes = |run: Range<usize>| chunk.bytes.get(run).unwrap_or_default();
@@ -180,8 +178,6 @@ impl<F: Fs> Merge<F> {
                 output.note(run.len(), &seen.head, interval);
                 run.end = next;
                 self.counted.records_after += 1;
-            } else if seen.key == Key::None && seen.head.last_offset >= log_start {
-                self.counted.without_key += 1;
             }
             position = next;
         }
@@ -245,21 +241,7 @@ impl<F: Fs> Log<F> {
                 }
             }
             Stage::Prepare => self.prepare(merge),
-            Stage::Announce | Stage::Await | Stage::Replace | Stage::Conclude => {
-                return self.replacement_slice(merge, now_ms);
-            }
-            Stage::Over => {}
-        }
-        Ok(CleanProgress::More)
-    }
-
-    /// One slice of putting the cleaned segment, which is durable, in the place of its sources.
-    fn replacement_slice(
-        &mut self,
-        merge: &mut Merge<F>,
-        now_ms: i64,
-    ) -> Result<CleanProgress<F::File>, Error> {
-        match merge.stage {
+            // The remaining stages put the cleaned segment, which is durable, in the place of its sources.
             Stage::Announce if self.renames.is_renaming() => return Ok(CleanProgress::Waiting),
             // Retention failed in the middle, and tries again some time.
             Stage::Announce if self.renames.is_leaving() => return Ok(CleanProgress::Aborted),
@@ -294,7 +276,7 @@ impl<F: Fs> Log<F> {
                 merge.stage = Stage::Over;
                 return Ok(CleanProgress::Replaced(self.replaced(merge)));
             }
-            Stage::Look | Stage::Copy | Stage::WaitForDisk | Stage::Prepare | Stage::Over => {}
+            Stage::Over => {}
         }
         Ok(CleanProgress::More)
     }
@@ -429,16 +411,11 @@ impl<F: Fs> Log<F> {
         let bytes = merge.source_bytes();
         merge.counted.bytes_before = bytes;
         merge.counted.bytes_after = bytes;
-        self.note_records(merge);
+        // After compaction its offsets do not tell how many records it holds.
+        self.cleaned
+            .note_records(&merge.bases(), merge.counted.records_after);
         self.drop_merge(merge);
         merge.stage = Stage::Over;
-    }
-
-    /// Notes how many records a segment holds: after compaction its offsets do not tell.
-    fn note_records(&mut self, merge: &Merge<F>) {
-        let sources = merge.sources.iter().map(|(base, _)| *base);
-        let records = merge.counted.records_after;
-        self.cleaned.note_records(sources, records);
     }
 
     /// Puts a cleaned segment, which is durable, in the place of its sources. For the log it is there when this returns; its names come
@@ -451,7 +428,7 @@ impl<F: Fs> Log<F> {
         written.map_err(Error::io("fdatasync", &path))?;
         let name = SealedName {
             size: bytes,
-            upper: self.next_base(merge.last()).unwrap_or(self.active.base),
+            upper: self.sealed_end(merge.last()),
             ..self.sealed_name(base)
         };
         let context = Rc::clone(&self.context);
@@ -471,7 +448,8 @@ impl<F: Fs> Log<F> {
         self.segments
             .insert(base, bytes, last_append_ms.unwrap_or(now_ms));
         self.trust_time_index(&self.sealed_name(base), &files);
-        self.note_records(merge);
+        self.cleaned
+            .note_records(&bases, merge.counted.records_after);
         self.renames.begin_replacement(fs, &self.dir, bases, files);
         merge.stage = Stage::Conclude;
         Ok(())

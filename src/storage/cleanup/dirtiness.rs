@@ -32,7 +32,7 @@ impl<F: Fs> Log<F> {
         let first_lost = self.cleaned.lost().next().unwrap_or(i64::MAX);
         let stable = self.last_stable_offset().min(self.marks.durable().offset);
         for base in self.segments.bases(self.floor_base(dirty)..) {
-            let end = self.next_base(base).unwrap_or(self.active.base);
+            let end = self.sealed_end(base);
             if end > stable.min(first_lost) {
                 return Ok(base);
             }

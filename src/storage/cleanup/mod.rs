@@ -9,7 +9,4 @@ pub(super) mod copy;
 pub(super) mod dirtiness;
 pub mod forecast;
 pub(super) mod offset_map;
-mod outlook;
-pub(super) mod progress;
 pub mod retention;
-mod timestamps;

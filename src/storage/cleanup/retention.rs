@@ -9,7 +9,7 @@
 use std::path::PathBuf;
 use std::rc::{Rc, Weak};
 
-use crate::api::counted;
+use crate::api::{RetentionOutlook, counted};
 use crate::fs::Fs;
 
 use crate::record::NO_TIMESTAMP;
@@ -17,10 +17,14 @@ use crate::storage::Error;
 use crate::storage::LogConfig;
 use crate::storage::data_dir::append_times::last_append_by_file;
 use crate::storage::log::Log;
-use crate::storage::log::renames::Left;
 pub use crate::storage::log::renames::Reason;
 use crate::storage::log::segments::Forgotten;
 use crate::storage::names::segment_file;
+use crate::storage::segment::walk::Walk;
+
+/// Bytes that one slice of [`Log::confirm_largest_timestamp`] checks.
+const SLICE_BYTES: u64 = 1024 * 1024;
+const READ_BYTES: u64 = 64 * 1024;
 
 /// The facts about a segment that the rules decide by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -162,10 +166,8 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn retire_trimmed(&mut self, now_ms: i64) -> Result<Retirement<F::File>, Error> {
-        let oldest = self.segments.iter().next().map(|(base, _)| *base);
-        let next_base = oldest.map_or(self.marks.next(), |base| {
-            self.next_base(base).unwrap_or(self.active.base)
-        });
+        let next_base = self.next_base(self.first_base());
+        let next_base = next_base.unwrap_or(self.marks.next());
         if next_base > self.earliest && !self.renames.is_leaving() {
             return Ok(Retirement::Nothing);
         }
@@ -194,30 +196,103 @@ impl<F: Fs> Log<F> {
         let Some((&base, _)) = self.segments.first_key_value() else {
             return Ok(None);
         };
-        let next_base = self.next_base(base).unwrap_or(self.active.base);
+        let next_base = self.sealed_end(base);
         if next_base > self.last_stable_offset() {
             return Ok(None);
         }
         self.facts_of(base).map(Some)
     }
 
+    /// When `retention.ms` takes a segment: not before those in front of it. `None` for never.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn retention_at(&mut self, base: i64) -> Result<Option<i64>, Error> {
+        let facts = self.facts_of(base)?;
+        Ok(self.expiry(&facts))
+    }
+
+    /// The segment that goes next; `None` where nothing is foreseen.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn retention_outlook(&mut self) -> Result<Option<RetentionOutlook>, Error> {
+        let facts = self.facts_of(self.first_base())?;
+        if facts.bytes == 0 {
+            return Ok(None);
+        }
+        // No record is old then, so only the other rules speak.
+        let now = due(&facts, self.bytes(), self.earliest, &self.config, i64::MIN);
+        let at = self.expiry(&facts);
+        let has_size = self.config.cleanup.deletes() && self.config.retention_bytes >= 0;
+        let (reason, at) = match now {
+            Some(Reason::LogStart) => ("log start", None),
+            Some(_) => ("retention.bytes", None),
+            None if at.is_some() => ("retention.ms", at),
+            None if has_size => ("retention.bytes", None),
+            None => return Ok(None),
+        };
+        Ok(Some(RetentionOutlook {
+            segment: facts.base,
+            bytes: facts.bytes,
+            at,
+            reason,
+        }))
+    }
+
+    fn expiry(&self, facts: &SegmentFacts) -> Option<i64> {
+        let config = &self.config;
+        let expires = config.cleanup.deletes() && !config.keeps_all && config.retention_ms >= 0;
+        let time = facts.time().filter(|_| expires)?;
+        Some(time.saturating_add(config.retention_ms))
+    }
+
+    /// Checks the next slice of a sealed segment, and corrects its largest timestamp. Returns whether all records confirm the timestamp that it had.
+    ///
+    /// A time index that has lost its last entries looks intact, unless a later record happens to be near the end of the log.
+    fn confirm_largest_timestamp(&mut self, base: i64) -> Result<bool, Error> {
+        let Some(&segment) = self.segments.get(&base) else {
+            return Ok(false);
+        };
+        let from = segment.known.checked_bytes;
+        if from >= segment.bytes {
+            return Ok(true);
+        }
+        let indexed = self.largest_timestamp(base)?;
+        let (to, mut largest) = self.with_view(base, |view, window| {
+            window.read_at_least(READ_BYTES);
+            let (mut walk, mut largest) = (Walk::new(view.bounds, from, base), indexed);
+            while let Some((position, head)) = walk.next_entry(window, view.index)? {
+                if position >= from + SLICE_BYTES {
+                    return Ok((position, largest));
+                }
+                largest = largest.max(Some(head.max_timestamp));
+            }
+            Ok((segment.bytes, largest))
+        })?;
+        if largest > indexed && self.mend_index(base) {
+            largest = largest.max(self.largest_timestamp(base)?);
+        }
+        if let Some(known) = self.segments.known_mut(base) {
+            (known.checked_bytes, known.largest_timestamp) = (to, largest);
+        }
+        Ok(to == segment.bytes && largest == indexed)
+    }
+
     /// The facts about a segment.
-    pub(super) fn facts_of(&mut self, base: i64) -> Result<SegmentFacts, Error> {
+    fn facts_of(&mut self, base: i64) -> Result<SegmentFacts, Error> {
         let Some(&segment) = self.segments.get(&base) else {
             return Ok(self.active_facts());
         };
-        let next_base = self.next_base(base).unwrap_or(self.active.base);
+        let next_base = self.sealed_end(base);
         let largest_timestamp = self.largest_timestamp(base)?;
         // `append-times` may be wrong: nothing is deleted for a time from before the records were there.
-        let last_append_ms = last_append_by_file(
-            self.segments.append_times().get(base),
-            largest_timestamp,
-            &self.config,
-            // After a restart, the active segment's time may come from old timestamps.
-            self.active
-                .last_append_ms
-                .max(self.context.wall_ms().unwrap_or(i64::MIN)),
-        );
+        let stored_ms = self.segments.append_times().get(base);
+        // After a restart, the active segment's time may come from old timestamps.
+        let wall_ms = self.context.wall_ms().unwrap_or(i64::MIN);
+        let now_ms = self.active.last_append_ms.max(wall_ms);
+        let last_append_ms =
+            last_append_by_file(stored_ms, largest_timestamp, &self.config, now_ms);
         Ok(SegmentFacts {
             base,
             next_base,
@@ -297,23 +372,18 @@ impl<F: Fs> Log<F> {
         if reason == Reason::Time {
             self.warn_of_old_records(facts);
         }
-        let files = self.open_sealed(facts.base).ok().map(|(files, _)| files);
+        let files = self.open_sealed(facts.base).ok();
         self.renames.begin_leaving(facts.base, reason, files);
         self.go_on_retiring()
     }
 
     /// Takes the segment out of the log that is to go, once its files are renamed.
     fn go_on_retiring(&mut self) -> Result<Retirement<F::File>, Error> {
-        let left = self.renames.take_out(&self.context.fs, &self.dir)?;
-        let Some(Left {
-            base,
-            reason,
-            files,
-        }) = left
-        else {
+        let Some(left) = self.renames.take_out(&self.context.fs, &self.dir)? else {
             return Ok(Retirement::Waiting);
         };
-        let next_base = self.next_base(base).unwrap_or(self.active.base);
+        let (base, reason) = (left.base, left.reason);
+        let next_base = self.sealed_end(base);
         self.earliest = self.earliest.max(next_base);
         let Forgotten { bytes, in_use, .. } = self.forget_segment(base);
         self.producers.transactions.raise_floor(next_base);
@@ -326,7 +396,7 @@ impl<F: Fs> Log<F> {
             base,
             bytes,
             reason,
-            files,
+            files: left.files,
             lent: in_use,
         }))
     }
@@ -337,13 +407,8 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `OutOfRange` above the high watermark; `Io`, and then nothing has moved.
     pub fn trim(&mut self, offset: i64) -> Result<(), Error> {
-        let latest = self.marks.published().offset;
-        if offset > latest || offset < 0 {
-            return Err(Error::OutOfRange {
-                offset,
-                earliest: self.earliest,
-                latest,
-            });
+        if !(0..=self.high_watermark()).contains(&offset) {
+            return Err(self.out_of_range(offset));
         }
         let checkpoints = Rc::clone(&self.context.checkpoints);
         let log_start = checkpoints.log_start(&self.topic, self.partition);
@@ -371,11 +436,9 @@ impl<F: Fs> Log<F> {
         if self.end_replacement().is_err() {
             return false;
         }
-        let bases: Vec<i64> = self.segments.iter().map(|(&base, _)| base).collect();
-        let nexts = bases.iter().skip(1).copied().chain([self.active.base]);
         let mut is_removed = false;
-        for (&base, next) in bases.iter().zip(nexts) {
-            if next > offset {
+        for base in self.segments.bases(..) {
+            if self.sealed_end(base) > offset {
                 break;
             }
             self.context.handles.forget(self.id, base);

@@ -50,20 +50,16 @@ impl Table {
     }
 
     pub(super) fn raise(&mut self, topic: &str, partition: u32, offset: i64) {
-        if let Some(found) = self
-            .offsets
-            .get_mut(topic)
-            .and_then(|partitions| partitions.get_mut(&partition))
+        if let Some(partitions) = self.offsets.get_mut(topic)
+            && let Some(found) = partitions.get_mut(&partition)
         {
             self.is_dirty |= offset > *found;
             *found = offset.max(*found);
-            return;
+        } else {
+            let partitions = self.offsets.entry(topic.to_owned()).or_default();
+            partitions.insert(partition, offset);
+            self.is_dirty = true;
         }
-        self.offsets
-            .entry(topic.to_owned())
-            .or_default()
-            .insert(partition, offset);
-        self.is_dirty = true;
     }
 
     pub(super) fn mark_unknown(&mut self, topic: &str, partition: u32) {
@@ -200,19 +196,16 @@ fn parse_line(line: &str) -> Option<(&str, u32, i64)> {
 }
 
 pub(super) fn load_table<F: Fs>(fs: &F, path: &Path) -> Table {
-    match read_table(fs, path) {
-        Ok(table) => table,
-        Err(error) => {
-            log::error!(
-                "{} cannot be read and counts as 0 everywhere: {error}",
-                path.display()
-            );
-            // The next write of it puts a whole one there.
-            Table {
-                is_dirty: true,
-                read_error: Some(error).filter(may_be_transient),
-                ..Table::default()
-            }
+    read_table(fs, path).unwrap_or_else(|error| {
+        log::error!(
+            "{} cannot be read and counts as 0 everywhere: {error}",
+            path.display()
+        );
+        // The next write of it puts a whole one there.
+        Table {
+            is_dirty: true,
+            read_error: Some(error).filter(may_be_transient),
+            ..Table::default()
         }
-    }
+    })
 }

@@ -250,12 +250,10 @@ impl<F: Fs> Checkpoints<F> {
 
     /// Makes sure that the log start offsets found at startup are durable.
     pub(in crate::storage) fn confirm_log_starts(&self) -> Result<(), Error> {
-        let is_unconfirmed = self.start.borrow().is_unconfirmed;
-        if is_unconfirmed {
-            self.write_log_start()
-        } else {
-            Ok(())
+        if self.start.borrow().is_unconfirmed {
+            self.write_log_start()?;
         }
+        Ok(())
     }
 
     /// Marks a recovery point that contradicts the log as unknown.
@@ -310,16 +308,16 @@ impl<F: Fs> Checkpoints<F> {
         from: u32,
         must_write: impl Fn(&Table) -> bool,
     ) -> Result<(), Error> {
-        let tables = [(&self.recovery, RECOVERY_POINT), (&self.start, LOG_START)];
-        let due = tables.map(|(shared, name)| {
-            let mut table = shared.borrow_mut();
-            table.remove_from(topic, from);
-            let is_due = is_worth_rewriting(table.written_lines, table.removed.len().max(1), 0);
-            (is_due || must_write(&table)).then_some((shared, name))
-        });
-        due.into_iter()
-            .flatten()
-            .try_for_each(|(table, name)| self.write_table(table, name))
+        self.remove_partitions(topic, from);
+        for (shared, name) in [(&self.recovery, RECOVERY_POINT), (&self.start, LOG_START)] {
+            let table = shared.borrow();
+            let changes = table.removed.len().max(1);
+            if is_worth_rewriting(table.written_lines, changes, 0) || must_write(&table) {
+                drop(table);
+                self.write_table(shared, name)?;
+            }
+        }
+        Ok(())
     }
 
     /// Replaces a text file of the data directory whole: `tmp`, fsync, rename, fsync of both directories. Where there is no room, `spare` goes first.
@@ -401,13 +399,11 @@ impl<F: Fs> Checkpoints<F> {
         let current = current.map_or(0, |(_, value)| value.trim().parse().unwrap_or(0));
         let format = format.max(current);
         if format > current || self.is_format_doubtful.get() {
+            let others = text
+                .lines()
+                .filter(|line| !line.split_once('=').as_ref().is_some_and(is_format));
             let mut raised = format!("format={format}\n");
-            for line in text.lines() {
-                if !line.split_once('=').as_ref().is_some_and(is_format) {
-                    raised.push_str(line);
-                    raised.push('\n');
-                }
-            }
+            raised.extend(others.flat_map(|line| [line, "\n"]));
             if current < FORMAT_WITH_BATCHES {
                 raised.push_str(super::TIMESTAMPS_CHECKED);
             }
@@ -512,7 +508,7 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
     // Never write into a file that may also have its final name, as after a crash between the two directories' syncs.
     remove_if_there(fs, tmp)?;
     let is_secret = path.ends_with(super::SECURITY) && path.parent() == tmp.parent();
-    let written = write_new(fs, tmp, text, is_secret)
+    let written = write_new(fs, tmp, text.as_ref(), is_secret)
         .and_then(|()| fs.rename(tmp, path).map_err(Error::io("rename", path)));
     if let Err(e) = written {
         if let Err(e) = remove_if_there(fs, tmp) {
@@ -528,19 +524,14 @@ pub(in crate::storage) fn replace_whole<F: Fs>(
     Ok(())
 }
 
-fn write_new<F: Fs>(
-    fs: &F,
-    path: &Path,
-    text: impl AsRef<[u8]>,
-    is_secret: bool,
-) -> Result<(), Error> {
+fn write_new<F: Fs>(fs: &F, path: &Path, text: &[u8], is_secret: bool) -> Result<(), Error> {
     let file = if is_secret {
         fs.create_private(path)
     } else {
         fs.open(path, OpenMode::CreateNew)
     };
     let file = file.map_err(Error::io("creation", path))?;
-    file.write_all_at(text.as_ref(), 0)
+    file.write_all_at(text, 0)
         .map_err(Error::io("write", path))?;
     file.sync_data().map_err(Error::io("fdatasync", path))
 }

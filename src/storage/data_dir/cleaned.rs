@@ -154,17 +154,12 @@ impl Cleaned {
     }
 
     /// Of these segments, one with the name of the first is left, and holds so many records.
-    pub(in crate::storage) fn note_records(
-        &mut self,
-        sources: impl Iterator<Item = i64>,
-        records: u64,
-    ) {
-        let mut first = None;
+    pub(in crate::storage) fn note_records(&mut self, sources: &[i64], records: u64) {
         for base in sources {
-            self.records.remove(&base);
-            first.get_or_insert(base);
+            self.records.remove(base);
         }
-        self.records.extend(first.map(|base| (base, records)));
+        self.records
+            .extend(sources.first().map(|base| (*base, records)));
     }
 
     /// The segment is gone.

@@ -182,7 +182,7 @@ impl<F: Fs> Log<F> {
             });
         if result.is_err() {
             self.go_back(&savepoint, now_ms);
-        } else if self.active.base != savepoint.base() {
+        } else if self.active.base != savepoint.base {
             self.after_rolls();
         }
         result

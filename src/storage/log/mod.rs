@@ -158,15 +158,10 @@ impl<F: Fs> Log<F> {
         }
         let position = self.active.written.bytes;
         let written = self.active.write(entries);
-        if written.is_ok() {
-            self.context
-                .tails
-                .append(self.id, self.active.base, position, entries);
-        }
-        written.map_err(|source| {
-            let path = segment_file(&self.dir, self.active.base, "log");
-            Error::io("write", &path)(source)
-        })
+        written.map_err(|error| self.active_error("write", error))?;
+        let tails = &self.context.tails;
+        tails.append(self.id, self.active.base, position, entries);
+        Ok(())
     }
 
     /// [`Log::write`] in the middle of a turn, because the buffer is full. Under `always` the disk starts on it at once, so that the
@@ -234,7 +229,6 @@ impl<F: Fs> Log<F> {
         }
         self.sync_active()?;
         self.note_durable();
-        self.store_producers();
         Ok(())
     }
 
@@ -258,7 +252,6 @@ impl<F: Fs> Log<F> {
         let result = self.active.log.finish_writeback(from, len);
         self.conclude_sync(result)?;
         self.note_durable();
-        self.store_producers();
         Ok(())
     }
 
@@ -273,7 +266,13 @@ impl<F: Fs> Log<F> {
         Error::io("syncfs", &self.dir)(source)
     }
 
-    fn note_durable(&self) {
+    /// Records that the durable end has moved.
+    fn note_durable(&mut self) {
+        self.raise_recovery_point();
+        self.store_producers();
+    }
+
+    fn raise_recovery_point(&self) {
         let (topic, offset) = (&self.topic, self.marks.durable().offset);
         let checkpoints = &self.context.checkpoints;
         checkpoints.set_recovery_point(topic, self.partition, offset);
@@ -294,12 +293,7 @@ impl<F: Fs> Log<F> {
     pub(super) fn synced(&mut self, result: std::io::Result<()>) -> Result<(), Error> {
         result.map_err(|source| {
             self.turn_read_only("fdatasync", &source);
-            let path = segment_file(&self.dir, self.active.base, "log");
-            Error::Io {
-                operation: "fdatasync",
-                path,
-                source,
-            }
+            self.active_error("fdatasync", source)
         })
     }
 
@@ -322,15 +316,14 @@ impl<F: Fs> Log<F> {
         if let Err(error) = self.check_online() {
             return error;
         }
-        let path = segment_file(&self.dir, self.active.base, "log");
         if self.health.is_unwritable {
             let kind = std::io::ErrorKind::ReadOnlyFilesystem;
-            return Error::io("write", &path)(std::io::Error::new(kind, "read-only file system"));
+            return self.active_error("write", std::io::Error::new(kind, "read-only file system"));
         }
         if !self.health.is_full {
             return Error::ReadOnly;
         }
-        Error::io("fdatasync", &path)(std::io::ErrorKind::StorageFull.into())
+        self.active_error("fdatasync", std::io::ErrorKind::StorageFull.into())
     }
 
     /// Lets readers see what is written (and, under `always`, durable). The loop calls it after the flush of a turn.
@@ -379,7 +372,7 @@ impl<F: Fs> Log<F> {
             self.synced_with_all()?;
         } else {
             self.sync()?;
-            self.sync_indexes(&self.active.index, &self.active.time);
+            self.sync_indexes(&self.active);
         }
         self.sync_journaled()?;
         if self.segments.append_times().has_deferred() {
@@ -405,6 +398,11 @@ impl<F: Fs> Log<F> {
         self.context.handles.forget(self.id, base);
         self.cleaned.forget(base);
         self.segments.forget(base)
+    }
+
+    /// An error of an operation on the active segment's `.log`.
+    fn active_error(&self, operation: &'static str, source: std::io::Error) -> Error {
+        Error::io(operation, &segment_file(&self.dir, self.active.base, "log"))(source)
     }
 
     /// The partition as the broker's log names it.

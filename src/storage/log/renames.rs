@@ -17,7 +17,7 @@ use crate::fs::task::Task;
 
 use super::Log;
 use crate::storage::Error;
-use crate::storage::data_dir::replace;
+use crate::storage::data_dir::{exists, replace};
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::sealed::SealedFiles;
 
@@ -268,45 +268,35 @@ impl<F: Fs> Renames<F> {
     pub(in crate::storage) fn has_coming(&self) -> bool {
         self.coming.is_some()
     }
-
-    /// Whether the disk is busy with a replacement.
-    fn is_waiting_for_replacement(&mut self) -> bool {
-        let coming = self.coming.as_mut();
-        let work = coming.and_then(|coming| coming.work.as_mut());
-        work.is_some_and(|work| !work.is_over())
-    }
-
-    /// Waits for the replacement that is under way, if there is one. After an error half the names are old and half new: only a start can tell
-    /// them apart, and open files can still be read.
-    fn finish_replacement(&mut self, fs: &F, dir: &Path) -> Result<(), Error> {
-        let Some(coming) = &mut self.coming else {
-            return Ok(());
-        };
-        match coming.work.take().map(Task::wait) {
-            None => return Err(Error::ReadOnly),
-            // The loop has a descriptor set aside, and `finish` repeats no rename.
-            Some(Err(error)) if error.is_out_of_descriptors() => {
-                replace::finish(fs, dir, &coming.bases)?;
-            }
-            Some(result) => result?,
-        }
-        self.coming = None;
-        Ok(())
-    }
 }
 
 impl<F: Fs> Log<F> {
     /// Whether no replacement is under way. Does not wait for one.
     pub(in crate::storage) fn is_replacement_over(&mut self) -> Result<bool, Error> {
-        if self.renames.is_waiting_for_replacement() {
+        if let Some(Coming {
+            work: Some(work), ..
+        }) = &mut self.renames.coming
+            && !work.is_over()
+        {
             return Ok(false);
         }
         self.finish_replacement().map(|()| true)
     }
 
-    /// Waits for the replacement that is under way, if there is one. An error makes the log read-only.
+    /// Waits for the replacement that is under way, if there is one. An error makes the log read-only: half the names are old and half
+    /// new, only a start can tell them apart, and open files can still be read.
     pub(in crate::storage) fn finish_replacement(&mut self) -> Result<(), Error> {
-        let result = self.renames.finish_replacement(&self.context.fs, &self.dir);
+        let Some(coming) = &mut self.renames.coming else {
+            return Ok(());
+        };
+        let result = match coming.work.take().map_or(Err(Error::ReadOnly), Task::wait) {
+            // The loop has a descriptor set aside, and `finish` repeats no rename.
+            Err(error) if error.is_out_of_descriptors() => {
+                replace::finish(&self.context.fs, &self.dir, &coming.bases)
+            }
+            result => result,
+        };
+        self.renames.coming.take_if(|_| result.is_ok());
         if let Err(error) = &result
             && !self.health.is_read_only
         {
@@ -332,7 +322,7 @@ fn rename_deleted<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<Vec<PathBuf>, 
         match fs.rename(&from, &to) {
             Ok(()) => files.push(to),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                let is_there = fs.exists(&to).map_err(Error::io("look-up", &to))?;
+                let is_there = exists(fs, &to)?;
                 files.extend(is_there.then_some(to));
             }
             Err(error) if suffix == "log" => return Err(Error::io("rename", &from)(error)),

@@ -20,18 +20,11 @@ const UNSYNCED_SEGMENTS_MAX: usize = 4;
 /// The state of the log before a batch that rolls, to return to if it fails.
 #[derive(Debug)]
 pub(in crate::storage) struct Savepoint {
-    base: i64,
+    pub(super) base: i64,
     extent: Extent,
     layout: Layout,
     must_roll: bool,
     next_offset: i64,
-}
-
-impl Savepoint {
-    /// The base of the segment that was active.
-    pub(in crate::storage) fn base(&self) -> i64 {
-        self.base
-    }
 }
 
 impl<F: Fs> Log<F> {
@@ -100,21 +93,11 @@ impl<F: Fs> Log<F> {
         times.set_index_checksum(base, (extent.bytes, checksum));
         self.marks.note_written(next_base, 0);
         if self.context.fsync == FsyncPolicy::Always {
-            if !self.sync_indexes(&active.index, &active.time) {
-                self.health.unindexed.insert(base);
-            }
+            self.sync_sealed_indexes(&active);
             self.marks.note_durable();
         } else {
-            let Active {
-                log, index, time, ..
-            } = active;
-            self.unsynced.push(UnsyncedSegment {
-                log,
-                index,
-                time,
-                base,
-                next_base,
-            });
+            let files = active;
+            self.unsynced.push(UnsyncedSegment { files, next_base });
         }
         if is_final {
             self.after_rolls();
@@ -132,12 +115,8 @@ impl<F: Fs> Log<F> {
         self.store_producers();
         if self.context.fsync == FsyncPolicy::Always {
             self.write_append_times_if_due();
+            self.raise_recovery_point();
             let checkpoints = &self.context.checkpoints;
-            checkpoints.set_recovery_point(
-                &self.topic,
-                self.partition,
-                self.marks.durable().offset,
-            );
             // Not in the middle of a start: what other logs have changed may not be durable yet.
             if !self.context.syncs_at_once()
                 && let Err(error) =
@@ -167,14 +146,9 @@ impl<F: Fs> Log<F> {
                 Ok(active)
             });
         // Until the removal is durable, a power cut brings the empty segment back, and the log would end there.
+        let sync = |was_there: bool| was_there.then(|| fs.sync_dir(&self.dir)).transpose();
         if result.is_err()
-            && let Err(error) = self.remove_segment(base).and_then(|was_there| {
-                if was_there {
-                    self.context.fs.sync_dir(&self.dir)
-                } else {
-                    Ok(())
-                }
-            })
+            && let Err(error) = self.remove_segment(base).and_then(sync)
         {
             self.turn_read_only("remove a segment that could not be opened", &error);
         }
@@ -186,11 +160,8 @@ impl<F: Fs> Log<F> {
     pub(in crate::storage) fn remove_segment(&self, base: i64) -> io::Result<bool> {
         let mut was_there = false;
         for suffix in SEGMENT_SUFFIXES {
-            match self
-                .context
-                .fs
-                .remove_file(&segment_file(&self.dir, base, suffix))
-            {
+            let path = segment_file(&self.dir, base, suffix);
+            match self.context.fs.remove_file(&path) {
                 Ok(()) => was_there = true,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),
@@ -236,8 +207,7 @@ impl<F: Fs> Log<F> {
         let bytes = savepoint.extent.bytes;
         self.segments.insert(savepoint.base, bytes, last_append_ms);
         // Later segments go first, so that an error or a crash leaves no gap.
-        let opened = self.segments.range(savepoint.base + 1..);
-        let opened: Vec<i64> = opened.map(|(base, _)| *base).collect();
+        let opened = self.segments.bases(savepoint.base + 1..);
         for base in opened.into_iter().chain([self.active.base]).rev() {
             self.forget_segment(base);
             self.remove_segment(base)?;

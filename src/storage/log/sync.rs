@@ -14,10 +14,8 @@ use super::Log;
 use super::unsynced::{FailedIndexes, Syncing, UnsyncedSegment};
 use crate::storage::Error;
 use crate::storage::names::segment_file;
-use crate::storage::segment::offset_index::OffsetRow;
+use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
-use crate::storage::segment::sparse_index::SparseIndex;
-use crate::storage::segment::time_index::TimeRow;
 
 impl<F: Fs> Log<F> {
     /// A slice of background work: begins the sync of new names or of one sealed segment, or takes the result of the sync before. Returns whether
@@ -57,7 +55,11 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// One failed: the partition is read-only, as after any failed sync.
     pub fn note_rest(&mut self) -> Result<(), Error> {
-        let mut sealed = self.unsynced.segments.iter().map(|segment| &segment.log);
+        let mut sealed = self
+            .unsynced
+            .segments
+            .iter()
+            .map(|segment| &segment.files.log);
         let closed = self.active.log.tell_failure();
         let closed = closed.and_then(|()| sealed.try_for_each(SegmentFile::tell_failure));
         self.synced(closed)
@@ -80,7 +82,7 @@ impl<F: Fs> Log<F> {
                 // The open handles need neither a descriptor nor the name, which retention may be changing.
                 Err(error) if error.is_out_of_descriptors() || error.is_not_found() => {
                     let front = self.unsynced.segments.front();
-                    let is_there = front.is_some_and(|segment| segment.base == base);
+                    let is_there = front.is_some_and(|segment| segment.files.base == base);
                     if is_there { self.sync_oldest() } else { Ok(()) }
                 }
                 result => {
@@ -93,13 +95,13 @@ impl<F: Fs> Log<F> {
 
     /// A segment was synced beside the loop. Retention or compaction may have taken it out since.
     fn note_segment_synced(&mut self, base: i64, failed: FailedIndexes) -> Result<(), Error> {
-        let is_it = |segment: &mut UnsyncedSegment<F>| segment.base == base;
+        let is_it = |segment: &mut UnsyncedSegment<F>| segment.files.base == base;
         let Some(segment) = self.unsynced.segments.pop_front_if(is_it) else {
             return Ok(());
         };
         // The sync went through another handle; failed writes are reported on this one.
         let bytes = self.segments.get(&base).map_or(0, |sealed| sealed.bytes);
-        self.synced(segment.log.finish_writeback(0, bytes))?;
+        self.synced(segment.files.log.finish_writeback(0, bytes))?;
         for (suffix, error) in failed {
             self.health.unindexed.insert(base);
             self.drop_index(&segment_file(&self.dir, base, suffix), &error);
@@ -160,11 +162,8 @@ impl<F: Fs> Log<F> {
 
     /// Writes `append-times` after a roll, unless that would cost much more than the roll.
     pub(super) fn write_append_times_if_due(&self) {
-        if self
-            .segments
-            .append_times()
-            .count_roll(self.last_sealed_bytes())
-        {
+        let times = self.segments.append_times();
+        if times.count_roll(self.last_sealed_bytes()) {
             self.write_append_times();
         }
     }
@@ -191,28 +190,26 @@ impl<F: Fs> Log<F> {
         if self.health.is_read_only {
             return Ok(());
         }
-        self.synced(segment.log.sync_data())?;
-        if !self.sync_indexes(&segment.index, &segment.time) {
-            self.health.unindexed.insert(segment.base);
-        }
+        self.synced(segment.files.log.sync_data())?;
+        self.sync_sealed_indexes(&segment.files);
         self.note_durable_below(segment.next_base);
         Ok(())
     }
 
     fn note_durable_below(&mut self, base: i64) {
         if self.marks.note_durable_below(base) {
-            let checkpoints = &self.context.checkpoints;
-            checkpoints.set_recovery_point(&self.topic, self.partition, base);
-            self.store_producers();
+            self.note_durable();
         }
     }
 
-    /// Syncs the indexes of a sealed segment; one that fails is removed, so that it is rebuilt from the log. Returns whether both succeeded.
-    pub(in crate::storage) fn sync_indexes(
-        &self,
-        index: &SparseIndex<F, OffsetRow>,
-        time: &SparseIndex<F, TimeRow>,
-    ) -> bool {
+    pub(super) fn sync_sealed_indexes(&mut self, segment: &Active<F>) {
+        if !self.sync_indexes(segment) {
+            self.health.unindexed.insert(segment.base);
+        }
+    }
+
+    /// Syncs the indexes of a segment; one that fails is removed, so that it is rebuilt from the log. Returns whether both succeeded.
+    pub(super) fn sync_indexes(&self, Active { index, time, .. }: &Active<F>) -> bool {
         let mut is_synced = true;
         for (path, result) in [(index.path(), index.sync()), (time.path(), time.sync())] {
             if let Err(error) = result {

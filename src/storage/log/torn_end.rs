@@ -10,7 +10,6 @@ use crate::fs::Fs;
 use super::Log;
 use crate::storage::Error;
 use crate::storage::data_dir::torn::quarantine;
-use crate::storage::names::segment_file;
 
 /// Makes durable what a start has changed in these logs, and cuts their torn ends off. Each by itself would need several syncs; together they need two.
 /// What fails is in the log, and an append tries again or is refused.
@@ -77,8 +76,7 @@ impl<F: Fs> Log<F> {
             let log = self.active.log.get();
             log.and_then(|log| quarantine(fs, &self.label(), segment, &log, cut.position, syncs))
         };
-        let path = segment_file(&self.dir, self.active.base, "log");
-        copied.map_err(Error::io("quarantine the torn write", &path))
+        copied.map_err(|error| self.active_error("quarantine the torn write", error))
     }
 
     /// Cuts off the torn end, whose copy is durable.
@@ -92,8 +90,7 @@ impl<F: Fs> Log<F> {
         if let Err(error) = &cut_off {
             self.turn_read_only("truncate a torn write", error);
         }
-        let path = segment_file(&self.dir, self.active.base, "log");
-        cut_off.map_err(Error::io("cut", &path))
+        cut_off.map_err(|error| self.active_error("cut", error))
     }
 
     /// Takes appends again, now that the cut is durable.

@@ -12,19 +12,14 @@ use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 use crate::storage::Error;
 use crate::storage::data_dir::replace_whole;
 use crate::storage::names::{APPEND_TIMES, SEGMENT_SUFFIXES, segment_file};
-use crate::storage::segment::offset_index::OffsetRow;
+use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
-use crate::storage::segment::sparse_index::SparseIndex;
-use crate::storage::segment::time_index::TimeRow;
 
 /// A sealed segment whose bytes were not synced at the roll. It keeps the files that wrote them: only there a failed writeback is
 /// reported.
 #[derive(Debug)]
 pub(in crate::storage) struct UnsyncedSegment<F: Fs> {
-    pub(in crate::storage) log: SegmentFile<F>,
-    pub(in crate::storage) index: SparseIndex<F, OffsetRow>,
-    pub(in crate::storage) time: SparseIndex<F, TimeRow>,
-    pub(in crate::storage) base: i64,
+    pub(in crate::storage) files: Active<F>,
     /// The base of the segment behind it.
     pub(in crate::storage) next_base: i64,
 }
@@ -70,7 +65,7 @@ impl<F: Fs> Unsynced<F> {
 
     /// The segment is taken out or replaced: its bytes need no sync.
     pub(super) fn forget(&mut self, base: i64) {
-        self.segments.retain(|segment| segment.base != base);
+        self.segments.retain(|segment| segment.files.base != base);
     }
 
     /// Removes the segments from `base` on, which a failed batch sealed. Gives the log of the oldest: the batch began there, and that handle
@@ -81,7 +76,7 @@ impl<F: Fs> Unsynced<F> {
             .segments
             .pop_back_if(|segment| segment.next_base > base)
         {
-            log = Some(segment.log);
+            log = Some(segment.files.log);
         }
         log
     }
@@ -97,7 +92,7 @@ impl<F: Fs> Unsynced<F> {
             let work = fs.spawn(move |fs| sync_names(fs, &dir, &text));
             self.syncing = Some(Syncing::Names(self.names, work));
         } else if let Some(segment) = self.segments.front() {
-            let base = segment.base;
+            let base = segment.files.base;
             let work = fs.spawn(move |fs| sync_segment(fs, &dir, base));
             self.syncing = Some(Syncing::Segment(base, work));
         }

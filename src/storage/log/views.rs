@@ -14,7 +14,7 @@ use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::sealed::SealedFiles;
-use crate::storage::segment::walk::{Bounds, Step, Walk};
+use crate::storage::segment::walk::{Bounds, Walk};
 use crate::storage::segment::window::{MemoryRange, Window};
 use crate::storage::{Damage, Error};
 
@@ -47,6 +47,11 @@ impl<F: Fs> Log<F> {
         }
         let next = self.segments.range(base + 1..).next();
         Some(next.map_or(self.active.base, |(base, _)| *base))
+    }
+
+    /// The offset at which a sealed segment ends.
+    pub(in crate::storage) fn sealed_end(&self, base: i64) -> i64 {
+        self.next_base(base).unwrap_or(self.active.base)
     }
 
     /// Keeps the most recent of the following writes in memory, for readers at the end of the log.
@@ -96,61 +101,23 @@ impl<F: Fs> Log<F> {
         base: i64,
         look: impl FnOnce(&Self, &View<'_, F>, &mut Window<'_>) -> io::Result<T>,
     ) -> Result<T, Error> {
-        let buffer = self.context.read_buffer.take();
-        let (result, buffer) = self.look(base, buffer, |view, window| look(self, view, window));
-        // A large entry does not keep its memory.
-        if buffer.capacity() <= 16 * LOOKUP_CHUNK_BYTES {
-            self.context.read_buffer.replace(buffer);
-        }
-        result.map_err(|error| Error::io("read", &segment_file(&self.dir, base, "log"))(error))
-    }
-
-    fn look<T>(
-        &self,
-        base: i64,
-        buffer: Vec<u8>,
-        look: impl FnOnce(&View<'_, F>, &mut Window<'_>) -> io::Result<T>,
-    ) -> (io::Result<T>, Vec<u8>) {
-        let (opened, sealed);
-        let (log, index, time, layout, bytes) = if base == self.active.base {
+        let failed = |error| Error::io("read", &segment_file(&self.dir, base, "log"))(error);
+        let (opened, files);
+        let (log, index, time, layout, mut limit) = if base == self.active.base {
             let active = &self.active;
-            match active.log.get() {
-                Ok(log) => opened = log,
-                Err(error) => return (Err(error), buffer),
-            }
-            (
-                &opened,
-                &active.index,
-                &active.time,
-                active.layout,
-                active.written.bytes,
-            )
+            opened = active.log.get().map_err(failed)?;
+            let bytes = active.written.bytes;
+            (&opened, &active.index, &active.time, active.layout, bytes)
         } else {
-            match self.open_sealed(base) {
-                Ok((files, bytes)) => sealed = (files, bytes),
-                Err(error) => return (Err(error), buffer),
-            }
-            let files = &*sealed.0;
-            (
-                &files.log,
-                &files.index,
-                &files.time,
-                files.layout,
-                sealed.1,
-            )
+            files = self.open_sealed(base).map_err(failed)?;
+            let bytes = self.segments.get(&base).map_or(0, |sealed| sealed.bytes);
+            (&files.log, &files.index, &files.time, files.layout, bytes)
         };
-        let is_last_seen = base == self.marks.published().base;
-        let upper = if is_last_seen {
-            self.marks.published().offset
-        } else {
-            self.next_base(base).unwrap_or(self.marks.written().offset)
-        };
-        let limit = if is_last_seen {
-            self.marks.published().position
-        } else {
-            bytes
-        };
-        let misled_bytes = u64::from(self.config.index_interval_bytes.max(MISLED_BYTES_MIN));
+        let mut upper = self.next_base(base).unwrap_or(self.marks.written().offset);
+        let published = self.marks.published();
+        if base == published.base {
+            (upper, limit) = (published.offset, published.position);
+        }
         let view = View {
             bounds: Bounds {
                 base,
@@ -161,14 +128,23 @@ impl<F: Fs> Log<F> {
             log,
             index,
             time,
-            misled_bytes,
+            misled_bytes: self
+                .config
+                .index_interval_bytes
+                .max(MISLED_BYTES_MIN)
+                .into(),
             unpacked: self.context.read_batch(self.id),
         };
-        let cached = self.cached_tail(base);
+        let (cached, buffer) = (self.cached_tail(base), self.context.read_buffer.take());
         let mut window = Window::new(&**log, limit, LOOKUP_CHUNK_BYTES, buffer);
         window.cached = cached.as_deref();
-        let result = look(&view, &mut window);
-        (result, window.into_buffer())
+        let result = look(self, &view, &mut window);
+        let buffer = window.into_buffer();
+        // A large entry does not keep its memory.
+        if buffer.capacity() <= 16 * LOOKUP_CHUNK_BYTES {
+            self.context.read_buffer.replace(buffer);
+        }
+        result.map_err(failed)
     }
 
     /// The largest timestamp of a sealed segment, from its time index, then remembered. `None` where it has no record.
@@ -186,13 +162,10 @@ impl<F: Fs> Log<F> {
             }
             // A full or read-only disk has prevented the rebuild of the index.
             let (mut walk, mut largest) = (Walk::new(view.bounds, 0, base), None);
-            loop {
-                match walk.step(window, view.index)? {
-                    Step::Entry { head, .. } => largest = largest.max(Some(head.max_timestamp)),
-                    Step::Damage(_) => {}
-                    Step::End => return Ok(largest),
-                }
+            while let Some((_, head)) = walk.next_entry(window, view.index)? {
+                largest = largest.max(Some(head.max_timestamp));
             }
+            Ok(largest)
         })?;
         if let Some(known) = self.segments.known_mut(base) {
             known.largest_timestamp = largest;
@@ -210,13 +183,10 @@ impl<F: Fs> Log<F> {
         }
     }
 
-    pub(in crate::storage) fn open_sealed(
-        &self,
-        base: i64,
-    ) -> io::Result<(Rc<SealedFiles<F>>, u64)> {
+    pub(in crate::storage) fn open_sealed(&self, base: i64) -> io::Result<Rc<SealedFiles<F>>> {
         let name = self.sealed_name(base);
         if let Some(files) = self.renames.files_of(base) {
-            return Ok((files, name.size));
+            return Ok(files);
         }
         let open = || {
             let checksum = self.segments.append_times().index_checksum(base);
@@ -224,7 +194,7 @@ impl<F: Fs> Log<F> {
                 .inspect(|files| self.trust_time_index(&name, files))
         };
         let get = || self.context.handles.get(self.id, base, open);
-        Ok((self.context.files.with_descriptors(get)?, name.size))
+        self.context.files.with_descriptors(get)
     }
 
     /// Remembers the checksum of a sealed segment's time index that was checked or rebuilt.

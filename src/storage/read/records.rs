@@ -16,8 +16,7 @@ use super::locate::asked_at;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
-use crate::storage::segment::lookup::{Found, Located, Look, View};
-use crate::storage::segment::records::Place;
+use crate::storage::segment::lookup::{Found, Located, Look, Place, View};
 use crate::storage::segment::window::Window;
 
 /// What [`Log::read`] gave beside the records.
