@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BinaryHeap, VecDeque};
+use std::collections::{BinaryHeap, VecDeque};
 use std::io;
 use std::path::Path;
 
@@ -11,7 +11,8 @@ use crate::fs::{Fs, OpenMode};
 
 use super::retention::{Reason, SegmentFacts, due};
 use crate::storage::data_dir::append_times::{AppendTimes, last_append_by_file};
-use crate::storage::names::{FileKind, entry_kind, segment_file};
+use crate::storage::data_dir::listing::Listing;
+use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::sealed::SealedFiles;
@@ -44,13 +45,11 @@ pub fn forecast<F: Fs>(
     config: &LogConfig,
     now_ms: i64,
 ) -> Result<Forecast, Error> {
-    let (mut logs, mut written_ms) = (BTreeMap::new(), BTreeMap::new());
+    let mut listing = Listing::default();
     for entry in fs.read_dir(dir).map_err(Error::io("read", dir))? {
-        if let FileKind::Log(base) = entry_kind(&entry) {
-            logs.insert(base, entry.len);
-            written_ms.insert(base, entry.modified_ms);
-        }
+        listing.note(&entry);
     }
+    let (logs, written_ms) = (listing.logs, listing.written_ms);
     let times = AppendTimes::read(fs, dir, &logs);
     let mut forecast = Forecast {
         bytes: logs.values().sum::<u64>(),
@@ -67,7 +66,7 @@ pub fn forecast<F: Fs>(
         let files = SealedFiles::open_checked(fs, &name)
             .map_err(Error::io("read", &segment_file(dir, base, "log")))?;
         let newest = files.and_then(|files| Some(files.time.last()?.timestamp));
-        let written_ms = times.get(base).or(written_ms.get(&base).copied().flatten());
+        let written_ms = times.get(base).or(written_ms.get(&base).copied());
         let facts = SegmentFacts {
             base,
             next_base,
@@ -90,7 +89,7 @@ pub fn forecast<F: Fs>(
     {
         let path = segment_file(dir, base, "log");
         let mut facts = active_facts(fs, dir, base, bytes).map_err(Error::io("read", &path))?;
-        let written_ms = written_ms.get(&base).copied().flatten();
+        let written_ms = written_ms.get(&base).copied();
         facts.last_append_ms =
             last_append_by_file(written_ms, facts.largest_timestamp, config, now_ms);
         forecast.add_active(facts, log_start, config, now_ms);

@@ -115,7 +115,7 @@ impl Listing {
     }
 
     /// Takes down a file that stays as it is.
-    fn note(&mut self, entry: &DirEntry) {
+    pub(in crate::storage) fn note(&mut self, entry: &DirEntry) {
         match entry_kind(entry) {
             FileKind::Log(base) => {
                 self.logs.insert(base, entry.len);

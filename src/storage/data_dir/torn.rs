@@ -14,16 +14,13 @@ use crate::storage::names::segment_file;
 /// Bytes copied at once.
 const COPY_CHUNK_BYTES: usize = 256 * 1024;
 
-/// Milliseconds until a cut is tried again that found the disk full.
-const RETRY_MS: i64 = 1000;
-
 /// A torn end that is still in the last segment: the disk had no room for its copy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::storage) struct PendingCut {
     /// Where it starts, bytes.
     pub(in crate::storage) position: u64,
     /// When it was tried last, by the broker's clock.
-    tried_ms: Option<i64>,
+    pub(in crate::storage) tried_ms: Option<i64>,
 }
 
 impl PendingCut {
@@ -32,20 +29,6 @@ impl PendingCut {
         Self {
             position,
             tried_ms: None,
-        }
-    }
-
-    /// Whether the disk was full a moment ago, so that another try is not due.
-    pub(in crate::storage) fn must_wait(&self, now_ms: i64) -> bool {
-        self.tried_ms
-            .is_some_and(|tried| (tried..tried + RETRY_MS).contains(&now_ms))
-    }
-
-    /// The same cut, tried now.
-    pub(in crate::storage) fn tried(self, now_ms: i64) -> Self {
-        Self {
-            tried_ms: Some(now_ms),
-            ..self
         }
     }
 }

@@ -21,7 +21,6 @@ pub(super) mod snapshots;
 pub(super) mod sync;
 pub(super) mod torn_end;
 mod transactions;
-pub(super) mod unsynced;
 pub(super) mod views;
 
 use std::path::{Path, PathBuf};
@@ -45,8 +44,8 @@ use producers::Producers;
 use renames::Renames;
 use segments::{Forgotten, Segments};
 use snapshots::Snapshots;
+use sync::Unsynced;
 pub use torn_end::sync_opened;
-use unsynced::Unsynced;
 
 /// The write buffer is written to the files at this size. With the entry that goes over it, it usually stays below 1 MiB.
 pub(super) const WRITE_BUFFER_BYTES: usize = 960 * 1024;
@@ -388,7 +387,7 @@ impl<F: Fs> Log<F> {
 
     /// Files that readers were given pieces of. After the log is dropped, files still open are being sent to readers.
     pub fn take_lent(&mut self) -> Vec<Weak<F::File>> {
-        self.segments.take_in_use()
+        self.segments.in_use.take_all()
     }
 
     /// Takes a segment out of everything that the log knows: the one way in which a segment leaves it. Its files stay, for the caller to remove

@@ -9,7 +9,6 @@ use crate::fs::{Fs, OpenMode};
 
 use super::Log;
 use super::marks::Mark;
-use super::unsynced::UnsyncedSegment;
 use crate::storage::names::{SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::{Active, Extent};
 use crate::storage::{Error, FsyncPolicy};
@@ -96,8 +95,7 @@ impl<F: Fs> Log<F> {
             self.sync_sealed_indexes(&active);
             self.marks.note_durable();
         } else {
-            let files = active;
-            self.unsynced.push(UnsyncedSegment { files, next_base });
+            self.unsynced.push(active, next_base);
         }
         if is_final {
             self.after_rolls();

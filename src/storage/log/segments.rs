@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, RangeBounds};
-use std::rc::{Rc, Weak};
+use std::rc::Weak;
 
 use crate::api::SegmentInfo;
 
@@ -50,8 +50,8 @@ pub(in crate::storage) struct Segments<T> {
     bytes: u64,
     append_times: AppendTimes,
     /// Segments whose indexes were rebuilt since the start because they misled a lookup; the active one may be among them.
-    mended: BTreeSet<i64>,
-    in_use: InUse<T>,
+    pub(super) mended: BTreeSet<i64>,
+    pub(super) in_use: InUse<T>,
 }
 
 impl<T> Segments<T> {
@@ -133,29 +133,9 @@ impl<T> Segments<T> {
         &self.append_times
     }
 
-    /// Takes note that the indexes of a segment are rebuilt. Returns false where they were already.
-    pub(in crate::storage) fn note_mended(&mut self, base: i64) -> bool {
-        self.mended.insert(base)
-    }
-
-    /// The indexes of a segment could not be rebuilt: the next lookup that they mislead tries again.
-    pub(in crate::storage) fn retry_mending(&mut self, base: i64) {
-        self.mended.remove(&base);
-    }
-
-    /// Remembers that a reader sends from the file of a segment.
-    pub(in crate::storage) fn lend(&mut self, base: i64, file: &Rc<T>) {
-        self.in_use.remember(base, file);
-    }
-
     /// Takes over from the same segments, opened before, which files readers may still send from.
     pub(in crate::storage) fn take_over_in_use(&mut self, before: &mut Self) {
         self.in_use = std::mem::take(&mut before.in_use);
-    }
-
-    /// Files that readers may still send from, of all segments.
-    pub(in crate::storage) fn take_in_use(&mut self) -> Vec<Weak<T>> {
-        self.in_use.take_all()
     }
 }
 
@@ -169,6 +149,8 @@ impl<T> Deref for Segments<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::rc::Rc;
+
     use super::*;
 
     fn segments() -> Segments<u8> {
@@ -191,26 +173,26 @@ mod tests {
     fn nothing_is_remembered_of_a_segment_that_is_forgotten() {
         let mut segments = segments();
         segments.insert(0, 10, 77);
-        assert!(segments.note_mended(0));
+        assert!(segments.mended.insert(0));
         let file = Rc::new(1);
-        segments.lend(0, &file);
+        segments.in_use.remember(0, &file);
         let forgotten = segments.forget(0);
         assert_eq!((forgotten.bytes, forgotten.last_append_ms), (10, Some(77)));
         assert_eq!(forgotten.in_use.len(), 1);
         assert_eq!(segments.append_times().get(0), None);
         assert!(
-            segments.note_mended(0),
+            segments.mended.insert(0),
             "a new one of that name is mended anew"
         );
-        assert!(segments.take_in_use().is_empty());
+        assert!(segments.in_use.take_all().is_empty());
     }
 
     #[test]
     fn a_segment_that_is_active_again_keeps_its_readers() {
         let mut segments = segments();
         let file = Rc::new(1);
-        segments.lend(5, &file);
+        segments.in_use.remember(5, &file);
         segments.reopen(5);
-        assert_eq!(segments.take_in_use().len(), 1);
+        assert_eq!(segments.in_use.take_all().len(), 1);
     }
 }

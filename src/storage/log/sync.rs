@@ -5,17 +5,97 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::VecDeque;
 use std::io;
 use std::path::Path;
 
-use crate::fs::Fs;
+use crate::fs::task::Task;
+use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 
 use super::Log;
-use super::unsynced::{FailedIndexes, Syncing, UnsyncedSegment};
 use crate::storage::Error;
-use crate::storage::names::segment_file;
+use crate::storage::data_dir::replace_whole;
+use crate::storage::names::{APPEND_TIMES, SEGMENT_SUFFIXES, segment_file};
 use crate::storage::segment::active::Active;
 use crate::storage::segment::open_files::SegmentFile;
+
+/// A sealed segment whose bytes were not synced at the roll. It keeps the files that wrote them: only there a failed writeback is
+/// reported.
+#[derive(Debug)]
+pub(in crate::storage) struct UnsyncedSegment<F: Fs> {
+    pub(in crate::storage) files: Active<F>,
+    /// The base of the segment behind it.
+    pub(in crate::storage) next_base: i64,
+}
+
+/// A sync beside the event loop.
+#[derive(Debug)]
+enum Syncing {
+    /// Of so many new names, with the times of last appends.
+    Names(usize, Task<Result<(), Error>>),
+    /// Of the sealed segment with that base.
+    Segment(i64, Task<Result<FailedIndexes, Error>>),
+}
+
+/// Suffixes of indexes whose sync failed, and why.
+type FailedIndexes = Vec<(&'static str, io::Error)>;
+
+/// What waits for a sync, and the sync that is under way.
+#[derive(Debug)]
+pub(in crate::storage) struct Unsynced<F: Fs> {
+    /// Oldest first.
+    pub(super) segments: VecDeque<UnsyncedSegment<F>>,
+    /// How many new segments have names that a power cut may take.
+    names: usize,
+    syncing: Option<Syncing>,
+}
+
+impl<F: Fs> Default for Unsynced<F> {
+    fn default() -> Self {
+        Self {
+            segments: VecDeque::new(),
+            names: 0,
+            syncing: None,
+        }
+    }
+}
+
+impl<F: Fs> Unsynced<F> {
+    /// Adds a segment that was just sealed; the name of the one behind it is new.
+    pub(super) fn push(&mut self, files: Active<F>, next_base: i64) {
+        self.names += 1;
+        self.segments
+            .push_back(UnsyncedSegment { files, next_base });
+    }
+
+    /// The segment is taken out or replaced: its bytes need no sync.
+    pub(super) fn forget(&mut self, base: i64) {
+        self.segments.retain(|segment| segment.files.base != base);
+    }
+
+    /// Removes the segments from `base` on, which a failed batch sealed. Gives the log of the oldest: the batch began there, and that handle
+    /// may know of a failed writeback.
+    pub(super) fn take_from(&mut self, base: i64) -> Option<SegmentFile<F>> {
+        let kept = self
+            .segments
+            .partition_point(|sealed| sealed.next_base <= base);
+        let oldest = self.segments.drain(kept..).next();
+        oldest.map(|segment| segment.files.log)
+    }
+
+    /// Gives all segments up: after a failed sync a later one succeeds, whatever was lost.
+    pub(in crate::storage) fn give_up(&mut self) {
+        self.syncing = None;
+        self.segments.clear();
+    }
+
+    /// Does not wait for the sync of a segment: the log is being deleted.
+    pub(super) fn leave(&mut self) {
+        if let Some(Syncing::Segment(_, work)) = self.syncing.take() {
+            work.leave();
+        }
+    }
+}
 
 impl<F: Fs> Log<F> {
     /// A slice of background work: begins the sync of new names or of one sealed segment, or takes the result of the sync before. Returns whether
@@ -25,8 +105,9 @@ impl<F: Fs> Log<F> {
             self.unsynced.give_up();
             return false;
         }
-        let (fs, times) = (&self.context.fs, self.segments.append_times());
-        self.unsynced.begin_sync(fs, &self.dir, || times.text());
+        if self.unsynced.syncing.is_none() {
+            self.unsynced.syncing = self.begin_sync();
+        }
         if self.is_syncing() {
             return true;
         }
@@ -39,9 +120,26 @@ impl<F: Fs> Log<F> {
         self.has_background()
     }
 
+    /// Begins the next sync, if one is needed.
+    fn begin_sync(&self) -> Option<Syncing> {
+        let (fs, dir) = (&self.context.fs, self.dir.clone());
+        if self.unsynced.names > 0 {
+            let times = self.segments.append_times().text();
+            let work = fs.spawn(move |fs| sync_names(fs, &dir, &times));
+            return Some(Syncing::Names(self.unsynced.names, work));
+        }
+        let base = self.unsynced.segments.front()?.files.base;
+        let work = fs.spawn(move |fs| sync_segment(fs, &dir, base));
+        Some(Syncing::Segment(base, work))
+    }
+
     /// Whether [`Log::background`] only has to wait for the disk.
     pub fn is_syncing(&mut self) -> bool {
-        self.unsynced.is_syncing()
+        match &mut self.unsynced.syncing {
+            Some(Syncing::Names(_, work)) => !work.is_over(),
+            Some(Syncing::Segment(_, work)) => !work.is_over(),
+            None => false,
+        }
     }
 
     /// Whether [`Log::background`] has something to do.
@@ -65,9 +163,17 @@ impl<F: Fs> Log<F> {
         self.synced(closed)
     }
 
+    /// Waits for a sync of names that was begun, if there is one.
+    fn finish_names_sync(&mut self) -> Result<(), Error> {
+        match self.unsynced.syncing {
+            Some(Syncing::Names(..)) => self.finish_sync(),
+            _ => Ok(()),
+        }
+    }
+
     /// Waits for the sync that is under way, if there is one.
     fn finish_sync(&mut self) -> Result<(), Error> {
-        match self.unsynced.take_sync() {
+        match self.unsynced.syncing.take() {
             None => Ok(()),
             Some(Syncing::Names(names, work)) => match work.wait() {
                 // The loop has a descriptor set aside.
@@ -126,9 +232,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// What that work met; the partition may be read-only then.
     pub fn wait_for_names(&mut self) -> Result<(), Error> {
-        if self.unsynced.is_syncing_names() {
-            self.finish_sync()?;
-        }
+        self.finish_names_sync()?;
         self.renames.wait_for_leaving();
         self.snapshots.wait();
         self.end_replacement()
@@ -147,9 +251,7 @@ impl<F: Fs> Log<F> {
 
     /// Syncs the names of new segments: a segment's name is durable before its records are.
     pub(in crate::storage) fn sync_names(&mut self) -> Result<(), Error> {
-        if self.unsynced.is_syncing_names() {
-            self.finish_sync()?;
-        }
+        self.finish_names_sync()?;
         if self.unsynced.names == 0 || self.health.is_read_only {
             return Ok(());
         }
@@ -230,4 +332,35 @@ impl<F: Fs> Log<F> {
             log::error!("{} cannot be removed: {error}", path.display());
         }
     }
+}
+
+/// Syncs new names, and writes the times of last appends.
+fn sync_names<F: Fs>(fs: &F, dir: &Path, times: &str) -> Result<(), Error> {
+    fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
+    // The loop may be using `tmp`.
+    let tmp = segment_file(dir, 0, "times.cleaned");
+    // A failure is no harm: the file may lag behind.
+    if let Err(error) = replace_whole(fs, &tmp, &dir.join(APPEND_TIMES), times) {
+        log::warn!("{error}");
+    }
+    Ok(())
+}
+
+/// Syncs the files of a sealed segment. An index that is not there needs none.
+fn sync_segment<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<FailedIndexes, Error> {
+    let mut failed = Vec::new();
+    for suffix in SEGMENT_SUFFIXES {
+        let path = segment_file(dir, base, suffix);
+        let synced = fs
+            .open(&path, OpenMode::Read)
+            .and_then(|file| file.sync_data());
+        match synced {
+            Err(error) if suffix == "log" || is_out_of_descriptors(&error) => {
+                return Err(Error::io("fdatasync", &path)(error));
+            }
+            Err(error) if error.kind() != io::ErrorKind::NotFound => failed.push((suffix, error)),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    Ok(failed)
 }

@@ -11,6 +11,9 @@ use super::Log;
 use crate::storage::Error;
 use crate::storage::data_dir::torn::quarantine;
 
+/// Milliseconds until a cut is tried again that found the disk full.
+const RETRY_MS: i64 = 1000;
+
 /// Makes durable what a start has changed in these logs, and cuts their torn ends off. Each by itself would need several syncs; together they need two.
 /// What fails is in the log, and an append tries again or is refused.
 pub fn sync_opened<F: Fs>(fs: &F, data_dir: &Path, mut logs: Vec<&mut Log<F>>, now_ms: i64) {
@@ -64,17 +67,19 @@ impl<F: Fs> Log<F> {
 
     /// Copies the torn end to the first free `.torn` name; durably with `syncs`.
     fn put_aside(&mut self, now_ms: i64, syncs: bool) -> Result<(), Error> {
-        let Some(cut) = self.pending_cut else {
+        let label = self.label();
+        let Some(cut) = &mut self.pending_cut else {
             return Ok(());
         };
-        let copied = if cut.must_wait(now_ms) {
+        let is_recent = |tried: i64| (tried..tried + RETRY_MS).contains(&now_ms);
+        let copied = if cut.tried_ms.is_some_and(is_recent) {
             // A try copies until the disk is full: too slow for each append.
             Err(io::ErrorKind::StorageFull.into())
         } else {
-            self.pending_cut = Some(cut.tried(now_ms));
+            cut.tried_ms = Some(now_ms);
             let (fs, segment) = (&self.context.fs, (&*self.dir, self.active.base));
             let log = self.active.log.get();
-            log.and_then(|log| quarantine(fs, &self.label(), segment, &log, cut.position, syncs))
+            log.and_then(|log| quarantine(fs, &label, segment, &log, cut.position, syncs))
         };
         copied.map_err(|error| self.active_error("quarantine the torn write", error))
     }

@@ -75,7 +75,7 @@ impl<F: Fs> Log<F> {
         let file: Rc<dyn ReadAt> = match self.cached_tail(base) {
             Some(tail) if len <= copy_bytes_max && tail.as_slice(position, len).is_some() => tail,
             _ => {
-                self.segments.lend(base, &file);
+                self.segments.in_use.remember(base, &file);
                 file
             }
         };
@@ -218,7 +218,7 @@ impl<F: Fs> Log<F> {
         let must_wait = is_active && self.active.now != self.active.written
             || self.renames.files_of(base).is_some()
             || self.health.is_unwritable;
-        if must_wait || !self.segments.note_mended(base) {
+        if must_wait || !self.segments.mended.insert(base) {
             return false;
         }
         let result = if is_active {
@@ -235,7 +235,8 @@ impl<F: Fs> Log<F> {
         if let Err(error) = &result {
             log::error!("{}: index of segment {base}: {error}", self.label());
             if is_out_of_descriptors(error) {
-                self.segments.retry_mending(base);
+                // The next lookup that they mislead tries again.
+                self.segments.mended.remove(&base);
             }
         }
         result.is_ok()

@@ -41,7 +41,7 @@ use super::log::producers::Producers;
 use super::log::renames::Renames;
 use super::log::segments::Segments;
 use super::log::snapshots::Snapshots;
-use super::log::unsynced::Unsynced;
+use super::log::sync::Unsynced;
 use super::names::segment_file;
 use super::segment::SealedName;
 use super::segment::active::{Active, Extent};
