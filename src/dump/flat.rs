@@ -1,7 +1,6 @@
 //! A flat file of version-1 records, as the original program wrote it: one log without segments or indexes.
 #![forbid(unsafe_code)]
 
-use std::fmt;
 use std::io;
 use std::path::Path;
 
@@ -47,19 +46,12 @@ pub enum Next<'r> {
 }
 
 /// The records of a flat file, up to the first that is damaged.
+#[derive(Debug)]
 pub struct Flat<'f> {
     window: Window<'f>,
     position: u64,
     /// The lowest offset that the next record may have.
     expected: i64,
-}
-
-impl fmt::Debug for Flat<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Flat")
-            .field("position", &self.position)
-            .finish_non_exhaustive()
-    }
 }
 
 impl<'f> Flat<'f> {

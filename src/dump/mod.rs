@@ -14,7 +14,6 @@ pub mod flat;
 mod index_check;
 pub mod print;
 pub mod rows;
-mod search;
 pub mod segment;
 pub(crate) mod transactions;
 

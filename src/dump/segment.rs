@@ -10,15 +10,14 @@ use crate::format::batch::{
 use crate::format::{Content, DecodeError, EntryHead, LAYOUT_BYTES, Layout};
 use crate::fs::{File, Fs, OpenMode};
 use crate::record::StoredRecord;
-use crate::storage::Row;
 use crate::storage::names::{FileKind, file_kind, segment_file};
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
+use crate::storage::{OffsetRow, Row};
 
 use super::Error;
 use super::index_check::Checks;
 use super::rows::{self, RowFault, Rows};
-use super::search;
 
 /// Bytes of a log read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -190,7 +189,7 @@ impl Segment {
         let read = |error| Error::read(&self.path)(error);
         let file = fs.open(&self.path, OpenMode::Read).map_err(read)?;
         let len = file.len().map_err(read)?;
-        let found = search::entries(self.base, &file, len).map_err(read)?;
+        let found = find_entries(self.base, &file, len).map_err(read)?;
         let offset_rows = offsets.as_ref().map_or(&found, |rows| &rows.rows);
         let checks = Checks::new(offsets.as_ref(), times.as_ref(), self.base);
         let summary = Summary {
@@ -199,9 +198,7 @@ impl Segment {
         };
         let mut window = Window::new(&file, len, CHUNK_BYTES, Vec::new());
         // A file with a name of its own has offsets of its own: they count from its first.
-        let base = self
-            .base
-            .map_or_else(|| search::first_offset(&mut window), Ok);
+        let base = self.base.map_or_else(|| first_offset(&mut window), Ok);
         let (base, upper) = (base.map_err(read)?, self.upper.unwrap_or(i64::MAX));
         let Some(bounds) = detect_bounds(&mut window, base, upper, offset_rows).map_err(read)?
         else {
@@ -313,6 +310,42 @@ fn is_being_written(
         }
     }
     Ok(false)
+}
+
+/// For a file without an index, such as a copy of the damaged bytes that a repair moved aside: a row for each undamaged entry, to
+/// lead past one whose length is wrong. No broker reads such a file, so a payload that looks like an entry
+/// misleads none. A file that is named like a segment gets no row.
+fn find_entries<F: File>(name: Option<i64>, file: &F, len: u64) -> io::Result<Vec<OffsetRow>> {
+    let mut rows = Vec::new();
+    if name.is_some() {
+        return Ok(rows);
+    }
+    let mut window = Window::new(file, len, CHUNK_BYTES, Vec::new());
+    let (base, upper) = (first_offset(&mut window)?, i64::MAX);
+    let bounds = detect_bounds(&mut window, base, upper, &rows)?;
+    // Only a checksum tells an entry from other bytes.
+    let Some(bounds) = bounds.filter(|bounds| bounds.layout != Layout::V1) else {
+        return Ok(rows);
+    };
+    let (mut position, mut expected) = (0, base);
+    while position < len {
+        let Ok((head, _)) = bounds.good_entry(&mut window, position, expected)? else {
+            position += 1;
+            continue;
+        };
+        rows.extend(OffsetRow::of(base, position, &head));
+        position += u64::from(head.length);
+        expected = head.last_offset + 1;
+    }
+    Ok(rows)
+}
+
+/// The offset that the file's first bytes name, 0 where they name none.
+fn first_offset(window: &mut Window<'_>) -> io::Result<i64> {
+    let Some(layout) = window.layout_at(0)? else {
+        return Ok(0);
+    };
+    Ok(window.head(layout, 0)?.map_or(0, |head| head.first_offset))
 }
 
 /// A walk through a log, and what is noted on the way.

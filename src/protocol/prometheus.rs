@@ -28,18 +28,14 @@ pub enum Kind {
 
 /// Begins a metric.
 pub fn metric(name: &str, kind: Kind, help: &str, out: &mut Vec<u8>) {
-    out.extend_from_slice(b"# HELP ");
-    out.extend_from_slice(name.as_bytes());
-    out.push(b' ');
-    escape(help.as_bytes(), false, out);
-    out.extend_from_slice(b"\n# TYPE ");
-    out.extend_from_slice(name.as_bytes());
-    let kind: &[u8] = match kind {
-        Kind::Counter => b" counter\n",
-        Kind::Gauge => b" gauge\n",
-        Kind::Histogram => b" histogram\n",
+    let kind = match kind {
+        Kind::Counter => "counter",
+        Kind::Gauge => "gauge",
+        Kind::Histogram => "histogram",
     };
-    out.extend_from_slice(kind);
+    drop(write!(out, "# HELP {name} "));
+    escape(help.as_bytes(), false, out);
+    drop(writeln!(out, "\n# TYPE {name} {kind}"));
 }
 
 /// Appends a series whose value is a whole number.
@@ -57,17 +53,8 @@ pub fn seconds(name: &str, labels: Labels<'_>, value: Duration, out: &mut Vec<u8
 /// Appends the series of a histogram of times: one for each bucket, the sum and the count.
 pub fn histogram(name: &str, labels: Labels<'_>, histogram: &Histogram, out: &mut Vec<u8>) {
     let mut bucket = |bound: &str, count: u64| {
-        series(name, "_bucket", labels, out);
-        // The bound is one more label.
-        if labels.is_empty() {
-            out.push(b'{');
-        } else {
-            out.pop();
-            out.push(b',');
-        }
-        out.extend_from_slice(b"le=\"");
-        out.extend_from_slice(bound.as_bytes());
-        out.extend_from_slice(b"\"}");
+        let labels = [labels, &[("le", bound.as_bytes())]].concat();
+        series(name, "_bucket", &labels, out);
         end(count, out);
     };
     for (bound, count) in histogram.cumulative() {

@@ -131,8 +131,8 @@ enum Mode {
     Tail,
     /// A line of those that a CONSUME allows; whether the last of them ends the connection with it.
     Consume { closes: bool },
-    /// Nothing, until the answer to the Stop is encoded.
-    Stopping(AfterStop),
+    /// Nothing until the response to the Stop is encoded, and then this.
+    Stopping(Box<Mode>),
     /// A payload that is read past: bytes left before its LF, and what is answered then, if anything.
     Discard {
         left: u64,
@@ -140,16 +140,6 @@ enum Mode {
     },
     /// Nothing: the connection ends.
     Closing,
-}
-
-/// What becomes of a connection whose tail was ended by a line.
-#[derive(Debug, Clone, Copy)]
-enum AfterStop {
-    Lines,
-    /// The line was a PRODUCE or BATCH: its payload is not taken for requests.
-    Discard(u64),
-    /// The line was a QUIT.
-    Close,
 }
 
 impl LineCodec {
@@ -218,7 +208,6 @@ impl LineCodec {
         match word {
             b"PRODUCE" => self.counted(CountedVerb::Produce, rest, input, end),
             b"BATCH" => self.counted(CountedVerb::Batch, rest, input, end),
-
             _ => match check_clean(word).and_then(|()| table::find(word)) {
                 Ok(verb) => match verb.syntax {
                     Syntax::Counted(kind) => self.counted(kind, rest, input, end),

@@ -7,7 +7,7 @@ use super::lexer::{Args, bad, next_field};
 use super::payload;
 use super::replies::Own;
 use super::table::{self, Syntax};
-use super::{AfterStop, LineCodec, LineRequest, Mode, Parsed};
+use super::{LineCodec, LineRequest, Mode, Parsed};
 
 impl LineCodec {
     /// A line while a tail runs.
@@ -19,12 +19,13 @@ impl LineCodec {
             return Parsed::Skip { used };
         };
         let after = match table::find(word).map(|verb| (verb.name, verb.syntax)) {
-            Ok(("QUIT", _)) => AfterStop::Close,
+            Ok(("QUIT", _)) => Mode::Closing,
+            // Its payload must not be taken for requests.
             Ok((_, Syntax::Counted(kind))) => payload::announced(kind, rest, &self.limits)
-                .map_or(AfterStop::Lines, AfterStop::Discard),
-            Ok(_) | Err(_) => AfterStop::Lines,
+                .map_or(Mode::Lines, |left| Mode::Discard { left, error: None }),
+            Ok(_) | Err(_) => Mode::Lines,
         };
-        self.mode = Mode::Stopping(after);
+        self.mode = Mode::Stopping(Box::new(after));
         Parsed::Request {
             request: LineRequest::Api(Request::Stop),
             used,
@@ -78,9 +79,8 @@ impl LineCodec {
         self.is_consuming = false;
         self.mode = match std::mem::replace(&mut self.mode, Mode::Lines) {
             Mode::Consume { closes: true } if is_asked => Mode::Closing,
-            Mode::Tail | Mode::Consume { .. } | Mode::Stopping(AfterStop::Lines) => Mode::Lines,
-            Mode::Stopping(AfterStop::Discard(left)) => Mode::Discard { left, error: None },
-            Mode::Stopping(AfterStop::Close) => Mode::Closing,
+            Mode::Tail | Mode::Consume { .. } => Mode::Lines,
+            Mode::Stopping(after) => *after,
             mode @ (Mode::First | Mode::Lines | Mode::Discard { .. } | Mode::Closing) => mode,
         };
     }

@@ -63,6 +63,14 @@ impl<'o> Writer<'o> {
         }
     }
 
+    #[inline]
+    fn array<T: Encode>(&mut self, elements: &[T]) {
+        self.length(Some(elements.len()), false);
+        for element in elements {
+            element.encode(self);
+        }
+    }
+
     /// Ends a structure.
     #[inline]
     pub(crate) fn tags(&mut self, tags: &Tags) {
@@ -114,14 +122,21 @@ pub trait Encode {
 }
 
 /// A value that can be null.
-pub trait EncodeNullable: Encode + Default {
-    /// Appends the value, or null.
-    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>);
+pub trait Nullable: Encode + Default {
+    /// Appends what says whether the value is present, unless its own length says that.
+    fn encode_presence(is_present: bool, writer: &mut Writer<'_>) {
+        if !is_present {
+            writer.length(None, false);
+        }
+    }
 }
 
-impl<T: EncodeNullable> Encode for Option<T> {
+impl<T: Nullable> Encode for Option<T> {
     fn encode(&self, writer: &mut Writer<'_>) {
-        T::encode_nullable(self.as_ref(), writer);
+        T::encode_presence(self.is_some(), writer);
+        if let Some(value) = self {
+            value.encode(writer);
+        }
     }
 
     fn encode_present(&self, writer: &mut Writer<'_>) {
@@ -151,12 +166,9 @@ impl Encode for Float {
     }
 }
 
-impl<T: Structure> EncodeNullable for T {
-    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>) {
-        value.map_or(-1_i8, |_| 1).encode(writer);
-        if let Some(value) = value {
-            value.encode(writer);
-        }
+impl<T: Structure> Nullable for T {
+    fn encode_presence(is_present: bool, writer: &mut Writer<'_>) {
+        (if is_present { 1_i8 } else { -1 }).encode(writer);
     }
 }
 
@@ -179,31 +191,24 @@ impl Encode for ErrorCode {
     }
 }
 
-impl EncodeNullable for &str {
-    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>) {
-        // Only a message of our own can be too long: Kafka's strings are shorter.
-        let value = value.and_then(|value| value.get(..value.floor_char_boundary(STRING_MAX)));
-        writer.length(value.map(str::len), true);
-        writer
-            .out
-            .extend_from_slice(value.unwrap_or_default().as_bytes());
+impl Nullable for &str {
+    fn encode_presence(is_present: bool, writer: &mut Writer<'_>) {
+        if !is_present {
+            writer.length(None, true);
+        }
     }
 }
 
 impl Encode for &str {
     fn encode(&self, writer: &mut Writer<'_>) {
-        Self::encode_nullable(Some(self), writer);
+        // Only a message of our own can be too long: Kafka's strings are shorter.
+        let (text, _) = self.split_at(self.floor_char_boundary(STRING_MAX));
+        writer.length(Some(text.len()), true);
+        writer.out.extend_from_slice(text.as_bytes());
     }
 }
 
-impl EncodeNullable for &[u8] {
-    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>) {
-        match value {
-            Some(bytes) => bytes.encode(writer),
-            None => writer.length(None, false),
-        }
-    }
-}
+impl Nullable for &[u8] {}
 
 impl Encode for &[u8] {
     fn encode(&self, writer: &mut Writer<'_>) {
@@ -212,28 +217,18 @@ impl Encode for &[u8] {
     }
 }
 
-impl<T: Encode> EncodeNullable for Vec<T> {
-    fn encode_nullable(value: Option<&Self>, writer: &mut Writer<'_>) {
-        writer.length(value.map(Self::len), false);
-        for element in value.into_iter().flatten() {
-            element.encode(writer);
-        }
-    }
-}
+impl<T: Encode> Nullable for Vec<T> {}
 
 impl<T: Encode> Encode for Vec<T> {
     fn encode(&self, writer: &mut Writer<'_>) {
-        Self::encode_nullable(Some(self), writer);
+        writer.array(self);
     }
 }
 
 impl<T: Encode> Encode for SmallList<T> {
     #[inline]
     fn encode(&self, writer: &mut Writer<'_>) {
-        writer.length(Some(self.len()), false);
-        for element in self {
-            element.encode(writer);
-        }
+        writer.array(self);
     }
 }
 
