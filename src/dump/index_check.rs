@@ -6,7 +6,7 @@ use crate::format::{EntryHead, Layout};
 use crate::storage::{OffsetRow, TimeRow};
 
 use super::rows::{RowFault, Rows};
-use super::segment::Summary;
+use super::summary::Summary;
 
 /// Rows of one index that are named at most: an index of noise has a million.
 const FAULTS_MAX: usize = 100;

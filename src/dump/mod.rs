@@ -15,6 +15,7 @@ mod index_check;
 pub mod print;
 pub mod rows;
 pub mod segment;
+mod summary;
 pub(crate) mod transactions;
 
 use std::io;

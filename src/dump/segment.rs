@@ -18,6 +18,7 @@ use crate::storage::{OffsetRow, Row};
 use super::Error;
 use super::index_check::Checks;
 use super::rows::{self, RowFault, Rows};
+pub use super::summary::Summary;
 
 /// Bytes of a log read at once.
 const CHUNK_BYTES: usize = 256 * 1024;
@@ -88,53 +89,6 @@ pub struct Damage {
     pub error: DecodeError,
     /// Whether it is only the end of the last segment that is cut short, as a killed broker may leave it; the next start cuts it off.
     pub is_torn: bool,
-}
-
-/// What a walk found.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Summary {
-    /// Undamaged entries.
-    pub records: u64,
-    /// Bytes walked.
-    pub bytes: u64,
-    /// One past the last offset, lost ones included.
-    pub end_offset: i64,
-    /// Whether the last segment's end is damaged, so that nothing tells how many offsets were lost with it.
-    pub is_end_damaged: bool,
-    /// Damaged entries and stretches.
-    pub damaged: u64,
-    /// Whether offsets are missing between two entries, as compaction leaves it.
-    pub has_gaps: bool,
-    /// The largest timestamp of an undamaged record.
-    pub max_timestamp: Option<i64>,
-    /// Faults of the offset index.
-    pub offset_faults: Vec<RowFault>,
-    /// Faults of the time index.
-    pub time_faults: Vec<RowFault>,
-}
-
-impl Summary {
-    /// Whether anything is wrong with an index.
-    #[must_use]
-    pub fn has_faults(&self) -> bool {
-        !(self.offset_faults.is_empty() && self.time_faults.is_empty())
-    }
-
-    /// Takes note of damage behind which reading goes on there, if anywhere.
-    pub(super) fn skip(&mut self, next_offset: Option<i64>) {
-        match next_offset {
-            Some(next) => self.end_offset = next,
-            None => self.is_end_damaged = true,
-        }
-    }
-
-    /// Drops the faults that another look did not find.
-    pub fn keep_faults_of(&mut self, again: &Self) {
-        self.offset_faults
-            .retain(|fault| again.offset_faults.contains(fault));
-        self.time_faults
-            .retain(|fault| again.time_faults.contains(fault));
-    }
 }
 
 /// Whether an index of a segment is wrong, given its `.log` and the base of the segment behind it, where no broker runs.

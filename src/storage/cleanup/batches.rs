@@ -10,7 +10,7 @@ use crate::format::batch::{self, BatchHead, UNPACKED_BYTES_MAX};
 use crate::fs::Fs;
 
 use super::chunk::{Ask, Chunk, Key, Place, Seen, SeenBatch};
-use super::compaction::CleanStats;
+use super::progress::CleanStats;
 use crate::storage::log::Log;
 use crate::storage::log::aborts::AbortFilter;
 use crate::storage::segment::lookup::View;

@@ -9,9 +9,6 @@
 
 #![forbid(unsafe_code)]
 
-use std::path::PathBuf;
-use std::rc::Weak;
-
 use crate::format::Layout;
 use crate::fs::Fs;
 use crate::fs::task::Task;
@@ -19,6 +16,7 @@ use crate::fs::task::Task;
 use super::chunk::{Ask, Chunk, Key, Place};
 use super::copy::{Merge, RoundKeys, write_marker};
 use super::offset_map::OffsetMap;
+pub use super::progress::{CleanProgress, CleanStats, Replaced};
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::health::Obstacle;
@@ -27,58 +25,6 @@ use crate::storage::segment::output::Output;
 
 /// The smallest entry of one record: what the number of dirty records is estimated by.
 const ENTRY_BYTES_MIN: u64 = 22;
-
-/// What a round did.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct CleanStats {
-    /// Records looked at in the second pass.
-    pub records_before: u64,
-    /// Records kept.
-    pub records_after: u64,
-    /// Bytes of the segments that were replaced.
-    pub bytes_before: u64,
-    /// Bytes of those that took their place.
-    pub bytes_after: u64,
-    /// Records that went because they have no key: from before the topic was compacted.
-    pub without_key: u64,
-}
-
-impl CleanStats {
-    /// Adds what a part of the round did.
-    pub(in crate::storage) fn add(&mut self, part: &Self) {
-        self.records_before += part.records_before;
-        self.records_after += part.records_after;
-        self.bytes_before += part.bytes_before;
-        self.bytes_after += part.bytes_after;
-        self.without_key += part.without_key;
-    }
-}
-
-/// Segments whose place a cleaned one has taken.
-#[derive(Debug)]
-pub struct Replaced<T> {
-    /// The names that their files have now; a segment may have lacked an index.
-    pub files: Vec<PathBuf>,
-    /// Their .log files, as in [`Retired::lent`](super::retention::Retired::lent).
-    pub lent: Vec<Weak<T>>,
-}
-
-/// The result of a slice of a round.
-#[derive(Debug)]
-pub enum CleanProgress<T> {
-    /// More is to be done.
-    More,
-    /// The disk is busy with the round: call again later.
-    Waiting,
-    /// The next slice renames segments to these names. The caller must first get older files of these names out of the way.
-    Replacing(Vec<PathBuf>),
-    /// Segments were replaced. The caller removes their old files.
-    Replaced(Replaced<T>),
-    /// The round is over.
-    Done(CleanStats),
-    /// The round was given up: its segments are gone, or the policy of the topic changed. The log is as it was.
-    Aborted,
-}
 
 /// A round in progress.
 #[derive(Debug)]

@@ -16,8 +16,8 @@ use crate::fs::{File, Fs, OpenMode, is_out_of_descriptors};
 
 use super::batches::Judge;
 use super::chunk::{Ask, Chunk, Key, Place, Seen};
-use super::compaction::{CleanProgress, CleanStats, Replaced};
 use super::offset_map::OffsetMap;
+use super::progress::{CleanProgress, CleanStats, Replaced};
 use crate::storage::Error;
 use crate::storage::data_dir::{remove_if_there, replace, replace_whole};
 use crate::storage::log::Log;

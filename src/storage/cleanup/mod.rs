@@ -9,4 +9,5 @@ pub(super) mod copy;
 pub(super) mod dirtiness;
 pub mod forecast;
 pub(super) mod offset_map;
+pub(super) mod progress;
 pub mod retention;

@@ -12,11 +12,9 @@ use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 
 use super::fetch::fetch_end;
+use super::limits::CONVERTED_BYTES_MAX;
 use crate::storage::log::Log;
 use crate::storage::{Aborted, Error, TimestampType};
-
-/// At most so many bytes of records are converted for one read: a slice of work, and a size that every client takes.
-pub(super) const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
 
 /// What [`Log::read_batches`] found.
 #[derive(Debug, Default)]

@@ -10,7 +10,7 @@ use crate::format::Layout;
 use crate::fs::{Fs, ReadAt};
 use crate::record::Isolation;
 
-use super::batches::CONVERTED_BYTES_MAX;
+use super::limits::CONVERTED_BYTES_MAX;
 use crate::storage::Error;
 use crate::storage::log::Log;
 use crate::storage::log::views::LOOKUP_CHUNK_BYTES;

@@ -11,6 +11,9 @@ const SKIPPED_BYTES_MAX: u64 = if cfg!(test) { 200 } else { 1 << 20 };
 /// Stored bytes after which a read in parts pauses.
 const PART_BYTES: u64 = if cfg!(test) { 1000 } else { 1 << 20 };
 
+/// At most so many bytes of records are converted for one read: a slice of work, and a size that every client takes.
+pub(super) const CONVERTED_BYTES_MAX: u64 = 512 * 1024;
+
 /// What a read may still return.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ReadLimits {

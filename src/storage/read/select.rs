@@ -3,7 +3,8 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::batches::{BatchLimits, CONVERTED_BYTES_MAX};
+use super::batches::BatchLimits;
+use super::limits::CONVERTED_BYTES_MAX;
 use crate::api::Piece;
 use crate::format::Layout;
 use crate::format::batch::{BatchHead, HEAD_BYTES};
