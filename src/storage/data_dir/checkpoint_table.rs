@@ -150,7 +150,7 @@ fn read_table<F: Fs>(fs: &F, path: &Path) -> io::Result<Table> {
     table.is_unconfirmed = table.is_dirty;
     let mut offsets = table.offsets.values().flat_map(BTreeMap::values);
     table.had_unknown = offsets.any(|offset| *offset == UNKNOWN);
-    if table.had_unknown && path.ends_with(super::checkpoints::LOG_START) {
+    if table.had_unknown && path.ends_with(super::LOG_START) {
         return Err(io::Error::other("an offset is negative"));
     }
     Ok(table)

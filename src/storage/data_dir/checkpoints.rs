@@ -13,12 +13,11 @@ use super::checkpoint_table::{CHANGES, Table, UNKNOWN, change_line, load_table};
 use super::checksum::with_checksum;
 use super::leader_epochs::LeaderEpochs;
 use super::{
-    FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, PROPERTIES, parse_partition_dir, properties,
-    read_text,
+    FORMAT_4, FORMAT_WITH_BATCHES, LEADER_EPOCHS, LOG_START, PROPERTIES, parse_partition_dir,
+    properties, read_text,
 };
 
 pub(super) const RECOVERY_POINT: &str = "recovery-point";
-pub(super) const LOG_START: &str = "log-start-offset";
 pub(super) const TMP: &str = "tmp";
 pub(super) const SPARE: &str = "spare";
 const SPARE_BYTES: u64 = 64 * 1024;

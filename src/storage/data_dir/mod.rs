@@ -71,6 +71,7 @@ pub const PARTITIONS_MAX: u32 = 100_000;
 pub(super) const TEXT_BYTES_MAX: usize = 64 << 20;
 
 const LOCK: &str = "LOCK";
+const LOG_START: &str = "log-start-offset";
 pub(crate) const PROPERTIES: &str = "broker.properties";
 /// The line of broker.properties that says that no time index relies on an unvalidated batch header. Older versions skip it as a comment.
 pub(super) const TIMESTAMPS_CHECKED: &str = "# batch.timestamps=checked\n";
@@ -258,7 +259,7 @@ impl<F: Fs> DataDir<F> {
             CLEAN_SHUTDOWN,
             LEADER_EPOCHS,
             checkpoints::RECOVERY_POINT,
-            checkpoints::LOG_START,
+            LOG_START,
             checkpoints::SPARE,
             checkpoints::TMP,
         ];

@@ -12,7 +12,7 @@ use crate::fs::{DirEntry, Fs, is_out_of_descriptors, may_be_transient};
 use crate::storage::Error;
 use crate::storage::names::{FileKind, entry_kind};
 
-use super::checkpoints::{LOG_START, RECOVERY_POINT, SPARE, TMP, remove_if_there};
+use super::checkpoints::{RECOVERY_POINT, SPARE, TMP, remove_if_there};
 use super::deletion::Deletion;
 use super::topic_file::{Found, TopicFile};
 use super::{DataDir, TOPICS, exists, is_topic_name, parse_partition_dir, partition_dir_name};
@@ -441,7 +441,7 @@ const OURS: &[&str] = &[
     super::KAFKA_VARIABLES,
     super::LEADER_EPOCHS,
     RECOVERY_POINT,
-    LOG_START,
+    super::LOG_START,
     SPARE,
     TMP,
     "backup-ends",
