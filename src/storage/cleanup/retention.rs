@@ -154,11 +154,8 @@ impl<F: Fs> Log<F> {
             // The new active segment is empty, and never idle.
             return self.retire_due(now_ms);
         }
-        Ok(if self.restore_next_index() {
-            Retirement::Waiting
-        } else {
-            Retirement::Nothing
-        })
+        self.restore_indexes();
+        Ok(Retirement::Nothing)
     }
 
     /// As [`Self::retire_due`], but only where the oldest segment is below the log start.

@@ -18,6 +18,9 @@ use crate::storage::segment::walk::{Bounds, Walk};
 use crate::storage::segment::window::{MemoryRange, Window};
 use crate::storage::{Damage, Error};
 
+/// [`Log::restore_indexes`] begins no further segment after so many bytes, or after 16 segments.
+const RESTORE_BYTES_MAX: u64 = 16 << 20;
+
 /// Bytes that a lookup reads at once: an index interval and more.
 pub(in crate::storage) const LOOKUP_CHUNK_BYTES: usize = 8 * 1024;
 
@@ -242,24 +245,22 @@ impl<F: Fs> Log<F> {
         result.is_ok()
     }
 
-    /// Rebuilds the missing indexes of one sealed segment, so that `verify` does not depend on a reader to do it. Returns whether to continue.
-    pub(in crate::storage) fn restore_next_index(&mut self) -> bool {
-        let Some(&base) = self.health.unindexed.first() else {
-            return false;
-        };
-        if self.segments.contains_key(&base) {
-            if self.renames.files_of(base).is_some() {
-                return false;
+    /// Rebuilds some missing indexes, so that `verify` does not depend on a reader to do it. It blocks, so the rest waits for the next call.
+    pub(in crate::storage) fn restore_indexes(&mut self) {
+        let mut cost = 0;
+        while let Some(&base) = self.health.unindexed.first()
+            && cost < RESTORE_BYTES_MAX
+        {
+            if let Some(segment) = self.segments.get(&base) {
+                cost += segment.bytes.max(RESTORE_BYTES_MAX / 16);
+                self.segments.retry_mending(base);
+                let checked = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
+                if !matches!(checked, Ok(Some(_))) && !self.mend_index(base) {
+                    return;
+                }
             }
-            self.context.handles.forget(self.id, base);
-            let checked = self
-                .open_sealed(base)
-                .and_then(|_| SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base)));
-            if !matches!(checked, Ok(Some(_))) {
-                return false;
-            }
+            self.health.unindexed.remove(&base);
         }
-        self.health.unindexed.remove(&base)
     }
 
     fn rebuild_indexes(&self, name: &SealedName<'_>) -> io::Result<SealedFiles<F>> {
