@@ -427,7 +427,7 @@ fn a_roll_that_finds_the_disk_full_needs_no_restart_and_leaves_no_refused_record
     let policies = [FsyncPolicy::Always, FsyncPolicy::Never];
     for (fsync, at) in (0..30).flat_map(|at| policies.map(|fsync| (fsync, at))) {
         let mut rig = Rig::new(fsync);
-        rig.create("a", 1, &[("segment.bytes", "100")]);
+        rig.create("a", 1, &[("segment.bytes", "100"), ("flush.ms", "3600000")]);
         let mut values = ["good", "roll"].map(|word| word.repeat(15)).to_vec();
         rig.put("a", &values[0]);
         rig.fs.arm(Fault {

@@ -269,6 +269,7 @@ impl<F: Fs> Store<F> {
                 && let Err(error) = partition.log.wait_for_names()
             {
                 log::debug!("{error}");
+                self.schedule_reopening(key);
             }
         }
     }

@@ -299,6 +299,7 @@ impl<F: Fs> Store<F> {
         if let Some(replaced) = partition.log.drop_output(cleaning) {
             self.doom_replaced(key, replaced, mono);
         }
+        self.schedule_reopening(key);
         self.begin_choosing();
     }
 }

@@ -9,16 +9,17 @@ use crate::api::{ErrorCode, Now, PartitionKey, RequestError};
 use crate::broker::errors;
 use crate::broker::store::Store;
 use crate::fs::Fs;
-use crate::storage::{Error, FsyncPolicy};
+use crate::storage::{Error, FsyncPolicy, Log};
 
 /// Interval between tries.
 pub(super) const RETRY: Duration = Duration::from_secs(1);
 
 impl<F: Fs> Store<F> {
-    /// Has the next tick after a pause try whether there is room.
-    pub(super) fn schedule_reopening(&mut self, key: PartitionKey) {
+    /// If the log has found the disk full, has the next tick after a pause try whether there is room.
+    pub(in crate::broker) fn schedule_reopening(&mut self, key: PartitionKey) {
         let due = self.last_heard.saturating_add(RETRY);
-        if self.partitions.get(key).is_some() && self.durability.due.get(&key).is_none() {
+        let is_later = self.durability.due.get(&key).is_none_or(|sync| sync > due);
+        if is_later && self.log(key).is_some_and(Log::is_full) {
             self.durability.due.set(key, due);
         }
     }
