@@ -335,6 +335,8 @@ fn functions(source: &Source) -> Vec<(String, usize, usize)> {
         let is_qualifier = |word: &&str| {
             matches!(*word, "pub" | "const" | "async" | "extern")
                 || word.starts_with("pub(")
+                // The path of `pub(in crate::broker)`.
+                || code.starts_with("pub(in ") && words.get(1) == Some(word)
                 || *word == "unsafe"
         };
         let at = words.iter().take_while(|word| is_qualifier(word)).count();
