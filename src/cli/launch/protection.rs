@@ -55,8 +55,23 @@ pub(super) fn require(found: &Properties, has_listeners: bool, plan: &mut Plan) 
         let origin = Origin::new(Rank::Image, "require-client-cert");
         plan.set("plaintext", ["none"], &origin);
     }
+    // Brokers reach each other through a listener, so these settings reveal one that is not stated.
+    let between_brokers = |name: &str, value: &str, protection: &str| {
+        name.contains("inter.broker")
+            && format!("{name}={value}")
+                .to_ascii_uppercase()
+                .contains(protection)
+    };
+    let mut about_tls = found
+        .iter()
+        .filter(|(name, (value, _))| between_brokers(name, value, "SSL"));
+    if let Some((_, (_, origin))) = about_tls.next().filter(|_| !has_listeners) {
+        plan.needs_tls.get_or_insert_with(|| origin.to_string());
+    }
     let properties = found.iter().filter(|(name, (value, _))| {
         matches(name, &["*.sasl.jaas.config"])
+            || between_brokers(name, value, "SASL")
+            || name.ends_with("opts") && value.contains("java.security.auth.login.config")
             || *name == "allow.everyone.if.no.acl.found" && value.eq_ignore_ascii_case("false")
     });
     let settings = plan.settings.iter().filter(|(name, (value, _))| {
