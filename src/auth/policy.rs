@@ -366,6 +366,10 @@ impl Policy {
 
     fn user_mut(&mut self, name: &str) -> Result<&mut User, RequestError> {
         self.users.get_mut(name).ok_or_else(|| {
+            // It may be NAME:PASSWORD.
+            let name = name
+                .split_once(':')
+                .map_or_else(|| name.to_owned(), |(name, _)| format!("{name}:***"));
             RequestError::new(
                 Code::NotFound,
                 format!(

@@ -18,10 +18,15 @@ pub(super) fn masked(word: &str) -> String {
         .iter()
         .filter_map(|name| lower.find(name))
         .min();
-    if let Some((name, _)) =
-        secret_name.and_then(|at| word.split_at_checked(at + word.get(at..)?.find('=')?))
+    // A colon or a space separates name and value in a properties file too. Before a port, it ends a host.
+    let separator = |at: usize| Some(at + word.get(at..)?.find(['=', ':', ' '])?);
+    if let Some((name, value)) = secret_name.and_then(|at| word.split_at_checked(separator(at)?))
         && !is_inline_pem(name)
         && !name.contains(':')
+        && (value.starts_with('=') || !name.contains('/'))
+        && value
+            .strip_prefix(':')
+            .is_none_or(|port| port.parse::<u16>().is_err())
     {
         return format!("{name}={MASK}");
     }
@@ -40,6 +45,12 @@ pub(super) fn masked(word: &str) -> String {
     }
 }
 
+/// Whether the word is the name of a secret without its value.
+fn is_secret_name(word: &str) -> bool {
+    let lower = word.to_ascii_lowercase();
+    masked(word) == word && SECRET_NAMES.iter().any(|name| lower.contains(name))
+}
+
 /// Parses arguments. The error is that of the masked arguments, so no parser can quote a secret in it.
 pub(super) fn parse<T>(
     args: &[OsString],
@@ -47,7 +58,13 @@ pub(super) fn parse<T>(
 ) -> Result<T, clap::Error> {
     parser(args).map_err(|mut error| {
         let words: Vec<_> = args.iter().map(|arg| arg.to_string_lossy()).collect();
-        let safe: Vec<String> = words.iter().map(|word| masked(word)).collect();
+        let mut safe: Vec<String> = words.iter().map(|word| masked(word)).collect();
+        // As in `--config ssl.key.password PASSWORD`.
+        for (before, word) in words.windows(2).zip(safe.iter_mut().skip(2)) {
+            if matches!(before, [flag, name] if flag == "--config" && is_secret_name(name)) {
+                MASK.clone_into(word);
+            }
+        }
         if safe != words {
             let safe: Vec<OsString> = safe.into_iter().map(OsString::from).collect();
             error = parser(&safe)

@@ -402,3 +402,14 @@ fn status_reports_damage_in_topics_that_its_user_may_not_describe() {
         fs::remove_dir_all(dir.join("orders-0")).unwrap();
     }
 }
+
+#[test]
+fn an_unknown_user_is_named_without_what_follows_a_colon() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    run(dir, "users add root --admin", 0);
+    for action in ["password", "remove"] {
+        let error = run(dir, &format!("users {action} root:hunter2"), 1);
+        assert!(error.contains("no user root:***;"), "{error}");
+    }
+}

@@ -289,6 +289,10 @@ fn no_error_repeats_a_secret_from_an_argument_or_variable() {
     for line in [
         "--config ssl.key.password=hunter2",
         "--config=sasl.jaas.config=hunter2",
+        "--config sasl.password:hunter2",
+        "--config sasl.password+hunter2",
+        "--config ssl.key.password hunter2",
+        "topics create t --config ssl.key.password hunter2",
         "--listen ann:hunter2@a:1",
         "--advertise ann:hunter2@a:1",
         "--tls-cert KEY --tls-key KEY",
@@ -311,7 +315,7 @@ fn no_error_repeats_a_secret_from_an_argument_or_variable() {
     ] {
         let words = line.split(' ').map(|word| match word.strip_suffix("KEY") {
             Some(before) => format!("{before}{KEY}"),
-            None => word.to_owned(),
+            None => word.replace('+', " "),
         });
         let (variables, args): (Vec<_>, Vec<_>) = words.partition(|word| word.starts_with("MINI_"));
         let output = Command::new(BINARY)
