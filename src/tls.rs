@@ -22,6 +22,9 @@ const PEM_BYTES_MAX: u64 = 1 << 20;
 
 pub(crate) const KEY_TYPES: &str = "ECDSA P-256 or P-384, Ed25519, or RSA with 2048 to 4096 bits";
 
+/// openssl's default is a longer one.
+pub(crate) const PSS_SALT: &str = "an RSA-PSS signature needs a salt as long as its hash: sign with `-sigopt rsa_pss_saltlen:digest`";
+
 /// Directory services export such bundles, also under the label of a certificate.
 pub(crate) const CONVERT_PKCS7: &str =
     "convert a PKCS #7 bundle (.p7b) with `openssl pkcs7 -print_certs`";
@@ -218,7 +221,7 @@ pub(crate) fn explain(error: &Error) -> String {
             "the certificate is not signed by a trusted CA, or its chain is incomplete; trust its CA, and append the intermediate certificates".to_owned()
         }
         Error::InvalidCertificate(CertificateError::UnsupportedSignatureAlgorithmContext { .. } | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. }) => {
-            format!("the certificate or one of its issuers has an unsupported signature; sign it with SHA-256 or SHA-384, by a CA with {KEY_TYPES}")
+            format!("the certificate or one of its issuers has an unsupported signature; sign it with SHA-256 or SHA-384, by a CA with {KEY_TYPES}; {PSS_SALT}")
         }
         Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => {
             "the certificate or one of its issuers has expired; renew it".to_owned()

@@ -8,10 +8,11 @@ use x509_parser::asn1_rs::{Tag, ToDer};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::objects::{oid_registry, oid2sn};
+use x509_parser::signature_algorithm::SignatureAlgorithm;
 use x509_parser::time::ASN1Time;
 use x509_parser::x509::{AttributeTypeAndValue, RelativeDistinguishedName, X509Name};
 
-use crate::tls::{CONVERT_PKCS7, Pem};
+use crate::tls::{CONVERT_PKCS7, PSS_SALT, Pem};
 
 /// The attributes that RFC 2253 writes by name.
 const KEYWORDS: [(&str, &str); 9] = [
@@ -135,7 +136,12 @@ impl fmt::Display for Certificate {
 fn defects(parsed: &X509Certificate<'_>, names: &[String], signature: &str) -> Vec<&'static str> {
     let usage = parsed.extended_key_usage().ok().flatten();
     let signature = signature.to_ascii_lowercase();
+    let has_odd_salt = matches!(
+        SignatureAlgorithm::try_from(&parsed.signature_algorithm),
+        Ok(SignatureAlgorithm::RSASSA_PSS(pss)) if ![32, 48, 64].contains(&pss.salt_length())
+    );
     [
+        (has_odd_salt, PSS_SALT),
         (!parsed.validity().is_valid(), "it has expired or is not valid yet; renew it, or check the clock"),
         (names.is_empty(), "only Java and librdkafka accept its common name, which may need --advertise; issue it with a subjectAltName"),
         (parsed.is_ca(), "it is marked as a CA; issue it with basicConstraints=CA:FALSE"),

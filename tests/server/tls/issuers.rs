@@ -393,3 +393,34 @@ fn a_key_without_its_public_point_loads_only_with_its_certificate() {
         );
     }
 }
+
+#[test]
+#[ignore = "needs openssl; .ci/run includes it"]
+fn the_salt_of_an_rsa_pss_signature_is_named_if_clients_reject_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    succeeds(dir, "openssl genrsa -out a.key 2048");
+    for salt in ["max", "digest"] {
+        succeeds(
+            dir,
+            &format!(
+                "openssl req -x509 -key a.key -out a.pem -subj /CN=a -sha256 -sigopt rsa_padding_mode:pss -sigopt rsa_pss_saltlen:{salt} \
+            -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"
+            ),
+        );
+        let [chain, key] = ["a.pem", "a.key"].map(|name| dir.join(name).display().to_string());
+        let server = Server::start(&dir.join(salt), &["--tls-cert", &chain, "--tls-key", &key]);
+        let (code, status) = sh(
+            dir,
+            &format!("MINI_BROKER_CA=a.pem mb status -b tls://{}", server.address),
+        );
+        assert_eq!(code == 0, salt == "digest", "{status}");
+        for text in [status, final_log(server)] {
+            assert_eq!(
+                text.contains("rsa_pss_saltlen:digest"),
+                salt == "max",
+                "{text}"
+            );
+        }
+    }
+}
