@@ -9,8 +9,8 @@ use super::error::{Error, Result};
 use crate::addr::Address;
 use crate::auth::Mechanism;
 use crate::client::endpoint::Endpoint;
-use crate::protocol::wire::Uuid;
-use crate::protocol::wire::messages::topics::MetadataRequest;
+use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
+use crate::protocol::wire::{ErrorCode, Uuid};
 
 pub(super) const SOURCE: &str = "the source";
 pub(super) const TARGET: &str = "the target";
@@ -89,6 +89,22 @@ impl Cluster {
         };
         cluster.refresh()?;
         Ok(cluster)
+    }
+
+    /// Whether permissions may hide topics with this prefix. Listings do not say so, but a request for an invalid name, which creates nothing, does.
+    pub(super) fn may_hide_topics(&mut self, prefix: &str) -> Result<bool> {
+        let name = format!("{prefix}(any)");
+        let topic = MetadataTopic {
+            name: Some(&name),
+            ..Default::default()
+        };
+        let frame = self.any.call(&MetadataRequest {
+            topics: Some(vec![topic]),
+            allow_auto_topic_creation: false,
+            ..Default::default()
+        })?;
+        let mut topics = frame.response_to::<MetadataRequest>()?.topics.into_iter();
+        Ok(topics.any(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
     }
 
     pub(super) fn refresh(&mut self) -> Result<()> {

@@ -91,6 +91,10 @@ impl Session<'_> {
     ) -> Result<()> {
         let on_target = self.target.groups()?;
         let on_source = self.source.groups()?;
+        let message = "--groups covers only the groups on the source that this user may describe";
+        if !self.state.has_warned(message) && self.source.may_hide_groups()? {
+            self.state.warn_once(message.to_owned());
+        }
         for cluster in [&mut self.source, &mut self.target] {
             cluster
                 .coordinators
@@ -220,6 +224,17 @@ impl Cluster {
             }
         }
         Ok(groups)
+    }
+
+    /// Whether permissions may hide groups from [`Self::groups`].
+    fn may_hide_groups(&mut self) -> Result<bool> {
+        let request = FindCoordinatorRequest {
+            key: "(any)",
+            ..Default::default()
+        };
+        let frame = self.any.call_up_to(&request, 3)?;
+        Ok(frame.response_to::<FindCoordinatorRequest>()?.error_code
+            == ErrorCode::GROUP_AUTHORIZATION_FAILED)
     }
 
     fn coordinator(&mut self, group: &str) -> Result<&mut Connection> {

@@ -129,6 +129,15 @@ impl Session<'_> {
                 }
                 self.state.warn_once(message);
             }
+            let message = format!(
+                "{pattern:?} covers only the topics on the source that this user may describe"
+            );
+            if let Some(prefix) = prefix
+                && !self.state.has_warned(&message)
+                && self.source.may_hide_topics(prefix)?
+            {
+                self.state.warn_once(message);
+            }
         }
         Ok(())
     }

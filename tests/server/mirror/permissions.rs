@@ -72,3 +72,24 @@ fn the_documented_permissions_suffice_and_a_missing_one_is_reported() {
     assert!(run(target, "groups describe g").contains("t\t0\t2\t5"));
     pair.mirror("--verify").output(0);
 }
+
+#[test]
+fn a_source_that_may_hide_topics_or_groups_is_named() {
+    let pair = Pair::start();
+    administer(&pair.source, "users add admin --admin");
+    let allow = |acl| administer(&pair.source, &format!("acls allow ANONYMOUS {acl}"));
+    let warnings = |flags| {
+        let mut mirror = pair.mirror(flags);
+        let log = std::io::read_to_string(mirror.0.stderr.as_mut().unwrap()).unwrap();
+        mirror.output(0);
+        ["topics", "groups"]
+            .map(|kind| log.contains(&format!("covers only the {kind} on the source")))
+    };
+    allow("read,describe-configs --topic t*");
+    assert_eq!(warnings("--groups"), [true, true]);
+    assert_eq!(warnings("--topic t*"), [false, false]);
+    allow("read,describe-configs --topic *");
+    allow("describe --group *");
+    assert_eq!(warnings("--groups"), [false, false]);
+    assert!(!run(&pair.source, "topics list").contains("any"));
+}
