@@ -513,3 +513,32 @@ fn requests_are_refused_above_their_limits() {
     assert_eq!(register(&"s".repeat(1024), &body(20))["id"], 1);
     assert_eq!(register(&"s".repeat(1025), &body(20))["error_code"], 42208);
 }
+
+#[test]
+fn a_full_registry_refuses_new_entries_until_one_is_deleted() {
+    let (_dir, server) = start(WRITES);
+    let mut client = server.client();
+    client.ask("CREATE _schemas cleanup.policy=compact");
+    let mut lines = String::new();
+    for n in 1..100_000 {
+        writeln!(
+            lines,
+            r#"PUT _schemas:{{"keytype":"MODE","subject":"{n}","magic":0}} {{}}"#
+        )
+        .unwrap();
+        if n % 1000 == 999 {
+            client.send(std::mem::take(&mut lines) + "PING\n");
+            while client.line() != "OK PONG" {}
+        }
+    }
+    script(
+        &server,
+        r#"POST /subjects/s/versions $A => {"id":1}
+        POST /subjects/s/versions $A => {"id":1}
+        POST /subjects/s/versions $AB => !42209 100000
+        PUT /config/s {"compatibility":"NONE"} => !42209 100000
+        PUT /mode/1 {"mode":"READONLY"} => {"mode":"READONLY"}
+        DELETE /mode/1 => {"mode":"READONLY"}
+        POST /subjects/s/versions $AB => {"id":2}"#,
+    );
+}

@@ -235,3 +235,31 @@ impl Drop for Tasks {
         }
     }
 }
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_full_queue_takes_only_work_that_it_has_until_a_request_leaves() {
+        let work = |n: usize| {
+            Work::PrintNew(Source {
+                language: Language::Json,
+                text: n.to_string().into(),
+                imports: Vec::new(),
+            })
+        };
+        let mut tasks = Tasks::default();
+        let mut tickets: Vec<_> = (0..QUEUE_MAX)
+            .map(|n| tasks.submit(work(n)).unwrap())
+            .collect();
+        assert!(tasks.submit(work(QUEUE_MAX)).is_none());
+        assert!(Rc::ptr_eq(
+            &tasks.submit(work(0)).unwrap(),
+            tickets.first().unwrap()
+        ));
+        tickets.pop();
+        assert!(tasks.submit(work(QUEUE_MAX)).is_some());
+    }
+}
