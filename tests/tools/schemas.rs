@@ -68,8 +68,10 @@ fn schemas_are_registered_checked_listed_and_shown() {
     transcript(
         &server,
         r#"mb schemas list =>
-        mb schemas check t-value order.avsc =>
+        mb schemas check t-value order.avsc --allow-new =>
         mb schemas register t-value order.avsc => 1
+        mb schemas check t-value order.avsc =>
+        mb schemas check t-valu order.avsc => ...subject 't-valu' not found...--allow-new...exit 1
         mb schemas register t-value order.avsc => 1
         mb schemas check t-value wider.avsc => ...incompatible: version 1: ...extra...exit 1
         mb schemas register t-value wider.avsc => ...incompatible...extra...exit 1

@@ -61,7 +61,13 @@ enum Action {
         connect: Connect,
     },
     /// Exit with 1 and the reasons if a schema is invalid, or incompatible with a subject
-    Check(Candidate),
+    Check {
+        #[command(flatten)]
+        candidate: Candidate,
+        /// Accept a subject that does not exist yet
+        #[arg(long)]
+        allow_new: bool,
+    },
     /// Add a schema to a subject unless it is there, and print its id; the broker needs --http-writes
     Register(Candidate),
 }
@@ -119,11 +125,22 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let found: Registered = call(connect, &path, None)?;
             print_out(format!("{}\n", found.schema.trim_end()).as_bytes())?;
         }
-        Action::Check(candidate) => {
+        Action::Check {
+            candidate,
+            allow_new,
+        } => {
             let verdict: Verdict = candidate.post("/compatibility")?;
             if !verdict.is_compatible {
                 let reasons = verdict.messages.join("; ");
                 return Err(Failure::Failed(format!("incompatible: {reasons}")));
+            }
+            // The registry accepts any schema for a subject that it does not have.
+            if !allow_new {
+                versions(
+                    &candidate.connect,
+                    Some(&candidate.subject),
+                    "; --allow-new accepts a new one",
+                )?;
             }
         }
         Action::Register(candidate) => {
@@ -145,19 +162,28 @@ fn call<T: DeserializeOwned>(to: &Connect, path: &str, body: Option<&str>) -> Re
     })
 }
 
-fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), Failure> {
+/// The versions of a subject, which must exist, or else the latest of each subject.
+fn versions(
+    connect: &Connect,
+    subject: Option<&str>,
+    advice: &str,
+) -> Result<Vec<Registered>, Failure> {
     let (prefix, only_latest) = (escaped(subject.unwrap_or(":*:")), subject.is_none());
     let path = format!("/schemas?subjectPrefix={prefix}&latestOnly={only_latest}");
     let mut all: Vec<Registered> = call(connect, &path, None)?;
     all.retain(|each| subject.is_none_or(|subject| each.subject == subject));
     if let Some(subject) = subject.filter(|_| all.is_empty()) {
         return Err(Failure::Failed(format!(
-            "subject '{}' not found; `mini-broker schemas list` prints those that this user may describe",
+            "subject '{}' not found; `mini-broker schemas list` prints those that this user may describe{advice}",
             quoted(subject.as_bytes())
         )));
     }
+    Ok(all)
+}
+
+fn list(connect: &Connect, subject: Option<&str>, is_json: bool) -> Result<(), Failure> {
     let mut rows = Rows::new(is_json);
-    for each in &all {
+    for each in &versions(connect, subject, "")? {
         rows.row(&[
             ("subject", each.subject.as_str().into()),
             ("version", i64::from(each.version).into()),
