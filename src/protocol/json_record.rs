@@ -83,6 +83,16 @@ fn fault(error: &serde_json::Error, line: &[u8]) -> String {
         let byte = error.valid_up_to() + 1;
         return format!("byte {byte} is not UTF-8; `iconv` converts other encodings");
     }
+    let record: serde_json::Value = serde_json::from_slice(line).unwrap_or_default();
+    let of_decode = [
+        "key_schema_id",
+        "value_schema_id",
+        "key_error",
+        "value_error",
+    ];
+    if of_decode.iter().any(|name| record.get(name).is_some()) {
+        return "it comes from `consume --decode`, and would not be encoded to the same bytes; copy records without --decode".to_owned();
+    }
     let text = error.to_string();
     // The line that it names is always 1.
     let what = text
