@@ -295,6 +295,7 @@ fn describe(group: &str, topic: Option<&str>, listing: &Listing) -> Result<(), F
 
 fn explain(admin: &mut Admin, group: &str, is_json: bool) -> Result<(), Failure> {
     let mut out = admin.diagnose(Some(group))?.concat();
+    online::warn_if_filtered(admin, &["topics"])?;
     if !is_json {
         let found: Value =
             serde_json::from_slice(&out).map_err(|error| Error::Protocol(error.to_string()))?;

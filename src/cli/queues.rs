@@ -104,7 +104,8 @@ fn list(listing: &Listing) -> Result<(), Failure> {
             rows.row(&[&own[..], &counts(&info.partitions)].concat());
         }
     }
-    rows.print()
+    rows.print()?;
+    online::warn_if_filtered(&mut admin, &["groups", "topics"])
 }
 
 fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
@@ -123,7 +124,8 @@ fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
         ];
         rows.kinds_row("partition", &[&own[..], &counts([row])].concat());
     }
-    rows.print()
+    rows.print()?;
+    online::warn_if_filtered(&mut admin, &["topics"])
 }
 
 /// The unfinished records of these partitions together.

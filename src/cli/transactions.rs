@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use crate::api::quoted;
 use crate::client::{Admin, OpenTransaction};
 
-use super::online::{Cell, Connect, Listing};
+use super::online::{self, Cell, Connect, Listing};
 use super::{Failure, start_words};
 
 /// List, describe or abort open transactions.
@@ -54,6 +54,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 rows.row(&cells(txn, &[("partitions", count)]));
             }
             rows.print()?;
+            online::warn_if_filtered(&mut admin, &["transactions", "topics"])?;
         }
         Action::Describe { id, listing } => {
             let (mut admin, mut rows) = listing.open()?;
@@ -68,6 +69,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
                 row(Cell::None, Cell::None);
             }
             rows.print()?;
+            online::warn_if_filtered(&mut admin, &["topics"])?;
         }
         Action::Abort { id, connect } => {
             let mut admin = connect.admin()?;

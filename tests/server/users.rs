@@ -90,13 +90,25 @@ fn listings_say_on_stderr_when_permissions_may_filter_them() {
     let temp = tempfile::tempdir().unwrap();
     let dir = &temp.path().join("data");
     let root = run(dir, "users add root --admin", 0);
-    let ann = run(dir, "users add ann --read mine", 0);
+    let ann = run(
+        dir,
+        "users add ann --read mine --group ann --group q --transactional-id x",
+        0,
+    );
     let server = Server::start(dir, &[]);
     let mut client = log_in(&server, "root", root.lines().next().unwrap());
-    for line in ["PUT mine x", "PUT other x", "COMMIT ann mine 0"] {
+    assert_eq!(client.ask("WHOAMI"), "OK root -");
+    log_in(&server, "root", root.lines().next().unwrap())
+        .ask("QUEUE q share.delivery.count.limit=3");
+    for line in [
+        "PUT mine x",
+        "PUT other x",
+        "COMMIT ann mine 0",
+        "TXN BEGIN id=x timeout=600000",
+        "PUT other y",
+    ] {
         assert!(client.ask(line).starts_with("OK"));
     }
-    assert_eq!(client.ask("WHOAMI"), "OK root -");
     assert_eq!(
         log_in(&server, "ann", &ann).ask("WHOAMI"),
         "OK ann topics,groups,transactions"
@@ -107,6 +119,11 @@ fn listings_say_on_stderr_when_permissions_may_filter_them() {
             "groups list",
             "groups list --long --json",
             "groups describe ann",
+            "groups explain ann",
+            "queues list",
+            "queues describe q",
+            "transactions list",
+            "transactions describe x",
         ] {
             let output = Command::new(BINARY)
                 .args(line.split(' '))
