@@ -244,13 +244,19 @@ impl Rule {
             &self.operations
         };
         for &operation in operations {
+            // `delete` on the cluster deletes any topic. The policy leaves that to the request, because it does not allow trimming.
+            let deletes_topic = operation == Operation::Delete && self.target.topic.is_some();
+            let by_cluster = policy
+                .deciding_acl(peer, operation, Resource::Cluster)
+                .filter(|acl| deletes_topic && acl.permission == Permission::Allow);
             let (permission, reason) = if !policy.is_protected() {
                 (Permission::Allow, "the broker has no users".to_owned())
             } else if user.is_some_and(|user| user.is_admin) {
                 (Permission::Allow, format!("{name} is an admin"))
             } else if user.is_none() && self.is_named_user() {
                 (Permission::Deny, format!("there is no user {name}"))
-            } else if let Some(acl) = policy.deciding_acl(peer, operation, resource) {
+            } else if let Some(acl) = by_cluster.or(policy.deciding_acl(peer, operation, resource))
+            {
                 is_allowed &= acl.permission == Permission::Allow;
                 add_row(acl, false, &mut rows);
                 // That depends on the topic, which this command does not see.
@@ -259,7 +265,7 @@ impl Rule {
                     && resource == Resource::Topic(SCHEMAS_TOPIC.as_bytes())
                 {
                     say(
-                        "this prefix does not apply if _schemas is created under --http-writes; allow the name itself",
+                        "mini-broker: this prefix does not apply if _schemas is created under --http-writes; allow the name itself",
                     );
                 }
                 continue;

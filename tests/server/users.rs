@@ -430,3 +430,19 @@ fn an_unknown_user_is_named_without_what_follows_a_colon() {
         assert!(error.contains("no user root:***;"), "{error}");
     }
 }
+
+#[test]
+fn a_check_knows_that_delete_on_the_cluster_deletes_any_topic() {
+    let temp = tempfile::tempdir().unwrap();
+    let dir = &temp.path().join("data");
+    for line in [
+        "users add root --admin",
+        "users add ann",
+        "acls allow ann delete,alter --cluster",
+    ] {
+        run(dir, line, 0);
+    }
+    assert!(run(dir, "acls check ann delete --topic t", 0).contains("cluster"));
+    run(dir, "acls check ann delete --group g", 1);
+    run(dir, "acls check ann alter --topic t", 1);
+}
