@@ -2,12 +2,12 @@
 
 use crate::api::word::group_name;
 use crate::api::{
-    Consume, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
+    Consume, ErrorCode, OffsetSpec, PartitionKey, Request, RequestError, Response, TailFrom, Target,
 };
 use crate::auth::Operation::{
     Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write,
 };
-use crate::auth::Resource::{Cluster, Group, Topic};
+use crate::auth::Resource::{Cluster, Group, OwnSchemas, Topic};
 use crate::broker::read::waiters::Wait;
 use crate::broker::{Activity, Broker, ConsumeId, Outcome, Resumed};
 use crate::fs::Fs;
@@ -177,6 +177,11 @@ impl<F: Fs> Caller<'_, F> {
             Request::Create { topic, .. } => self.authorize_change(Create, Topic(topic)),
             Request::Delete(_) if self.may(Delete, Cluster) => {
                 self.authorize_change(Delete, Cluster)
+            }
+            Request::Trim(Target { topic, .. }, _) if self.classify(Topic(topic)) == OwnSchemas => {
+                self.authorize(Delete, Topic(topic))?;
+                let message = "_schemas cannot be trimmed, because its ids would be given to other schemas; delete subjects in the registry instead";
+                Err(RequestError::new(ErrorCode::BadArgument, message))
             }
             Request::Delete(topic) | Request::Trim(Target { topic, .. }, _) => {
                 self.authorize_change(Delete, Topic(topic))

@@ -123,6 +123,15 @@ fn register(sim: &Sim, clients: u32, rounds: u32) {
             .await;
             sim.sleep(1000).await;
         }
+        sim.retry("schemas", async |client| {
+            let offsets = client.listing("OFFSETS _schemas").await?;
+            let end = offsets[0].rsplit('\t').next().unwrap();
+            match client.command(&format!("TRIM _schemas {end}")).await {
+                Err(error) if error.has_code("BAD_ARGUMENT") => Ok(()),
+                result => result.map(drop),
+            }
+        })
+        .await;
         sim.crash(Crash::PowerCut(0));
         register_one(&sim, &ids, clients * rounds + 1).await;
         let all: Vec<_> = ids.borrow().keys().copied().collect();

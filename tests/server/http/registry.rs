@@ -542,3 +542,25 @@ fn a_full_registry_refuses_new_entries_until_one_is_deleted() {
         POST /subjects/s/versions $AB => {"id":2}"#,
     );
 }
+
+#[test]
+fn a_trim_never_frees_an_id() {
+    let (_dir, server) = start(WRITES);
+    script(&server, r#"POST /subjects/s/versions $A => {"id":1}"#);
+    let refusal = server.client().ask("TRIM _schemas 1");
+    assert!(refusal.contains("_schemas cannot be trimmed"), "{refusal}");
+
+    // That of an external registry is an ordinary topic.
+    let (dir, server) = start(&[]);
+    let record = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1} {"id":1,"schema":$A}"#;
+    append(dir.path(), &server, record);
+    assert!(server.client().ask("TRIM _schemas 1").starts_with("OK"));
+    server.stop();
+    script(
+        &Server::start(&dir.path().join("data"), WRITES),
+        r#"POST /subjects/t/versions $B => !42205 could be given twice
+        PUT /mode/t {"mode":"IMPORT"} => {}
+        POST /subjects/t/versions {"schema":$B,"id":100} => {"id":100}
+        POST /subjects/u/versions $INT => {"id":101}"#,
+    );
+}

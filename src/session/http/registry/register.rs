@@ -330,6 +330,12 @@ impl<'a, F: Fs> Call<'a, F> {
         }: &Candidate,
     ) -> Result<i32, Stop> {
         let (state, context) = (self.state, context_of(subject));
+        if self.replica.is_trimmed && state.highest_ids.is_empty() {
+            return Err(refusal!(
+                NotPermitted,
+                "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
+            ));
+        }
         let same = state.with_guid(content.guid()).find(|other| {
             other.context() == context
                 && *other.content == *content

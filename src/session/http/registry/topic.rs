@@ -101,6 +101,8 @@ pub(super) struct Replica {
     is_loaded: bool,
     /// Whether records were unreadable, which may have held ids.
     pub(super) is_damaged: bool,
+    /// Whether the first records of the topic are deleted.
+    pub(super) is_trimmed: bool,
     /// The ids of the [`Key::HighestId`] records.
     stored_highest_ids: BTreeMap<String, i32>,
     /// The bytes that other registries have written for a key, if ours differ.
@@ -122,6 +124,7 @@ impl Replica {
                     ..Self::default()
                 };
             }
+            self.is_trimmed = offsets.start > 0;
             self.next_offset = self.next_offset.max(offsets.start);
             if self.next_offset >= offsets.end {
                 self.is_loaded = true;
