@@ -135,7 +135,23 @@ fn register(sim: &Sim, clients: u32, rounds: u32) {
         sim.crash(Crash::PowerCut(0));
         register_one(&sim, &ids, clients * rounds + 1).await;
         let all: Vec<_> = ids.borrow().keys().copied().collect();
+        request(
+            &sim,
+            "PUT",
+            "/mode/other?force=true",
+            r#"{"mode":"IMPORT"}"#,
+        )
+        .await;
         for id in all {
+            let body = json!({"schema": "\"int\"", "id": id}).to_string();
+            sim.retry("schemas", async |client| {
+                match call(client, "POST", "/subjects/other/versions", &body).await {
+                    Ok(response) => panic!("an import gets id {id} again: {response}"),
+                    Err(Error::Text(text)) if text.contains("to another schema") => Ok(()),
+                    Err(error) => Err(error),
+                }
+            })
+            .await;
             check(&sim, &ids, id).await;
         }
     });

@@ -296,6 +296,10 @@ fn contexts_count_their_own_ids_and_an_import_keeps_ids() {
         POST /subjects/s/versions {"schema":$INT,"id":1} => !42205 another schema
         POST /subjects/s/versions {"schema":$INT,"id":7,"version":1} => !42205 another id
         POST /subjects/s/versions {"schema":$INT,"id":7,"version":5} => {"id":7,"version":5}
+        DELETE /subjects/s/versions/5 => 5
+        DELETE /subjects/s/versions/5?permanent=true => 5
+        POST /subjects/s/versions {"schema":$B,"id":7} => !42205 belonged to another schema
+        POST /subjects/s/versions {"schema":$INT,"id":7} => {"id":7}
         PUT /mode {"mode":"READONLY"} => {"mode":"READONLY"}
         POST /subjects/new/versions $B => !42205 READONLY
         DELETE /mode => {"mode":"READONLY"}

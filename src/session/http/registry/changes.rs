@@ -109,11 +109,14 @@ impl<F: Fs> Call<'_, F> {
         let mut records = Vec::new();
         if last.is_deleted {
             records = self.replica.reserve(last.context(), last.id);
-            let keys = versions
-                .iter()
-                .rev()
-                .map(|version| Key::Schema(subject.clone(), version.number));
-            records.extend(keys.flat_map(|key| self.replica.tombstones(&key)));
+            for version in versions.iter().rev() {
+                let key = Key::DeletedId(version.context().to_owned(), version.id);
+                records.push(key.record(&json!({"guid": version.content.guid().to_string()})));
+                records.extend(
+                    self.replica
+                        .tombstones(&Key::Schema(subject.clone(), version.number)),
+                );
+            }
         } else if !is_whole {
             records.push(record_of(&Version {
                 is_deleted: true,

@@ -347,7 +347,7 @@ impl<'a, F: Fs> Call<'a, F> {
         )
     }
 
-    /// The id and version of an imported schema. It replaces no other, not even a softly deleted one.
+    /// The id and version of an imported schema. It replaces no other, not even a deleted one.
     fn place_import(&self, candidate: &Candidate) -> Result<(i32, i32), Stop> {
         // Ids are shared, and the highest one would leave none for other subjects.
         self.caller.check(Alter, Resource::Cluster)?;
@@ -365,10 +365,14 @@ impl<'a, F: Fs> Call<'a, F> {
         let holder = state
             .with_id(id)
             .find(|other| other.context() == context_of(subject));
-        if holder.is_some_and(|other| *other.content != candidate.content) {
+        let deleted = state.deleted_ids.get(&(context_of(subject).to_owned(), id));
+        if holder.map_or_else(
+            || deleted.is_some_and(|guid| *guid != candidate.content.guid()),
+            |other| *other.content != candidate.content,
+        ) {
             return Err(refusal!(
                 NotPermitted,
-                "id {id} belongs to another schema; import into a new context, as in :.name:subject"
+                "id {id} belongs or belonged to another schema; import into a new context, as in :.name:subject"
             ));
         }
         if state

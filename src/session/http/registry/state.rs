@@ -159,6 +159,8 @@ pub(super) struct State {
     pub(super) settings: BTreeMap<(Setting, String), Map<String, Value>>,
     /// The highest id that each context has had.
     pub(super) highest_ids: BTreeMap<String, i32>,
+    /// By context and id, the schemas of versions that were deleted permanently.
+    pub(super) deleted_ids: BTreeMap<(String, i32), Guid>,
     /// The contexts and ids that different schemas claim.
     pub(super) conflicts: BTreeSet<(String, i32)>,
     /// Of the records of all versions.

@@ -29,6 +29,8 @@ pub(super) enum Key {
     ClearSubject(String),
     /// Our own, by context. It outlives the schema with that id, and other registries skip it as a `NOOP`.
     HighestId(String),
+    /// Our own too, by context. It has the guid of a permanently deleted schema, so that no import gives its id to another.
+    DeletedId(String, i32),
 }
 
 impl Key {
@@ -41,6 +43,7 @@ impl Key {
             subject: Option<String>,
             version: Option<i32>,
             highest_id_of: Option<String>,
+            deleted_id: Option<(String, i32)>,
         }
         let key: Members = serde_json::from_slice(bytes)?;
         let subject = qualify(DEFAULT_CONTEXT, &key.subject.unwrap_or_default());
@@ -50,31 +53,34 @@ impl Key {
             "MODE" => Some(Self::Setting(Setting::Mode, subject)),
             "DELETE_SUBJECT" => Some(Self::DeleteSubject(subject)),
             "CLEAR_SUBJECT" => Some(Self::ClearSubject(subject)),
-            _ => key.highest_id_of.map(Self::HighestId),
+            _ => match key.deleted_id {
+                Some((context, id)) => Some(Self::DeletedId(context, id)),
+                None => key.highest_id_of.map(Self::HighestId),
+            },
         })
     }
 
     /// Compaction compares bytes, so the order of members is Confluent's.
     fn to_bytes(&self) -> Vec<u8> {
-        let (keytype, subject, rest) = match self {
-            Self::Schema(subject, number) => (
-                "SCHEMA",
-                &**subject,
-                format!(r#""version":{number},"magic":1"#),
-            ),
-            Self::Setting(Setting::Config, subject) => ("CONFIG", &**subject, MAGIC_0.to_owned()),
-            Self::Setting(Setting::Mode, subject) => ("MODE", &**subject, MAGIC_0.to_owned()),
-            Self::DeleteSubject(subject) => ("DELETE_SUBJECT", &**subject, MAGIC_0.to_owned()),
-            Self::ClearSubject(subject) => ("CLEAR_SUBJECT", &**subject, MAGIC_0.to_owned()),
-            Self::HighestId(context) => (
-                "NOOP",
-                "",
-                format!(r#"{MAGIC_0},"highestIdOf":{}"#, json!(context)),
-            ),
+        let (keytype, subject) = match self {
+            Self::Schema(subject, _) => ("SCHEMA", &**subject),
+            Self::Setting(Setting::Config, subject) => ("CONFIG", &**subject),
+            Self::Setting(Setting::Mode, subject) => ("MODE", &**subject),
+            Self::DeleteSubject(subject) => ("DELETE_SUBJECT", &**subject),
+            Self::ClearSubject(subject) => ("CLEAR_SUBJECT", &**subject),
+            Self::HighestId(_) | Self::DeletedId(..) => ("NOOP", ""),
         };
         let subject = match subject {
             "" => String::new(),
             _ => format!(r#""subject":{},"#, json!(subject)),
+        };
+        let rest = match self {
+            Self::Schema(_, number) => format!(r#""version":{number},"magic":1"#),
+            Self::HighestId(context) => format!(r#"{MAGIC_0},"highestIdOf":{}"#, json!(context)),
+            Self::DeletedId(context, id) => {
+                format!(r#"{MAGIC_0},"deletedId":{}"#, json!([context, id]))
+            }
+            _ => MAGIC_0.to_owned(),
         };
         format!(r#"{{"keytype":"{keytype}",{subject}{rest}}}"#).into_bytes()
     }
@@ -205,6 +211,17 @@ impl Replica {
                 let id = number(value, "id")?;
                 state.raise_highest_id(&context, id);
                 self.stored_highest_ids.insert(context, id);
+            }
+            (Key::DeletedId(context, id), Some(value)) => {
+                let members: Value = serde_json::from_slice(value)?;
+                let guid = members
+                    .get("guid")
+                    .and_then(Value::as_str)
+                    .and_then(Guid::parse);
+                state.raise_highest_id(&context, id);
+                state
+                    .deleted_ids
+                    .extend(guid.map(|guid| ((context, id), guid)));
             }
             (_, None) => {}
         }
