@@ -326,13 +326,17 @@ fn records_of_other_registries_are_applied_and_deleted_in_their_spelling() {
         {key} {{"subject":"s","version":1,"id":40,"schema":$SPACED}}
         {{"keytype":"CONFIG","subject":null,"magic":0}} {{"compatibilityLevel":"FULL"}}
         {{"keytype":"SCHEMA","subject":"ruled","version":1,"magic":1}} {{"id":5,"schema":$A,"ruleSet":{{"domainRules":[1]}}}}
-        {{"keytype":"SCHEMA","subject":"twin","version":1,"magic":1}} {{"id":40,"schema":$INT}}"#
+        {{"keytype":"SCHEMA","subject":"twin","version":1,"magic":1}} {{"id":40,"schema":$INT}}
+        {{"keytype":"SCHEMA","subject":"a-twin","version":1,"magic":1}} {{"id":40,"schema":$INT}}"#
         ),
     );
     script(
         &server,
         r#"GET /schemas/ids/40?subject=s => {"schema":$SPACED}
         GET /schemas/ids/40?subject=twin => {"schema":$INT}
+        GET /schemas/ids/40 => {"schema":$SPACED}
+        POST /subjects/twin $INT => !42205 another schema
+        POST /subjects/twin/versions $INT => !42205 another schema
         GET /schemas/ids/5 => {"ruleSet":{"domainRules":[1]}}
         POST /subjects/ruled/versions $AB => !42210
         GET /config => {"compatibilityLevel":"FULL"}

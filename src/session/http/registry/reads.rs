@@ -140,7 +140,10 @@ impl<'a, F: Fs> Call<'a, F> {
             .rfind(|version| version.id == id)
             .filter(is_visible)
             .or_else(copy)
-            .or_else(|| state.with_id(id).filter(is_near).find(is_visible))
+            .or_else(|| {
+                let mut near = state.with_id(id).filter(is_near);
+                near.find(|version| !state.is_disputed(version) && is_visible(version))
+            })
             .ok_or_else(|| self.not_found(text, state.with_id(id).find(is_near)))?;
         if !matches!(rest, ["subjects" | "versions"]) {
             return self.show(version, rest);

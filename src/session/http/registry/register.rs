@@ -141,6 +141,19 @@ impl<'a, F: Fs> Call<'a, F> {
                 named(&candidate.subject)
             )
         })?;
+        self.show_to_producer(version)
+    }
+
+    /// A producer puts the id into its records.
+    fn show_to_producer(&mut self, version: &Version) -> Handled {
+        if self.state.is_disputed(version) {
+            return Err(refusal!(
+                NotPermitted,
+                "id {} of version {} belongs to another schema; delete this version permanently, and register it again",
+                version.id,
+                version.number
+            ));
+        }
         self.show(version, &[])
     }
 
@@ -225,7 +238,7 @@ impl<'a, F: Fs> Call<'a, F> {
                 .number
                 .is_none_or(|number| number == version.number)
         {
-            return self.show(version, &[]);
+            return self.show_to_producer(version);
         }
         self.check_writable(&candidate.subject)?;
         let printed = self.print_candidate(&candidate)?;
@@ -339,7 +352,9 @@ impl<'a, F: Fs> Call<'a, F> {
         let same = state.with_guid(content.guid()).find(|other| {
             other.context() == context
                 && *other.content == *content
-                && !state.conflicts.contains(&(context.to_owned(), other.id))
+                && !state
+                    .conflicts
+                    .contains_key(&(context.to_owned(), other.id))
         });
         same.map_or_else(
             || successor(state.highest_ids.get(context).copied(), "id"),

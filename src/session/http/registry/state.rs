@@ -161,8 +161,8 @@ pub(super) struct State {
     pub(super) highest_ids: BTreeMap<String, i32>,
     /// By context and id, the schemas of versions that were deleted permanently.
     pub(super) deleted_ids: BTreeMap<(String, i32), Guid>,
-    /// The contexts and ids that different schemas claim.
-    pub(super) conflicts: BTreeSet<(String, i32)>,
+    /// The contexts and ids that different schemas claim, with the one that came first.
+    pub(super) conflicts: BTreeMap<(String, i32), Rc<Content>>,
     /// Of the records of all versions.
     pub(super) bytes: usize,
 }
@@ -246,6 +246,15 @@ impl State {
         mode.and_then(Value::as_str).unwrap_or("READWRITE")
     }
 
+    /// Whether the id of the version belonged to another schema first.
+    pub(super) fn is_disputed(&self, version: &Version) -> bool {
+        let first = || {
+            self.conflicts
+                .get(&(version.context().to_owned(), version.id))
+        };
+        !self.conflicts.is_empty() && first().is_some_and(|first| *first != version.content)
+    }
+
     pub(super) fn raise_highest_id(&mut self, context: &str, id: i32) {
         let highest = self.highest_ids.entry(context.to_owned()).or_default();
         *highest = id.max(*highest);
@@ -262,7 +271,10 @@ impl State {
                 quoted(other.subject.as_bytes()),
                 quoted(subject.as_bytes())
             );
-            self.conflicts.insert((context.to_owned(), id));
+            let first = Rc::clone(&other.content);
+            self.conflicts
+                .entry((context.to_owned(), id))
+                .or_insert(first);
         }
         self.raise_highest_id(context, id);
         self.bytes += version.bytes;
@@ -293,7 +305,7 @@ impl State {
             self.referrers.remove(&entry);
         }
         let claim = (version.context().to_owned(), version.id);
-        if self.conflicts.contains(&claim) {
+        if self.conflicts.contains_key(&claim) {
             let holders = self
                 .with_id(version.id)
                 .filter(|other| other.context() == claim.0);
