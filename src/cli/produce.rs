@@ -168,13 +168,15 @@ impl<'t> Sink<'t> {
         endpoint: Endpoint,
         output: Output<'t>,
     ) -> Result<Self, Failure> {
-        let encoder = |subject: Option<&str>, message: Option<String>| {
-            let encoder = subject.map(|subject| Encoder::new(&endpoint, subject, message));
+        let encoder = |subject: Option<&str>, part: &str, message: Option<String>| {
+            let of_records = format!("{topic}-{part}");
+            let encoder =
+                subject.map(|subject| Encoder::new(&endpoint, subject, &of_records, message));
             encoder.transpose()
         };
         let encoders = [
-            encoder(args.key_schema.as_deref(), None)?,
-            encoder(args.schema.as_deref(), args.message.clone())?,
+            encoder(args.key_schema.as_deref(), "key", None)?,
+            encoder(args.schema.as_deref(), "value", args.message.clone())?,
         ];
         let files = args.file.len() as u64;
         let (total, noun) = match files {

@@ -117,6 +117,7 @@ fn json_lines_are_encoded_and_decoded_in_each_language() {
         mb schemas register :.c:money money.proto => 1
         mb schemas register :.c:p-value bill.proto --reference a/money.proto=money => 2
         echo '{"sum":{"cents":5}}' | mb produce p --schema :.c:p-value --message Bill =>
+        echo '{}' | mb produce other --schema :.c:p-value => ...by its id 2...register it as other-value exit 1
         mb consume p --decode => {"sum":{"cents":5}}"#,
     );
 }

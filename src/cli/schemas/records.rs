@@ -106,13 +106,22 @@ pub(crate) struct Encoder {
 }
 
 impl Encoder {
+    /// `of_records` is the subject by which consumers of these records look an id up: `TOPIC-key` or `TOPIC-value`.
     pub(crate) fn new(
         endpoint: &Endpoint,
         subject: &str,
+        of_records: &str,
         message: Option<String>,
     ) -> Result<Self, Failure> {
         let path = format!("/subjects/{}/versions/latest", escaped(subject));
         let schema = load(endpoint, &path)?.map_err(Failure::Failed)?;
+        let path = format!("/schemas/ids/{}?subject={}", schema.0, escaped(of_records));
+        if !load(endpoint, &path)?.is_ok_and(|(_, found)| found.stored() == schema.1.stored()) {
+            return Err(Failure::Failed(format!(
+                "consumers would not find this schema by its id {}, which holds only in its context or is claimed twice; register it as {of_records}",
+                schema.0
+            )));
+        }
         Ok(Self { schema, message })
     }
 
