@@ -38,6 +38,14 @@ impl Error {
         *message = format!("{place}: {message}");
         self
     }
+
+    /// As [`Self::at`], except for a limit, which concerns the whole record.
+    pub(super) fn in_field(self, name: &str) -> Self {
+        match self {
+            Self::Invalid(_) => self.at(name),
+            Self::TooLarge(_) => self,
+        }
+    }
 }
 
 impl fmt::Display for Error {

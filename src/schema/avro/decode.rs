@@ -7,7 +7,7 @@ use std::fmt::{Debug, Write as _};
 use super::super::json;
 use super::super::limits::{self, Error, refuse};
 use super::super::wire::{take, take_long, take_size};
-use super::types::{Kind, TypeId, Types};
+use super::types::{Decimal, Kind, TypeId, Types};
 
 pub(in crate::schema) fn decode(
     types: &Types,
@@ -63,10 +63,7 @@ impl<'a> Decoder<'a> {
                 for field in fields {
                     json::write_name(&field.name, &mut self.out);
                     self.value(field.of, depth + 1)
-                        .map_err(|error| match error {
-                            Error::Invalid(_) => error.at(&field.name),
-                            Error::TooLarge(_) => error,
-                        })?;
+                        .map_err(|error| error.in_field(&field.name))?;
                 }
                 self.out.push('}');
             }
@@ -97,9 +94,9 @@ impl<'a> Decoder<'a> {
                 .map(|bytes| self.float(f64::from_le_bytes(bytes)))?,
             Kind::String => json::write_string(self.string()?.chars(), &mut self.out),
             Kind::Bytes => {
-                take_size(&mut self.input).and_then(|size| self.bytes(size, of.scale))?;
+                take_size(&mut self.input).and_then(|size| self.bytes(size, of.decimal))?;
             }
-            Kind::Fixed(size) => self.bytes(*size, of.scale)?,
+            Kind::Fixed(size) => self.bytes(*size, of.decimal)?,
             Kind::Enum { symbols, .. } => {
                 json::write_string(self.choice(symbols, "enum")?.chars(), &mut self.out);
             }
@@ -132,9 +129,10 @@ impl<'a> Decoder<'a> {
         }
     }
 
-    fn bytes(&mut self, size: usize, scale: Option<u8>) -> Result<(), Error> {
+    fn bytes(&mut self, size: usize, decimal: Option<Decimal>) -> Result<(), Error> {
         let bytes = take(&mut self.input, size)?;
-        let (Some(scale), Some(first), ..=16) = (scale, bytes.first(), size) else {
+        let (Some(Decimal { scale, .. }), Some(first), ..=16) = (decimal, bytes.first(), size)
+        else {
             json::write_string(bytes.iter().copied().map(char::from), &mut self.out);
             return Ok(());
         };

@@ -1,9 +1,9 @@
-//! JSON to Avro's binary encoding. A union's value may be wrapped in its branch's name; otherwise the first branch that fits is taken.
+//! JSON to Avro's binary encoding. A union's value may be wrapped in its branch's name; otherwise the first branch that fits is taken, but one that rounds a number last.
 
 use super::super::json::{Json, Order};
 use super::super::limits::{self, Error, NESTING_MAX, STEPS_MAX, quoted, refuse};
 use super::super::wire::{put_long, put_size};
-use super::types::{Field, Kind, Type, TypeId, Types, non_finite};
+use super::types::{Decimal, Field, Kind, Type, TypeId, Types, non_finite};
 
 /// Defaults can make a record much larger than its JSON.
 const RECORD_BYTES_MAX: usize = 64 << 20;
@@ -13,8 +13,13 @@ pub(in crate::schema) fn encode(
     value: &Json,
     out: &mut Vec<u8>,
 ) -> Result<(), Error> {
-    let steps = 0;
-    Encoder { types, out, steps }.value(types.root, value, 0)
+    Encoder {
+        types,
+        out,
+        steps: 0,
+        is_in_default: false,
+    }
+    .value(types.root, value, 0)
 }
 
 struct Encoder<'a> {
@@ -22,6 +27,7 @@ struct Encoder<'a> {
     out: &'a mut Vec<u8>,
     /// Values, branches that were tried, and discarded output.
     steps: usize,
+    is_in_default: bool,
 }
 
 impl Encoder<'_> {
@@ -54,7 +60,13 @@ impl Encoder<'_> {
                 if let Json::String(text) | Json::Number(text) = value {
                     self.steps += text.len() / 256;
                 }
-                if scalar(of, value, self.out).is_none() {
+                // A string holds the bytes of a decimal, as in a default. Digits in quotes are not meant that way.
+                let is_quoted_decimal = of.decimal.is_some()
+                    && !self.is_in_default
+                    && value
+                        .as_str()
+                        .is_some_and(|text| text.trim().parse::<f64>().is_ok());
+                if is_quoted_decimal || scalar(of, value, self.out).is_none() {
                     return self.mismatch(id, value);
                 }
             }
@@ -63,8 +75,10 @@ impl Encoder<'_> {
     }
 
     fn mismatch(&self, id: TypeId, value: &Json) -> Result<(), Error> {
-        let expected = match self.types.get(id).scale {
-            Some(scale) => format!("a decimal with scale {scale}"),
+        let expected = match self.types.get(id).decimal {
+            Some(Decimal { precision, scale }) => format!(
+                "a decimal with scale {scale} and precision {precision}, as a number without quotes"
+            ),
             None => self.types.describe(id),
         };
         refuse!("expected {expected}, found {}", value.describe())
@@ -87,11 +101,11 @@ impl Encoder<'_> {
             let Some(given) = value.get(&field.name).or(field.default.as_ref()) else {
                 refuse!("the field {} is missing and has no default", field.name);
             };
-            self.value(field.of, given, depth)
-                .map_err(|error| match error {
-                    Error::Invalid(_) => error.at(&field.name),
-                    Error::TooLarge(_) => error,
-                })?;
+            let was_in_default = self.is_in_default;
+            self.is_in_default |= value.get(&field.name).is_none();
+            let result = self.value(field.of, given, depth);
+            self.is_in_default = was_in_default;
+            result.map_err(|error| error.in_field(&field.name))?;
         }
         Ok(())
     }
@@ -125,6 +139,11 @@ impl Encoder<'_> {
         } else {
             (None, tagged)
         };
+        let plain = (0..=2).flat_map(|loss| {
+            plain
+                .clone()
+                .filter(move |(_, id, _)| rounding(&types.get(*id).kind, value) == loss)
+        });
         let (start, mut closest) = (self.out.len(), None);
         for (index, id, value) in first.into_iter().chain(plain).chain(last) {
             put_size(index, self.out);
@@ -143,6 +162,21 @@ impl Encoder<'_> {
             }
         }
         closest.map_or_else(|| self.mismatch(id, value), Err)
+    }
+}
+
+/// How much of a number a type loses: 0 for nothing, and more as a float than as a double.
+fn rounding(kind: &Kind, value: &Json) -> u8 {
+    let is_huge = || {
+        value
+            .number::<i64>()
+            .is_some_and(|number| number.unsigned_abs() > 1 << f64::MANTISSA_DIGITS)
+    };
+    let as_float = || value.number::<f32>()?.to_string().parse::<f64>().ok();
+    match kind {
+        Kind::Float if is_huge() || as_float() != value.number() => 2,
+        Kind::Double if is_huge() => 1,
+        _ => 0,
     }
 }
 
@@ -187,9 +221,12 @@ fn bytes(of: &Type, value: &Json, size_min: usize) -> Option<Vec<u8>> {
             .collect();
     };
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    let (fraction, scale) = (fraction.trim_end_matches('0'), usize::from(of.scale?));
+    let Decimal { precision, scale } = of.decimal?;
+    let (fraction, scale) = (fraction.trim_end_matches('0'), usize::from(scale));
     let unscaled = format!("{whole}{fraction:0<scale$}").parse::<i128>();
-    let unscaled = unscaled.ok().filter(|_| fraction.len() <= scale)?;
+    let unscaled = unscaled.ok().filter(|unscaled| {
+        fraction.len() <= scale && unscaled.unsigned_abs().checked_ilog10() < Some(precision)
+    })?;
     let bits = 129 - (unscaled ^ (unscaled >> 127)).leading_zeros() as usize;
     let size = bits.div_ceil(8).max(size_min);
     Some(

@@ -47,8 +47,16 @@ pub(super) struct Type {
     pub(super) aliases: BTreeSet<String>,
     /// The position of each field or symbol.
     pub(super) positions: BTreeMap<String, usize>,
-    /// The scale, if the logical type is `decimal`.
-    pub(super) scale: Option<u8>,
+    pub(super) decimal: Option<Decimal>,
+}
+
+/// The logical type `decimal`.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Decimal {
+    /// The most digits.
+    pub(super) precision: u32,
+    /// How many of them follow the point.
+    pub(super) scale: u8,
 }
 
 /// The types of a schema and of its references.

@@ -186,3 +186,47 @@ fn a_comparison_ends_at_its_limits() {
         "more than 128 levels",
     );
 }
+
+#[test]
+fn a_number_is_stored_as_it_is_given_or_refused() {
+    let decimal = r#"{"type":"bytes","logicalType":"decimal","precision":4,"scale":2}"#;
+    let with_default = format!(
+        r#"{{"type":"record","name":"R","fields":[{{"name":"p","type":{decimal},"default":"0"}}]}}"#
+    );
+    for (schema, json, expected) in [
+        (decimal, "-99.99", Some("-99.99")),
+        (decimal, "0", Some("0.00")),
+        (decimal, "100", None),
+        (decimal, r#""12.34""#, None),
+        (decimal, r#""\u0004\u00d2""#, Some("12.34")),
+        (&with_default, "{}", Some(r#"{"p":0.48}"#)),
+        (&with_default, r#"{"p":"0"}"#, None),
+        (
+            r#"["float","long"]"#,
+            "16777217",
+            Some(r#"{"long":16777217}"#),
+        ),
+        (r#"["float","long"]"#, "0.5", Some(r#"{"float":0.5}"#)),
+        (
+            r#"["double","long"]"#,
+            "9007199254740993",
+            Some(r#"{"long":9007199254740993}"#),
+        ),
+        (
+            r#"["float","double"]"#,
+            "0.123456789012",
+            Some(r#"{"double":0.123456789012}"#),
+        ),
+        (r#"["null","float"]"#, "0.123456789012", Some("0.12345679")),
+    ] {
+        let schema = parse(Language::Avro, schema);
+        let record = schema.encode(1, json, None);
+        if let Err(error) = &record {
+            assert_says(error, "scale 2 and precision 4");
+        }
+        let found = record
+            .ok()
+            .map(|record| decode(&schema, &record[5..]).unwrap());
+        assert_eq!(found.as_deref(), expected, "{json}");
+    }
+}

@@ -154,7 +154,11 @@ fn round_trip(schema: &Schema, payload: &[u8]) -> bool {
     );
     let record = schema.encode(1, &json, None);
     if schema.language() == Language::Avro {
-        assert!(decode(schema, &record.unwrap()[5..]).is_ok());
+        match record {
+            Ok(record) => assert!(decode(schema, &record[5..]).is_ok()),
+            // Decoding shows a decimal that exceeds its precision, but no such one is written.
+            Err(error) => super::assert_says(&error, "and precision"),
+        }
     }
     true
 }
