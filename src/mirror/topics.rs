@@ -32,15 +32,19 @@ pub(crate) struct TopicPlan {
 const SCHEMAS: &str = "_schemas";
 
 pub(super) fn foreign_records(partition: &Partition) -> Error {
-    let advice = if *partition.topic == *SCHEMAS {
-        "the ids of two registries would collide, so leave it out with --topic, and import its schemas into a context of the target"
-    } else {
-        "check --name, copy to another --prefix, or delete the topic there"
+    let fatal = |advice| {
+        Error::Fatal(format!(
+            "{partition} on the target has records that this mirror did not write; {advice}"
+        ))
     };
-    Error::Fatal(format!(
-        "{partition} on the target has records that this mirror did not write; {advice}"
-    ))
-    .in_topic(TARGET, &partition.topic)
+    if *partition.topic == *SCHEMAS {
+        // This stops all topics: their records would be decoded with the target's schemas.
+        return fatal(
+            "the ids of two registries would collide, so leave it out with --topic, and import its schemas into a context of the target",
+        );
+    }
+    fatal("check --name, copy to another --prefix, or delete the topic there")
+        .in_topic(TARGET, &partition.topic)
 }
 
 impl Session<'_> {

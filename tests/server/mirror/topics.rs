@@ -173,5 +173,6 @@ fn schemas_move_with_their_ids_and_never_into_another_registry() {
     script(&other, r#"POST /subjects/own/versions $INT => {"id":1}"#);
     mirror(&source, &other, "--name other").fails_with("ids of two registries would collide");
     script(&other, r#"GET /schemas => [{"subject":"own"}]"#);
+    assert!(!other.client().ask("READ t 0").starts_with("OK 1"));
     mirror(&source, &other, "--prefix copy.").wait_for_message("does not get the source's schemas");
 }
