@@ -11,7 +11,6 @@ use rcgen::{
 use rustls::pki_types::ServerName;
 use time::{Duration, OffsetDateTime};
 
-use crate::cli::Failure;
 use crate::net::tls::certificate::Certificate;
 use crate::net::tls::identity::{SERVER_CHAIN, SERVER_KEY};
 use crate::sys;
@@ -53,7 +52,7 @@ pub(super) fn host(text: &str) -> Result<String, String> {
 /// Creates or renews the broker's certificate, and returns a line that says what was done.
 ///
 /// A renewal keeps the keys. It replaces one file, so a running broker never sees a mismatched pair.
-pub(super) fn issue(folder: &Folder, hosts: &[String]) -> Result<String, Failure> {
+pub(super) fn issue(folder: &Folder, hosts: &[String]) -> Result<String, String> {
     let chain = folder.path.join(SERVER_CHAIN);
     let mut names = hosts.to_vec();
     if let Some(earlier) = certificate(folder, SERVER_CHAIN)? {
@@ -62,15 +61,13 @@ pub(super) fn issue(folder: &Folder, hosts: &[String]) -> Result<String, Failure
             read(SERVER_CHAIN)
                 .and_then(|pem| pem.with_key(&read(SERVER_KEY)?))
                 .map_err(|cause| {
-                    Failure::Failed(format!(
-                        "{cause}; the certificate is not issued again because {obstacle}"
-                    ))
+                    format!("{cause}; the certificate is not issued again because {obstacle}")
                 })?;
             return match hosts.iter().find(|host| !covers(&earlier.hosts(), host)) {
-                Some(host) => Err(Failure::Failed(format!(
+                Some(host) => Err(format!(
                     "{} does not cover {host}, and {obstacle}; replace it, or remove the folder to get a new CA",
                     chain.display()
-                ))),
+                )),
                 None => Ok(format!("Kept {}: {obstacle}.", chain.display())),
             };
         }
@@ -90,38 +87,30 @@ pub(super) fn issue(folder: &Folder, hosts: &[String]) -> Result<String, Failure
 
 /// For a running broker: issues the certificate in `chain` again, with the same names and key, if `secure` issued it.
 pub(in crate::cli) fn renew(chain: &Path) -> Result<(), String> {
-    let renew = || {
-        let chain = chain.canonicalize().map_err(failed)?;
-        let earlier = Certificate::first_of(&Pem::read(&chain).map_err(Failure::Failed)?)
-            .map_err(Failure::Failed)?;
-        let parent = chain
-            .parent()
-            .filter(|_| chain.ends_with(SERVER_CHAIN) && is_ours(&earlier));
-        let (parent, name) = parent
-            .and_then(|dir| dir.parent().zip(dir.file_name()?.to_str()))
-            .ok_or_else(|| {
-                Failure::Failed("replace it with a new one from its issuer".to_owned())
-            })?;
-        let folder = Folder::create_in(parent, name)?;
-        if let Some(name) = [CA_CERTIFICATE, CA_KEY, SERVER_KEY]
-            .into_iter()
-            .find(|name| is_absent(&folder.path.join(name)))
-        {
-            return Err(Failure::Failed(format!(
-                "put {name} back into {}, and the broker renews it",
-                folder.path.display()
-            )));
-        }
-        if certificate(&folder, CA_CERTIFICATE)?
-            .is_none_or(|ca| ca.subject != earlier.issuer || ca.not_after <= earlier.not_after)
-        {
-            return Err(Failure::Failed(format!(
-                "its CA expires too or was replaced; {NEW_CA}"
-            )));
-        }
-        sign(&folder, &earlier.names)
-    };
-    renew().map_err(|(Failure::Failed(cause) | Failure::Usage(cause))| cause)
+    let chain = chain.canonicalize().map_err(failed)?;
+    let earlier = Certificate::first_of(&Pem::read(&chain)?)?;
+    let parent = chain
+        .parent()
+        .filter(|_| chain.ends_with(SERVER_CHAIN) && is_ours(&earlier));
+    let (parent, name) = parent
+        .and_then(|dir| dir.parent().zip(dir.file_name()?.to_str()))
+        .ok_or("replace it with a new one from its issuer")?;
+    let folder = Folder::create_in(parent, name)?;
+    if let Some(name) = [CA_CERTIFICATE, CA_KEY, SERVER_KEY]
+        .into_iter()
+        .find(|name| is_absent(&folder.path.join(name)))
+    {
+        return Err(format!(
+            "put {name} back into {}, and the broker renews it",
+            folder.path.display()
+        ));
+    }
+    if certificate(&folder, CA_CERTIFICATE)?
+        .is_none_or(|ca| ca.subject != earlier.issuer || ca.not_after <= earlier.not_after)
+    {
+        return Err(format!("its CA expires too or was replaced; {NEW_CA}"));
+    }
+    sign(&folder, &earlier.names)
 }
 
 /// Whether `secure` issued it.
@@ -142,7 +131,7 @@ fn obstacle(folder: &Folder, certificate: &Certificate) -> Option<&'static str> 
 }
 
 /// Writes the broker's certificate. It does not outlive the CA's.
-fn sign(folder: &Folder, names: &[String]) -> Result<(), Failure> {
+fn sign(folder: &Folder, names: &[String]) -> Result<(), String> {
     let issuer = authority(folder)?;
     let mut params = params("broker", names, SERVER_LIFETIME)?;
     if let Some(ca) = certificate(folder, CA_CERTIFICATE)? {
@@ -160,18 +149,18 @@ fn sign(folder: &Folder, names: &[String]) -> Result<(), Failure> {
     folder.write(SERVER_CHAIN, &certificate.pem(), PUBLIC)
 }
 
-fn certificate(folder: &Folder, name: &str) -> Result<Option<Certificate>, Failure> {
+fn certificate(folder: &Folder, name: &str) -> Result<Option<Certificate>, String> {
     let first = read(folder, name)?.map(|pem| Certificate::first_of(&pem));
     first
         .transpose()
-        .map_err(|cause| Failure::Failed(format!("{cause}; repair or remove it")))
+        .map_err(|cause| format!("{cause}; repair or remove it"))
 }
 
 /// The folder's CA, created if it has none.
-fn authority(folder: &Folder) -> Result<Issuer<'static, KeyPair>, Failure> {
+fn authority(folder: &Folder) -> Result<Issuer<'static, KeyPair>, String> {
     if let Some(certificate) = read(folder, CA_CERTIFICATE)? {
-        let pem = Pem::read(&folder.path.join(CA_KEY)).map_err(Failure::Failed)?;
-        certificate.with_key(&pem).map_err(Failure::Failed)?;
+        let pem = Pem::read(&folder.path.join(CA_KEY))?;
+        certificate.with_key(&pem)?;
         return Issuer::from_ca_cert_pem(&certificate.text, key(folder, CA_KEY)?).map_err(failed);
     }
     let key = key(folder, CA_KEY)?;
@@ -186,7 +175,7 @@ fn authority(folder: &Folder) -> Result<Issuer<'static, KeyPair>, Failure> {
     Ok(Issuer::new(params, key))
 }
 
-fn params(role: &str, names: &[String], lifetime: Duration) -> Result<CertificateParams, Failure> {
+fn params(role: &str, names: &[String], lifetime: Duration) -> Result<CertificateParams, String> {
     let mut params = CertificateParams::new(names).map_err(failed)?;
     let serial = getrandom::u64().map_err(failed)?;
     params.serial_number = Some(serial.into());
@@ -202,19 +191,19 @@ fn params(role: &str, names: &[String], lifetime: Duration) -> Result<Certificat
 }
 
 /// The key in a file, created if it is missing.
-fn key(folder: &Folder, name: &str) -> Result<KeyPair, Failure> {
+fn key(folder: &Folder, name: &str) -> Result<KeyPair, String> {
     if let Some(pem) = read(folder, name)? {
-        return KeyPair::from_pem(&pem.text).map_err(|_| Failure::Failed(format!(
+        return KeyPair::from_pem(&pem.text).map_err(|_| format!(
             "{} has no PKCS #8 key; convert it with `openssl pkey`, or remove it to get a new one", pem.origin
-        )));
+        ));
     }
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256).map_err(failed)?;
     folder.write(name, &key.serialize_pem(), SECRET)?;
     Ok(key)
 }
 
-fn read(folder: &Folder, name: &str) -> Result<Option<Pem>, Failure> {
-    Pem::read_if_present(&folder.path.join(name)).map_err(Failure::Failed)
+fn read(folder: &Folder, name: &str) -> Result<Option<Pem>, String> {
+    Pem::read_if_present(&folder.path.join(name))
 }
 
 /// `localhost` comes first: without `--host`, client files use it, and the broker listens there by default.
@@ -230,6 +219,6 @@ fn machine_names() -> Vec<String> {
     names
 }
 
-fn failed(error: impl std::fmt::Display) -> Failure {
-    Failure::Failed(format!("cannot create a certificate: {error}"))
+fn failed(error: impl std::fmt::Display) -> String {
+    format!("cannot create a certificate: {error}")
 }

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
+use crate::auth::shell_word;
 use crate::cli::{Failure, say};
 use crate::client::Endpoint;
 use crate::client::endpoint::PemSource;
@@ -94,7 +95,7 @@ impl ClientFiles {
             "SASL_PLAINTEXT"
         };
         Ok(Self {
-            folder: Folder::create(&path)?,
+            folder: Folder::create(&path).map_err(Failure::Failed)?,
             server: broker.address.to_string(),
             protocol,
             ca: ca.map(|pem| certificates_only(&pem.text)),
@@ -109,6 +110,8 @@ impl ClientFiles {
             protocol,
             ca,
         } = self;
+        let write =
+            |name, text: &str, mode| folder.write(name, text, mode).map_err(Failure::Failed);
         let common = format!(
             "bootstrap.servers={server}\nsecurity.protocol={protocol}\nsasl.mechanism=SCRAM-SHA-512\n"
         );
@@ -121,7 +124,7 @@ impl ClientFiles {
         let mut java = format!("{common}sasl.jaas.config={}\n", escape_java(&jaas));
         let mut conf = format!("{common}sasl.username={user}\nsasl.password={password}\n");
         if let Some(ca) = ca {
-            folder.write(CA_CERTIFICATE, ca, PUBLIC)?;
+            write(CA_CERTIFICATE, ca, PUBLIC)?;
             let _ = writeln!(
                 conf,
                 "ssl.ca.location={}",
@@ -133,17 +136,15 @@ impl ClientFiles {
                 escape_java(ca)
             );
         }
-        folder.write("client.conf", &conf, SECRET)?;
-        folder.write("java.properties", &java, SECRET)?;
+        write("client.conf", &conf, SECRET)?;
+        write("java.properties", &java, SECRET)?;
         if password.trim() != password || password.contains("\\=") {
             say(
                 "mini-broker: kcat misreads a password with \\= or outer spaces in client.conf; pass it with -X sasl.password",
             );
         }
-        let (dir, server) = (
-            shell_word(&folder.path.to_string_lossy()),
-            shell_word(server),
-        );
+        let dir = shell_word(folder.path.as_os_str().as_encoded_bytes());
+        let server = shell_word(server.as_bytes());
         Ok(format!(
             "Wrote the client files of {user}. Use them like this:
   mini-broker topics list --connect file:{dir}/client.conf
@@ -159,14 +160,4 @@ fn certificates_only(pem: &str) -> String {
     let sections =
         sections.filter_map(|section| section.get(section.rfind("-----BEGIN CERTIFICATE-----")?..));
     sections.flat_map(|section| [section, "\n"]).collect()
-}
-
-fn shell_word(text: &str) -> String {
-    if text
-        .chars()
-        .all(|c| c.is_alphanumeric() || "/._-:".contains(c))
-    {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }

@@ -7,8 +7,6 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, Mode, OFlags, RawMode};
 
-use crate::cli::Failure;
-
 /// The modes of files with and without secrets.
 pub(super) const SECRET: RawMode = 0o600;
 pub(super) const PUBLIC: RawMode = 0o644;
@@ -23,12 +21,12 @@ pub(super) struct Folder {
 
 impl Folder {
     /// Creates the folder if it is missing.
-    pub(super) fn create(path: &Path) -> Result<Self, Failure> {
+    pub(super) fn create(path: &Path) -> Result<Self, String> {
         Self::open(path, OFlags::empty()).map_err(|error| failed(path, &error))
     }
 
     /// A folder of a data directory. What root writes belongs to the directory's owner, so that the broker can read it.
-    pub(super) fn create_in(data_dir: &Path, name: &str) -> Result<Self, Failure> {
+    pub(super) fn create_in(data_dir: &Path, name: &str) -> Result<Self, String> {
         let path = data_dir.join(name);
         let create = || {
             let parent = File::open(data_dir)?;
@@ -65,7 +63,7 @@ impl Folder {
         })
     }
 
-    pub(super) fn write(&self, name: &str, text: &str, mode: RawMode) -> Result<(), Failure> {
+    pub(super) fn write(&self, name: &str, text: &str, mode: RawMode) -> Result<(), String> {
         let temporary = format!(".{name}.new");
         // A leftover may have a wider mode. If it cannot be removed, the exclusive open fails.
         let _ = rustix::fs::unlinkat(&self.handle, &temporary, AtFlags::empty());
@@ -93,6 +91,6 @@ impl Folder {
     }
 }
 
-fn failed(path: &Path, error: &io::Error) -> Failure {
-    Failure::Failed(format!("cannot write {}: {error}", path.display()))
+fn failed(path: &Path, error: &io::Error) -> String {
+    format!("cannot write {}: {error}", path.display())
 }

@@ -66,17 +66,9 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
     let has_users = store.policy()?.is_protected();
     if !has_users {
         // Fails before the certificate locks out plaintext clients.
-        Folder::create(&args.out)?;
+        Folder::create(&args.out).map_err(failed)?;
     }
-    let folder = Folder::create_in(dir, TLS_DIR)?;
-    report(&certificates::issue(&folder, &args.host)?);
-    Folder::create_in(dir, ".")?.write(TLS_MARKER, "", PUBLIC)?;
-    if let Some(port) = args.port {
-        folder.write(PORT_FILE, &format!("{port}\n"), PUBLIC)?;
-    }
-    if let Some(host) = args.host.iter().find(|host| !host.starts_with('*')) {
-        folder.write(HOST_FILE, &format!("{host}\n"), PUBLIC)?;
-    }
+    write_tls_files(args).map_err(failed)?;
     if has_users {
         report(
             "Kept the users and their passwords. For new client files, run `mini-broker users password NAME --out DIR`.",
@@ -91,6 +83,19 @@ fn switch_on(args: &Args) -> Result<(), Failure> {
         "Added the user {ADMIN}; clients must now log in.\n{usage}"
     ));
     Ok(())
+}
+
+fn write_tls_files(args: &Args) -> Result<(), String> {
+    let folder = Folder::create_in(&args.data_dir, TLS_DIR)?;
+    report(&certificates::issue(&folder, &args.host)?);
+    Folder::create_in(&args.data_dir, ".")?.write(TLS_MARKER, "", PUBLIC)?;
+    if let Some(port) = args.port {
+        folder.write(PORT_FILE, &format!("{port}\n"), PUBLIC)?;
+    }
+    let host = args.host.iter().find(|host| !host.starts_with('*'));
+    host.map_or(Ok(()), |host| {
+        folder.write(HOST_FILE, &format!("{host}\n"), PUBLIC)
+    })
 }
 
 fn switch_off(dir: &Path) -> Result<(), Failure> {
