@@ -293,15 +293,13 @@ impl<'a, F: Fs> Call<'a, F> {
         if let Some(outcome) = finished.and_then(|ticket| ticket.outcome.get()) {
             return Ok(Rc::clone(outcome));
         }
-        Err(self.tasks.submit(work).map_or_else(
-            || {
-                refusal!(
-                    Busy,
-                    "the queue of schemas to check is at its limit of {QUEUE_MAX}; try again"
-                )
-            },
-            Stop::Waits,
-        ))
+        Err(match self.tasks.submit(work) {
+            Some(ticket) => Stop::Waits(ticket),
+            None => refusal!(
+                Busy,
+                "the queue of schemas to check is at its limit of {QUEUE_MAX}; try again"
+            ),
+        })
     }
 
     /// The printings of a request's schema.
@@ -309,7 +307,7 @@ impl<'a, F: Fs> Call<'a, F> {
         if let Some(printed) = self.tasks.recall(source) {
             return Ok(printed);
         }
-        let outcome = self.run(Work::PrintNew(source.clone()))?;
+        let outcome = self.run(Work::Print(vec![source.clone()], true))?;
         let printed = outcome.printed.first().cloned();
         let printed = printed.ok_or_else(|| refusal!(Busy, "the schema was not parsed"))??;
         self.tasks.remember(source.clone(), printed.clone());
@@ -318,22 +316,14 @@ impl<'a, F: Fs> Call<'a, F> {
 
     /// Sets [`Version::printed`] of those whose references exist.
     pub(super) fn print_versions(&mut self, versions: &[&Version]) -> Result<(), Stop> {
-        let (missing, sources): (Vec<&Version>, Vec<_>) = versions
-            .iter()
-            .filter(|version| version.printed.get().is_none())
-            .filter_map(|&version| {
-                Some((
-                    version,
-                    self.source(&version.subject, &version.content).ok()?,
-                ))
-            })
+        let missing = versions.iter().filter(|old| old.printed.get().is_none());
+        let (cells, sources): (Vec<_>, Vec<_>) = missing
+            .filter_map(|old| Some((&old.printed, self.source(&old.subject, &old.content).ok()?)))
             .unzip();
         if !sources.is_empty() {
-            for (version, printed) in missing
-                .iter()
-                .zip(&self.run(Work::PrintStored(sources))?.printed)
-            {
-                version.printed.get_or_init(|| printed.clone());
+            let outcome = self.run(Work::Print(sources, false))?;
+            for (cell, printed) in cells.into_iter().zip(&outcome.printed) {
+                cell.get_or_init(|| printed.clone());
             }
         }
         Ok(())

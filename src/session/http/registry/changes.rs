@@ -8,7 +8,7 @@ use crate::fs::Fs;
 
 use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
 use super::state::{Setting, Version, is_blank};
-use super::subject::{context_of, qualify, resource};
+use super::subject::{context_of, is_in, qualify, resource};
 use super::topic::{Key, record_of};
 
 /// A member of a setting: its name in a request and in a record, and its values. Without any, it is a boolean.
@@ -238,9 +238,10 @@ impl<F: Fs> Call<'_, F> {
             && self.state.mode(&scope) != "IMPORT"
             && !self.flag("force")
         {
-            let mut subjects = self.state.subjects().filter(|subject| {
-                ***subject == *scope || qualify(context_of(subject), "") == scope
-            });
+            let mut subjects = self
+                .state
+                .subjects()
+                .filter(|subject| is_in(subject, &scope));
             if subjects.any(|subject| self.state.versions(subject, false).next().is_some()) {
                 return Err(refusal!(
                     NotPermitted,

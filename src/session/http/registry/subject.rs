@@ -27,6 +27,11 @@ pub(super) fn qualify(context: &str, subject: &str) -> String {
     }
 }
 
+/// Whether `scope` is the subject or its context.
+pub(super) fn is_in(subject: &str, scope: &str) -> bool {
+    subject == scope || qualify(context_of(subject), "") == scope
+}
+
 /// What a subject's permissions are those of.
 pub(super) fn resource(subject: &str) -> Resource<'_> {
     let (_, name) = split(subject);

@@ -68,8 +68,8 @@ pub(super) struct Printed {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Work {
-    PrintNew(Source),
-    PrintStored(Vec<Source>),
+    /// With whether they are new.
+    Print(Vec<Source>, bool),
     Decode(Source, Vec<Encoded>),
     Compare {
         new: Source,
@@ -93,10 +93,9 @@ impl Work {
     fn run(&self) -> Outcome {
         let mut outcome = Outcome::default();
         match self {
-            Self::PrintNew(source) => outcome.printed.push(source.print(true)),
-            Self::PrintStored(all) => outcome
-                .printed
-                .extend(all.iter().map(|one| one.print(false))),
+            Self::Print(all, is_new) => {
+                outcome.printed = all.iter().map(|one| one.print(*is_new)).collect();
+            }
             Self::Decode(source, items) => {
                 outcome.decoded = decode::results(&source.parse(false), items);
             }
@@ -107,27 +106,20 @@ impl Work {
                 is_lenient,
             } => {
                 let new = new.parse(true);
-                for (number, old) in old {
-                    let problems = match (&new, &old.parse(false)) {
+                let mut problems = old.iter().map(|(number, old)| {
+                    let found = match (&new, &old.parse(false)) {
                         (Ok(new), Ok(old)) => directions
                             .iter()
-                            .flat_map(|direction| {
-                                new.incompatibilities(old, *direction, *is_lenient)
-                            })
+                            .flat_map(|way| new.incompatibilities(old, *way, *is_lenient))
                             .collect(),
                         (Err(error), _) | (_, Err(error)) => {
                             vec![format!("cannot be compared: {error}")]
                         }
                     };
-                    outcome.problems.extend(
-                        problems
-                            .iter()
-                            .map(|problem| format!("version {number}: {problem}")),
-                    );
-                    if !problems.is_empty() {
-                        break;
-                    }
-                }
+                    let name = |problem| format!("version {number}: {problem}");
+                    found.into_iter().map(name).collect::<Vec<_>>()
+                });
+                outcome.problems = problems.find(|found| !found.is_empty()).unwrap_or_default();
             }
         }
         outcome
@@ -244,11 +236,14 @@ mod tests {
     #[test]
     fn a_full_queue_takes_only_work_that_it_has_until_a_request_leaves() {
         let work = |n: usize| {
-            Work::PrintNew(Source {
-                language: Language::Json,
-                text: n.to_string().into(),
-                imports: Vec::new(),
-            })
+            Work::Decode(
+                Source {
+                    language: Language::Json,
+                    text: n.to_string().into(),
+                    imports: Vec::new(),
+                },
+                Vec::new(),
+            )
         };
         let mut tasks = Tasks::default();
         let mut tickets: Vec<_> = (0..QUEUE_MAX)

@@ -16,7 +16,7 @@ use crate::schema::Guid;
 use crate::work::{self, Budget};
 
 use super::state::{Content, Document, Setting, State, Version};
-use super::subject::{DEFAULT_CONTEXT, context_of, qualify};
+use super::subject::{DEFAULT_CONTEXT, is_in, qualify};
 
 /// The work of parsing and hashing one byte of a record.
 const WORK_PER_BYTE: usize = 16;
@@ -194,10 +194,7 @@ impl Replica {
                 state.hide(&subject, number(value, "version")?);
             }
             (Key::ClearSubject(cleared), Some(_)) => {
-                // The name of a context stands for all of its subjects.
-                let subjects = state.subjects().filter(|subject| {
-                    ***subject == *cleared || qualify(context_of(subject), "") == cleared
-                });
+                let subjects = state.subjects().filter(|subject| is_in(subject, &cleared));
                 let versions = subjects.flat_map(|subject| state.versions(subject, true));
                 let deleted: Vec<_> = versions
                     .filter(|version| version.is_deleted)
