@@ -224,43 +224,6 @@ fn a_sign_that_protection_is_wanted_prevents_an_open_start() {
         ),
         ("ssl.client.auth=requested", "", 1, "has no users"),
         (
-            "security.inter.broker.protocol=SASL_SSL",
-            "",
-            1,
-            "has no users",
-        ),
-        ("security.inter.broker.protocol=SSL", "", 1, "certificate"),
-        (
-            "inter.broker.listener.name=SASL_PLAINTEXT",
-            "",
-            1,
-            "has no users",
-        ),
-        (
-            "inter.broker.listener.name=INTERNAL",
-            "",
-            0,
-            "without effect",
-        ),
-        (
-            "sasl.mechanism.inter.broker.protocol=PLAIN",
-            "",
-            1,
-            "has no users",
-        ),
-        (
-            "opts=-Djava.security.auth.login.config=hunter2",
-            "",
-            1,
-            "has no users",
-        ),
-        (
-            "listeners=PLAINTEXT://:9092\nopts=-Djava.security.auth.login.config=zookeeper.conf",
-            "",
-            0,
-            "requires no login",
-        ),
-        (
             "ssl.client.auth=required",
             "--tls-client-ca ca.pem --plaintext any",
             2,
@@ -528,4 +491,49 @@ fn allowing_everyone_is_honoured_only_without_users() {
         2,
         &["not supported with users"],
     );
+}
+
+#[test]
+fn security_between_brokers_or_a_jaas_file_prevents_an_open_start() {
+    for (file, flags, code, expected) in [
+        (
+            "security.inter.broker.protocol=SASL_SSL",
+            "",
+            1,
+            "has no users",
+        ),
+        ("security.inter.broker.protocol=SSL", "", 1, "certificate"),
+        (
+            "inter.broker.listener.name=SASL_PLAINTEXT",
+            "",
+            1,
+            "has no users",
+        ),
+        (
+            "inter.broker.listener.name=INTERNAL",
+            "",
+            0,
+            "without effect",
+        ),
+        (
+            "sasl.mechanism.inter.broker.protocol=PLAIN",
+            "",
+            1,
+            "has no users",
+        ),
+        (
+            "opts=-Djava.security.auth.login.config=hunter2",
+            "",
+            1,
+            "has no users",
+        ),
+        (
+            "listeners=PLAINTEXT://:9092\nopts=-Djava.security.auth.login.config=zookeeper.conf",
+            "",
+            0,
+            "requires no login",
+        ),
+    ] {
+        check((file.as_bytes(), "", flags), code, &[expected]);
+    }
 }

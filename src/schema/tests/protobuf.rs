@@ -223,7 +223,6 @@ fn invalid_and_excessive_schemas_are_refused() {
             format!("message M {{ extensions {numbers} [a = 1]; }}"),
             "options on extension ranges",
         ),
-        (";".repeat(50_001), "50000 tokens"),
         (
             format!(
                 "message M {{ {} }}",

@@ -79,6 +79,19 @@ async fn register_one(sim: &Sim, ids: &Ids, size: u32) -> i64 {
     id
 }
 
+/// A trim of all records would free every id at the next start.
+async fn try_to_trim(sim: &Sim) {
+    sim.retry("schemas", async |client| {
+        let offsets = client.listing("OFFSETS _schemas").await?;
+        let end = offsets[0].rsplit('\t').next().unwrap();
+        match client.command(&format!("TRIM _schemas {end}")).await {
+            Err(error) if error.has_code("BAD_ARGUMENT") => Ok(()),
+            result => result.map(drop),
+        }
+    })
+    .await;
+}
+
 fn register(sim: &Sim, clients: u32, rounds: u32) {
     let (ids, has_small_segments) = (Ids::default(), !sim.one_in(4));
     for client in 0..clients {
@@ -123,15 +136,7 @@ fn register(sim: &Sim, clients: u32, rounds: u32) {
             .await;
             sim.sleep(1000).await;
         }
-        sim.retry("schemas", async |client| {
-            let offsets = client.listing("OFFSETS _schemas").await?;
-            let end = offsets[0].rsplit('\t').next().unwrap();
-            match client.command(&format!("TRIM _schemas {end}")).await {
-                Err(error) if error.has_code("BAD_ARGUMENT") => Ok(()),
-                result => result.map(drop),
-            }
-        })
-        .await;
+        try_to_trim(&sim).await;
         sim.crash(Crash::PowerCut(0));
         register_one(&sim, &ids, clients * rounds + 1).await;
         let all: Vec<_> = ids.borrow().keys().copied().collect();
