@@ -7,4 +7,5 @@ pub(super) mod browse;
 pub(super) mod reader;
 pub(super) mod requests;
 pub(super) mod tail;
+mod tail_requests;
 pub(super) mod waiters;

@@ -6,10 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use super::Classic;
 use super::consumer_protocol::{CONSUMER, for_each_assigned, subscribed};
 use super::members::{Member, Members, Parked};
-use super::stored::Stored;
 use crate::api::{
     ConnectionId, DescribedMember, GroupDescription, GroupFault, GroupKind, GroupMember,
     GroupState, GroupSummary, JoinRefusal, Joined, JoinedMember, MemberAnswer, Membership,
@@ -48,6 +49,23 @@ pub(super) struct Group {
     /// These two wait until [`super::Classic`] collects them, at the end of each request.
     pub(super) events: events::Events,
     pub(super) answers: Answers,
+}
+
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::broker) struct GroupRecord {
+    pub(super) protocol_type: String,
+    pub(super) protocol: String,
+    pub(super) generation: i32,
+    pub(super) leader: String,
+    pub(super) members: usize,
+    pub(super) stable: bool,
+}
+
+/// What was last written of a group.
+#[derive(Debug, Default)]
+pub(super) struct Stored {
+    pub(super) record: GroupRecord,
+    pub(super) members: BTreeSet<Rc<str>>,
 }
 
 impl Group {

@@ -1,6 +1,5 @@
 //! Classic groups across a restart: one record for each group and one for each member.
 
-use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -8,7 +7,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use serde::{Deserialize, Serialize};
 
 use super::Classic;
-use super::group::Group;
+use super::group::{Group, GroupRecord};
 use super::members::Member;
 use crate::api::GroupState;
 use crate::broker::groups::metadata::{Changes, Replayed};
@@ -171,16 +170,6 @@ impl Classic {
     }
 }
 
-#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(in crate::broker) struct GroupRecord {
-    pub(super) protocol_type: String,
-    pub(super) protocol: String,
-    pub(super) generation: i32,
-    pub(super) leader: String,
-    pub(super) members: usize,
-    pub(super) stable: bool,
-}
-
 #[derive(Debug, Serialize, Deserialize)]
 pub(in crate::broker) struct MemberRecord {
     pub(super) instance: Option<String>,
@@ -194,11 +183,4 @@ pub(in crate::broker) struct MemberRecord {
     pub(super) assignment: String,
     /// The generation of `assignment`, or 0 during a rebalance. Earlier releases did not store it.
     pub(super) generation: Option<i32>,
-}
-
-/// What was last written of a group.
-#[derive(Debug, Default)]
-pub(super) struct Stored {
-    pub(super) record: GroupRecord,
-    pub(super) members: BTreeSet<Rc<str>>,
 }

@@ -1,12 +1,13 @@
 //! Groups whose members only send heartbeats, while the broker assigns partitions: Kafka's consumer protocol (KIP-848) and share groups.
 //!
-//! A heartbeat passes through `request` (validation; subscriptions become partitions), `group` (joining, fencing, leaving) and
+//! A heartbeat passes through `request` (validation), `group` (joining, fencing, leaving), `topics` (subscriptions become partitions) and
 //! `reconcile` (the member moves toward its target assignment). This file has the timers and the memory limit.
 
 mod group;
 mod reconcile;
 mod request;
 mod stored;
+mod topics;
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -19,9 +20,9 @@ use crate::api::{GroupFault, GroupKind, Heartbeat, HeartbeatFault, HeartbeatRepl
 use crate::broker::deadlines::Deadlines;
 use group::{Group, MemberKey};
 
-pub(in crate::broker) use request::Catalog;
 pub(in crate::broker) use request::validate;
 pub(in crate::broker) use stored::ReplayedGroups;
+pub(in crate::broker) use topics::Catalog;
 
 /// The tags of their metadata records.
 pub(in crate::broker) const MEMBER_TAG: &str = "consumer";
