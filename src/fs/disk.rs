@@ -10,7 +10,6 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::sys::{self, Advice, RawMap};
 use crate::work;
@@ -21,17 +20,14 @@ use super::fault::LoseDirty;
 use super::task::Task;
 use super::{DirEntry, File, Fs, OpenMode, ReadAt, is_out_of_descriptors, is_read_only};
 
-/// See [`skip_syncs`].
-static SKIPS_SYNCS: AtomicBool = AtomicBool::new(false);
-
-/// Makes every later sync of this process succeed at once. For a process whose files are deleted when it ends.
+/// Makes every later sync on this thread succeed at once. For a broker whose files are deleted when it ends.
 #[cfg(feature = "cli")]
 pub(crate) fn skip_syncs() {
-    SKIPS_SYNCS.store(true, Ordering::Relaxed);
+    SKIPS_SYNCS.set(true);
 }
 
 fn run_sync(sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
-    if SKIPS_SYNCS.load(Ordering::Relaxed) {
+    if SKIPS_SYNCS.get() {
         return Ok(());
     }
     work::charge(work::SYNC);
@@ -91,6 +87,7 @@ thread_local! {
     /// A descriptor that is given up where none is left to open a directory for a sync: else a disk would seem to have failed
     /// that has not. It is the event loop's: where work beside it finds no descriptor, the loop does it again.
     static RESERVE: RefCell<Option<fs::File>> = const { RefCell::new(None) };
+    static SKIPS_SYNCS: Cell<bool> = const { Cell::new(false) };
 }
 
 /// What was asked for and is missing so often is asked for again: the memory may have been wanted for something else.
