@@ -497,18 +497,20 @@ fn explain_names_the_cause_and_the_next_step() {
 fn status_warns_of_a_stuck_group_and_stays_healthy() {
     let dir = tempfile::tempdir().unwrap();
     let start = || Broker::builder().directory(dir.path()).start().unwrap();
+    let lines = ["PUT t x", "PUT t y", "COMMIT g t 0", "COMMIT away t 1"];
     run(
         &start(),
-        &["shell", "PUT t x", "COMMIT g t 0", "COMMIT done t 1"],
+        &[&["shell"], &lines[..], &["TRIM t/0 1"]].concat(),
     )
     .good();
-    // After a restart, nothing suggests that a consumer is about to return.
+    // Directly after a restart, the consumer of `away` may be about to return.
     let text = run(&start(), &["status"]).good();
     let warnings: Vec<_> = text
         .lines()
         .filter(|line| line.starts_with("warning"))
         .collect();
-    let expected = "warning   group g has no consumer for the records that wait; see `mini-broker groups explain`";
+    let expected =
+        "warning   group g has missed records that were deleted; see `mini-broker groups explain`";
     assert_eq!(warnings, [expected]);
 }
 

@@ -84,7 +84,8 @@ def watch(server, protected, clients):
             send(server, "steady-bursts", 2000)
         for group, cause in EXPECTED.items():
             diagnosis = diagnose(protected if group.startswith("refused") else server, group) or {"cause": None, "problem": False}
-            if group in [*HEALTHY, "slow-backlog"] and (diagnosis["problem"] or diagnosis["cause"] not in (None, "up_to_date", "catching_up")):
+            harmless = [None, "up_to_date", "catching_up", *["not_committing"] * (group == "minutely")]
+            if group in [*HEALTHY, "slow-backlog"] and (diagnosis["problem"] or diagnosis["cause"] not in harmless):
                 raise AssertionError(f"a healthy group is called stuck: {diagnosis}")
             if group == "gone-trimmed" and diagnosis["cause"] == "no_members":
                 server.ask(f"TRIM {group} {turn * 20}")

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::evidence::{Evidence, PATIENCE, RECENT, is_within};
-use super::facts::{Facts, Partition, distance};
+use super::facts::{Facts, Fetch, Partition, distance};
 use super::report::{Cause, Diagnosis};
+use crate::api::share::ShareProgress;
 use crate::api::{GroupKind, counted, quoted};
 use crate::auth::shell_word;
 
@@ -314,7 +315,8 @@ impl Case<'_> {
         let mut diagnosis = problem(Cause::NoMembers, words, advice)
             .with_command(format!("groups delete {}", shell_word(facts.group)));
         // A client without membership shows itself only by its commits, and need not read all partitions.
-        let grace = if evidence.own_commits > 0 {
+        let is_unknown = evidence.client.is_none() && facts.kind == GroupKind::Simple;
+        let grace = if evidence.own_commits > 0 || is_unknown {
             evidence.patience(true)
         } else {
             RECENT
@@ -322,9 +324,11 @@ impl Case<'_> {
         diagnosis.is_problem = match most {
             Some(partition) if self.is_reading => evidence.stall(partition, self.now) >= RECENT,
             None if facts.kind == GroupKind::Simple => false,
-            _ => {
-                evidence.client.is_none() || !is_within(Some(evidence.last_active), grace, self.now)
-            }
+            _ => !is_within(
+                Some(evidence.last_active.max(facts.started)),
+                grace,
+                self.now,
+            ),
         };
         if self.is_reading {
             (diagnosis.advice, diagnosis.command) =
@@ -355,6 +359,13 @@ impl Case<'_> {
         }
     }
 
+    /// Whether the consumers may get on without committing. One that asks for the same record again does not.
+    fn may_progress(&self, partition: &Partition<'_>) -> bool {
+        let unread = self.evidence.unread(partition);
+        let is_repeated = |fetch: Fetch| distance(fetch.offset, partition.end) >= unread;
+        self.is_fetching(partition) && !partition.fetch.is_some_and(is_repeated)
+    }
+
     fn stalled(&self) -> Option<Diagnosis> {
         let (evidence, partitions) = (self.evidence, self.facts.partitions.iter());
         // A worker that holds a lock is busy. If it hangs, the lock expires.
@@ -370,13 +381,13 @@ impl Case<'_> {
                 .min(evidence.reading_for(self.now))
         };
         let stalled = partitions.filter(|&partition| {
-            let is_fetching = self.is_fetching(partition);
-            partition
-                .jobs
-                .is_none_or(|jobs| jobs.ready > 0 && !is_fetching)
-                && stall(partition) >= evidence.patience(is_fetching)
+            let is_free = |jobs: ShareProgress| jobs.ready > 0 && !self.is_fetching(partition);
+            partition.jobs.is_none_or(is_free) && stall(partition) >= evidence.patience(false)
         });
-        let partition = stalled.max_by_key(|&partition| stall(partition))?;
+        let is_problem =
+            |partition| stall(partition) >= evidence.patience(self.may_progress(partition));
+        let partition =
+            stalled.max_by_key(|&partition| (is_problem(partition), stall(partition)))?;
         let (unread, time) = (evidence.unread(partition), stall(partition));
         let offset = partition
             .committed
@@ -387,7 +398,11 @@ impl Case<'_> {
             span(time)
         );
         let mut diagnosis = if self.is_fetching(partition) {
-            let advice = "The consumer may hang or fail at that record, or commit rarely. To see the record:";
+            let advice = if is_problem(partition) {
+                "The consumer may hang or fail at that record, or commit rarely. To see the record:"
+            } else {
+                "That is normal for a consumer that commits once a minute. If this one commits more often, see the record:"
+            };
             let target = format!("{}/{}", partition.topic, partition.number);
             let command = format!(
                 "consume {} --from {offset} --count 1",
@@ -398,6 +413,7 @@ impl Case<'_> {
             let advice = "The consumer hangs, or has paused the partition. Take a thread dump, then restart it.";
             problem(Cause::NotFetching, words, advice)
         };
+        diagnosis.is_problem = is_problem(partition);
         diagnosis.evidence.extend(self.departures(time));
         Some(diagnosis.at(partition, offset))
     }

@@ -302,7 +302,7 @@ impl Evidence {
             if partition.next < partition.end && (kept.is_some() || has_turn) {
                 room -= usize::from(kept.is_none());
                 let waiting = kept.filter(|_| unread > 0);
-                if waiting.is_some_and(|wait| !wait.is_confirmed) && partition.jobs.is_none() {
+                if waiting.is_some_and(|wait| !wait.is_confirmed) && partition.is_untouched() {
                     unconfirmed
                         .push((partition.key, partition.end.saturating_sub_unsigned(unread)));
                 }

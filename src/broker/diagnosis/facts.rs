@@ -10,6 +10,8 @@ pub(super) struct Facts<'a> {
     pub(super) group: &'a [u8],
     pub(super) kind: GroupKind,
     pub(super) members: usize,
+    /// When the broker started. Consumers need a while to reconnect.
+    pub(super) started: Duration,
     pub(super) is_rebalancing: bool,
     /// As in all listings. It includes partitions that are not in `partitions`.
     pub(super) lag: u64,
@@ -75,6 +77,12 @@ impl Partition<'_> {
             .fetch
             .map_or(self.next + 1, |fetch| fetch.offset.max(self.next));
         self.held_by.filter(|_| position >= self.end)
+    }
+
+    /// Whether the lag is all offsets from `next` on. A queue may have delivered some of those, and lack earlier ones.
+    pub(super) fn is_untouched(&self) -> bool {
+        self.jobs
+            .is_none_or(|jobs| jobs.start == self.next && jobs.ready == jobs.lag())
     }
 
     /// The offsets that were deleted before the group committed them.

@@ -56,6 +56,7 @@ impl<F: Fs> Broker<F> {
             group,
             kind: summary.kind,
             members: summary.members,
+            started: self.started().mono,
             is_rebalancing: matches!(summary.state, GroupState::Joining | GroupState::Assigning),
             lag: 0,
             partitions: Vec::new(),

@@ -29,7 +29,7 @@ impl Cause {
             Self::FallingBehind => ("falling_behind", "is falling behind"),
             Self::NoMembers => ("no_members", "has no consumer for the records that wait"),
             Self::NotFetching => ("not_fetching", "has stopped fetching"),
-            Self::NotCommitting => ("not_committing", "gets records, but does not commit them"),
+            Self::NotCommitting => ("not_committing", "gets records, but has not committed them"),
             Self::RebalanceLoop => ("rebalance_loop", "keeps rebalancing"),
             Self::OpenTransaction => ("open_transaction", "is blocked by an open transaction"),
             Self::NotAuthorized => ("not_authorized", "lacks a permission"),

@@ -17,6 +17,8 @@ struct Group {
     evidence: Evidence,
     second: u64,
     is_fetching: bool,
+    /// Whether each fetch asks for the record at the group's position.
+    is_retrying: bool,
 }
 
 impl Group {
@@ -40,6 +42,7 @@ impl Group {
             group: b"g",
             kind,
             members: usize::from(kind != GroupKind::Simple),
+            started: Duration::ZERO,
             is_rebalancing: false,
             lag: 0,
             partitions: (0..partitions).map(partition).collect(),
@@ -55,6 +58,7 @@ impl Group {
             evidence: Evidence::default(),
             second: 0,
             is_fetching: true,
+            is_retrying: false,
         };
         group.request(Activity::Membership);
         group
@@ -135,7 +139,11 @@ impl Group {
                 partition.fetch = Some(Fetch {
                     at: now,
                     first_offset,
-                    offset: partition.end,
+                    offset: if self.is_retrying {
+                        partition.next
+                    } else {
+                        partition.end
+                    },
                 });
             }
             if self.second.is_multiple_of(5) {
@@ -150,7 +158,10 @@ impl Group {
     fn stays_healthy(&mut self, seconds: u64, step: impl FnMut(&mut Self)) -> Diagnosis {
         let mut all = self.run(seconds, step);
         for (second, found) in all.iter().enumerate() {
-            let is_healthy = matches!(found.cause, Cause::UpToDate | Cause::CatchingUp);
+            let is_healthy = matches!(
+                found.cause,
+                Cause::UpToDate | Cause::CatchingUp | Cause::NotCommitting
+            );
             assert!(
                 is_healthy && !found.is_problem,
                 "after {second} s: {found:?}"
@@ -231,6 +242,49 @@ fn members_that_commit_once_a_minute_in_turn_are_healthy() {
         }
     });
     assert_eq!(found.cause, Cause::UpToDate);
+}
+
+#[test]
+fn a_consumer_that_never_commits_is_named_within_a_minute_and_a_problem_after_it() {
+    let all = Group::classic().run(70, |group| group.produce(1));
+    for found in &all[45..60] {
+        assert!(found.cause == Cause::NotCommitting && !found.is_problem);
+    }
+    assert!(all[69].cause == Cause::NotCommitting && all[69].is_problem);
+}
+
+#[test]
+fn a_consumer_that_fetches_the_same_record_again_is_a_problem_within_a_minute() {
+    let mut group = Group::classic();
+    group.is_retrying = true;
+    group.is_named(Cause::NotCommitting, |group| group.produce(1));
+}
+
+#[test]
+fn commits_once_a_minute_are_remarked_on_only_before_the_first() {
+    let all = Group::classic().run(600, |group| {
+        group.produce(1);
+        group.commit_every(60);
+    });
+    assert!(
+        all[59..]
+            .iter()
+            .all(|found| found.cause != Cause::NotCommitting)
+    );
+}
+
+#[test]
+fn consumers_get_time_to_reconnect_after_a_restart() {
+    for (kind, grace) in [(GroupKind::Share, 30), (GroupKind::Simple, 65)] {
+        let mut group = Group::new(kind, 1);
+        group.produce(1);
+        (group.facts.members, group.facts.started) = (0, group.now());
+        let is_problem = |seconds| {
+            let now = group.now() + Duration::from_secs(seconds);
+            diagnose(&group.facts, &Evidence::default(), now).is_problem
+        };
+        assert_eq!([0, grace, grace + 1].map(is_problem), [false, false, true]);
+    }
 }
 
 #[test]

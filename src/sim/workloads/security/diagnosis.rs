@@ -100,6 +100,19 @@ fn a_consume_without_acks_is_named_unless_only_markers_are_left() {
 }
 
 #[test]
+fn a_queue_with_only_an_aborted_transaction_left_needs_no_worker() {
+    scenario(async |sim, mut root| {
+        root.must("CREATE t").await;
+        assert!(root.listing("TAKE q t").await.unwrap().is_empty());
+        for line in ["TXN BEGIN", "PUT t 1", "TXN ABORT"] {
+            root.must(line).await;
+        }
+        sim.sleep(45_000).await;
+        assert_eq!(diagnose(&mut root, "q").await["cause"], "up_to_date");
+    });
+}
+
+#[test]
 fn the_jobs_of_a_worker_that_hangs_fail_by_their_locks() {
     scenario(async |sim, mut root| {
         root.must("PUT t 1").await;
