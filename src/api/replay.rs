@@ -15,8 +15,9 @@ pub(crate) enum Letter<'r> {
     New(&'r str, u32),
     /// It belongs to another queue, or repeats an earlier one.
     Other,
-    /// Its headers name no partition that the queue reads.
-    Untrusted,
+    /// Its headers name no partition that the user sees the queue read, but perhaps a topic. If the user cannot describe that, the
+    /// letter may be genuine, and the replay must not pass it.
+    Untrusted(Option<&'r str>),
 }
 
 #[derive(Debug)]
@@ -63,7 +64,7 @@ impl DeadLetters {
             is_read.then_some((topic, partition, header("offset")?.parse().ok()?))
         };
         let Some((topic, partition, offset)) = origin() else {
-            return Letter::Untrusted;
+            return Letter::Untrusted(header("topic"));
         };
         let content = self.hasher.hash_one((topic, key, value));
         if self.seen.insert((partition, offset, content)) {

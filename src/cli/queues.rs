@@ -242,11 +242,11 @@ impl Replay {
                     continue;
                 }
                 let records = records.iter().flat_map(Records::iter);
-                let letters: Vec<_> = records
+                records
                     .filter(|record| record.offset < next)
-                    .filter_map(|record| self.letter(record))
-                    .collect();
-                self.store(&letters, partition, committed, next)
+                    .filter_map(|record| self.letter(record).transpose())
+                    .collect::<Result<Vec<_>, _>>()
+                    .and_then(|letters| self.store(&letters, partition, committed, next))
                     .map_err(|failure| {
                         failure.and(Failure::Failed(format!(
                             "the next replay continues in {topic}/{partition} at offset {position}"
@@ -264,21 +264,27 @@ impl Replay {
     }
 
     /// The record with its original topic and partition, if it is a dead letter of this queue and not a repetition.
-    fn letter<'r>(&mut self, record: Fetched<'r>) -> Option<Fetched<'r>> {
+    fn letter<'r>(&mut self, record: Fetched<'r>) -> Result<Option<Fetched<'r>>, Failure> {
         let headers: Vec<_> = record.headers().collect();
         match self.letters.classify(&headers, record.key, record.value) {
-            Letter::New(topic, partition) => Some(Fetched {
+            Letter::New(topic, partition) => Ok(Some(Fetched {
                 topic,
                 partition,
                 ..record
-            }),
-            Letter::Other => None,
-            Letter::Untrusted => {
+            })),
+            Letter::Other => Ok(None),
+            Letter::Untrusted(topic) => {
+                let topic = topic.filter(|topic| online::topic(topic).is_ok());
+                if let Some(Err(error)) = topic.map(|topic| self.admin.offsets(topic))
+                    && !error.is_refusal(ErrorCode::UnknownTopic)
+                {
+                    return Err(error.into());
+                }
                 self.skip(&format!(
                     "{}/{} offset {}: skipped, because its headers name no partition that the queue reads",
                     record.topic, record.partition, record.offset
                 ));
-                None
+                Ok(None)
             }
         }
     }

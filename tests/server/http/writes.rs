@@ -275,6 +275,38 @@ fn a_replay_returns_each_dead_letter_once_and_shares_its_position_with_the_comma
 }
 
 #[test]
+fn a_replay_does_not_pass_a_letter_from_a_topic_that_the_user_cannot_describe() {
+    let (server, _dir) = start(&["--http-writes"]);
+    let mut client = server.client();
+    run(&mut client, &["CREATE dead", "CREATE open", "PUT hidden x"]);
+    client.list("QUEUE q errors.deadletterqueue.topic.name=dead");
+    client.list("TAKE q open");
+    let (_, jobs) = client.list("TAKE q hidden");
+    run(&mut client, &[&format!("REJECT {}", &jobs[0][..16])]);
+    client.list("READ dead 0 wait=60000");
+    let command = |line: &str| {
+        let mut command = std::process::Command::new(crate::harness::BINARY);
+        let output = command.args(line.split(' ')).output().unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        (output.status.code().unwrap(), text)
+    };
+    let administer = |line: &str| {
+        let (code, text) = command(&format!("{line} --data-dir {}", server.data_dir.display()));
+        assert_eq!(code, 0, "{text}");
+    };
+    administer("users add admin --admin");
+    for resource in ["topic dead", "topic open", "group *", "transactional-id *"] {
+        administer(&format!("acls allow ANONYMOUS all --{resource}"));
+    }
+    let replay = || command(&format!("queues replay q -b {}", server.address));
+    let (code, text) = replay();
+    assert!(code == 1 && text.contains("hidden"), "{text}");
+    post(&server, "groups/q/replay", &json!({}), 401);
+    administer("acls allow ANONYMOUS all --topic hidden");
+    assert_eq!(replay(), (0, "hidden\t0\t1\n".to_owned()));
+}
+
+#[test]
 fn an_open_transaction_is_aborted_and_any_other_id_is_not_found() {
     let (server, _dir) = start(&["--http-writes"]);
     let mut client = server.client();

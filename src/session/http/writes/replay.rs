@@ -7,7 +7,7 @@ use serde::Deserialize;
 
 use crate::api::replay::{DeadLetters, Letter, is_original_header};
 use crate::api::share::DEAD_LETTER_TOPIC;
-use crate::api::{OffsetSpec, Payload, Run, Stretch, quoted, word};
+use crate::api::{ErrorCode, OffsetSpec, Payload, Run, Stretch, quoted, word};
 use crate::auth::quota::Direction;
 use crate::auth::{Operation, Resource};
 use crate::broker::Caller;
@@ -178,7 +178,15 @@ impl Replay {
     ) -> Result<Option<Run>, Fault> {
         let all: Vec<_> = headers(record.headers).collect();
         let letter = self.letters.classify(&all, record.key, record.value);
-        self.skipped += usize::from(letter == Letter::Untrusted);
+        if let Letter::Untrusted(topic) = letter {
+            if let Some(Err(error)) = topic.map(|name| caller.find_partition_count(name.as_bytes()))
+                && error.code != ErrorCode::UnknownTopic
+                && error.code != ErrorCode::InvalidTopic
+            {
+                return Err(error.into());
+            }
+            self.skipped += 1;
+        }
         let Letter::New(topic, partition) = letter else {
             return Ok(None);
         };
