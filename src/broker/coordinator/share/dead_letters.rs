@@ -286,14 +286,5 @@ fn headers(
             .map(|(name, value)| (name.as_bytes(), value.as_deref()))
             .filter(|(_, value)| value.is_some()),
     );
-    let (mut count, mut fields) = (0_u16, Vec::new());
-    for (name, value) in all.take(u16::MAX.into()) {
-        count += 1;
-        for field in [Some(name), value] {
-            let len = field.and_then(|field| i32::try_from(field.len()).ok());
-            fields.extend(len.unwrap_or(-1).to_be_bytes());
-            fields.extend(field.unwrap_or_default());
-        }
-    }
-    [&count.to_be_bytes(), fields.as_slice()].concat()
+    format::header_block(all)
 }
