@@ -252,8 +252,24 @@ fn print(answer: &clap::Error) -> Result<ExitCode, Failure> {
     online::print_out(answer.render().to_string().as_bytes()).map(|()| ExitCode::SUCCESS)
 }
 
+/// Subcommands of rpk, and ours. They are no aliases, because flags such as `-n` and `-f` have other meanings.
+const RPK_COMMANDS: [(&str, &str); 6] = [
+    ("produce", "produce TOPIC"),
+    ("consume", "consume TOPIC [--follow] [--count N]"),
+    ("add-partitions", "topics alter TOPIC --partitions TOTAL"),
+    ("alter-config", "topics alter TOPIC --config NAME=VALUE"),
+    ("trim-prefix", "topics trim TOPIC --before OFFSET"),
+    ("seek", "groups reset GROUP"),
+];
+
 /// What is meant by an argument that a command does not take, where other programs have taught it.
 fn meant(args: &[OsString], error: &clap::Error) -> Option<String> {
+    if let Some(ContextValue::String(found)) = error.get(ContextKind::InvalidSubcommand) {
+        let (_, ours) = RPK_COMMANDS.iter().find(|(name, _)| name == found)?;
+        return Some(format!(
+            "unrecognized subcommand '{found}': use `mini-broker {ours}`; see --help"
+        ));
+    }
     let Some(ContextValue::String(found)) = error.get(ContextKind::InvalidArg) else {
         return None;
     };

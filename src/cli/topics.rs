@@ -46,7 +46,7 @@ enum Action {
         #[arg(short, long, visible_alias = "replicas", value_name = "N", value_parser = online::replication_factor)]
         replication_factor: Option<u64>,
         /// A setting of the topic; repeat for more
-        #[arg(long, value_name = "NAME=VALUE", value_parser = online::config)]
+        #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
         config: Vec<(String, String)>,
         /// Do nothing if the topic exists
         #[arg(long)]
@@ -63,7 +63,7 @@ enum Action {
         #[arg(short, long, value_name = "N", value_parser = online::partitions)]
         partitions: Option<u32>,
         /// A setting of the topic; the value `default` restores the broker's value; repeat for more
-        #[arg(long, value_name = "NAME=VALUE", value_parser = online::config)]
+        #[arg(short, long, value_name = "NAME=VALUE", value_parser = online::config)]
         config: Vec<(String, String)>,
         #[command(flatten)]
         connect: Connect,

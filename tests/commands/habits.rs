@@ -214,3 +214,19 @@ fn the_words_of_rpk_and_kafka_work() {
     assert_eq!(rpk("--brokers ADDR topic list"), "a\t3\t0\t0\nb\t1\t0\t0\n");
     assert_eq!(rpk("group list --brokers ADDR"), "");
 }
+
+#[test]
+fn rpks_topic_commands_work_or_name_ours() {
+    let broker = Broker::start();
+    run(&broker, &["topic", "create", "t", "-c", "retention.ms=5"]).good();
+    let described = run(&broker, &["topic", "describe", "t"]).good();
+    assert!(described.contains("retention.ms\t5\ttopic"), "{described}");
+    for command in ["produce", "consume"] {
+        let refused = run(&broker, &["topic", command, "t", "-n", "1"]);
+        let ours = format!("`mini-broker {command} TOPIC");
+        assert!(
+            refused.code == 2 && refused.err.contains(&ours),
+            "{refused:?}"
+        );
+    }
+}

@@ -58,7 +58,27 @@ fn kafka_topics_has_kafkas_output_and_exit_codes() {
         ("--delete", "--topic"),
         ("--topic a.b", "--list"),
         ("--list --delete --topic a.b", "cannot be used with"),
-        ("--list --zookeeper z:2181", "`mini-broker topics`"),
+        ("--list --zookeeper z:2181", "topics ACTION --connect"),
+        (
+            "--alter --topic a.b --config a=1",
+            "alter TOPIC --config NAME=VALUE",
+        ),
+        (
+            "--alter --topic a.b --delete-config=a",
+            "--config NAME=default",
+        ),
+        (
+            "--create --topic c --replica-assignment 0",
+            "create TOPIC --partitions",
+        ),
+        (
+            "--describe --unavailable-partitions",
+            "mini-broker status --json",
+        ),
+        (
+            "--describe --topics-with-overrides",
+            "describe TOPIC --json",
+        ),
     ] {
         let result = topics(&broker, args);
         let output = result.text() + &result.err;

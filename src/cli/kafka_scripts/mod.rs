@@ -52,12 +52,10 @@ enum Cub {
 /// `None` if the program has another name.
 pub(super) fn run(args: &[OsString]) -> Option<Result<ExitCode, Failure>> {
     let name = Path::new(args.first()?).file_name()?.to_str()?;
-    let (parsed, ours) = match name.strip_suffix(".sh").unwrap_or(name) {
-        "kafka-topics" => (parse::<topics::Args>(args).map(|args| args.run()), "topics"),
-        "kafka-broker-api-versions" => {
-            (parse::<ApiVersions>(args).map(|args| args.run()), "status")
-        }
-        "cub" => (parse(args).map(Cub::run), "status"),
+    let parsed = match name.strip_suffix(".sh").unwrap_or(name) {
+        "kafka-topics" => parse::<topics::Args>(args).map(|args| args.run()),
+        "kafka-broker-api-versions" => parse::<ApiVersions>(args).map(|args| args.run()),
+        "cub" => parse(args).map(Cub::run),
         _ => return None,
     };
     Some(parsed.unwrap_or_else(|error| {
@@ -65,8 +63,9 @@ pub(super) fn run(args: &[OsString]) -> Option<Result<ExitCode, Failure>> {
             return print_out(error.to_string().as_bytes()).map(|()| ExitCode::SUCCESS);
         }
         let message = format!(
-            "{}; this {name} has only the common options, and `mini-broker {ours}` has more",
-            super::usage_line(&error)
+            "{}; this {name} has only the common options, so use `mini-broker {}`",
+            super::usage_line(&error),
+            equivalent(name, args)
         );
         // Kafka's scripts exit with 1 for wrong arguments too.
         Err(if name == "cub" {
@@ -75,6 +74,22 @@ pub(super) fn run(args: &[OsString]) -> Option<Result<ExitCode, Failure>> {
             Failure::Failed(message)
         })
     }))
+}
+
+/// Our command for the arguments that a script has refused.
+fn equivalent(script: &str, args: &[OsString]) -> &'static str {
+    let words = args
+        .iter()
+        .filter_map(|arg| arg.to_str()?.split('=').next());
+    let has = |option| words.clone().any(|word| word == option);
+    let found = topics::EQUIVALENTS
+        .iter()
+        .find(|(options, _)| options.split(' ').all(has));
+    match found {
+        _ if !script.starts_with("kafka-topics") => "status --connect HOST:PORT",
+        Some((_, ours)) => ours,
+        None => "topics --help",
+    }
 }
 
 fn parse<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {

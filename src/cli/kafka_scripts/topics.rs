@@ -17,6 +17,28 @@ use super::target::Target;
 /// Kafka's `default.api.timeout.ms`.
 const BROKER_WAIT: Duration = Duration::from_mins(1);
 
+/// Options of Kafka's script, and our command for them. The first row whose options are all present applies.
+pub(super) const EQUIVALENTS: &[(&str, &str)] = &[
+    (
+        "--delete-config",
+        "topics alter TOPIC --config NAME=default",
+    ),
+    ("--alter --config", "topics alter TOPIC --config NAME=VALUE"),
+    ("--alter", "topics alter TOPIC --partitions N"),
+    ("--unavailable-partitions", "status --json"),
+    ("--under-replicated-partitions", "status --json"),
+    ("--under-min-isr-partitions", "status --json"),
+    ("--at-min-isr-partitions", "status --json"),
+    ("--zookeeper", "topics ACTION --connect HOST:PORT"),
+    (
+        "--create",
+        "topics create TOPIC --partitions N --config NAME=VALUE",
+    ),
+    ("--delete", "topics delete TOPIC --if-exists"),
+    ("--describe", "topics describe TOPIC --json"),
+    ("--list", "topics list --json"),
+];
+
 /// List, describe, create, alter or delete topics; `mini-broker topics` does more
 #[derive(Debug, clap::Parser)]
 #[command(
