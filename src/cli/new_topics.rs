@@ -73,15 +73,17 @@ pub(super) fn split(list: &str, separators: &str) -> Vec<String> {
 /// Translates `NAME:PARTITIONS:REPLICAS[:POLICY]` to a value of `--create-topic`. There is always one replica.
 pub(super) fn from_kafka_form(item: &str) -> Result<String, String> {
     let is_count = |text| online::count(text).is_ok();
-    match *item.split(':').collect::<Vec<_>>() {
-        [_] | [_, _] => Ok(item.to_owned()),
+    let is_switch =
+        ["true", "false", "yes", "no", "on", "off", "1", "0"].contains(&&*item.to_lowercase());
+    let topic = match *item.split(':').collect::<Vec<_>>() {
+        [_] | [_, _] if !is_switch => Ok(item.to_owned()),
         [name, partitions, replicas] if is_count(replicas) => Ok(format!("{name}:{partitions}")),
         [name, partitions, replicas, policy] if is_count(replicas) => {
             Ok(format!("{name}:{partitions}:cleanup.policy={policy}"))
         }
-        _ => Err(format!(
-            "'{}' is not NAME:PARTITIONS:REPLICAS[:POLICY]",
-            quoted(item.as_bytes())
-        )),
-    }
+        _ => Err("use the form NAME:PARTITIONS:REPLICAS[:POLICY]".to_owned()),
+    };
+    topic
+        .and_then(|topic| topic.parse::<NewTopic>().map(|_| topic))
+        .map_err(|error| format!("'{}': {error}", quoted(item.as_bytes())))
 }

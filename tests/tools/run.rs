@@ -60,6 +60,26 @@ fn the_command_gets_a_broker_with_its_topics_and_only_its_own_output_and_code_re
 }
 
 #[test]
+fn kafka_create_topics_takes_bare_names_and_only_warns_of_other_values() {
+    let directory = tempfile::tempdir().unwrap();
+    for (value, topics, warning) in [
+        ("orders,payments", "orders\npayments\n", ""),
+        ("TRUE", "", "'TRUE': use the form NAME:"),
+        ("a:many:1,b", "b\n", "'a:many:1': partitions"),
+    ] {
+        let args = ["run", "sh", "-c", r#""$B" topics list | cut -f 1"#];
+        let mut command = command(directory.path(), &args);
+        let output = command.env("KAFKA_CREATE_TOPICS", value).output().unwrap();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(
+            log.contains(warning) && log.is_empty() == warning.is_empty(),
+            "{log}"
+        );
+        assert_eq!(String::from_utf8_lossy(&output.stdout), topics);
+    }
+}
+
+#[test]
 fn a_signal_reaches_the_command_while_the_broker_still_serves() {
     for (signal, code) in [(Signal::TERM, 143), (Signal::ALARM, 142)] {
         let directory = tempfile::tempdir().unwrap();

@@ -1,5 +1,7 @@
 //! What each property means here: a flag, a setting, nothing, or a protection that cannot be honoured and prevents the start.
 
+use std::collections::btree_map::Entry;
+
 use clap::ArgAction;
 
 use crate::broker::configs::broker_names;
@@ -82,20 +84,20 @@ pub(super) fn translate_topics(found: &mut Properties, plan: &mut Plan) -> Resul
     if let Some((list, origin)) = found.remove("create.topics") {
         let separators = separators.as_ref().map_or("", |(text, _)| text);
         for item in new_topics::split(&list, separators).iter().rev() {
-            let topic = new_topics::from_kafka_form(item);
-            let topic = topic.map_err(|error| format!("{origin}: {error}"))?;
-            plan.set("create-topic", [topic], &origin);
+            match new_topics::from_kafka_form(item) {
+                Ok(topic) => plan.set("create-topic", [topic], &origin),
+                // Releases ignored this variable, and it may be meant for another program.
+                Err(error) if origin.rank == Rank::KafkaVariable => {
+                    plan.warnings.push(format!("{origin}: {error}; ignored"));
+                }
+                Err(error) => return Err(format!("{origin}: {error}")),
+            }
         }
     }
-    if let Some((
-        _,
-        Origin {
-            rank: Rank::File | Rank::Variable,
-            ..
-        },
-    )) = found.get("create.topic")
-        && let Some((list, origin)) = found.remove("create.topic")
+    if let Entry::Occupied(entry) = found.entry("create.topic".to_owned())
+        && entry.get().1.rank != Rank::KafkaVariable
     {
+        let (list, origin) = entry.remove();
         plan.set("create-topic", new_topics::split(&list, ""), &origin);
     }
     Ok(())

@@ -114,18 +114,17 @@ pub(super) fn from_environment(prefix: &str, rank: Rank) -> Result<Properties, S
     Ok(found)
 }
 
-/// The only variables of Kafka's images that apply outside a container. Without a colon, the list may be an application's switch.
+/// The only variables of Kafka's images that apply outside a container.
 pub(super) fn topic_variables() -> Properties {
-    let mut found = Properties::new();
-    for name in ["KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR"] {
-        if let Ok(value) = std::env::var(name)
-            && (value.contains(':') || !found.is_empty())
-        {
-            let origin = Origin::new(Rank::KafkaVariable, name);
-            found.insert(dotted(name.trim_start_matches("KAFKA_")), (value, origin));
-        }
-    }
-    found
+    let names = ["KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR"].into_iter();
+    let found = names.filter_map(|name| {
+        let (value, origin) = (
+            std::env::var(name).ok()?,
+            Origin::new(Rank::KafkaVariable, name),
+        );
+        Some((dotted(name.trim_start_matches("KAFKA_")), (value, origin)))
+    });
+    found.collect()
 }
 
 /// `config` holds `name=value` pairs separated by spaces. Each becomes a property, so that a second `config` does not replace the first.
