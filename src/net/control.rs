@@ -4,14 +4,15 @@
 //! and must prove that it can read the directory by sending the content of LOCK as its password.
 
 use std::os::fd::AsFd;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::os::unix::net::{SocketAddr, UnixListener, UnixStream};
 use std::path::Path;
 use std::{fs, io};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use rustix::process::geteuid;
+use rustix::io::Errno;
+use rustix::process::{Pid, geteuid, test_kill_process};
 
 use crate::auth::Mechanism;
 use crate::sys;
@@ -24,7 +25,14 @@ fn locate(data_dir: &Path) -> io::Result<(SocketAddr, String)> {
     let hash = Mechanism::Sha256
         .hash(format!("{} {} {mark}", directory.dev(), directory.ino()).as_bytes());
     let name = format!("mini-broker/{}", URL_SAFE_NO_PAD.encode(hash));
-    Ok((sys::local_socket(&name)?, mark.trim_end().to_owned()))
+    let owner = mark
+        .split([' ', ','])
+        .nth(1)
+        .and_then(|pid| pid.parse().ok());
+    Ok((
+        sys::local_socket(&name, owner.unwrap_or(0))?,
+        mark.trim_end().to_owned(),
+    ))
 }
 
 /// The listening socket. If it has a file, that is removed with it.
@@ -42,9 +50,30 @@ impl Drop for ControlSocket {
 }
 
 pub(super) fn listen(data_dir: &Path) -> io::Result<ControlSocket> {
-    let listener = UnixListener::bind_addr(&locate(data_dir)?.0)?;
+    let (address, _) = locate(data_dir)?;
+    if let Some(directory) = address.as_pathname().and_then(Path::parent) {
+        remove_abandoned(directory);
+    }
+    let listener = UnixListener::bind_addr(&address)?;
     listener.set_nonblocking(true)?;
     Ok(ControlSocket(mio::net::UnixListener::from_std(listener)))
+}
+
+/// Removes the socket files of killed brokers. A name ends with the id of its process.
+fn remove_abandoned(directory: &Path) {
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let name = entry.file_name();
+        let own = name
+            .to_str()
+            .and_then(|name| name.strip_prefix("mini-broker-"));
+        let owner = own.and_then(|own| own.rsplit_once('.')?.1.parse().ok());
+        if let Some(owner) = owner.filter(|owner| *owner > 0).and_then(Pid::from_raw)
+            && entry.file_type().is_ok_and(|kind| kind.is_socket())
+            && test_kill_process(owner) == Err(Errno::SRCH)
+        {
+            let _ = fs::remove_file(entry.path());
+        }
+    }
 }
 
 /// Whether the other end is root or this process's user.
@@ -68,4 +97,31 @@ pub(crate) fn connect(data_dir: &Path) -> io::Result<(UnixStream, String)> {
     Err(io::Error::other(format!(
         "its control socket belongs to user {uid}, who does not own the directory"
     )))
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_sockets_of_ended_brokers_are_removed() {
+        let directory = tempfile::tempdir().unwrap();
+        // No system gives a process this id.
+        let (ended, running) = (i32::MAX, std::process::id());
+        let paths = [
+            format!("mini-broker-a.{ended}"),
+            format!("mini-broker-a.{running}"),
+            format!("other.{ended}"),
+            format!("mini-broker-file.{ended}"),
+        ]
+        .map(|name| directory.path().join(name));
+        let [sockets @ .., file] = &paths;
+        for path in sockets {
+            UnixListener::bind(path).unwrap();
+        }
+        fs::write(file, "").unwrap();
+        remove_abandoned(directory.path());
+        assert_eq!(paths.map(|path| path.exists()), [false, true, true, true]);
+    }
 }

@@ -183,6 +183,6 @@ pub(crate) fn anonymous_file() -> io::Result<File> {
 }
 
 /// The address of a Unix socket that local processes find by its name. It is abstract, so it leaves no file.
-pub(crate) fn local_socket(name: &str) -> io::Result<SocketAddr> {
+pub(crate) fn local_socket(name: &str, _owner: u32) -> io::Result<SocketAddr> {
     SocketAddr::from_abstract_name(name)
 }

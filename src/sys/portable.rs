@@ -148,6 +148,8 @@ pub(crate) fn anonymous_file() -> io::Result<File> {
 }
 
 /// A file in `/tmp`: `TMPDIR` differs between root and other users, and the path of a data directory can be too long.
-pub(crate) fn local_socket(name: &str) -> io::Result<SocketAddr> {
-    SocketAddr::from_pathname(Path::new("/tmp").join(name.replace('/', "-")))
+/// It ends with the id of the listening process, which shows whether it was abandoned.
+pub(crate) fn local_socket(name: &str, owner: u32) -> io::Result<SocketAddr> {
+    let name = format!("{}.{owner}", name.replace('/', "-"));
+    SocketAddr::from_pathname(Path::new("/tmp").join(name))
 }
