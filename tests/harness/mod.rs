@@ -27,7 +27,6 @@ use mini_broker::fs::mem::MemFs;
 use mini_broker::net::{self, EventLoop, Limits};
 use mini_broker::protocol::line;
 use mini_broker::storage::FsyncPolicy;
-use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_mini-broker");
@@ -155,7 +154,9 @@ impl Server {
     }
 
     /// Sets how many file descriptors it may have from now on, and returns how many it was.
+    #[cfg(target_os = "linux")]
     pub fn limit_descriptors(&self, most: u64) -> u64 {
+        use rustix::process::{Pid, Resource, Rlimit, getrlimit, prlimit};
         let pid = Pid::from_raw(i32::try_from(self.pid()).unwrap());
         let maximum = getrlimit(Resource::Nofile).maximum;
         let limit = Rlimit {

@@ -463,6 +463,7 @@ fn a_backup_of_hard_links_outlives_what_is_deleted() {
 }
 
 #[test]
+#[cfg(target_os = "linux")]
 fn a_read_waits_for_a_file_descriptor() {
     let dir = tempfile::tempdir().unwrap();
     let args = ["--fsync", "never", "--config", "segment.bytes=100000"];
