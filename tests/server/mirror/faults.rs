@@ -1,13 +1,14 @@
-//! Random faults at the mirror's writes, while the source and the journal are compacted, settings change, tombstones expire and the
-//! source is restored.
+//! Random faults at the mirror's writes, while the source and the journal are compacted, settings change, tombstones expire, the
+//! target cannot store a record, and the source is restored.
 //!
 //! The seed determines the faults, but not when the brokers compact.
 
-use std::io::Write;
+use std::io::{Write, read_to_string};
 use std::time::{Duration, Instant};
 
 use super::link::deliver;
-use super::{COMPACT_SOON, Pair, Running, TIMEOUT, feed, run};
+use super::permissions::administer;
+use super::{COMPACT_SOON, Pair, Running, TIMEOUT, feed, run, wait_until};
 use crate::harness::{Server, seed};
 
 /// The copy is not compacted, so it would keep duplicates. Small segments divide a round into several batches.
@@ -20,6 +21,8 @@ struct History {
     produced: usize,
     /// Requests that may arrive at any time, also repeatedly.
     delayed: Vec<Vec<u8>>,
+    /// The messages of killed mirrors.
+    messages: String,
 }
 
 fn values(server: &Server, flags: &str) -> Vec<usize> {
@@ -51,6 +54,7 @@ impl History {
             rng: fastrand::Rng::with_seed(seed),
             produced: 0,
             delayed: Vec::new(),
+            messages: String::new(),
         }
     }
 
@@ -129,6 +133,90 @@ impl History {
         self.produce_one("gone");
     }
 
+    /// Adds a record that is larger than any request to the target. The mirror checks only the larger size before it writes.
+    fn exceed_request_limit(&mut self) {
+        self.finish_mirror().output(0);
+        *self.pair.link.request_bytes_max.lock().unwrap() = Some(128 << 10);
+        let padding = "0".repeat(self.rng.choice([200_000, 1_100_000]).unwrap());
+        run(
+            &self.pair.source,
+            "topics alter c --config max.message.bytes=2000000",
+        );
+        self.skip_a_record(&format!(r#""value":"{padding}{}""#, self.produced));
+        run(
+            &self.pair.source,
+            "topics alter c --config max.message.bytes=default",
+        );
+        run(
+            &self.pair.target,
+            &format!("topics alter c {COPY_SETTINGS}"),
+        );
+        *self.pair.link.request_bytes_max.lock().unwrap() = None;
+    }
+
+    /// Adds a record that is too old or too far ahead for a target whose settings the mirror may not change.
+    fn exceed_timestamp_limit(&mut self) {
+        const DAY_MS: u128 = 86_400_000;
+        self.finish_mirror().output(0);
+        let limits = "--config message.timestamp.before.max.ms=1d --config message.timestamp.after.max.ms=1d";
+        run(&self.pair.target, &format!("topics alter c {limits}"));
+        run(
+            &self.pair.source,
+            "topics alter c --config message.timestamp.after.max.ms=999d",
+        );
+        let denial = "ANONYMOUS alter-configs --topic c";
+        administer(&self.pair.target, "users add admin --admin");
+        for resource in ["--topic *", "--group *", "--cluster"] {
+            administer(
+                &self.pair.target,
+                &format!("acls allow ANONYMOUS all {resource}"),
+            );
+        }
+        administer(&self.pair.target, &format!("acls deny {denial}"));
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+        let timestamp = self
+            .rng
+            .choice([now - 2 * DAY_MS, now + 400 * DAY_MS])
+            .unwrap();
+        self.skip_a_record(&format!(
+            r#""value":"{}","timestamp":{timestamp}"#,
+            self.produced
+        ));
+        administer(&self.pair.target, &format!("acls remove {denial}"));
+        run(
+            &self.pair.source,
+            "topics alter c --config message.timestamp.after.max.ms=default",
+        );
+    }
+
+    /// A record with these fields must be reported and never arrive. Then the source compacts it away, and the copy is complete again.
+    fn skip_a_record(&mut self, fields: &str) {
+        let offset = self.produced;
+        feed(
+            &self.pair.source,
+            "c --json",
+            &format!("{{\"key\":\"unfit\",{fields}}}\n"),
+        );
+        self.produced += 1;
+        self.produce(30);
+        let report = format!("skipped offset {offset} of c/0");
+        let mut mirror = self.finish_mirror();
+        let last = read_to_string(mirror.0.stderr.take().unwrap()).unwrap();
+        let is_reported = last.contains(&report);
+        assert_eq!(
+            mirror.0.wait().unwrap().code(),
+            Some(is_reported.into()),
+            "{last}"
+        );
+        assert!(is_reported || self.messages.contains(&report), "{last}");
+        assert!(!values(&self.pair.target, "").contains(&offset));
+        self.produce_one("unfit");
+        wait_until(|| {
+            self.produce(1);
+            !values(&self.pair.source, "").contains(&offset)
+        });
+    }
+
     /// The source loses records that were copied, and then gets fewer or more new ones.
     fn restore_source(&mut self) {
         let backup = self.pair.back_up_source();
@@ -190,6 +278,7 @@ impl History {
             let kills = may_kill && self.rng.u8(..4) > 0;
             if kills {
                 mirror.0.kill().unwrap();
+                self.messages += &read_to_string(mirror.0.stderr.take().unwrap()).unwrap();
             }
             self.delayed.extend(request.into_frames());
             if kills {
@@ -223,22 +312,25 @@ fn each_record_arrives_once_or_the_mirror_fails_despite_faults_and_changes_on_bo
     };
     for round in 0..rounds {
         let mut history = History::start(first.wrapping_add(round));
-        let expiry_step = history.rng.usize(..10);
+        let mut steps: Vec<_> = (0..10).collect();
+        history.rng.shuffle(&mut steps);
         // Before the first copy, a target topic with tighter settings is refused.
         let mut has_begun = false;
-        for step in 0..10 {
+        for step in steps {
             history.produce_and_compact();
-            if step == expiry_step {
-                history.expire_a_tombstone();
-            } else if has_begun && history.rng.u8(..3) == 0 {
-                history.tighten_settings();
+            match step {
+                0 => history.expire_a_tombstone(),
+                1 => history.exceed_request_limit(),
+                2 => history.exceed_timestamp_limit(),
+                _ if has_begun && history.rng.u8(..3) == 0 => history.tighten_settings(),
+                _ => {}
             }
             if let Some(mirror) = history.mirror(true) {
                 mirror.output(0);
                 history.check();
                 has_begun = true;
             }
-            has_begun |= step == expiry_step;
+            has_begun |= step <= 2;
             if history.rng.u8(..6) == 0 {
                 history.pair = history.pair.kill_target();
             }

@@ -45,6 +45,8 @@ pub(super) fn deliver(frame: &[u8], target: SocketAddr) {
 #[derive(Default)]
 pub(super) struct Link {
     pub(super) target: Mutex<Option<SocketAddr>>,
+    /// As a broker does, it closes the connection when it reads a larger size.
+    pub(super) request_bytes_max: Mutex<Option<u32>>,
     trap: Mutex<Option<(String, mpsc::Sender<Held>)>>,
 }
 
@@ -82,7 +84,13 @@ impl Link {
         client.set_nodelay(true)?;
         server.set_nodelay(true)?;
         loop {
-            let frame = read_frame(&mut client)?;
+            let mut size = [0; 4];
+            client.read_exact(&mut size)?;
+            let max = *self.request_bytes_max.lock().unwrap();
+            if max.is_some_and(|max| u32::from_be_bytes(size) > max) {
+                return Ok(());
+            }
+            let frame = read_frame(&mut size.as_slice().chain(client))?;
             let trap = self.trap.lock().unwrap().take_if(|(text, _)| {
                 frame[4..6] == [0, 0] && String::from_utf8_lossy(&frame).contains(&**text)
             });
