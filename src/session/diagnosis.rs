@@ -10,10 +10,15 @@ pub(super) fn write(group: &[u8], diagnosis: &Diagnosis, object: &mut Object<'_>
     let command = diagnosis.command.as_ref();
     let command = command.map(|words| format!("mini-broker {words}"));
     let time_to_go = diagnosis.time_to_go.map(|time| time.as_millis());
+    let scope = if diagnosis.is_partial {
+        " in the topics that you may describe, and it has others"
+    } else {
+        ""
+    };
     object
         .text("cause", cause)
         .flag("problem", diagnosis.is_problem)
-        .text("summary", &format!("{} {summary}.", quoted(group)))
+        .text("summary", &format!("{} {summary}{scope}.", quoted(group)))
         .texts("evidence", &diagnosis.evidence)
         .some_text("advice", diagnosis.advice.as_deref())
         .some_text("command", command.as_deref())

@@ -115,7 +115,7 @@ def run():
                 'Transaction "export-7" of 127.0.0.1': server.run("groups", "explain", "blocked"),
                 "acls allow ann read --group refused-group": [found["refused-group"]["advice"]],
                 "acls allow ann read --topic refused-topic": [found["refused-topic"]["advice"]],
-                "mini-broker consume hung/0 --from": server.run("groups", "explain", "hung"),
+                "--count 1 hung/0": server.run("groups", "explain", "hung"),
             }
             if wrong := {words: lines for words, lines in shown.items() if not any(words in line for line in lines)}:
                 raise AssertionError(f"the evidence is incomplete: {wrong}")

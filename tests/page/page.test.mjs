@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import { readFile, rm } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import { createRequire } from 'node:module';
@@ -249,6 +250,9 @@ test('without the flag, forms offer only commands, and those do what the form sa
   assert.equal(await run('Skip one record'), 'orders\t0\t0\t1\n');
   assert.equal(await run('Reset offsets', { 'Reset to': 'latest' }), 'orders\t0\t1\t3\n');
   assert.equal(await run('Reset offsets', { 'Reset to': '2001-02-03 04:05' }), 'orders\t0\t3\t0\n');
+  assert.equal(await run('Reset offsets', { 'Reset to': '-2' }), 'orders\t0\t0\t3\norders\t0\t3\t1\n');
+  broker.bash(await page.locator('.diagnosis .command code').textContent());
+  assert.match(await broker.say("COMMITTED -it's orders"), /UNKNOWN_GROUP/);
   assert.equal(broker.bash('ls'), 'data\n');
 });
 
@@ -316,6 +320,18 @@ test('a skip shows the record, and a reset shows each move and warns of members'
   await reported('Reset 1 partition');
   assert.match(await broker.say('COMMITTED billing orders'), /^0\t0\t5\t/m);
   consumer.destroy();
+});
+
+test('a queue with a worker is not reset', async () => {
+  await allowWrites();
+  await broker.say('PUT jobs x');
+  const worker = connect(broker.port, '127.0.0.1').resume();
+  worker.write('TAKE workers jobs lock=3600000 on_close=release\n');
+  await once(worker, 'data');
+  await open('#/group/workers');
+  await submit('Reset offsets');
+  await reported("stop the queue's 1 worker");
+  worker.destroy();
 });
 
 test('a queue shows its settings and dead letters, and replays them', async () => {

@@ -3,13 +3,15 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::Caller;
-use crate::api::RequestError;
+use crate::api::{ErrorCode, RequestError};
 use crate::auth::Operation::{Read, Write};
 use crate::auth::Resource::{Group, Topic};
 use crate::broker::diagnosis::Client;
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::{Activity, Diagnosis, TopicLags};
 use crate::fs::Fs;
+
+const HIDDEN_TOPIC_HINT: &str = "; if its consumers are running, the broker's log may name a permission that they lack on their topic";
 
 impl<F: Fs> Caller<'_, F> {
     /// See [`Client::key`].
@@ -50,6 +52,7 @@ impl<F: Fs> Caller<'_, F> {
         let (identity, now) = (self.identity(), self.now().mono);
         let client = Client {
             key: self.client_key(),
+            connection: self.connection(),
             principal: identity.principal.clone(),
             address: identity.address,
             is_kafka: identity.client_id.is_some(),
@@ -68,7 +71,13 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.view_listed(group)?;
         let diagnosis = broker.diagnose(group, &|resource| self.sees(resource), lags, self.now());
         if !diagnosis.is_problem {
-            broker.check_known(group)?;
+            broker.check_known(group).map_err(|mut error| {
+                // A client that is refused its topic never joins, and that request names no group.
+                if error.code == ErrorCode::UnknownGroup && broker.security.policy.is_protected() {
+                    error.message += HIDDEN_TOPIC_HINT;
+                }
+                error
+            })?;
         }
         Ok(diagnosis)
     }

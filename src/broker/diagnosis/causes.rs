@@ -42,6 +42,7 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
     };
     let causes = [
         Case::offline,
+        Case::replay,
         Case::not_authorized,
         Case::records_deleted,
         Case::jobs_failing,
@@ -53,6 +54,7 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
     ];
     let found = causes.iter().find_map(|cause| cause(&case));
     let mut diagnosis = found.unwrap_or_else(|| case.trend());
+    diagnosis.is_partial = facts.is_filtered;
     diagnosis.held = partitions.map(|partition| partition.held).sum();
     if diagnosis.held > 0 && diagnosis.cause != Cause::OpenTransaction {
         let held = counted(diagnosis.held, "more record");
@@ -78,13 +80,19 @@ fn waiting(partition: &Partition<'_>, records: u64) -> String {
     format!("{topic}/{number}: {} {verb}", counted(records, "record"))
 }
 
-fn problem(cause: Cause, evidence: String, advice: &str) -> Diagnosis {
+fn healthy(cause: Cause, evidence: String) -> Diagnosis {
     Diagnosis {
         cause,
-        is_problem: true,
         evidence: vec![evidence],
-        advice: Some(advice.to_owned()),
         ..Diagnosis::default()
+    }
+}
+
+fn problem(cause: Cause, evidence: String, advice: &str) -> Diagnosis {
+    Diagnosis {
+        is_problem: true,
+        advice: Some(advice.to_owned()),
+        ..healthy(cause, evidence)
     }
 }
 
@@ -94,8 +102,9 @@ impl Diagnosis {
         self
     }
 
-    fn with_command(mut self, command: String) -> Self {
-        self.command = Some(command);
+    fn with_command(mut self, command: &str, name: &[u8]) -> Self {
+        let guard = if name.starts_with(b"-") { " --" } else { "" };
+        self.command = Some(format!("{command}{guard} {}", shell_word(name)));
         self
     }
 }
@@ -151,6 +160,23 @@ impl Case<'_> {
         };
         let name = format!("{}/{}", partition.topic, partition.number);
         Some(offline(&name).at(partition, partition.next))
+    }
+
+    /// Such a group never has a consumer, and without it a replay would return the same dead letters again.
+    fn replay(&self) -> Option<Diagnosis> {
+        let queue = self.facts.replays?.as_bytes();
+        let evidence = format!(
+            "This group is the position of `queues replay`, with {} of the dead-letter topic to go.",
+            counted(self.unread, "offset")
+        );
+        if self.unread == 0 {
+            return Some(healthy(Cause::UpToDate, evidence));
+        }
+        let diagnosis = Diagnosis {
+            advice: Some("To return the new dead letters to their topics:".to_owned()),
+            ..healthy(Cause::NoMembers, evidence)
+        };
+        Some(diagnosis.with_command("queues replay", queue))
     }
 
     fn not_authorized(&self) -> Option<Diagnosis> {
@@ -221,7 +247,9 @@ impl Case<'_> {
         let (facts, stall, (run, last)) = (self.facts, self.longest_stall(), self.evidence.churn);
         // Members of other kinds come and go without stopping the rest.
         let rebalances = matches!(facts.kind, GroupKind::Classic | GroupKind::Consumer);
-        let is_harmful = stall >= LATE || rebalances && (facts.members > 0 || self.unread > 0);
+        // Between its members, a group that has never committed has no partitions.
+        let has_lag = self.unread > 0 || facts.partitions.is_empty() && self.evidence.had_lag;
+        let is_harmful = stall >= LATE || rebalances && (facts.members > 0 || has_lag);
         let evidence = if run >= LOOP_MIN
             && is_harmful
             && is_within(Some(last), AFTERMATH, self.now)
@@ -270,7 +298,7 @@ impl Case<'_> {
             .at(partition, partition.end);
         if let Some((id, _)) = &transaction.owner {
             diagnosis.advice = Some("To end it now:".to_owned());
-            diagnosis.command = Some(format!("transactions abort {}", shell_word(id.as_bytes())));
+            diagnosis = diagnosis.with_command("transactions abort", id.as_bytes());
             diagnosis.transaction = Some(id.clone());
         }
         Some(diagnosis)
@@ -312,8 +340,8 @@ impl Case<'_> {
             ),
         };
         let advice = "Start a consumer. If nobody needs the group:";
-        let mut diagnosis = problem(Cause::NoMembers, words, advice)
-            .with_command(format!("groups delete {}", shell_word(facts.group)));
+        let mut diagnosis =
+            problem(Cause::NoMembers, words, advice).with_command("groups delete", facts.group);
         // A client without membership shows itself only by its commits, and need not read all partitions.
         let is_unknown = evidence.client.is_none() && facts.kind == GroupKind::Simple;
         let grace = if evidence.own_commits > 0 || is_unknown {
@@ -404,11 +432,8 @@ impl Case<'_> {
                 "That is normal for a consumer that commits once a minute. If this one commits more often, see the record:"
             };
             let target = format!("{}/{}", partition.topic, partition.number);
-            let command = format!(
-                "consume {} --from {offset} --count 1",
-                shell_word(target.as_bytes())
-            );
-            problem(Cause::NotCommitting, words, advice).with_command(command)
+            let command = format!("consume --from {offset} --count 1");
+            problem(Cause::NotCommitting, words, advice).with_command(&command, target.as_bytes())
         } else {
             let advice = "The consumer hangs, or has paused the partition. Take a thread dump, then restart it.";
             problem(Cause::NotFetching, words, advice)
@@ -424,28 +449,19 @@ impl Case<'_> {
             .evidence
             .trend(self.now)
             .filter(|_| !self.facts.is_filtered);
-        let healthy = |cause, evidence: String| Diagnosis {
-            cause,
-            evidence: vec![evidence],
-            ..Diagnosis::default()
-        };
-        let trend = match trend {
-            _ if self.unread == 0 && self.is_reading => {
-                return healthy(Cause::UpToDate, "No record waits.".to_owned());
-            }
-            _ if self.unread == 0 => {
-                return healthy(
-                    Cause::UpToDate,
-                    "No record waits, and the group has no member.".to_owned(),
-                );
-            }
-            Some(trend) if trend.consumed > 0 => trend,
-            _ => {
-                return healthy(
-                    Cause::CatchingUp,
-                    format!("{lag} to go. The rate is not known before further commits."),
-                );
-            }
+        if self.unread == 0 {
+            let evidence = if self.is_reading {
+                "No record waits."
+            } else if self.facts.partitions.is_empty() && !self.facts.is_filtered {
+                "The group has no member and no committed offset."
+            } else {
+                "No record waits, and the group has no member."
+            };
+            return healthy(Cause::UpToDate, evidence.to_owned());
+        }
+        let Some(trend) = trend.filter(|trend| trend.consumed > 0) else {
+            let evidence = format!("{lag} to go. The rate is not known before further commits.");
+            return healthy(Cause::CatchingUp, evidence);
         };
         let (produced, consumed) = (trend.produced, trend.consumed);
         let rates =

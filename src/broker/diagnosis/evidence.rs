@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::facts::{Facts, Partition, distance};
 use crate::api::share::JobCounts;
-use crate::api::{GroupKind, PartitionKey};
+use crate::api::{ConnectionId, GroupKind, PartitionKey};
 use crate::auth::{Operation, Principal};
 use crate::broker::groups::events::MemberEvent;
 
@@ -19,6 +19,14 @@ const FIRST_PATIENCE: Duration = Duration::from_secs(65);
 pub(super) const RECENT: Duration = Duration::from_secs(30);
 /// A member that ends later than this after its predecessor is not part of a loop.
 const LOOP_PERIOD_MAX: Duration = Duration::from_mins(2);
+
+/// The reasons of members that leave by themselves.
+const VOLUNTARY: [&str; 4] = [
+    "it sent LeaveGroup",
+    "it sent its last heartbeat",
+    "its CONSUME ended",
+    "its connection closed",
+];
 
 const SAMPLES_MAX: usize = 9;
 /// A minute of samples.
@@ -45,6 +53,7 @@ pub(crate) enum Activity {
 pub(in crate::broker) struct Client {
     /// A hash of user, address and client id, which all connections of a consumer share.
     pub(in crate::broker) key: u64,
+    pub(in crate::broker) connection: ConnectionId,
     pub(in crate::broker) principal: Principal,
     pub(in crate::broker) address: Option<IpAddr>,
     pub(in crate::broker) is_kafka: bool,
@@ -106,8 +115,10 @@ pub(super) struct Evidence {
     pub(super) last_active: Duration,
     pub(super) last_commit: Option<Duration>,
     pub(super) last_acquire: Option<Duration>,
-    /// Commits without membership, since the group last had a member. Those within a second count as one.
+    /// Commits without membership, since the group last had a member. Those within a second count as one, and so do those of new
+    /// connections, which may be resets.
     pub(super) own_commits: u32,
+    committers: VecDeque<ConnectionId>,
     /// The sender of the last request that was allowed.
     pub(super) client: Option<Client>,
     clients: Vec<u64>,
@@ -119,6 +130,8 @@ pub(super) struct Evidence {
     turnovers: u64,
     /// The length of the current run of turnovers, and the time of the last.
     pub(super) churn: (u32, Duration),
+    /// Whether the last sample that found partitions found a lag.
+    pub(super) had_lag: bool,
     /// Since when the group has consumers without interruption.
     reading_since: Option<Duration>,
     waits: BTreeMap<PartitionKey, Wait>,
@@ -157,8 +170,12 @@ impl Evidence {
         match activity {
             Activity::Membership | Activity::MemberCommit => self.own_commits = 0,
             Activity::OwnCommit => {
-                let is_new = !is_within(self.last_commit, Duration::from_secs(1), now);
-                self.own_commits = self.own_commits.saturating_add(is_new.into());
+                let is_known = self.committers.contains(&client.connection);
+                if !is_known {
+                    push_bounded(&mut self.committers, client.connection, CLIENTS_MAX);
+                }
+                let is_new = is_known && !is_within(self.last_commit, Duration::from_secs(1), now);
+                self.own_commits = self.own_commits.saturating_add(is_new.into()).max(1);
             }
             Activity::Acquire => self.last_acquire = Some(now),
         }
@@ -324,6 +341,12 @@ impl Evidence {
             room += usize::from(ended.is_some());
         }
         self.waits = waits;
+        if !facts.partitions.is_empty() {
+            self.had_lag = sample.lag > 0;
+            if self.are_runs_orderly(facts) {
+                self.churn.0 = 0;
+            }
+        }
         self.note_progress(
             sample,
             longest.min(self.reading_for(now)),
@@ -338,6 +361,22 @@ impl Evidence {
             push_bounded(&mut self.jobs, facts.jobs, JOB_SAMPLES_MAX);
         }
         unconfirmed
+    }
+
+    /// Whether members come and go as a periodic job does: the last one left by itself, and no record has waited since before the last join.
+    fn are_runs_orderly(&self, facts: &Facts<'_>) -> bool {
+        let mut changes = self.changes.iter().rev();
+        let reason = changes
+            .clone()
+            .find_map(|change| change.event.left_because.as_deref());
+        let joined = changes.find(|change| change.event.left_because.is_none());
+        let has_moved = |partition: &Partition<'_>| {
+            let since = self.wait(partition).map(|wait| wait.since);
+            self.unread(partition) == 0
+                || partition.committed.is_some() && since >= joined.map(|joined| joined.at)
+        };
+        reason.is_some_and(|reason| VOLUNTARY.contains(&reason))
+            && facts.partitions.iter().all(has_moved)
     }
 
     fn note_progress(&mut self, sample: Sample, waited: Duration, partitions: usize) {

@@ -10,6 +10,8 @@ pub(super) struct Facts<'a> {
     pub(super) group: &'a [u8],
     pub(super) kind: GroupKind,
     pub(super) members: usize,
+    /// The queue whose replays it tracks.
+    pub(super) replays: Option<&'a str>,
     /// When the broker started. Consumers need a while to reconnect.
     pub(super) started: Duration,
     pub(super) is_rebalancing: bool,

@@ -7,6 +7,7 @@ use super::causes::diagnose;
 use super::evidence::{Client, Evidence, RECENT, is_within};
 use super::facts::{Facts, Fetch, Partition, Transaction, distance};
 use super::report::Diagnosis;
+use crate::api::share::REPLAY_GROUP_SUFFIX;
 use crate::api::{GroupKind, GroupState, Now, quoted};
 use crate::auth::{Named, Operation, Resource};
 use crate::broker::groups::committed::offset_record::Place;
@@ -52,10 +53,13 @@ impl<F: Fs> Broker<F> {
     ) -> Facts<'a> {
         let summary = self.groups.group_summary(group);
         let subscribed = self.subscriptions(group);
+        let name = str::from_utf8(group).unwrap_or_default();
+        let queue = name.strip_suffix(REPLAY_GROUP_SUFFIX);
         let mut facts = Facts {
             group,
             kind: summary.kind,
             members: summary.members,
+            replays: queue.filter(|queue| self.groups.configs.dead_letter_topic(queue).is_some()),
             started: self.started().mono,
             is_rebalancing: matches!(summary.state, GroupState::Joining | GroupState::Assigning),
             lag: 0,

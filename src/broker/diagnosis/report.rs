@@ -47,6 +47,8 @@ pub(crate) struct Diagnosis {
     pub(crate) cause: Cause,
     /// Whether somebody should act. A group that lost its last member a moment ago has no problem yet.
     pub(crate) is_problem: bool,
+    /// Whether it leaves out topics that the user may not describe.
+    pub(crate) is_partial: bool,
     pub(crate) evidence: Vec<String>,
     /// The next step, and the arguments of `mini-broker` for it.
     pub(crate) advice: Option<String>,

@@ -7,7 +7,7 @@ use super::evidence::{Activity, Client, Evidence, WAITS_MAX};
 use super::facts::{Facts, Fetch, Partition, Transaction};
 use super::report::{Cause, Diagnosis};
 use crate::api::share::{JobCounts, ShareProgress};
-use crate::api::{GroupKind, PartitionKey};
+use crate::api::{ConnectionId, GroupKind, PartitionKey};
 use crate::auth::Principal;
 use crate::broker::groups::events::MemberEvent;
 
@@ -16,6 +16,7 @@ struct Group {
     facts: Facts<'static>,
     evidence: Evidence,
     second: u64,
+    connection: u64,
     is_fetching: bool,
     /// Whether each fetch asks for the record at the group's position.
     is_retrying: bool,
@@ -42,6 +43,7 @@ impl Group {
             group: b"g",
             kind,
             members: usize::from(kind != GroupKind::Simple),
+            replays: None,
             started: Duration::ZERO,
             is_rebalancing: false,
             lag: 0,
@@ -57,6 +59,7 @@ impl Group {
             facts,
             evidence: Evidence::default(),
             second: 0,
+            connection: 0,
             is_fetching: true,
             is_retrying: false,
         };
@@ -75,6 +78,7 @@ impl Group {
     fn request(&mut self, activity: Activity) {
         let client = Client {
             key: 1,
+            connection: ConnectionId(self.connection),
             principal: Principal::Anonymous,
             address: None,
             is_kafka: true,
@@ -422,6 +426,63 @@ fn a_crash_loop_names_who_left_and_why() {
         "m11 of 10.0.0.5 left 1 s ago: its session timed out."
     );
     assert_eq!(group.run(61, |_| {})[60].cause, Cause::UpToDate);
+}
+
+#[test]
+fn a_periodic_consumer_is_a_loop_only_if_a_partition_does_not_move() {
+    for (period, moving) in [(4, 2), (15, 2), (30, 2), (15, 1)] {
+        let all = Group::new(GroupKind::Classic, 2).run(300, |group| {
+            group.produce(1);
+            let (member, second) = (group.second / period, group.second % period);
+            group.facts.members = usize::from((1..period / 2).contains(&second));
+            if second == 1 {
+                group.change(member, None);
+            } else if second == period / 2 {
+                (0..moving).for_each(|partition| group.commit(partition, i64::MAX));
+                group.change(member, Some("it sent LeaveGroup"));
+            }
+        });
+        let is_loop = |found: &Diagnosis| found.cause == Cause::RebalanceLoop;
+        assert!(
+            all[59..]
+                .iter()
+                .all(|found| is_loop(found) == (moving == 1)),
+            "{period}"
+        );
+    }
+}
+
+#[test]
+fn a_loop_without_any_commit_is_also_named_between_its_members() {
+    let mut group = Group::classic();
+    group.first().committed = None;
+    group.produce(70);
+    let partitions = group.facts.partitions.clone();
+    group.is_named(Cause::RebalanceLoop, |group| match group.second % 9 {
+        1 => {
+            (group.facts.members, group.facts.partitions) = (1, partitions.clone());
+            group.change(group.second / 9, None);
+        }
+        7 => {
+            (group.facts.members, group.facts.partitions) = (0, Vec::new());
+            group.change(group.second / 9, Some("it sent LeaveGroup"));
+        }
+        _ => {}
+    });
+}
+
+#[test]
+fn resets_are_no_consumer() {
+    let mut group = Group::new(GroupKind::Simple, 1);
+    group.is_fetching = false;
+    group.produce(100);
+    let all = group.run(30, |group| {
+        group.connection += 1;
+        if group.second.is_multiple_of(5) {
+            group.commit(0, 1);
+        }
+    });
+    assert!(all.iter().all(|found| found.cause == Cause::NoMembers));
 }
 
 #[test]

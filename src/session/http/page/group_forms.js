@@ -20,11 +20,12 @@ const warning = (/** @type {number} */ members) => members > 0
   && h('p.notice', {}, `The group has ${many(members, 'member')}, whose next commit overwrites the new offset. Stop its consumers first.`);
 
 /** @returns {import('./forms.js').Action} */
-const resetAction = (/** @type {string} */ group) => ({
+const resetAction = (/** @type {string} */ group, /** @type {boolean} */ isQueue) => ({
   verb: 'Reset',
   async plan(topic, partition, to) {
     const body = { topic, partition: numeric(partition), to: offsetForm(to) };
     const { members, partitions } = await reset(group, { ...body, dry_run: true });
+    if (isQueue && members) return { run: async () => `Nothing was reset: stop the queue's ${many(members, 'worker')} first.` };
     const effect = (/** @type {number} */ shift) => (shift ? `${shift > 0 ? 'skips' : 'repeats'} ${many(Math.abs(shift), 'offset')}` : 'none');
     const rows = partitions.slice(0, LISTED).map((move) => [`${topic} / ${move.partition}`, move.from === null ? 'nothing' : count(move.from), count(move.to),
       move.from === null ? '' : effect(move.to - move.from)]);
@@ -55,11 +56,12 @@ const skipAction = (/** @type {string} */ group) => ({
   },
 });
 
-/** The flag of `groups reset` for what was typed. */
-function resetFlag(/** @type {string} */ typed) {
+/** The flag of each `groups reset` that is needed for what was typed. */
+function resetFlags(/** @type {string} */ typed) {
   const to = offsetForm(typed);
-  if (/^(earliest|latest)$/.test(to)) return `--to-${to}`;
-  return /^\d+$/.test(to) ? `--to-offset=${to}` : `--to-time=${to.replace(/^@/, '')}`;
+  if (/^(earliest|latest)$/.test(to)) return [`--to-${to}`];
+  if (/^-\d+$/.test(to)) return ['--to-latest', `--shift-by=${to}`];
+  return [/^\d+$/.test(to) ? `--to-offset=${to}` : `--to-time=${to.replace(/^@/, '')}`];
 }
 
 /** The arguments of `mini-broker` are text, and the lines of the protocol are any bytes. */
@@ -76,8 +78,9 @@ export function groupForms(/** @type {string} */ group, /** @type {string[]} */ 
   return [
     topics.length > 0 && change('Reset offsets', [topic, { label: 'Partition', placeholder: 'all', size: 4 },
       { label: 'Reset to', value: 'earliest', placeholder: 'latest, 42, -1h or a date' }],
-    (name, partition, to) => (isText ? command(place(name, partition), resetFlag(to)) : lineFor('COMMIT', group, ` ${place(name, partition || '0')} ${offsetForm(to)}`)),
-    hasPath(group) ? resetAction(group) : undefined),
+    (name, partition, to) => (isText ? resetFlags(to).map((flag) => command(place(name, partition), flag)).join(' && ')
+      : lineFor('COMMIT', group, ` ${place(name, partition || '0')} ${offsetForm(to)}`)),
+    hasPath(group) ? resetAction(group, isQueue) : undefined),
     topics.length > 0 && isText && !isQueue && change('Skip one record', [topic, { label: 'Partition', value: 0, size: 4 }],
       (name, partition) => command(place(name, partition), '--shift-by=1'), hasPath(group) ? skipAction(group) : undefined),
     change('Delete the group', [], () => (isText ? miniBroker(['groups', 'delete'], [group]) : lineFor('FORGET', group))),

@@ -93,7 +93,7 @@ export function group({ main, parts: [, name = ''], signal }) {
       [isQueue ? 'Oldest unfinished' : 'Oldest unread', lag ? span(late) : 'none']].filter(Boolean));
     renew(diagnosis, now.diagnosis, explanation);
     // The broker has quoted the command, and does not know the address at which the page reaches it.
-    renew(step, now.diagnosis.command, (command) => (command ? commandLine(command + miniBroker([]).replace('mini-broker', '')) : []));
+    renew(step, now.diagnosis.command, (command) => (command ? commandLine(command.replace('mini-broker', () => miniBroker([]))) : []));
     members.element.hidden = !now.members.length;
     members.show(now.members);
     places.element.hidden = isQueue;

@@ -4,9 +4,9 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use serde::Deserialize;
 
-use crate::api::{OffsetSpec, Request, Target, counted, word};
+use crate::api::{GroupKind, OffsetSpec, Request, Target, counted, word};
 use crate::auth::{Operation, Resource};
-use crate::broker::{Caller, Outcome, Ticket};
+use crate::broker::{Activity, Caller, Outcome, Ticket};
 use crate::fs::Fs;
 use crate::protocol::http::Status;
 use crate::protocol::line::offsets;
@@ -93,8 +93,15 @@ impl Reset {
                 return Ok(Continue(Event::NextTurn));
             }
         }
-        let members = caller.group_summary(&self.group)?.members;
-        if members > 0 && self.done == 0 && !self.body.dry_run && !self.body.force {
+        let summary = caller.group_summary(&self.group)?;
+        let (members, kind) = (summary.members, summary.kind);
+        // The broker itself refuses a queue with workers, also with force.
+        if members > 0
+            && kind != GroupKind::Share
+            && self.done == 0
+            && !self.body.dry_run
+            && !self.body.force
+        {
             return Err(Fault {
                 status: Status::CONFLICT,
                 code: "GROUP_ACTIVE",
@@ -114,6 +121,8 @@ impl Reset {
             if let Outcome::Commit(ticket) = caller.handle(&request)? {
                 self.unflushed = Some(ticket?);
             }
+            // Otherwise two resets would look like a consumer that commits without membership.
+            caller.observe(&self.group, Activity::Membership, []);
             self.done += 1;
             work::charge(work::CALL);
             if self.unflushed.is_some() && context.work.is_spent() {

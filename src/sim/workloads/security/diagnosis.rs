@@ -25,7 +25,12 @@ fn a_diagnosis_names_only_what_the_user_may_describe() {
         }
         let mut ann = sim.text_user("ann").await;
         assert_eq!(diagnose(&mut root, "g").await["topic"], "secret");
-        assert_eq!(diagnose(&mut ann, "g").await["cause"], "up_to_date");
+        assert_eq!(
+            diagnose(&mut ann, "g").await["summary"],
+            "g is up to date in the topics that you may describe, and it has others."
+        );
+        let unknown = root.listing("DIAGNOSE refused").await.unwrap_err();
+        assert!(format!("{unknown:?}").contains("permission"), "{unknown:?}");
 
         root.must("TXN BEGIN id=secret timeout=600000").await;
         root.must("PUT t 2").await;
@@ -109,6 +114,20 @@ fn a_queue_with_only_an_aborted_transaction_left_needs_no_worker() {
         }
         sim.sleep(45_000).await;
         assert_eq!(diagnose(&mut root, "q").await["cause"], "up_to_date");
+    });
+}
+
+#[test]
+fn the_group_of_a_replay_is_no_problem_and_is_not_to_be_deleted() {
+    scenario(async |sim, mut root| {
+        root.must("PUT dead 1").await;
+        let config = "QUEUE -q errors.deadletterqueue.topic.name=dead";
+        root.listing(config).await.unwrap();
+        root.must("COMMIT -q.dlq-replay dead 0").await;
+        sim.sleep(100_000).await;
+        let found = diagnose(&mut root, "-q.dlq-replay").await;
+        assert_eq!(found["problem"], false);
+        assert_eq!(found["command"], "mini-broker queues replay -- -q");
     });
 }
 
