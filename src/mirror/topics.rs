@@ -281,6 +281,12 @@ impl Session<'_> {
         let ends = self.source.offsets(&sources, Bound::End)?;
         let mut failures = Failures::default();
         for ((source, cursor), end) in self.cursors.iter().zip(ends) {
+            let placement = self.state.journal.placements.get(&cursor.target);
+            if placement.is_some_and(|copy| copy.history.skipped_end > cursor.source_start) {
+                self.state.fail(format!(
+                    "the mirror has skipped records of {source}; --verify names those that the source still has"
+                ));
+            }
             if end > cursor.position {
                 // The markers of transactions that the copy has waited for do not count.
                 let mut reader = Reader::open(&mut self.source, source)?;

@@ -10,8 +10,16 @@ use super::reader::Reader;
 use super::requests::Bound;
 use super::topics::foreign_records;
 
+/// The records of a source partition that the mirror has reported as skipped.
+#[derive(Default)]
+struct Skipped {
+    first: Option<i64>,
+    last: i64,
+    count: u64,
+}
+
 impl Session<'_> {
-    /// Reports the first difference of each topic.
+    /// Reports skipped records, and the first other difference of each topic.
     pub(super) fn verify(&mut self) -> Result<()> {
         let plans = self.plan()?;
         self.state.report.records.clear();
@@ -28,7 +36,15 @@ impl Session<'_> {
             if self.state.stopped.contains_key(&topic) {
                 continue;
             }
-            match self.verify_partition(&partition) {
+            let mut skipped = Skipped::default();
+            let result = self.verify_partition(&partition, &mut skipped);
+            if let Some(first) = skipped.first {
+                self.state.fail(format!(
+                    "offset {first} of {partition} is missing on the target because the mirror skipped it ({} in all, up to offset {}); the comparison continues without them",
+                    skipped.count, skipped.last
+                ));
+            }
+            match result {
                 Ok(count) => *self.state.report.records.entry(topic).or_default() += count,
                 Err(Error::Topics(errors)) => {
                     self.state.isolate(self.options, errors)?;
@@ -49,7 +65,7 @@ impl Session<'_> {
     }
 
     /// Returns the number of equal records.
-    fn verify_partition(&mut self, partition: &Partition) -> Result<i64> {
+    fn verify_partition(&mut self, partition: &Partition, skipped: &mut Skipped) -> Result<i64> {
         let Some(cursor) = self.cursors.get_mut(partition) else {
             return Ok(0);
         };
@@ -71,7 +87,9 @@ impl Session<'_> {
         let mut comparison = self.comparison(partition).ok_or_else(not_copied)?;
         let mut history = comparison.placement.history;
         let may_lack_tombstones = history.may_lack_tombstones;
-        let equal = comparison.compare_records(stable_end)?.map_err(differs)?;
+        let equal = comparison
+            .compare_records(stable_end, skipped)?
+            .map_err(differs)?;
         if position.is_none() {
             return Err(foreign_records(&comparison.cursor.target));
         }
@@ -95,7 +113,11 @@ impl Session<'_> {
 
 impl Comparison<'_> {
     /// The number of equal records before the source offset `end`, or the first difference.
-    fn compare_records(&mut self, end: i64) -> Result<std::result::Result<i64, String>> {
+    fn compare_records(
+        &mut self,
+        end: i64,
+        skipped: &mut Skipped,
+    ) -> Result<std::result::Result<i64, String>> {
         let (source, cursor) = (self.partition, self.cursor);
         let target = &cursor.target;
         let missing = |offset| format!("offset {offset} of {source} is missing on the target");
@@ -109,6 +131,16 @@ impl Comparison<'_> {
             let offset = original.offset;
             next = offset + 1;
             let stored = copies.stored.start..cursor.target_end;
+            // The map is pruned below the start of the copy.
+            let is_mapped = stored.start == 0 || map.to_target(offset) > stored.start;
+            if is_mapped
+                && offset < self.placement.history.skipped_end
+                && map.find(offset).is_none()
+            {
+                skipped.first.get_or_insert(offset);
+                (skipped.last, skipped.count) = (offset, skipped.count + 1);
+                continue;
+            }
             let Some(at) = map.find(offset).filter(|at| stored.contains(at)) else {
                 return Ok(Err(missing(offset)));
             };

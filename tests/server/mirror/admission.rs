@@ -123,8 +123,20 @@ fn records_that_the_target_cannot_store_are_reported_and_the_rest_arrives() {
     }
     assert_eq!(run(&pair.target, "consume t --from 5"), "after\nlast\n");
     assert_eq!(pair.mirror("").output(0), "t\t0\n");
-    pair.mirror("--verify")
-        .fails_with("offset 5 of t/0 is missing");
+    pair.mirror("--finish")
+        .fails_with("has skipped records of t/0");
+    run(&pair.source, "consume t -g g --count 1");
+    super::permissions::administer(&pair.target, "acls allow ANONYMOUS read --group g");
+    let message = pair.mirror("--verify --groups").output(1);
+    for text in [
+        "offset 5 of t/0 is missing",
+        "4 in all, up to offset 10",
+        "group \"g\" has no offset",
+    ] {
+        assert!(message.contains(text), "{message}");
+    }
+    feed(&pair.target, "t -K :", "x:foreign\n");
+    pair.mirror("--verify").fails_with("did not write");
 }
 
 #[test]
