@@ -272,6 +272,10 @@ fn a_replay_returns_each_dead_letter_once_and_shares_its_position_with_the_comma
     for field in ["key", "value", "headers"] {
         assert_eq!(jobs[1][field], record[field]);
     }
+    fail_job(2);
+    run(&mut server.client(), &["TRIM dead/0 3"]);
+    let skipped = [true, false, false].map(|dry_run| replay(dry_run)["skipped"].clone());
+    assert_eq!(skipped, [1, 1, 0]);
 }
 
 #[test]

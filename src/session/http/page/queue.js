@@ -27,7 +27,7 @@ const replayForm = (/** @type {string} */ queue) => change('Replay dead letters'
   async plan() {
     /** @type {Replay} */
     const planned = await send('POST', ['groups', queue, 'replay'], { dry_run: true });
-    if (total(planned) === 0) return { run: async () => 'There are no new dead letters.' };
+    if (total(planned) === 0 && !planned.skipped) return { run: async () => 'There are no new dead letters.' };
     return {
       question: `Replay ${many(total(planned), 'dead letter')}?`,
       effects: ['Each is appended to its topic again, so every group that reads the topic gets it again.',

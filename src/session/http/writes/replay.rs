@@ -53,7 +53,7 @@ struct Replay {
     unread: Vec<(u32, i64)>,
     /// How far the last of them was read.
     position: i64,
-    /// Offline partitions, damaged ranges and untrusted letters.
+    /// Offline partitions, deleted and damaged ranges, and untrusted letters.
     skipped: usize,
     stage: Stage,
 }
@@ -127,8 +127,7 @@ impl Replay {
         };
         let (source, group) = (target(&self.topic, partition), self.letters.group.clone());
         let committed = caller.committed_offset(&group, &self.topic, partition)?;
-        let from = caller.resolve(source, OffsetSpec::Earliest)?;
-        let from = committed.map_or(from, |committed| committed.offset.max(from));
+        let from = committed.map_or(0, |committed| committed.offset);
         let from = from.max(self.position);
         if from >= to {
             self.unread.pop();
@@ -155,7 +154,12 @@ impl Replay {
         self.position = part.next_offset;
         let mut runs = Vec::new();
         for stored in part.records.iter() {
-            runs.extend(self.return_letter(&stored.record, caller)?);
+            let run = self.return_letter(&stored.record, caller);
+            runs.extend(run.map_err(|fault| {
+                let letter = format!("{}/{partition} offset {}", self.topic, stored.offset);
+                let message = format!("{letter}: {}", fault.message);
+                Fault { message, ..fault }
+            })?);
         }
         caller.charge(Direction::Consume, "", part.seen_bytes);
         let written = if runs.is_empty() { 0 } else { part.seen_bytes };
