@@ -60,16 +60,22 @@ enum Action {
         connect: Connect,
     },
     /// Return each dead letter of a queue once to its topic and partition, and print topic, partition and count
-    Replay {
-        /// Name of the queue
-        #[arg(value_parser = online::group)]
-        queue: String,
-        /// Only count the dead letters that would be returned
-        #[arg(long)]
-        dry_run: bool,
-        #[command(flatten)]
-        listing: Listing,
-    },
+    Replay(ReplayArgs),
+}
+
+#[derive(Debug, clap::Args)]
+struct ReplayArgs {
+    /// Name of the queue
+    #[arg(value_parser = online::group)]
+    queue: String,
+    /// Read this former dead-letter topic of the queue, and not its current one
+    #[arg(long, value_name = "TOPIC", value_parser = online::topic)]
+    dead_letter: Option<String>,
+    /// Only count the dead letters that would be returned
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    listing: Listing,
 }
 
 pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
@@ -85,11 +91,7 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
             let mut admin = connect.admin()?;
             admin.alter_queue(queue, &online::borrowed(config))?;
         }
-        Action::Replay {
-            queue,
-            dry_run,
-            listing,
-        } => replay(queue, *dry_run, listing)?,
+        Action::Replay(args) => replay(args)?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -148,10 +150,10 @@ fn no_queue(queue: &str) -> Failure {
     ))
 }
 
-fn replay(queue: &str, is_dry_run: bool, listing: &Listing) -> Result<(), Failure> {
-    let mut replay = Replay::new(listing.connect.endpoint()?, queue, is_dry_run)?;
+fn replay(args: &ReplayArgs) -> Result<(), Failure> {
+    let mut replay = Replay::new(args)?;
     let result = replay.run();
-    let mut rows = Rows::new(listing.json);
+    let mut rows = Rows::new(args.listing.json);
     let counts = &mut replay.letters.counts;
     counts.retain(|_, count| *count > 0);
     for ((topic, partition), count) in &*counts {
@@ -185,18 +187,21 @@ struct Replay {
     producer: Option<Producer>,
     dead_letters: String,
     letters: DeadLetters,
+    /// The group's offset in the partition that is being read.
+    committed: Option<i64>,
     skipped: u64,
 }
 
 impl Replay {
-    fn new(endpoint: Endpoint, queue: &str, is_dry_run: bool) -> Result<Self, Failure> {
+    fn new(args: &ReplayArgs) -> Result<Self, Failure> {
+        let (endpoint, queue) = (args.listing.connect.endpoint()?, &args.queue);
         let mut admin = Admin::connect_to(endpoint.clone())?;
         let info = admin.queue(queue, "")?;
         let name = quoted(queue.as_bytes());
         if info.partitions.is_empty() {
             return Err(no_queue(queue));
         }
-        let dead_letters = info.config::<String>(DEAD_LETTER_TOPIC);
+        let dead_letters = args.dead_letter.clone().or(info.config(DEAD_LETTER_TOPIC));
         let Some(dead_letters) = dead_letters.filter(|topic| !topic.is_empty()) else {
             return Err(Failure::Failed(format!(
                 "queue '{name}' has no dead-letter topic; `consume --queue --dead-letter TOPIC` sets one"
@@ -205,11 +210,12 @@ impl Replay {
         let connect = || Producer::connect_to(endpoint.clone(), ProducerOptions::default());
         let sources = info.partitions.into_iter();
         Ok(Self {
-            producer: (!is_dry_run).then(connect).transpose()?,
+            producer: (!args.dry_run).then(connect).transpose()?,
             endpoint,
             admin,
             dead_letters,
             letters: DeadLetters::new(queue, sources.map(|row| (row.topic, row.partition))),
+            committed: None,
             skipped: 0,
         })
     }
@@ -223,8 +229,16 @@ impl Replay {
         let mut consumer = Consumer::connect_to(self.endpoint.clone(), ConsumerOptions::default())?;
         for ends in self.admin.offsets(&topic)? {
             let partition = ends.partition;
-            let mut committed = committed(&mut self.admin, &self.letters.group, &topic, partition)?;
-            let mut position = committed.unwrap_or_default().max(ends.earliest);
+            self.committed = committed(&mut self.admin, &self.letters.group, &topic, partition)?;
+            let mut position = self.committed.unwrap_or_default();
+            if position < ends.earliest {
+                self.skip(&format!(
+                    "{topic}/{partition} offsets {position} to {} were deleted before they were replayed",
+                    ends.earliest - 1
+                ));
+                position = ends.earliest;
+                self.store(&[], partition, position)?;
+            }
             consumer.unassign()?;
             consumer.assign(&topic, &[partition], OffsetSpec::Offset(position))?;
             while position < ends.latest {
@@ -241,21 +255,41 @@ impl Replay {
                 if next <= position {
                     continue;
                 }
-                let records = records.iter().flat_map(Records::iter);
-                records
-                    .filter(|record| record.offset < next)
-                    .filter_map(|record| self.letter(record).transpose())
-                    .collect::<Result<Vec<_>, _>>()
-                    .and_then(|letters| self.store(&letters, partition, committed, next))
-                    .map_err(|failure| {
-                        failure.and(Failure::Failed(format!(
-                            "the next replay continues in {topic}/{partition} at offset {position}"
-                        )))
-                    })?;
-                (position, committed) = (next, Some(next));
+                if let Err(failure) = self.return_part(records.as_ref(), partition, next) {
+                    let position = self.committed.unwrap_or_default();
+                    return Err(failure.and(failed(format!(
+                        "the next replay continues in {topic}/{partition} at offset {position}"
+                    ))));
+                }
+                position = next;
             }
         }
         Ok(())
+    }
+
+    /// Returns the letters before offset `next`: together, or else one by one up to the first that is refused.
+    fn return_part(
+        &mut self,
+        records: Option<&Records>,
+        partition: u32,
+        next: i64,
+    ) -> Result<(), Failure> {
+        let mut letters = Vec::new();
+        let records = records.into_iter().flat_map(Records::iter);
+        for record in records.filter(|record| record.offset < next) {
+            letters.extend(self.letter(record)?);
+        }
+        if self.store(&letters, partition, next).is_ok() {
+            return Ok(());
+        }
+        for letter in letters {
+            let offset = letter.offset;
+            self.store(&[letter], partition, offset + 1)
+                .map_err(|failure| {
+                    failed(format!("cannot return the dead letter at offset {offset}")).and(failure)
+                })?;
+        }
+        self.store(&[], partition, next)
     }
 
     fn skip(&mut self, reason: &str) {
@@ -289,19 +323,13 @@ impl Replay {
         }
     }
 
-    /// Writes the letters, and moves the group from `expected` to `next` in that partition of the dead-letter topic.
-    fn store(
-        &mut self,
-        letters: &[Fetched<'_>],
-        partition: u32,
-        expected: Option<i64>,
-        next: i64,
-    ) -> Result<(), Failure> {
+    /// Writes the letters, and moves the group to `next` in that partition of the dead-letter topic.
+    fn store(&mut self, letters: &[Fetched<'_>], partition: u32, next: i64) -> Result<(), Failure> {
         let (group, topic) = (&self.letters.group, &self.dead_letters);
         if let Some(producer) = &mut self.producer {
             let options = TransactionOptions::default().id(group);
             let mut transaction = producer.transaction_with(options)?;
-            if committed(&mut self.admin, group, topic, partition)? != expected {
+            if committed(&mut self.admin, group, topic, partition)? != self.committed {
                 return Err(failed("another replay of this queue is running"));
             }
             for letter in letters {
@@ -310,6 +338,7 @@ impl Replay {
             transaction.commit_offset(group, topic, partition, next)?;
             transaction.commit()?;
         }
+        self.committed = Some(next);
         for letter in letters {
             self.letters.count(letter.topic, letter.partition);
         }

@@ -251,6 +251,33 @@ fn a_replay_returns_each_dead_letter_of_its_queue_once_to_its_partition() {
 }
 
 #[test]
+fn a_replay_names_deleted_and_refused_letters_and_reads_a_former_topic_on_request() {
+    let broker = with_jobs(&format!("deleted\na\n{}\nb\n", "x".repeat(5000)));
+    ended(worker(
+        &broker,
+        &["--exec", "exit 65", "--dead-letter", "old"],
+    ));
+    ask(&broker, "READ old 3 wait=60000");
+    let moved = ended(worker(&broker, &["--dead-letter", "new"]));
+    assert!(moved.err.contains("--dead-letter old"), "{moved:?}");
+    ask(&broker, "TRIM old/0 1");
+    ask(&broker, "ALTER t max.message.bytes=1000");
+    let replay = || run(&broker, &["queues", "replay", "q", "--dead-letter", "old"]);
+    let first = replay();
+    assert_eq!((first.code, first.text().as_str()), (1, "t\t0\t1\n"));
+    for text in ["old/0 offsets 0 to 0 were deleted", "letter at offset 2"] {
+        assert!(first.err.contains(text), "{first:?}");
+    }
+    ask(&broker, "ALTER t max.message.bytes=default");
+    assert_eq!(replay().good(), "t\t0\t2\n");
+    ended(worker(&broker, &["--exec", "exit 65"]));
+    ask(&broker, "READ new 2 wait=60000");
+    ask(&broker, "TRIM new/0 3");
+    let codes = [(); 2].map(|()| run(&broker, &["queues", "replay", "q"]).code);
+    assert_eq!(codes, [1, 0]);
+}
+
+#[test]
 fn a_replay_writes_only_to_topics_that_the_queue_reads() {
     let broker = with_jobs("a\n");
     let unknown = run(&broker, &["queues", "replay", "q"]);

@@ -111,6 +111,12 @@ impl Run<'_> {
             && info.config(DEAD_LETTER_TOPIC) != self.args.dead_letter
         {
             self.asked(|| admin.queue(queue, &format!("{DEAD_LETTER_TOPIC}={topic}")))?;
+            let former = info.config::<String>(DEAD_LETTER_TOPIC);
+            if let Some(former) = former.filter(|former| !former.is_empty()) {
+                self.progress.tell(&format!(
+                    "earlier dead letters stay in {former}; `queues replay` needs --dead-letter {former} for them"
+                ));
+            }
         }
         let lock = info
             .config(LOCK_CONFIG)
