@@ -36,9 +36,11 @@ impl fmt::Display for Partition {
     }
 }
 
-pub(super) struct Topic {
-    id: Uuid,
-    leaders: BTreeMap<i32, i32>,
+pub(crate) struct Topic {
+    pub(crate) id: Uuid,
+    /// By partition; -1 for none.
+    pub(crate) leaders: BTreeMap<i32, i32>,
+    pub(crate) is_internal: bool,
     is_replicated: bool,
 }
 
@@ -52,27 +54,27 @@ pub(super) enum RequestLimit {
 /// Values for partitions, grouped by topic as requests need them.
 pub(super) type ByTopic<'a, T> = Vec<(&'a str, Uuid, Vec<T>)>;
 
-pub(super) struct Cluster {
-    /// [`SOURCE`] or [`TARGET`].
+pub(crate) struct Cluster {
+    /// Its name in messages, such as [`SOURCE`].
     pub(super) side: &'static str,
     pub(super) controller: i32,
-    pub(super) nodes: BTreeMap<i32, String>,
-    /// Without the broker's internal topics.
-    pub(super) topics: BTreeMap<String, Topic>,
+    pub(crate) nodes: BTreeMap<i32, String>,
+    pub(crate) topics: BTreeMap<String, Topic>,
     /// For requests that any node can answer.
-    pub(super) any: Connection,
+    pub(crate) any: Connection,
     /// By group.
     pub(super) coordinators: BTreeMap<String, i32>,
     /// By node.
     pub(super) request_limits: BTreeMap<i32, RequestLimit>,
     names: BTreeMap<Uuid, String>,
-    endpoint: Endpoint,
+    /// The server of `any`.
+    pub(crate) endpoint: Endpoint,
     scram: Option<Mechanism>,
     connections: BTreeMap<i32, Connection>,
 }
 
 impl Cluster {
-    pub(super) fn connect(side: &'static str, bootstrap: &Bootstrap) -> Result<Self> {
+    pub(crate) fn connect(side: &'static str, bootstrap: &Bootstrap) -> Result<Self> {
         let (endpoint, any) = bootstrap.connect(side)?;
         let mut cluster = Self {
             side,
@@ -119,33 +121,27 @@ impl Cluster {
         for node in &response.brokers {
             let (host, port) = (node.host, node.port);
             let is_ipv6 = host.parse::<std::net::Ipv6Addr>().is_ok();
-            self.nodes.insert(
-                node.node_id,
-                if is_ipv6 {
-                    format!("[{host}]:{port}")
-                } else {
-                    format!("{host}:{port}")
-                },
-            );
+            let address = if is_ipv6 {
+                format!("[{host}]:{port}")
+            } else {
+                format!("{host}:{port}")
+            };
+            self.nodes.insert(node.node_id, address);
         }
         self.topics.clear();
         self.names.clear();
-        for topic in response.topics.iter().filter(|topic| !topic.is_internal) {
+        for topic in &response.topics {
             let (name, id) = (topic.name.unwrap_or_default(), topic.topic_id);
-            let leaders = topic
-                .partitions
-                .iter()
-                .map(|p| (p.partition_index, p.leader_id))
-                .collect();
-            let is_replicated = topic.partitions.iter().any(|p| p.replica_nodes.len() > 1);
-            self.topics.insert(
-                name.to_owned(),
-                Topic {
-                    id,
-                    leaders,
-                    is_replicated,
-                },
-            );
+            let partitions = topic.partitions.iter();
+            let known = Topic {
+                id,
+                is_internal: topic.is_internal,
+                is_replicated: partitions.clone().any(|p| p.replica_nodes.len() > 1),
+                leaders: partitions
+                    .map(|p| (p.partition_index, p.leader_id))
+                    .collect(),
+            };
+            self.topics.insert(name.to_owned(), known);
             self.names.insert(id, name.to_owned());
         }
         Ok(())

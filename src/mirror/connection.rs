@@ -104,10 +104,10 @@ impl Frame {
     }
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     stream: Stream,
     address: String,
-    pub(super) versions: Vec<ApiVersion>,
+    pub(crate) versions: Vec<ApiVersion>,
     in_flight: VecDeque<Call>,
     correlation_id: i32,
 }

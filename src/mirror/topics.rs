@@ -50,11 +50,10 @@ pub(super) fn foreign_records(partition: &Partition) -> Error {
 impl Session<'_> {
     /// The source topics whose names the options select.
     pub(super) fn selected(&self) -> Vec<String> {
-        let names = self.source.topics.keys();
-        names
-            .filter(|name| self.options.selects(name))
-            .cloned()
-            .collect()
+        let topics = self.source.topics.iter();
+        let selected =
+            topics.filter(|(name, topic)| !topic.is_internal && self.options.selects(name));
+        selected.map(|(name, _)| name.clone()).collect()
     }
 
     /// Makes the checks that precede the first write.

@@ -1,22 +1,54 @@
 //! What the binary does under the names of Kafka's scripts, which health checks and init containers call.
 
-mod target;
 mod topics;
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Parser;
 
 use crate::api::counted;
+use crate::mirror::{Bootstrap, Cluster, Error};
 use crate::protocol::wire::{APIS, Api};
 
 use super::failure::Failure;
-use super::online::print_out;
-use target::Target;
+use super::online::{self, print_out};
+
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+
+/// How Kafka's scripts name a broker.
+#[derive(Debug, clap::Args)]
+struct Target {
+    /// Address of the broker
+    #[arg(long, required = true, value_name = "HOST:PORT")]
+    bootstrap_server: Option<String>,
+    /// Properties for TLS and SASL
+    #[arg(long, value_name = "FILE")]
+    command_config: Option<PathBuf>,
+}
+
+impl Target {
+    /// Tries each address until one responds, for up to `patience`.
+    fn wait(&self, patience: Duration) -> Result<Cluster, Failure> {
+        let servers = self.bootstrap_server.as_deref();
+        let bootstrap = match &self.command_config {
+            Some(path) => Bootstrap::from_file(path, servers),
+            None => Bootstrap::parse(servers.unwrap_or_default(), online::endpoint),
+        };
+        let (bootstrap, start) = (bootstrap.map_err(Failure::Failed)?, Instant::now());
+        loop {
+            match Cluster::connect("the broker", &bootstrap) {
+                Err(Error::Retriable(_)) if start.elapsed() < patience => {
+                    std::thread::sleep(RETRY_INTERVAL);
+                }
+                result => return result.map_err(|error| Failure::Failed(error.to_string())),
+            }
+        }
+    }
+}
 
 /// Print the Kafka APIs of a broker; `mini-broker status` shows its health
 #[derive(Debug, Parser)]
@@ -100,8 +132,8 @@ fn parse<T: Parser>(args: &[OsString]) -> Result<T, clap::Error> {
 impl ApiVersions {
     /// Like Kafka's script, it does not wait for the broker.
     fn run(&self) -> Result<ExitCode, Failure> {
-        let (_, overview) = self.target.wait(Duration::ZERO)?;
-        let lines = overview.versions.iter().map(|api| {
+        let cluster = self.target.wait(Duration::ZERO)?;
+        let lines = cluster.any.versions.iter().map(|api| {
             let (key, min, max) = (api.api_key, api.min_version, api.max_version);
             let name = Api::find(APIS, key).map_or("UNKNOWN", |api| api.name);
             let from = if min == max {
@@ -113,7 +145,7 @@ impl ApiVersions {
         });
         let lines = lines.collect::<Vec<_>>().join(",\n");
         let mut out = String::new();
-        for (id, address) in &overview.nodes {
+        for (id, address) in &cluster.nodes {
             let address = address.escape_debug();
             let _ = writeln!(
                 out,
@@ -136,12 +168,12 @@ impl Cub {
             bootstrap_server: bootstrap,
             command_config: config,
         };
-        let (_, overview) = target.wait(Duration::from_secs(timeout.into()))?;
-        if overview.nodes.len() < expected_brokers {
+        let cluster = target.wait(Duration::from_secs(timeout.into()))?;
+        if cluster.nodes.len() < expected_brokers {
             return Err(Failure::Failed(format!(
                 "expected {} but found {}; mini-broker runs as a single node",
                 counted(expected_brokers, "broker"),
-                overview.nodes.len()
+                cluster.nodes.len()
             )));
         }
         Ok(ExitCode::SUCCESS)

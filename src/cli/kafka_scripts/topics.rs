@@ -10,9 +10,9 @@ use crate::api::ErrorCode;
 use crate::cli::failure::Failure;
 use crate::cli::online::{self, print_out};
 use crate::client::{Admin, ConfigSource};
-use crate::mirror::TopicOverview;
+use crate::mirror::Topic;
 
-use super::target::Target;
+use super::Target;
 
 /// Kafka's `default.api.timeout.ms`.
 const BROKER_WAIT: Duration = Duration::from_mins(1);
@@ -112,31 +112,32 @@ impl Args {
         } else {
             alternatives(pattern)?
         };
-        let (endpoint, mut overview) = self.target.wait(BROKER_WAIT)?;
+        let cluster = self.target.wait(BROKER_WAIT)?;
+        let mut topics = cluster.topics;
         let is_change = self.alter || self.delete;
-        overview.topics.retain(|topic| {
-            !(topic.is_internal && (self.exclude_internal || is_change && topic.name != pattern))
-                && names.iter().any(|name| is_match(name, &topic.name))
+        topics.retain(|name, topic| {
+            !(topic.is_internal && (self.exclude_internal || is_change && name != pattern))
+                && names.iter().any(|pattern| is_match(pattern, name))
         });
         if self.list {
-            out.extend(overview.topics.iter().flat_map(|topic| [&topic.name, "\n"]));
+            out.extend(topics.keys().flat_map(|name| [name, "\n"]));
             return Ok(());
         }
-        let mut admin = Admin::connect_to(endpoint)?;
+        let mut admin = Admin::connect_to(cluster.endpoint)?;
         if self.create {
             return self.create_topic(&mut admin, pattern, out);
         }
-        if overview.topics.is_empty() && self.topic.is_some() && !self.if_exists {
+        if topics.is_empty() && self.topic.is_some() && !self.if_exists {
             let pattern = pattern.escape_debug();
             return Err(Failure::Failed(format!(
                 "Topic '{pattern}' does not exist as expected"
             )));
         }
-        for topic in &overview.topics {
+        for (name, topic) in &topics {
             match self.partitions {
-                Some(count) if self.alter => admin.partitions(&topic.name, count)?,
-                _ if self.delete => admin.delete(&topic.name)?,
-                _ => describe(&mut admin, topic, out)?,
+                Some(count) if self.alter => admin.partitions(name, count)?,
+                _ if self.delete => admin.delete(name)?,
+                _ => describe(&mut admin, name, topic, out)?,
             }
         }
         Ok(())
@@ -196,8 +197,8 @@ fn is_match(pattern: &str, name: &str) -> bool {
         .is_some()
 }
 
-fn describe(admin: &mut Admin, topic: &TopicOverview, out: &mut String) -> Result<(), Failure> {
-    let (name, count) = (&topic.name, topic.leaders.len());
+fn describe(admin: &mut Admin, name: &str, topic: &Topic, out: &mut String) -> Result<(), Failure> {
+    let count = topic.leaders.len();
     let id = BASE64_URL_SAFE_NO_PAD.encode(topic.id);
     let configs = admin.describe(name)?.configs.into_iter();
     let configs: Vec<_> = configs
@@ -209,7 +210,7 @@ fn describe(admin: &mut Admin, topic: &TopicOverview, out: &mut String) -> Resul
         out,
         "Topic: {name}\tTopicId: {id}\tPartitionCount: {count}\tReplicationFactor: 1\tConfigs: {configs}"
     );
-    for (partition, leader) in topic.leaders.iter().enumerate() {
+    for (partition, leader) in &topic.leaders {
         let state = if *leader < 0 {
             "none\tReplicas: 0\tIsr: "
         } else {
