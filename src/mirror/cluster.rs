@@ -15,7 +15,7 @@ use crate::protocol::wire::{ErrorCode, Uuid};
 pub(super) const SOURCE: &str = "the source";
 pub(super) const TARGET: &str = "the target";
 
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Partition {
     pub(super) topic: Rc<str>,
     pub(super) index: i32,

@@ -1,6 +1,6 @@
 //! The copy loop. Each round fetches, records in the journal where the records will go, and then produces them.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
@@ -34,6 +34,7 @@ const IN_FLIGHT_GRACE: Duration = Duration::from_secs(30);
 const PRODUCER_MEMORY: Duration = Duration::from_secs(10);
 
 /// The progress of one source partition.
+#[derive(Default)]
 pub(super) struct Cursor {
     pub(super) target: Partition,
     /// The next source offset to read.
@@ -42,8 +43,8 @@ pub(super) struct Cursor {
     pub(super) goal: i64,
     pub(super) target_end: i64,
     pub(super) plan: Rc<TopicPlan>,
-    /// The kinds of refusal that the mirror has already done what it can about.
-    pub(super) accepted_refusals: Vec<Refusal>,
+    /// See [`State::refusals_of`].
+    pub(super) accepted_refusals: BTreeSet<Refusal>,
     /// The source's log start offset when the session resumed.
     pub(super) source_start: i64,
     /// When the copy was empty, until it has caught up for the first time.

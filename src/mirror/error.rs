@@ -39,8 +39,6 @@ pub(super) enum Refusal {
 }
 
 impl Refusal {
-    pub(super) const ALL: [Self; 3] = [Self::Size, Self::Key, Self::Timestamp];
-
     pub(super) fn of(code: ErrorCode) -> Option<Self> {
         match code {
             ErrorCode::MESSAGE_TOO_LARGE | ErrorCode::RECORD_LIST_TOO_LARGE => Some(Self::Size),

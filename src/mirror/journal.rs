@@ -115,6 +115,7 @@ pub(super) enum Value {
 
 pub(super) type Entry = (Key, Option<Value>);
 
+#[derive(Default)]
 pub(super) struct Journal {
     pub(super) partition: Partition,
     /// By target partition.
@@ -128,7 +129,7 @@ pub(super) struct Journal {
     owner: Option<(String, Producer)>,
     has_owned: bool,
     /// The timestamp of the last entry that was read, and when that was.
-    clock: (i64, Instant),
+    clock: Option<(i64, Instant)>,
     topic_id: Uuid,
     end: i64,
 }
@@ -137,17 +138,8 @@ impl Journal {
     pub(super) fn new(topic: &str, process: String) -> Self {
         Self {
             partition: Partition::new(topic, 0),
-            placements: BTreeMap::new(),
-            commits: BTreeMap::new(),
-            origins: BTreeMap::new(),
-            skipped: BTreeMap::new(),
-            starts: BTreeMap::new(),
             process,
-            owner: None,
-            has_owned: false,
-            clock: (0, Instant::now()),
-            topic_id: Uuid::default(),
-            end: 0,
+            ..Self::default()
         }
     }
 
@@ -195,7 +187,7 @@ impl Journal {
             target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, |_, result| {
                 let fetched = Fetched::parse(&partition, result, self.end..end)?;
                 fetched.for_each(|offset, record, _| {
-                    self.clock = (record.timestamp, Instant::now());
+                    self.clock = Some((record.timestamp, Instant::now()));
                     self.apply(offset, decode(record).map_err(|error| {
                         Error::Fatal(format!("offset {offset} of {partition} is not a mirror's state ({error}); use another --name"))
                     })?);
@@ -216,7 +208,7 @@ impl Journal {
 
     /// The time on the target, which stamps each entry. A session has just read its own claim.
     pub(super) fn target_time_ms(&self) -> i64 {
-        let (timestamp, read_at) = self.clock;
+        let (timestamp, read_at) = self.clock.unwrap_or((0, Instant::now()));
         timestamp.saturating_add(i64::try_from(read_at.elapsed().as_millis()).unwrap_or(0))
     }
 

@@ -132,10 +132,10 @@ fn run<T>(
     mut job: impl FnMut(&mut Session<'_>) -> Result<T>,
 ) -> Result<(T, Report)> {
     let process = crate::auth::random_text().map_err(|error| Error::Fatal(error.to_string()))?;
-    let mut state = State::new(Journal::new(
-        &format!("{STATE_PREFIX}{}", options.name),
-        process,
-    ));
+    let mut state = State {
+        journal: Journal::new(&format!("{STATE_PREFIX}{}", options.name), process),
+        ..State::default()
+    };
     let mut has_connected = false;
     loop {
         let result = Session::open(options, &mut state).and_then(|mut session| {

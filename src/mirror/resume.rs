@@ -7,7 +7,7 @@ use std::time::Instant;
 use super::Session;
 use super::cluster::Partition;
 use super::copy::{Chunk, Cursor};
-use super::error::{Failures, Refusal, Result};
+use super::error::{Failures, Result};
 use super::offset_map::OffsetMap;
 use super::placement::{History, InFlight, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
@@ -65,33 +65,15 @@ impl Session<'_> {
         self.cursors.clear();
         self.paused.clear();
         for plan in plans.into_iter().map(Rc::new) {
-            let accepted = Refusal::ALL.into_iter();
-            let accepted: Vec<_> = accepted
-                .filter(|refusal| {
-                    self.state
-                        .refusals
-                        .contains(&(plan.target.clone(), *refusal))
-                })
-                .collect();
-            self.state
-                .report
-                .records
-                .entry(plan.target.clone())
-                .or_default();
+            let counts = &mut self.state.report.records;
+            counts.entry(plan.target.clone()).or_default();
             for index in 0..plan.partitions {
                 let cursor = Cursor {
                     target: Partition::new(&plan.target, index),
-                    position: 0,
                     goal: i64::MAX,
-                    target_end: 0,
                     plan: plan.clone(),
-                    accepted_refusals: accepted.clone(),
-                    source_start: 0,
-                    empty_at: None,
-                    is_at_end: false,
-                    written_at: None,
-                    served_at: None,
-                    is_blocked: false,
+                    accepted_refusals: self.state.refusals_of(&plan.target),
+                    ..Cursor::default()
                 };
                 let source = Partition::new(&plan.source, index);
                 if let Err(reason) = self

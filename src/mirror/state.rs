@@ -21,6 +21,7 @@ pub(super) struct Stop {
     retry_at: Instant,
 }
 
+#[derive(Default)]
 pub(super) struct State {
     pub(super) journal: Journal,
     /// Where the source partitions ended at the start.
@@ -30,7 +31,7 @@ pub(super) struct State {
     /// By the id of the source topic.
     pub(super) lineages: BTreeMap<Uuid, Lineage>,
     /// Target topics whose settings were in the way of a record. Each session tries to relax them before it skips one.
-    pub(super) refusals: BTreeSet<(String, Refusal)>,
+    pub(super) refusals: BTreeMap<String, BTreeSet<Refusal>>,
     /// The target partitions whose deleted keys were reported.
     pub(super) stale: BTreeSet<(Uuid, i32)>,
     /// By target topic.
@@ -40,27 +41,15 @@ pub(super) struct State {
     /// Whether a connection broke during a write, which may have been too large for the target.
     pub(super) has_lost_write: bool,
     pub(super) report: Report,
-    warnings: BTreeSet<String>,
+    pub(super) warnings: BTreeSet<String>,
     /// When the current outage began, and the last message about it.
     pub(super) outage: Option<(Instant, String)>,
 }
 
 impl State {
-    pub(super) fn new(journal: Journal) -> Self {
-        Self {
-            journal,
-            goals: BTreeMap::new(),
-            checked: BTreeMap::new(),
-            lineages: BTreeMap::new(),
-            refusals: BTreeSet::new(),
-            stale: BTreeSet::new(),
-            stopped: BTreeMap::new(),
-            on_trial: BTreeSet::new(),
-            has_lost_write: false,
-            report: Report::default(),
-            warnings: BTreeSet::new(),
-            outage: None,
-        }
+    /// The kinds of refusal in a target topic that the mirror has already done what it can about.
+    pub(super) fn refusals_of(&self, topic: &str) -> BTreeSet<Refusal> {
+        self.refusals.get(topic).cloned().unwrap_or_default()
     }
 
     /// Notes that the mirror's records reach `end`. Counting by offsets includes those whose response was lost.
@@ -119,8 +108,10 @@ impl State {
                 error.topic
             };
             let patience = match error.cause {
-                Cause::Refused(refusal) if !known.contains(&(topic.clone(), refusal)) => {
-                    self.refusals.insert((topic, refusal));
+                Cause::Refused(refusal)
+                    if known.get(&topic).is_none_or(|all| !all.contains(&refusal)) =>
+                {
+                    self.refusals.entry(topic).or_default().insert(refusal);
                     continue;
                 }
                 _ if handled.contains(&topic) => continue,

@@ -3,7 +3,7 @@
 use super::Session;
 use super::cluster::{Cluster, Partition, TARGET};
 use super::connection::REQUEST_TIMEOUT_MS;
-use super::error::{Error, Failures, Refusal, Result, check};
+use super::error::{Error, Failures, Result, check};
 use super::reader::Reader;
 use super::requests::Bound;
 use super::settings::{Settings, first_accepted};
@@ -14,7 +14,7 @@ use crate::protocol::wire::messages::topics::{
 use crate::protocol::wire::{ErrorCode, Uuid};
 
 /// One topic to copy.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct TopicPlan {
     pub(crate) source: String,
     pub(crate) target: String,
@@ -245,14 +245,7 @@ impl Session<'_> {
 
     /// Changes the settings that have refused a record, if the target allows that.
     fn relax(&mut self, plan: &mut TopicPlan) -> Result<()> {
-        for refusal in Refusal::ALL {
-            if !self
-                .state
-                .refusals
-                .contains(&(plan.target.clone(), refusal))
-            {
-                continue;
-            }
+        for refusal in self.state.refusals_of(&plan.target) {
             let choices = plan.source_settings.for_copy();
             let choices = choices
                 .iter()
