@@ -375,27 +375,21 @@ impl Session<'_> {
                 continue;
             };
             let (partition, end) = (&cursor.target, cursor.target_end);
-            let placement = self
-                .state
-                .journal
-                .placements
-                .get(partition)
-                .ok_or_else(|| foreign_records(partition))?;
-            let mut producer = placement.producer;
-            let mut in_flight = placement.in_flight_at(end);
+            let placement = self.state.journal.placements.get(partition);
+            let placement = placement.ok_or_else(|| foreign_records(partition))?;
+            let mut change = placement.unchanged();
+            (change.in_flight, change.history) = (placement.in_flight_at(end), chunk.history);
             let ends = chunk.batches.iter().scan(end, |end, batch| {
                 *end += batch.count;
                 Some(*end)
             });
-            let tail = if !placement.conflicts_with(&chunk.map) {
-                in_flight.ends.extend(ends);
-                placement.map.extension(&chunk.map)
+            if !placement.conflicts_with(&chunk.map) {
+                change.in_flight.ends.extend(ends);
+                change.map = placement.map.extension(&chunk.map);
             } else if chunk.batches.len() <= 1 && placement.allows_alternative(&chunk.map) {
-                in_flight
-                    .alternatives
-                    .retain(|other| other.runs != chunk.map.runs);
-                in_flight.alternatives.push(chunk.map.clone());
-                OffsetMap::at(placement.map.source_end, placement.map.target_end)
+                let alternatives = &mut change.in_flight.alternatives;
+                alternatives.retain(|other| other.runs != chunk.map.runs);
+                alternatives.push(chunk.map.clone());
             } else {
                 if let Some(wait) = IN_FLIGHT_GRACE.checked_sub(self.started_at.elapsed()) {
                     log::warn!(
@@ -410,21 +404,15 @@ impl Session<'_> {
                         "a delayed write reached {partition}"
                     )));
                 }
-                producer = producer.successor(&mut self.target, end)?;
+                change.producer = placement.producer.successor(&mut self.target, end)?;
                 cursor.written_at = None;
-                in_flight = InFlight {
+                change.in_flight = InFlight {
                     ends: ends.collect(),
                     alternatives: Vec::new(),
                 };
-                chunk.map.clone()
-            };
-            entries.extend(placement.entries(
-                partition,
-                producer,
-                &tail,
-                &in_flight,
-                chunk.history,
-            ));
+                change.map = chunk.map.clone();
+            }
+            entries.extend(placement.entries(partition, &change));
         }
         self.state.journal.append(&mut self.target, entries)
     }
@@ -433,19 +421,17 @@ impl Session<'_> {
     pub(super) fn adopt_alternatives(&mut self) -> Result<()> {
         let mut entries = Vec::new();
         for cursor in self.cursors.values_mut() {
+            let end = cursor.target_end;
             if let Some(placement) = self.state.journal.placements.get(&cursor.target)
-                && let Some(winner) = placement.winner(cursor.target_end)
+                && let Some(winner) = placement.winner(end)
             {
-                let producer = placement
-                    .producer
-                    .successor(&mut self.target, cursor.target_end)?;
-                entries.extend(placement.entries(
-                    &cursor.target,
-                    producer,
-                    winner,
-                    &InFlight::default(),
-                    placement.history,
-                ));
+                let change = Placement {
+                    producer: placement.producer.successor(&mut self.target, end)?,
+                    map: winner.clone(),
+                    in_flight: InFlight::default(),
+                    ..*placement
+                };
+                entries.extend(placement.entries(&cursor.target, &change));
                 cursor.written_at = None;
             }
         }
@@ -462,12 +448,8 @@ impl Session<'_> {
             let Some(cursor) = self.cursors.get_mut(&chunk.source) else {
                 continue;
             };
-            let placement = self
-                .state
-                .journal
-                .placements
-                .get(&cursor.target)
-                .ok_or_else(|| foreign_records(&cursor.target))?;
+            let placement = self.state.journal.placements.get(&cursor.target);
+            let placement = placement.ok_or_else(|| foreign_records(&cursor.target))?;
             if !chunk.batches.is_empty() {
                 is_known &= cursor
                     .written_at

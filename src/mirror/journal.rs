@@ -9,7 +9,7 @@ use super::batches::{Fetched, Limits, Packer};
 use super::cluster::{Cluster, Partition};
 use super::error::{Error, Result};
 use super::offset_map::OffsetMap;
-use super::placement::{History, InFlight, Placement, Producer};
+use super::placement::{History, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
 use crate::protocol::wire::Uuid;
 use crate::record::Record;
@@ -23,40 +23,32 @@ impl Placement {
         if history == self.history {
             return Vec::new();
         }
-        let tail = OffsetMap::at(self.map.source_end, self.map.target_end);
-        self.entries(partition, self.producer, &tail, &self.in_flight, history)
+        let mut change = self.unchanged();
+        change.history = history;
+        self.entries(partition, &change)
     }
 
-    /// The entries that splice `tail` into the map.
-    pub(super) fn entries(
-        &self,
-        partition: &Partition,
-        producer: Producer,
-        tail: &OffsetMap,
-        in_flight: &InFlight,
-        history: History,
-    ) -> Vec<Entry> {
+    /// A change for [`Self::entries`] that has no effect.
+    pub(super) fn unchanged(&self) -> Self {
+        Self {
+            map: OffsetMap::at(self.map.source_end, self.map.target_end),
+            in_flight: self.in_flight.clone(),
+            ..*self
+        }
+    }
+
+    /// The entries that splice the map of `change` into this one, and replace everything else.
+    pub(super) fn entries(&self, partition: &Partition, change: &Self) -> Vec<Entry> {
         // Starting at the previous run gives a partition without gaps a single key, which compaction keeps once.
-        let start = tail.target_start();
+        let start = change.map.target_start();
         let mut whole = OffsetMap::at(0, start);
         whole.runs.extend(self.map.runs_from(start - 1).first());
-        whole.splice(tail);
+        whole.splice(&change.map);
         let entry = |map: OffsetMap| {
-            let key = Key::Placement(
-                partition.topic.to_string(),
-                partition.index,
-                map.target_start(),
-            );
-            (
-                key,
-                Some(Value::Placement(Self {
-                    producer,
-                    map,
-                    in_flight: in_flight.clone(),
-                    history,
-                    ..*self
-                })),
-            )
+            let key = Key::placement(partition, map.target_start());
+            let mut placement = change.unchanged();
+            placement.map = map;
+            (key, Some(Value::Placement(placement)))
         };
         let mut entries = Vec::new();
         let mut rest = whole.runs.as_slice();
@@ -89,6 +81,12 @@ pub(super) enum Key {
     Origin(String),
     /// The id of a source topic that descends from one on the target.
     Skipped(Uuid),
+}
+
+impl Key {
+    fn placement(partition: &Partition, start: i64) -> Self {
+        Self::Placement(partition.topic.to_string(), partition.index, start)
+    }
 }
 
 /// What a target topic is a copy of.
@@ -346,12 +344,7 @@ impl Journal {
                 self.placements.get_mut(partition),
             ) {
                 let obsolete = starts.range(..log_start).rev().skip(1);
-                tombstones.extend(obsolete.map(|&start| {
-                    (
-                        Key::Placement(partition.topic.to_string(), partition.index, start),
-                        None,
-                    )
-                }));
+                tombstones.extend(obsolete.map(|&start| (Key::placement(partition, start), None)));
                 map.runs
                     .drain(..map.runs.len() - map.runs_from(log_start - 1).len());
             }

@@ -9,7 +9,7 @@ use super::cluster::Partition;
 use super::copy::{Chunk, Cursor};
 use super::error::{Failures, Result};
 use super::offset_map::OffsetMap;
-use super::placement::{History, InFlight, Placement, Producer};
+use super::placement::{History, Placement, Producer};
 use super::requests::{Bound, FETCH_BYTES};
 use super::topics::{TopicPlan, foreign_records};
 use crate::format::batch::BatchHead;
@@ -93,36 +93,24 @@ impl Session<'_> {
     fn register(&mut self, source_starts: &[i64], target_ends: &[i64]) -> Result<()> {
         let mut entries = Vec::new();
         let mut allocated = None;
-        for ((source, cursor), (&start, &end)) in self
-            .cursors
-            .iter()
-            .zip(source_starts.iter().zip(target_ends))
-        {
-            if self
-                .state
-                .journal
-                .placement(&self.target, &cursor.target)
-                .is_none()
-            {
-                if end > 0 {
-                    return Err(foreign_records(&cursor.target));
-                }
-                let producer =
-                    allocated.map_or_else(|| Producer::allocate(&mut self.target, 0), Ok)?;
-                allocated = Some(producer);
-                let placement = Placement {
-                    source_id: self.source.topic_id(&source.topic),
-                    target_id: self.target.topic_id(&cursor.target.topic),
-                    ..Placement::default()
-                };
-                entries.extend(placement.entries(
-                    &cursor.target,
-                    producer,
-                    &OffsetMap::at(start, 0),
-                    &InFlight::default(),
-                    History::default(),
-                ));
+        let offsets = source_starts.iter().zip(target_ends);
+        for ((source, Cursor { target, .. }), (&start, &end)) in self.cursors.iter().zip(offsets) {
+            if self.state.journal.placement(&self.target, target).is_some() {
+                continue;
             }
+            if end > 0 {
+                return Err(foreign_records(target));
+            }
+            let producer = allocated.map_or_else(|| Producer::allocate(&mut self.target, 0), Ok)?;
+            allocated = Some(producer);
+            let first = Placement {
+                source_id: self.source.topic_id(&source.topic),
+                target_id: self.target.topic_id(&target.topic),
+                producer,
+                map: OffsetMap::at(start, 0),
+                ..Placement::default()
+            };
+            entries.extend(first.entries(target, &first));
         }
         self.state.journal.append(&mut self.target, entries)
     }
