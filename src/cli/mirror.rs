@@ -21,7 +21,7 @@ pub(super) struct Args {
     #[arg(long, value_name = "ADDR", value_parser = bootstrap)]
     to: Bootstrap,
     /// Copy this topic, or all that start with PREFIX; repeatable; default: all user topics
-    #[arg(long, value_name = "NAME|PREFIX*", value_parser = pattern)]
+    #[arg(long, value_name = "NAME|PREFIX*", value_parser = pattern, default_value = "*", hide_default_value = true)]
     topic: Vec<String>,
     /// Put this before each topic's name on the target
     #[arg(long, value_name = "TEXT", value_parser = online::topic)]

@@ -61,7 +61,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(3);
 pub(crate) struct Options {
     pub(crate) from: Bootstrap,
     pub(crate) to: Bootstrap,
-    /// Names, or prefixes that end in `*`. Empty selects all user topics.
+    /// Names, or prefixes that end in `*`.
     pub(crate) topics: Vec<String>,
     pub(crate) prefix: String,
     pub(crate) name: String,
@@ -77,13 +77,14 @@ impl Options {
 
     fn selects(&self, name: &str) -> bool {
         let is_user_topic = !(name.starts_with("__") || name.starts_with(STATE_PREFIX));
-        is_user_topic && self.topics.is_empty()
-            || self.topics.iter().any(|pattern| {
-                pattern.strip_suffix('*').map_or(pattern == name, |prefix| {
-                    is_user_topic && name.starts_with(prefix)
-                })
-            })
+        let mut patterns = self.topics.iter();
+        patterns.any(|pattern| pattern == name || is_user_topic && matches(pattern, name))
     }
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    let prefix = pattern.strip_suffix('*');
+    prefix.map_or(name == pattern, |prefix| name.starts_with(prefix))
 }
 
 #[derive(Debug, Default)]

@@ -112,18 +112,8 @@ impl Session<'_> {
     }
 
     fn check_patterns(&mut self, names: &[String]) -> Result<()> {
-        let all = ["*".to_owned()];
-        let patterns = if self.options.topics.is_empty() {
-            &all[..]
-        } else {
-            &self.options.topics
-        };
-        for pattern in patterns {
-            let prefix = pattern.strip_suffix('*');
-            if !names
-                .iter()
-                .any(|name| prefix.map_or(name == pattern, |prefix| name.starts_with(prefix)))
-            {
+        for pattern in &self.options.topics {
+            if !names.iter().any(|name| super::matches(pattern, name)) {
                 let message = format!(
                     "no topic on the source matches {pattern:?}; check the name and the user's permissions"
                 );
@@ -135,7 +125,7 @@ impl Session<'_> {
             let message = format!(
                 "{pattern:?} covers only the topics on the source that this user may describe"
             );
-            if let Some(prefix) = prefix
+            if let Some(prefix) = pattern.strip_suffix('*')
                 && !self.state.has_warned(&message)
                 && self.source.may_hide_topics(prefix)?
             {
