@@ -19,14 +19,14 @@ use super::super::failure::Stop;
 use super::{POLL, Run};
 
 /// A group, and what of the topic's partitions is wanted of it.
-#[derive(Debug)]
-struct Share<'a> {
-    name: &'a str,
+struct Member<'a, 'r> {
+    run: &'r mut Run<'a>,
+    admin: Admin,
+    consumer: Consumer,
+    name: &'r str,
     start: StartAt,
     /// The latest of each partition at the start; `None` where there is no end.
     ends: Option<BTreeMap<u32, i64>>,
-    /// Whether only so many records are wanted.
-    is_counted: bool,
     /// Whether polls gave records that are not to be committed.
     has_passed_over: bool,
     /// What was printed when the connection was lost before its commit: it comes again, and is not printed twice.
@@ -43,7 +43,84 @@ struct Share<'a> {
     unfinished: Vec<u32>,
 }
 
-impl Share<'_> {
+impl Run<'_> {
+    /// Takes a share in a group. Without --follow it ends where the group has everything of that share that was there at the start.
+    pub(super) fn group(&mut self, name: &str) -> Result<(), Stop> {
+        let start = self.group_start("group")?;
+        let mut admin = self.admin()?;
+        let offsets = self.offsets(&mut admin)?;
+        self.tell_of_place(name, &mut admin);
+        let latest = |ends: &PartitionOffsets| (ends.partition, ends.latest);
+        let mut options = GroupOptions {
+            start,
+            auto_commit: false,
+            ..GroupOptions::default()
+        };
+        if !self.args.follow || self.left.is_some() {
+            // What is passed over is never acknowledged, and must not keep back what is wanted of other partitions.
+            options.max_inflight = u32::try_from(INFLIGHT_MAX).unwrap_or(u32::MAX);
+        }
+        let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
+        let topic = self.topic;
+        let member = Member {
+            consumer: self
+                .asked(|| Consumer::in_group_at(endpoint.clone(), name, topic, options))?,
+            admin,
+            name,
+            start,
+            ends: (!self.args.follow).then(|| offsets.iter().map(latest).collect()),
+            has_passed_over: false,
+            printed: BTreeMap::new(),
+            hashes: HashSet::new(),
+            uncommitted: Vec::new(),
+            is_idle_told: false,
+            asked: Instant::now(),
+            unfinished: Vec::new(),
+            run: self,
+        };
+        member.consume()
+    }
+
+    /// Tells of a place to begin at that does not count, since the group has one.
+    fn tell_of_place(&self, name: &str, admin: &mut Admin) {
+        if self.args.from.is_none() && !self.args.from_beginning {
+            return;
+        }
+        let flag = if self.args.from_beginning {
+            "--from-beginning"
+        } else {
+            "--from"
+        };
+        // A group that nobody used has no place; whatever else is wrong is told soon.
+        let rows = admin.committed(name, self.topic).unwrap_or_default();
+        if rows.iter().any(|row| row.offset.is_some()) {
+            self.progress.tell(&format!(
+                "{flag} has no effect: group {name} continues at its committed offsets of {topic}. `mini-broker groups reset {name} --topic {topic} --to-earliest` moves it",
+                topic = self.topic
+            ));
+        }
+    }
+
+    /// Where a new group or queue begins; `kind` says which.
+    pub(super) fn group_start(&self, kind: &str) -> Result<StartAt, Failure> {
+        if self.partition.is_some() {
+            return Err(Failure::Usage(format!(
+                "a {kind} divides the partitions of {} itself: omit the partition",
+                self.topic
+            )));
+        }
+        match self.args.from {
+            None | Some(OffsetSpec::Earliest) => Ok(StartAt::Earliest),
+            Some(OffsetSpec::Latest) => Ok(StartAt::Latest),
+            Some(_) => Err(Failure::Usage(format!(
+                "with --{kind}, --from is earliest or latest, and applies to partitions without a committed offset; \
+                 `mini-broker groups reset` moves it"
+            ))),
+        }
+    }
+}
+
+impl Member<'_, '_> {
     /// Where a partition ends. In one that was not there at the start, nothing was.
     fn end_of(&self, partition: u32) -> i64 {
         let end = |ends: &BTreeMap<u32, i64>| ends.get(&partition).copied().unwrap_or(0);
@@ -84,251 +161,161 @@ impl Share<'_> {
         }
     }
 
-    fn options(&self) -> GroupOptions {
-        let mut options = GroupOptions {
-            start: self.start,
-            auto_commit: false,
-            ..GroupOptions::default()
-        };
-        if self.ends.is_some() || self.is_counted {
-            // What is passed over is never acknowledged, and must not keep back what is wanted of other partitions.
-            options.max_inflight = u32::try_from(INFLIGHT_MAX).unwrap_or(u32::MAX);
-        }
-        options
-    }
-}
-
-impl Run<'_> {
-    /// Takes a share in a group. Without --follow it ends where the group has everything of that share that was there at the start.
-    pub(super) fn group(&mut self, name: &str) -> Result<(), Stop> {
-        let start = self.group_start("group")?;
-        let mut admin = self.admin()?;
-        let offsets = self.offsets(&mut admin)?;
-        self.tell_of_place(name, &mut admin);
-        let latest = |ends: &PartitionOffsets| (ends.partition, ends.latest);
-        let mut share = Share {
-            name,
-            start,
-            ends: (!self.args.follow).then(|| offsets.iter().map(latest).collect()),
-            is_counted: self.left.is_some(),
-            has_passed_over: false,
-            printed: BTreeMap::new(),
-            hashes: HashSet::new(),
-            uncommitted: Vec::new(),
-            is_idle_told: false,
-            asked: Instant::now(),
-            unfinished: Vec::new(),
-        };
-        let endpoint = self.args.connect.endpoint()?.isolation(self.args.isolation);
-        let (topic, options) = (self.topic, share.options());
-        let mut consumer =
-            self.asked(|| Consumer::in_group_at(endpoint.clone(), name, topic, options))?;
+    fn consume(mut self) -> Result<(), Stop> {
         loop {
-            let records = consumer.poll(self.wait());
+            let records = self.consumer.poll(self.run.wait());
             // As long as a commit is to be tried again, the broker is not back.
-            let records = self.received(records, self.printed.is_empty())?;
+            let records = self.run.received(records, self.run.printed.is_empty())?;
             let is_idle = records.as_ref().is_some_and(Records::is_empty);
             if is_idle {
-                self.check_patience()?;
+                self.run.check_patience()?;
             }
-            self.print_share(records.as_ref(), &mut share)?;
-            self.flush()?;
-            share.uncommitted.extend(records.filter(|_| !is_idle));
-            self.commit(&mut consumer, &mut share)?;
-            if self.printed.is_empty() {
-                share.uncommitted.clear();
+            self.print_share(records.as_ref())?;
+            self.run.flush()?;
+            self.uncommitted.extend(records.filter(|_| !is_idle));
+            self.commit()?;
+            if self.run.printed.is_empty() {
+                self.uncommitted.clear();
             }
             if is_idle {
-                self.tell_of_no_share(&mut share, &consumer, &mut admin);
+                self.tell_of_no_share();
             }
-            if self.left == Some(0) {
-                let is_committed = self.is_committed(&mut share, &consumer, &mut admin);
-                if self.or_again(is_committed)?.unwrap_or(false) {
-                    return Ok(());
-                }
-                continue;
-            }
-            let is_through = self.is_through(&mut share, &consumer, &mut admin, is_idle);
-            if self.or_again(is_through)?.unwrap_or(false) {
+            let is_done = if self.run.left == Some(0) {
+                self.is_committed()
+            } else {
+                self.is_through(is_idle)
+            };
+            if self.run.or_again(is_done)?.unwrap_or(false) {
                 return Ok(());
             }
         }
     }
 
-    /// Tells of a place to begin at that does not count, since the group has one.
-    fn tell_of_place(&self, name: &str, admin: &mut Admin) {
-        if self.args.from.is_none() && !self.args.from_beginning {
-            return;
-        }
-        let flag = if self.args.from_beginning {
-            "--from-beginning"
-        } else {
-            "--from"
-        };
-        // A group that nobody used has no place; whatever else is wrong is told soon.
-        let rows = admin.committed(name, self.topic).unwrap_or_default();
-        if rows.iter().any(|row| row.offset.is_some()) {
-            self.progress.tell(&format!(
-                "{flag} has no effect: group {name} continues at its committed offsets of {topic}. `mini-broker groups reset {name} --topic {topic} --to-earliest` moves it",
-                topic = self.topic
-            ));
-        }
-    }
-
     /// Tells a consumer that got no partition why, and what helps.
-    fn tell_of_no_share(&self, share: &mut Share<'_>, consumer: &Consumer, admin: &mut Admin) {
-        if share.is_idle_told || !consumer.is_placed() || !consumer.assignment().is_empty() {
+    fn tell_of_no_share(&mut self) {
+        if self.is_idle_told || !self.consumer.is_placed() || !self.consumer.assignment().is_empty()
+        {
             return;
         }
-        share.is_idle_told = true;
-        let Ok(offsets) = admin.offsets(self.topic) else {
+        self.is_idle_told = true;
+        let Ok(offsets) = self.admin.offsets(self.run.topic) else {
             return;
         };
         let count = offsets.len();
-        let then = if self.args.follow {
+        let then = if self.run.args.follow {
             "this one waits until one is free"
         } else {
             "there is none for this one"
         };
-        self.progress.tell(&format!(
+        self.run.progress.tell(&format!(
             "other consumers of group {} have every partition of {topic}, which has {count}: {then}. `mini-broker topics alter {topic} --partitions {}` adds one",
-            share.name,
+            self.name,
             count + 1,
-            topic = self.topic
+            topic = self.run.topic
         ));
     }
 
-    /// Where a new group or queue begins; `kind` says which.
-    pub(super) fn group_start(&self, kind: &str) -> Result<StartAt, Failure> {
-        if self.partition.is_some() {
-            return Err(Failure::Usage(format!(
-                "a {kind} divides the partitions of {} itself: omit the partition",
-                self.topic
-            )));
-        }
-        match self.args.from {
-            None | Some(OffsetSpec::Earliest) => Ok(StartAt::Earliest),
-            Some(OffsetSpec::Latest) => Ok(StartAt::Latest),
-            Some(_) => Err(Failure::Usage(format!(
-                "with --{kind}, --from is earliest or latest, and applies to partitions without a committed offset; \
-                 `mini-broker groups reset` moves it"
-            ))),
-        }
-    }
-
     /// Prints what is wanted of what a poll gave.
-    fn print_share(
-        &mut self,
-        records: Option<&Records>,
-        share: &mut Share<'_>,
-    ) -> Result<(), Stop> {
+    fn print_share(&mut self, records: Option<&Records>) -> Result<(), Stop> {
         for record in records.into_iter().flat_map(Records::iter) {
             let next = record.offset + 1;
-            if record.offset >= share.end_of(record.partition) {
-                share.has_passed_over = true;
-            } else if share.is_printed(&record) {
-                self.printed.insert(record.partition, next);
-            } else if self.left == Some(0) {
-                share.has_passed_over = true;
+            if record.offset >= self.end_of(record.partition) {
+                self.has_passed_over = true;
+            } else if self.is_printed(&record) {
+                self.run.printed.insert(record.partition, next);
+            } else if self.run.left == Some(0) {
+                self.has_passed_over = true;
             } else {
-                self.print(&record)?;
+                self.run.print(&record)?;
             }
         }
         Ok(())
     }
 
     /// Commits what was printed.
-    fn commit(&mut self, consumer: &mut Consumer, share: &mut Share<'_>) -> Result<(), Stop> {
-        let printed = std::mem::take(&mut self.printed);
+    fn commit(&mut self) -> Result<(), Stop> {
+        let printed = std::mem::take(&mut self.run.printed);
         if printed.is_empty() {
             return Ok(());
         }
         let is_moved = |error: &Error| error.is_refusal(ErrorCode::NotAssigned);
-        let committed = if share.has_passed_over {
+        let committed = if self.has_passed_over {
             printed.iter().try_for_each(|(partition, next)| {
-                match consumer.commit_offset(self.topic, *partition, *next) {
+                match self
+                    .consumer
+                    .commit_offset(self.run.topic, *partition, *next)
+                {
                     // Whoever has the partition now prints them again.
-                    Err(error) if consumer.is_placed() && is_moved(&error) => Ok(()),
+                    Err(error) if self.consumer.is_placed() && is_moved(&error) => Ok(()),
                     result => result,
                 }
             })
         } else {
-            consumer.commit()
+            self.consumer.commit()
         };
         match committed {
             Ok(()) => Ok(()),
             Err(error) => {
-                if consumer.is_placed() {
+                if self.consumer.is_placed() {
                     // It keeps its place, so nothing comes again: the next commit is for these, too.
-                    self.printed = printed;
+                    self.run.printed = printed;
                 } else {
-                    share.note_printed(printed);
+                    self.note_printed(printed);
                 }
                 if is_moved(&error) {
                     return Ok(());
                 }
-                self.try_again(error)
+                self.run.try_again(error)
             }
         }
     }
 
     /// Whether the group has everything that was printed, also what a lost connection kept from being committed. Of a partition that another
     /// consumer has by now, that one prints it again.
-    fn is_committed(
-        &self,
-        share: &mut Share<'_>,
-        consumer: &Consumer,
-        admin: &mut Admin,
-    ) -> Result<bool, Error> {
-        if !self.printed.is_empty() {
+    fn is_committed(&mut self) -> Result<bool, Error> {
+        if !self.run.printed.is_empty() {
             return Ok(false);
         }
-        if share.printed.is_empty() {
+        if self.printed.is_empty() {
             return Ok(true);
         }
-        if !consumer.is_placed() {
+        if !self.consumer.is_placed() {
             return Ok(false);
         }
-        let rows = admin.committed(share.name, self.topic)?;
-        let held = consumer.assignment();
-        share.printed.retain(|partition, next| {
+        let rows = self.admin.committed(self.name, self.run.topic)?;
+        let held = self.consumer.assignment();
+        self.printed.retain(|partition, next| {
             let row = rows.iter().find(|row| row.partition == *partition);
             let is_committed = row.is_some_and(|row| row.offset >= Some(*next));
             !is_committed && held.iter().any(|(_, held)| held == partition)
         });
-        Ok(share.printed.is_empty())
+        Ok(self.printed.is_empty())
     }
 
     /// Whether everything is printed that this consumer has to print. What others have is theirs.
-    fn is_through(
-        &self,
-        share: &mut Share<'_>,
-        consumer: &Consumer,
-        admin: &mut Admin,
-        is_idle: bool,
-    ) -> Result<bool, Error> {
-        if share.ends.is_none() || !consumer.is_placed() || !self.printed.is_empty() {
+    fn is_through(&mut self, is_idle: bool) -> Result<bool, Error> {
+        if self.ends.is_none() || !self.consumer.is_placed() || !self.run.printed.is_empty() {
             return Ok(false);
         }
         // One unfinished partition is enough to continue, so most polls check no other.
-        while let Some(&last) = share.unfinished.last()
-            && consumer.position(self.topic, last) >= Some(share.end_of(last))
+        while let Some(&last) = self.unfinished.last()
+            && self.consumer.position(self.run.topic, last) >= Some(self.end_of(last))
         {
-            share.unfinished.pop();
+            self.unfinished.pop();
         }
-        let is_busy = !is_idle && share.asked.elapsed() < POLL;
-        if is_busy && !share.unfinished.is_empty() {
+        let is_busy = !is_idle && self.asked.elapsed() < POLL;
+        if is_busy && !self.unfinished.is_empty() {
             return Ok(false);
         }
-        let held = consumer.assignment();
+        let held = self.consumer.assignment();
         let mut open = Vec::new();
         for (topic, partition) in &held {
-            let position = consumer.position(topic, *partition);
-            if position.is_none_or(|position| position < share.end_of(*partition)) {
+            let position = self.consumer.position(topic, *partition);
+            if position.is_none_or(|position| position < self.end_of(*partition)) {
                 open.push((*partition, position));
             }
         }
-        share.unfinished = open.iter().map(|(partition, _)| *partition).collect();
+        self.unfinished = open.iter().map(|(partition, _)| *partition).collect();
         if open.is_empty() {
             // Whoever has nothing may be given something in a moment.
             return Ok(is_idle || !held.is_empty());
@@ -337,32 +324,27 @@ impl Run<'_> {
         if is_busy {
             return Ok(false);
         }
-        let is_through = self.is_nothing_left(share, &open, admin);
-        share.asked = Instant::now();
+        let is_through = self.is_nothing_left(&open);
+        self.asked = Instant::now();
         is_through
     }
 
     /// Whether the broker has no record between the positions of these partitions and their ends.
-    fn is_nothing_left(
-        &self,
-        share: &Share<'_>,
-        open: &[(u32, Option<i64>)],
-        admin: &mut Admin,
-    ) -> Result<bool, Error> {
-        let committed = admin.committed(share.name, self.topic)?;
+    fn is_nothing_left(&mut self, open: &[(u32, Option<i64>)]) -> Result<bool, Error> {
+        let committed = self.admin.committed(self.name, self.run.topic)?;
         let committed: BTreeMap<_, _> = committed.iter().map(|row| (row.partition, row)).collect();
         for &(partition, position) in open {
             let row = committed.get(&partition);
             let position = position.or_else(|| row.and_then(|row| row.offset));
-            let from = match (position, share.start) {
+            let from = match (position, self.start) {
                 (Some(position), _) => OffsetSpec::Offset(position),
                 (None, StartAt::Earliest) => OffsetSpec::Earliest,
                 (None, StartAt::Latest) => OffsetSpec::Latest,
             };
             // A log that lost its end in a power cut may never reach it again.
             let latest = row.map_or(i64::MAX, |row| row.latest);
-            match admin.resolve(self.topic, partition, from) {
-                Ok(next) if next >= share.end_of(partition).min(latest) => {}
+            match self.admin.resolve(self.run.topic, partition, from) {
+                Ok(next) if next >= self.end_of(partition).min(latest) => {}
                 Err(error) if error.is_offline() => {}
                 Ok(_) => return Ok(false),
                 // It is told where the group goes on instead.
