@@ -278,6 +278,16 @@ fn a_replay_names_deleted_and_refused_letters_and_reads_a_former_topic_on_reques
 }
 
 #[test]
+fn describe_shows_the_defaults_that_the_workers_use() {
+    let broker = with_jobs("a\n");
+    ended(worker(&broker, &[])).good();
+    let text = run(&broker, &["queues", "describe", "q"]).good();
+    for row in ["reset\tearliest\tdefault", "level\tread_committed\tdefault"] {
+        assert!(text.contains(row), "{text}");
+    }
+}
+
+#[test]
 fn a_replay_writes_only_to_topics_that_the_queue_reads() {
     let broker = with_jobs("a\n");
     let unknown = run(&broker, &["queues", "replay", "q"]);

@@ -16,6 +16,17 @@ fn is_queue_config(name: &str) -> bool {
     !name.starts_with("consumer.")
 }
 
+fn use_default_of_take(setting: &mut Setting) {
+    let default = match setting.name {
+        "share.auto.offset.reset" => "earliest",
+        "share.isolation.level" => "read_committed",
+        _ => return,
+    };
+    if let Some((_, value, _)) = setting.values.last_mut() {
+        default.clone_into(value);
+    }
+}
+
 impl<F: Fs> Caller<'_, F> {
     /// Applies changes to the configs of a queue, which need not exist, and returns all its configs. Workers may see them, because they need
     /// the lock duration and the delivery limit.
@@ -52,7 +63,11 @@ impl<F: Fs> Caller<'_, F> {
         if !changes.is_empty() {
             self.alter_group_configs(queue, changes, false)?;
         }
-        let mut settings = self.view(needed, group)?.groups.configs.settings(queue);
+        let broker = self.view(needed, group)?;
+        let mut settings = broker.groups.configs.settings(queue);
+        if broker.is_served_by_take(queue) {
+            settings.iter_mut().for_each(use_default_of_take);
+        }
         let is_allowed = self.may(Read, group) || self.may(DescribeConfigs, group);
         settings.retain(|setting| is_allowed && is_queue_config(setting.name));
         Ok(settings)

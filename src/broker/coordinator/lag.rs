@@ -178,19 +178,18 @@ impl<F: Fs> Broker<F> {
             .progress(id, log.log_start_offset()..log.read_end(isolation))
     }
 
+    /// Whether a queue's workers use `TAKE`, whose defaults differ from those of Kafka's clients.
+    pub(in crate::broker) fn is_served_by_take(&self, group: &str) -> bool {
+        self.groups.shares.is_taken(group) && !self.groups.heartbeat.has_members(group)
+    }
+
     /// The lag of a share group ends where its workers stop reading.
     pub(in crate::broker) fn share_isolation(&self, group: &str) -> Isolation {
-        let default =
-            if self.groups.shares.is_taken(group) && !self.groups.heartbeat.has_members(group) {
-                Isolation::Committed
-            } else {
-                Isolation::Uncommitted
-            };
-        self.groups
-            .configs
-            .share(group)
-            .isolation
-            .unwrap_or(default)
+        match self.groups.configs.share(group).isolation {
+            Some(isolation) => isolation,
+            None if self.is_served_by_take(group) => Isolation::Committed,
+            None => Isolation::Uncommitted,
+        }
     }
 
     /// A group, whether it has members of either kind, offsets alone, or nothing.
