@@ -1,5 +1,6 @@
 //! The diagnosis: a function of facts, evidence and the time.
 
+use std::slice::Iter;
 use std::time::Duration;
 
 use super::evidence::{Evidence, PATIENCE, RECENT, is_within};
@@ -76,8 +77,7 @@ fn span(time: Duration) -> String {
 
 fn waiting(partition: &Partition<'_>, records: u64) -> String {
     let verb = if records == 1 { "waits" } else { "wait" };
-    let Partition { topic, number, .. } = partition;
-    format!("{topic}/{number}: {} {verb}", counted(records, "record"))
+    format!("{partition}: {} {verb}", counted(records, "record"))
 }
 
 fn healthy(cause: Cause, evidence: String) -> Diagnosis {
@@ -98,7 +98,7 @@ fn problem(cause: Cause, evidence: String, advice: &str) -> Diagnosis {
 
 impl Diagnosis {
     fn at(mut self, partition: &Partition<'_>, offset: i64) -> Self {
-        self.place = Some((partition.topic.to_owned(), partition.number, offset));
+        self.place = Some(partition.place(offset));
         self
     }
 
@@ -109,7 +109,11 @@ impl Diagnosis {
     }
 }
 
-impl Case<'_> {
+impl<'a> Case<'a> {
+    fn partitions(&self) -> Iter<'a, Partition<'a>> {
+        self.facts.partitions.iter()
+    }
+
     fn ago(&self, at: Duration) -> String {
         format!("{} ago", span(self.now.saturating_sub(at)))
     }
@@ -140,26 +144,21 @@ impl Case<'_> {
     }
 
     fn longest_stall(&self) -> Duration {
-        let partitions = self.facts.partitions.iter();
-        let stalls = partitions.map(|partition| self.evidence.stall(partition, self.now));
+        let stalls = self
+            .partitions()
+            .map(|partition| self.evidence.stall(partition, self.now));
         stalls.max().unwrap_or_default()
     }
 
     fn offline(&self) -> Option<Diagnosis> {
         let advice = "Fix the cause in the broker's log, and restart the broker.";
-        let offline = |name: &str| {
-            problem(
-                Cause::PartitionOffline,
-                format!("{name} is offline."),
-                advice,
-            )
-        };
-        let mut partitions = self.facts.partitions.iter();
-        let Some(partition) = partitions.find(|partition| partition.is_offline) else {
-            return self.facts.unserved.map(offline);
-        };
-        let name = format!("{}/{}", partition.topic, partition.number);
-        Some(offline(&name).at(partition, partition.next))
+        let partition = self.partitions().find(|partition| partition.is_offline);
+        let name = partition.map(ToString::to_string);
+        let evidence = format!("{} is offline.", name.as_deref().or(self.facts.unserved)?);
+        Some(Diagnosis {
+            place: partition.map(|partition| partition.place(partition.next)),
+            ..problem(Cause::PartitionOffline, evidence, advice)
+        })
     }
 
     /// Such a group never has a consumer, and without it a replay would return the same dead letters again.
@@ -186,23 +185,12 @@ impl Case<'_> {
 
     fn records_deleted(&self) -> Option<Diagnosis> {
         let advice = "Raise the topic's retention, or let the consumers keep up.";
-        if let Some(partition) = self
-            .facts
-            .partitions
-            .iter()
-            .find(|partition| partition.deleted() > 0)
-        {
-            let Partition {
-                topic,
-                number,
-                earliest,
-                ..
-            } = partition;
-            let count = counted(partition.deleted(), "offset");
+        if let Some(partition) = self.partitions().find(|partition| partition.deleted() > 0) {
+            let (count, earliest) = (counted(partition.deleted(), "offset"), partition.earliest);
             let evidence = format!(
-                "{topic}/{number} now begins at offset {earliest}, {count} after the group's position."
+                "{partition} now begins at offset {earliest}, {count} after the group's position."
             );
-            return Some(problem(Cause::RecordsDeleted, evidence, advice).at(partition, *earliest));
+            return Some(problem(Cause::RecordsDeleted, evidence, advice).at(partition, earliest));
         }
         let (at, count) = self.evidence.deleted.filter(|_| !self.facts.is_filtered)?;
         let evidence = format!(
@@ -216,11 +204,7 @@ impl Case<'_> {
 
     fn jobs_failing(&self) -> Option<Diagnosis> {
         let jobs = self.evidence.jobs(self.facts);
-        let queued = self
-            .facts
-            .partitions
-            .iter()
-            .filter_map(|partition| partition.jobs);
+        let queued = self.partitions().filter_map(|partition| partition.jobs);
         let uncopied: u64 = queued.map(|jobs| jobs.failed).sum();
         if jobs.failed > jobs.accepted.max(1) && !self.facts.is_filtered {
             let evidence = format!(
@@ -277,9 +261,9 @@ impl Case<'_> {
             .transaction
             .as_ref()
             .filter(|open| open.age >= LATE)?;
-        let mut partitions = self.facts.partitions.iter();
-        let partition =
-            partitions.find(|partition| partition.blocked_by() == Some(transaction.producer_id))?;
+        let partition = self
+            .partitions()
+            .find(|partition| partition.blocked_by() == Some(transaction.producer_id))?;
         let name = match &transaction.owner {
             Some((id, Some(host))) => {
                 format!("Transaction \"{}\" of {host}", quoted(id.as_bytes()))
@@ -319,15 +303,13 @@ impl Case<'_> {
 
     fn no_members(&self) -> Option<Diagnosis> {
         let (facts, evidence) = (self.facts, self.evidence);
-        let partitions = facts.partitions.iter();
-        let unread = partitions.filter(|partition| !self.is_reading || !partition.is_subscribed);
+        let unread = self
+            .partitions()
+            .filter(|partition| !self.is_reading || !partition.is_subscribed);
         let most = unread.max_by_key(|partition| evidence.unread(partition));
         let most = most.filter(|partition| evidence.unread(partition) > 0);
-        let lag: u64 = facts
-            .partitions
-            .iter()
-            .map(|partition| distance(partition.next, partition.end))
-            .sum();
+        let lag_of = |partition: &Partition<'_>| distance(partition.next, partition.end);
+        let lag: u64 = self.partitions().map(lag_of).sum();
         let words = match most {
             Some(partition) => format!(
                 "{}, and no member is assigned to it.",
@@ -365,8 +347,7 @@ impl Case<'_> {
         diagnosis
             .evidence
             .extend(self.departures(Duration::MAX).into_iter().take(1));
-        diagnosis.place =
-            most.map(|partition| (partition.topic.to_owned(), partition.number, partition.next));
+        diagnosis.place = most.map(|partition| partition.place(partition.next));
         Some(diagnosis)
     }
 
@@ -395,7 +376,7 @@ impl Case<'_> {
     }
 
     fn stalled(&self) -> Option<Diagnosis> {
-        let (evidence, partitions) = (self.evidence, self.facts.partitions.iter());
+        let (evidence, partitions) = (self.evidence, self.partitions());
         // A worker that holds a lock is busy. If it hangs, the lock expires.
         if partitions
             .clone()
@@ -431,7 +412,7 @@ impl Case<'_> {
             } else {
                 "That is normal for a consumer that commits once a minute. If this one commits more often, see the record:"
             };
-            let target = format!("{}/{}", partition.topic, partition.number);
+            let target = partition.to_string();
             let command = format!("consume --from {offset} --count 1");
             problem(Cause::NotCommitting, words, advice).with_command(&command, target.as_bytes())
         } else {

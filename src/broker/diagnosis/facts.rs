@@ -1,5 +1,6 @@
 //! The state of a group at one moment, as far as the caller may see it.
 
+use std::fmt;
 use std::time::Duration;
 
 use crate::api::share::{JobCounts, ShareProgress};
@@ -71,7 +72,17 @@ pub(super) struct Transaction {
     pub(super) timeout: Duration,
 }
 
+impl fmt::Display for Partition<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.topic, self.number)
+    }
+}
+
 impl Partition<'_> {
+    pub(super) fn place(&self, offset: i64) -> (String, u32, i64) {
+        (self.topic.to_owned(), self.number, offset)
+    }
+
     /// The producer of the open transaction at which the group has arrived.
     pub(super) fn blocked_by(&self) -> Option<i64> {
         // A marker can lie between the last record that was committed and the transaction.
