@@ -56,6 +56,7 @@ fn kafka_topics_has_kafkas_output_and_exit_codes() {
         ("--create --topic c --config colour=red", "colour"),
         ("--delete --topic a[.]b", "only names, | and .*"),
         ("--delete", "--topic"),
+        ("--delete --topic a.b --topic axb", "multiple times"),
         ("--topic a.b", "--list"),
         ("--list --delete --topic a.b", "cannot be used with"),
         ("--list --zookeeper z:2181", "topics ACTION --connect"),
@@ -136,6 +137,11 @@ fn health_checks_succeed_only_with_a_broker() {
     std::thread::spawn(move || closing.incoming().for_each(drop));
     assert_eq!([versions(&dead).code, cub(&dead, "1 0")], [1, 1]);
     assert_eq!(cub(&format!("{dead},{address}"), "1 0"), 0);
+
+    let frozen = TcpListener::bind("127.0.0.1:0").unwrap();
+    let line = format!("cub kafka-ready -b {} 1 1", frozen.local_addr().unwrap());
+    let late = ended(start(&line));
+    assert!(late.code == 1 && late.err.contains("within 1s"), "{late:?}");
 }
 
 #[test]

@@ -6,6 +6,8 @@ use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::mpsc;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Parser;
@@ -14,7 +16,7 @@ use crate::api::counted;
 use crate::mirror::{Bootstrap, Cluster, Error};
 use crate::protocol::wire::{APIS, Api};
 
-use super::failure::Failure;
+use super::failure::{Failure, failed};
 use super::online::{self, print_out};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -31,7 +33,7 @@ struct Target {
 }
 
 impl Target {
-    /// Tries each address until one responds, for up to `patience`.
+    /// Tries each address until one responds, for up to `patience`; without any, once.
     fn wait(&self, patience: Duration) -> Result<Cluster, Failure> {
         let servers = self.bootstrap_server.as_deref();
         let bootstrap = match &self.command_config {
@@ -39,14 +41,24 @@ impl Target {
             None => Bootstrap::parse(servers.unwrap_or_default(), online::endpoint),
         };
         let (bootstrap, start) = (bootstrap.map_err(Failure::Failed)?, Instant::now());
-        loop {
-            match Cluster::connect("the broker", &bootstrap) {
-                Err(Error::Retriable(_)) if start.elapsed() < patience => {
-                    std::thread::sleep(RETRY_INTERVAL);
+        let (sender, receiver) = mpsc::channel();
+        // One attempt can take longer than that if the broker accepts connections but does not respond.
+        thread::spawn(move || {
+            loop {
+                match Cluster::connect("the broker", &bootstrap) {
+                    Err(Error::Retriable(_)) if start.elapsed() < patience => {
+                        thread::sleep(RETRY_INTERVAL);
+                    }
+                    result => break drop(sender.send(result)),
                 }
-                result => return result.map_err(|error| Failure::Failed(error.to_string())),
             }
-        }
+        });
+        let result = match patience {
+            Duration::ZERO => receiver.recv().ok(),
+            _ => receiver.recv_timeout(patience + 2 * RETRY_INTERVAL).ok(),
+        };
+        let late = || failed(format!("the broker did not respond within {patience:?}"));
+        result.ok_or_else(late)?.map_err(failed)
     }
 }
 
