@@ -233,7 +233,7 @@ impl Replay {
             let mut position = self.committed.unwrap_or_default();
             if position < ends.earliest {
                 self.skip(&format!(
-                    "{topic}/{partition} offsets {position} to {} were deleted before they were replayed",
+                    "offsets {position} to {} of {topic}/{partition} were deleted before they were replayed",
                     ends.earliest - 1
                 ));
                 position = ends.earliest;

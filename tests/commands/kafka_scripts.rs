@@ -59,27 +59,6 @@ fn kafka_topics_has_kafkas_output_and_exit_codes() {
         ("--delete --topic a.b --topic axb", "multiple times"),
         ("--topic a.b", "--list"),
         ("--list --delete --topic a.b", "cannot be used with"),
-        ("--list --zookeeper z:2181", "topics ACTION --connect"),
-        (
-            "--alter --topic a.b --config a=1",
-            "alter TOPIC --config NAME=VALUE",
-        ),
-        (
-            "--alter --topic a.b --delete-config=a",
-            "--config NAME=default",
-        ),
-        (
-            "--create --topic c --replica-assignment 0",
-            "create TOPIC --partitions",
-        ),
-        (
-            "--describe --unavailable-partitions",
-            "mini-broker status --json",
-        ),
-        (
-            "--describe --topics-with-overrides",
-            "describe TOPIC --json",
-        ),
     ] {
         let result = topics(&broker, args);
         let output = result.text() + &result.err;
@@ -111,6 +90,37 @@ fn kafka_topics_has_kafkas_output_and_exit_codes() {
     assert!(all.contains("Topic: axb\t"), "{all}");
     topics(&broker, "--delete --topic .*").good();
     assert_eq!(topics(&broker, "--list").good(), "__consumer_offsets\n");
+}
+
+#[test]
+fn a_refused_option_names_our_command_and_its_flag() {
+    let broker = Broker::start();
+    for (args, text) in [
+        ("--list --zookeeper z:2181", "topics ACTION --connect"),
+        (
+            "--alter --topic a.b --config a=1",
+            "alter TOPIC --config NAME=VALUE",
+        ),
+        (
+            "--alter --topic a.b --delete-config=a",
+            "--config NAME=default",
+        ),
+        (
+            "--create --topic c --replica-assignment 0",
+            "create TOPIC --partitions",
+        ),
+        (
+            "--describe --unavailable-partitions",
+            "mini-broker status --json",
+        ),
+        (
+            "--describe --topics-with-overrides",
+            "describe TOPIC --json",
+        ),
+    ] {
+        let result = topics(&broker, args);
+        assert!(result.code == 1 && result.err.contains(text), "{result:?}");
+    }
 }
 
 #[test]
