@@ -252,7 +252,7 @@ test('without the flag, forms offer only commands, and those do what the form sa
   assert.equal(await run('Reset offsets', { 'Reset to': '2001-02-03 04:05' }), 'orders\t0\t3\t0\n');
   assert.equal(await run('Reset offsets', { 'Reset to': '-2' }), 'orders\t0\t0\t3\norders\t0\t3\t1\n');
   broker.bash(await page.locator('.diagnosis .command code').textContent());
-  assert.match(await broker.say("COMMITTED -it's orders"), /UNKNOWN_GROUP/);
+  await assert.rejects(broker.say("COMMITTED -it's orders"), /UNKNOWN_GROUP/);
   assert.equal(broker.bash('ls'), 'data\n');
 });
 
