@@ -253,7 +253,7 @@ impl<F: Fs> Log<F> {
         {
             if let Some(segment) = self.segments.get(&base) {
                 cost += segment.bytes.max(RESTORE_BYTES_MAX / 16);
-                self.segments.retry_mending(base);
+                self.segments.mended.remove(&base);
                 let checked = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
                 if !matches!(checked, Ok(Some(_))) && !self.mend_index(base) {
                     return;
