@@ -82,6 +82,9 @@ pub fn run(args: &Args) -> Result<ExitCode, Failure> {
     printed.map(|()| code)
 }
 
+/// `topic/partition`, its directory, and what is to be done there.
+type Planned = (String, PathBuf, PartitionPlan);
+
 /// What was done. It is written down step by step: a repair that is cut short leaves word of what it moved where.
 struct Report {
     path: PathBuf,
@@ -120,11 +123,7 @@ fn by_hand(root: &Path) -> Result<Vec<String>, crate::dump::Error> {
 }
 
 /// What is to be mended by hand, of the files around the logs and of segments that nobody can tell apart.
-fn describe_by_hand(
-    files: &[String],
-    plans: &[(String, PathBuf, PartitionPlan)],
-    out: &mut String,
-) -> bool {
+fn describe_by_hand(files: &[String], plans: &[Planned], out: &mut String) -> bool {
     let before = out.len();
     for line in files {
         let _ = writeln!(out, "repair by hand: {line}");
@@ -203,39 +202,28 @@ fn keep_common(plan: &mut PartitionPlan, other: &PartitionPlan) {
 }
 
 /// Each partition with something to be done. Without the directory's lock, a broker may be using it.
-fn plans<F: Fs>(
-    fs: &F,
+fn plans(
     root: &Path,
-    checkpoints: &Checkpoints<F>,
+    checkpoints: &Checkpoints<DiskFs>,
     is_locked: bool,
-) -> Result<Vec<(String, PathBuf, PartitionPlan)>, Error> {
+) -> Result<Vec<Planned>, Error> {
     let mut plans = Vec::new();
-    for topic in topics_of(fs, root)? {
+    let are_wrong = |log: &Path, upper| are_indexes_wrong(&DiskFs, log, upper);
+    for topic in topics_of(&DiskFs, root)? {
         for partition in 0..topic.partitions {
             let dir = root.join(partition_dir_name(&topic.name, partition));
-            let durable = checkpoints
-                .recovery_point(&topic.name, partition)
-                .unwrap_or(0);
-            if !fs.exists(&dir).map_err(Error::io("look-up", &dir))? {
-                if dir.is_symlink() {
+            let durable = checkpoints.recovery_point(&topic.name, partition);
+            let durable = durable.unwrap_or(0);
+            let look = || plan(&DiskFs, &dir, durable, topic.is_compacted(), &are_wrong);
+            let plan = match DiskFs.exists(&dir).map_err(Error::io("look-up", &dir))? {
+                true if is_locked => look()?,
+                true => plan_beside_broker(|| DiskFs.read_dir(&dir), look)?,
+                false if dir.is_symlink() => {
                     let cause = "it is a dangling symbolic link; mount its disk, or remove the link to accept the loss";
-                    return Err(Error::io("look-up", &dir)(std::io::Error::other(cause)));
+                    return Err(Error::io("look-up", &dir)(io::Error::other(cause)));
                 }
-                if durable > 0 {
-                    let plan = PartitionPlan::without_directory(durable);
-                    plans.push((format!("{}/{partition}", topic.name), dir, plan));
-                }
-                continue;
-            }
-            let look = || {
-                plan(fs, &dir, durable, topic.is_compacted(), &|log, upper| {
-                    are_indexes_wrong(fs, log, upper)
-                })
-            };
-            let plan = if is_locked {
-                look()?
-            } else {
-                plan_beside_broker(|| fs.read_dir(&dir), look)?
+                false if durable > 0 => PartitionPlan::without_directory(durable),
+                false => continue,
             };
             if !plan.is_empty() {
                 plans.push((format!("{}/{partition}", topic.name), dir, plan));
@@ -250,7 +238,7 @@ fn look(root: &Path, by_hand: &[String], report: &mut String) -> Result<ExitCode
     if note_journal(root)? {
         let _ = writeln!(report, "{}", journal::DAMAGED);
     }
-    let plans = plans(&DiskFs, root, &Checkpoints::load(DiskFs, root), false)?;
+    let plans = plans(root, &Checkpoints::load(DiskFs, root), false)?;
     for (place, _, plan) in &plans {
         describe(place, plan, "would be", report);
     }
@@ -292,7 +280,7 @@ fn repair(root: &Path, by_hand: &[String], report: &mut Report) -> Result<ExitCo
             }
         }
     }
-    let plans = plans(&DiskFs, root, &checkpoints, true)?;
+    let plans = plans(root, &checkpoints, true)?;
     let context = LogContext::new(DiskFs, FsyncPolicy::Always, checkpoints);
     for (place, dir, plan) in plans.iter().filter(|(_, _, plan)| plan.has_work()) {
         let aside = apply(&context, dir, plan)?;

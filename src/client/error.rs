@@ -108,11 +108,7 @@ impl Error {
             Self::Refused(refusal) => {
                 refusal.is(ErrorCode::DiskFull) || refusal.is(ErrorCode::TooManyConnections)
             }
-            Self::Corrupt { .. }
-            | Self::Reset { .. }
-            | Self::Protocol(_)
-            | Self::Usage(_)
-            | Self::Closed => false,
+            _ => false,
         }
     }
 
@@ -142,12 +138,15 @@ impl Error {
 
     /// The report that an operation on a whole topic continues without a partition.
     pub(crate) fn skipped_offline(topic: &str, partition: u32) -> Self {
-        Self::Refused(Refusal {
-            word: PARTITION_OFFLINE.to_owned(),
-            message: format!(
-                "{topic}/{partition} is offline and is skipped; the broker's log has the cause"
-            ),
-        })
+        let message = format!(
+            "{topic}/{partition} is offline and is skipped; the broker's log has the cause"
+        );
+        Self::refusal(PARTITION_OFFLINE, message)
+    }
+
+    pub(super) fn refusal(word: &str, message: String) -> Self {
+        let word = word.to_owned();
+        Self::Refused(Refusal { word, message })
     }
 
     pub(super) fn timed_out(after: Duration, last: Option<Self>) -> Self {
@@ -160,10 +159,7 @@ impl Error {
         let text = String::from_utf8_lossy(line);
         let words = text.strip_prefix("ERR ").unwrap_or(&text);
         let (word, message) = words.split_once(' ').unwrap_or((words, ""));
-        Self::Refused(Refusal {
-            word: word.to_owned(),
-            message: message.to_owned(),
-        })
+        Self::refusal(word, message.to_owned())
     }
 
     /// What came instead of what was expected.
@@ -220,16 +216,8 @@ impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Connect { source, .. } | Self::Lost { source, .. } => Some(&**source),
-            Self::TimedOut {
-                last: Some(last), ..
-            } => Some(&**last),
-            Self::TimedOut { last: None, .. }
-            | Self::Refused(_)
-            | Self::Corrupt { .. }
-            | Self::Reset { .. }
-            | Self::Protocol(_)
-            | Self::Usage(_)
-            | Self::Closed => None,
+            Self::TimedOut { last, .. } => Some(last.as_deref()?),
+            _ => None,
         }
     }
 }

@@ -4,8 +4,6 @@
 
 #![forbid(unsafe_code)]
 
-mod login;
-
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};
@@ -15,6 +13,9 @@ use std::time::{Duration, Instant};
 use memchr::memchr;
 
 use crate::addr::Address;
+use crate::api::ErrorCode;
+use crate::auth::sasl::ScramClient;
+use crate::auth::{Mechanism, Named, random_text};
 
 use super::Error;
 use super::endpoint::{Endpoint, Stream};
@@ -121,10 +122,71 @@ impl Connection {
         set.and_then(|()| socket.set_write_timeout(Some(REPLY_TIMEOUT)))
             .map_err(|e| connection.lost(e))?;
         connection.set_limit(Some(deadline));
-        login::log_in(&mut connection, endpoint)?;
+        connection.log_in(endpoint)?;
         connection.set_limit(None);
         connection.expect(Duration::ZERO);
         Ok(connection)
+    }
+
+    /// Logs in: with `SCRAM` if the endpoint names a mechanism, otherwise with `AUTH`.
+    fn log_in(&mut self, endpoint: &Endpoint) -> Result<(), Error> {
+        let Some((user, password)) = &endpoint.login else {
+            return Ok(());
+        };
+        if user.is_empty() || user.contains(['\r', '\n']) || password.contains(['\r', '\n']) {
+            let rule =
+                "a user name and a password must be one line each, and the name must not be empty";
+            return Err(Error::Usage(rule.to_owned()));
+        }
+        // AUTH takes a name of one word.
+        let mechanism = endpoint
+            .scram
+            .or(user.contains(' ').then_some(Mechanism::Sha512));
+        let mut result = match mechanism.map(|mechanism| self.scram(mechanism, user, password)) {
+            Some(Err(error)) if error.is_refusal(ErrorCode::UnknownVerb) => {
+                if !endpoint.is_tls || user.contains(' ') {
+                    return Err(Error::Usage(format!(
+                        "the broker at {endpoint} is too old for SCRAM in the line protocol; upgrade it, use TLS, or set sasl.mechanism=PLAIN to send the password itself"
+                    )));
+                }
+                self.auth(endpoint, user, password)
+            }
+            Some(result) => result,
+            None => self.auth(endpoint, user, password),
+        };
+        if let Err(Error::Refused(refusal)) = &mut result
+            && refusal.word == "AUTH_FAILED"
+            && password.trim() != password
+        {
+            refusal.message += " (the password begins or ends with a space)";
+        }
+        result
+    }
+
+    fn auth(&mut self, endpoint: &Endpoint, user: &str, password: &str) -> Result<(), Error> {
+        if !endpoint.is_tls && self.stream.is_remote() {
+            // A broker that requires TLS refuses this before the password crosses the network.
+            self.ask("VERSION")?;
+        }
+        self.ask(format!("AUTH {user} {password}")).map(drop)
+    }
+
+    fn scram(&mut self, mechanism: Mechanism, user: &str, password: &str) -> Result<(), Error> {
+        let mut exchange = |message: String| -> Result<Vec<u8>, Error> {
+            let response = self.ask(format!("SCRAM {} {message}", mechanism.name()))?;
+            Ok(response.strip_prefix(b"OK ").unwrap_or_default().to_vec())
+        };
+        let nonce =
+            random_text().map_err(|error| Error::Usage(format!("no random numbers: {error}")))?;
+        let mut client = ScramClient::new(mechanism, user, nonce);
+        let challenge = exchange(client.first())?;
+        let proof = client.prove(&challenge, password.as_bytes());
+        match proof.map(exchange).transpose()? {
+            Some(verifier) if client.verify(&verifier) => Ok(()),
+            _ => Err(Error::Protocol(format!(
+                "the broker did not prove that it knows the password of {user}; check the address"
+            ))),
+        }
     }
 
     /// Ends both sides, so that whoever writes to the connection gives up.

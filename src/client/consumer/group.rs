@@ -12,12 +12,11 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::api::{ErrorCode, StartAt};
-use crate::client::Endpoint;
+use crate::api::{ErrorCode, OffsetSpec, StartAt};
+use crate::client::{Endpoint, Error};
 
 use super::super::wire::{Connection, REPLY_TIMEOUT, SILENCE, after};
-use super::super::words::group_line;
-use super::super::{Error, Refusal};
+use super::super::words::{group_line, offset_words};
 use super::GroupOptions;
 use super::lines::{Line, answers_an_ack, is_of_a_partition, read};
 use super::records::{Chunk, Pool, Records};
@@ -189,32 +188,23 @@ impl Member {
         if self.connection.is_some() || !has_acks {
             return Ok(());
         }
-        Err(Error::Refused(Refusal {
-            word: ErrorCode::NotAssigned.word().to_owned(),
-            message: format!(
-                "the connection was lost before the commit, and with it the membership of group {}: uncommitted records will be redelivered",
-                self.group
-            ),
-        }))
+        let message = format!(
+            "the connection was lost before the commit, and with it the membership of group {}: uncommitted records will be redelivered",
+            self.group
+        );
+        Err(Error::refusal(ErrorCode::NotAssigned.word(), message))
     }
 
     /// Acknowledges, and waits until that is committed.
     pub(super) fn commit(&mut self) -> Result<(), Error> {
         self.check_place(false)?;
         self.acknowledge()?;
-        let mut refused = self.wait_for_answers()?.into_iter();
-        // A partition moved while its ACK was on the way: whoever has it now is given the records again.
-        let refusal = refused.find(|(_, error)| !is_of_a_partition(error));
-        refusal.map_or(Ok(()), |(_, error)| Err(error))
+        self.wait_for_answers(None)
     }
 
     /// Acknowledges what is below `next`, and waits until that is committed.
     pub(super) fn commit_one(&mut self, partition: u32, next: i64) -> Result<(), Error> {
-        if next < 0 {
-            return Err(Error::Usage(format!(
-                "{next} is not an offset: use 0 or more"
-            )));
-        }
+        offset_words(OffsetSpec::Offset(next))?;
         self.check_place(next > 0)?;
         if next == 0 {
             // Nothing stands below the first offset.
@@ -222,20 +212,15 @@ impl Member {
         }
         let last = next - 1;
         self.send_acks([(partition, last)])?;
-        let mut refused = self.wait_for_answers()?.into_iter();
-        let is_told =
-            |(ack, error): &(Ack, Error)| *ack == (partition, last) || !is_of_a_partition(error);
-        if let Some((_, error)) = refused.find(is_told) {
-            return Err(error);
-        }
+        self.wait_for_answers(Some((partition, last)))?;
         // What is committed needs no second ACK.
         self.given
             .retain(|of, given| *of != partition || *given > last);
         Ok(())
     }
 
-    /// Waits until every ACK is answered; those that were refused. Records that come meanwhile wait for the next polls.
-    fn wait_for_answers(&mut self) -> Result<Vec<(Ack, Error)>, Error> {
+    /// Waits until every ACK is answered, and returns the first refusal. Records that come meanwhile wait for the next polls.
+    fn wait_for_answers(&mut self, explicit: Option<Ack>) -> Result<(), Error> {
         let mut received = self.received();
         while !self.owed.is_empty() {
             // Records may stand before the answers for as long as they come.
@@ -248,7 +233,11 @@ impl Member {
         if received.count > 0 {
             self.waiting.push_back((records, received.last));
         }
-        Ok(received.refused)
+        // If a partition moved while its ACK was on the way, its new owner gets the records again. Only an explicit ACK reports that.
+        let mut refused = received.refused.into_iter();
+        let refusal =
+            refused.find(|(ack, error)| Some(*ack) == explicit || !is_of_a_partition(error));
+        refusal.map_or(Ok(()), |(_, error)| Err(error))
     }
 
     fn received(&mut self) -> Received {

@@ -92,15 +92,15 @@ impl Admin {
         wait: Duration,
         options: &str,
     ) -> Result<(Vec<Lease>, Records), Error> {
-        let arguments = format!(
-            " {} as=json wait={} {options}",
-            topic_word(topic)?,
-            wait.as_millis()
+        let (word, ms) = (topic_word(topic)?, wait.as_millis());
+        let request = group_line(
+            "TAKE",
+            queue,
+            &format!(" {word} as=json wait={ms} {options}"),
         );
         let topic = Arc::from(topic);
         self.with(|connection| {
-            let [count] =
-                numbers(&connection.ask_slow(group_line("TAKE", queue, &arguments), wait)?)?;
+            let [count] = numbers(&connection.ask_slow(request, wait)?)?;
             let (mut leases, mut chunk) = (Vec::new(), Chunk::default());
             for _ in 0..count {
                 connection.expect(Duration::ZERO);

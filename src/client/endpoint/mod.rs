@@ -95,6 +95,21 @@ impl Endpoint {
         self.identity = Some((PemSource::File(chain.into()), PemSource::File(key.into())));
         self
     }
+
+    /// Sets which records of transactions consumers see, and where `latest` is. The default is [`Isolation::Committed`].
+    #[must_use]
+    pub fn isolation(mut self, isolation: Isolation) -> Self {
+        self.isolation = isolation;
+        self
+    }
+
+    /// What ends the line of a read request. Older brokers know only the default.
+    pub(super) fn isolation_option(&self) -> &'static str {
+        match self.isolation {
+            Isolation::Committed => "",
+            Isolation::Uncommitted => " isolation=uncommitted",
+        }
+    }
 }
 
 impl From<Address> for Endpoint {
@@ -145,22 +160,5 @@ impl fmt::Debug for Endpoint {
             .field("address", &self.to_string())
             .field("user", &self.login.as_ref().map(|(user, _)| user))
             .finish_non_exhaustive()
-    }
-}
-
-impl Endpoint {
-    /// Sets which records of transactions consumers see, and where `latest` is. The default is [`Isolation::Committed`].
-    #[must_use]
-    pub fn isolation(mut self, isolation: Isolation) -> Self {
-        self.isolation = isolation;
-        self
-    }
-
-    /// What ends the line of a read request. Older brokers know only the default.
-    pub(super) fn isolation_option(&self) -> &'static str {
-        match self.isolation {
-            Isolation::Committed => "",
-            Isolation::Uncommitted => " isolation=uncommitted",
-        }
     }
 }

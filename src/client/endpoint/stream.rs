@@ -37,11 +37,8 @@ impl Stream {
 
     #[cfg(feature = "tls")]
     fn start_tls(&mut self, endpoint: &Endpoint, deadline: Instant) -> io::Result<()> {
-        self.tls = Some(Box::new(Tls::handshake(
-            endpoint,
-            &mut self.socket,
-            deadline,
-        )?));
+        let tls = Tls::handshake(endpoint, &mut self.socket, deadline)?;
+        self.tls = Some(Box::new(tls));
         self.socket.set_read_timeout(None)
     }
 

@@ -1,6 +1,6 @@
 //! The client's side of TLS over a blocking socket.
 
-use std::io::{self, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -33,7 +33,7 @@ impl Tls {
         deadline: Instant,
     ) -> io::Result<Self> {
         let connection = new_connection(endpoint)
-            .map_err(|message| io::Error::new(io::ErrorKind::InvalidData, message))?;
+            .map_err(|message| io::Error::new(ErrorKind::InvalidData, message))?;
         let mut tls = Self {
             shared: Arc::new(Mutex::new(connection)),
             input: vec![0; CHUNK_BYTES],
@@ -47,25 +47,17 @@ impl Tls {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
-                return Err(io::Error::new(
-                    io::ErrorKind::TimedOut,
-                    "the TLS handshake timed out",
-                ));
+                let message = "the TLS handshake timed out";
+                return Err(io::Error::new(ErrorKind::TimedOut, message));
             }
             socket.set_read_timeout(Some(left))?;
             match tls.receive(socket) {
                 Ok(true) => {}
                 Ok(false) => {
-                    return Err(io::Error::new(
-                        io::ErrorKind::UnexpectedEof,
-                        "the connection was closed during the TLS handshake",
-                    ));
+                    let message = "the connection was closed during the TLS handshake";
+                    return Err(io::Error::new(ErrorKind::UnexpectedEof, message));
                 }
-                Err(error)
-                    if matches!(
-                        error.kind(),
-                        io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted
-                    ) => {}
+                Err(e) if matches!(e.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
                 Err(error) => {
                     // The alert puts the cause into the broker's log.
                     let _ = tls.write(socket, &[]);
@@ -89,9 +81,9 @@ impl Tls {
             let is_final = connection.is_handshaking()
                 || matches!(error, rustls::Error::AlertReceived(alert) if alert != rustls::AlertDescription::BadRecordMac);
             let kind = if is_final {
-                io::ErrorKind::InvalidData
+                ErrorKind::InvalidData
             } else {
-                io::ErrorKind::ConnectionAborted
+                ErrorKind::ConnectionAborted
             };
             return Err(io::Error::new(kind, explain(&error)));
         }
@@ -102,8 +94,8 @@ impl Tls {
     pub(super) fn read(&mut self, socket: &mut Socket, buffer: &mut [u8]) -> io::Result<usize> {
         loop {
             match lock(&self.shared).reader().read(buffer) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(0),
+                Err(error) if error.kind() == ErrorKind::WouldBlock => {}
+                Err(error) if error.kind() == ErrorKind::UnexpectedEof => return Ok(0),
                 result => return result,
             }
             self.receive(socket)?;

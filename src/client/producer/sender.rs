@@ -8,9 +8,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::super::Error;
+use super::super::endpoint::Stream;
 use super::super::wire::{CONNECT_TIMEOUT, Connection, REPLY_TIMEOUT, SILENCE, after, write_all};
 use super::Shared;
-use super::batch::Outgoing;
 use super::state::State;
 
 /// Bytes that are taken from the queues at once.
@@ -117,21 +117,7 @@ fn serve(shared: &Arc<Shared>, connection: Connection) -> Option<Error> {
         let shared = Arc::clone(shared);
         thread::spawn(move || read(&shared, connection))
     };
-    let mut outgoing = Vec::new();
-    let error = loop {
-        if let Some(end) = next(shared, &mut outgoing) {
-            break end.err();
-        }
-        let written = outgoing
-            .drain(..)
-            .try_for_each(|out: Outgoing| write_all(&mut stream, out.bytes()));
-        if let Err(source) = written {
-            break Some(Error::Lost {
-                address: shared.endpoint.address.clone(),
-                source: Arc::new(source),
-            });
-        }
-    };
+    let error = write(shared, &mut stream).err();
     // It ends the reader; a connection that is gone already is as good.
     let _ = stream.socket.shutdown(Shutdown::Both);
     if reader.join().is_err() {
@@ -140,24 +126,30 @@ fn serve(shared: &Arc<Shared>, connection: Connection) -> Option<Error> {
     error
 }
 
-/// Waits for something to write; `Some` at the end, with the reason where it is not the producer's own.
-fn next(shared: &Shared, out: &mut Vec<Outgoing>) -> Option<Result<(), Error>> {
-    let mut state = shared.lock();
+/// Writes requests until the producer is closed, or the connection fails.
+fn write(shared: &Shared, stream: &mut Stream) -> Result<(), Error> {
+    let (mut state, mut outgoing) = (shared.lock(), Vec::new());
     loop {
-        if let Some(error) = state.broken.take() {
-            return Some(Err(error));
-        }
+        state.broken.take().map_or(Ok(()), Err)?;
         let now = Instant::now();
         let due = state.advance(now);
         shared.note_room(&mut state);
-        state.next_outgoing(TAKE_BYTES, now, out);
-        if !out.is_empty() {
-            return None;
+        state.next_outgoing(TAKE_BYTES, now, &mut outgoing);
+        if outgoing.is_empty() {
+            if state.is_done() {
+                return Ok(());
+            }
+            state = sleep(shared, state, due, now);
+            continue;
         }
-        if state.is_done() {
-            return Some(Ok(()));
+        drop(state);
+        for request in outgoing.drain(..) {
+            write_all(stream, request.bytes()).map_err(|source| Error::Lost {
+                address: shared.endpoint.address.clone(),
+                source: Arc::new(source),
+            })?;
         }
-        state = sleep(shared, state, due, now);
+        state = shared.lock();
     }
 }
 

@@ -6,9 +6,9 @@
 use std::time::Instant;
 
 use crate::api::{ErrorCode, OffsetSpec};
+use crate::client::Error;
 use crate::client::wire::Connection;
 use crate::client::words::{corrupt_range, numbers};
-use crate::client::{Error, Refusal};
 
 use super::super::Reset;
 use super::super::records::Records;
@@ -144,13 +144,11 @@ impl Assigned {
             && self.options.reset == Reset::Fail
         {
             slot.is_idle = true;
-            return Err(Error::Refused(Refusal {
-                word: ErrorCode::OffsetOutOfRange.word().to_owned(),
-                message: format!(
-                    "{}/{} lost its end, and with it offset {from}: seek to {to}, where new records begin",
-                    slot.topic, slot.partition
-                ),
-            }));
+            let message = format!(
+                "{}/{} lost its end, and with it offset {from}: seek to {to}, where new records begin",
+                slot.topic, slot.partition
+            );
+            return Err(Error::refusal(ErrorCode::OffsetOutOfRange.word(), message));
         }
         slot.epoch = slot.epoch.and(self.epoch);
         slot.is_idle = false;
