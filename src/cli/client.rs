@@ -1,7 +1,5 @@
 //! What the shell knows of the protocol: which lines say something, what belongs to a request, and what follows its reply.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::api::counted;

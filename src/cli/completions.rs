@@ -1,7 +1,5 @@
 //! `mini-broker completions` and `mini-broker man`: what a shell and `man` want to know of the command line, from the definitions that parse it.
 
-#![forbid(unsafe_code)]
-
 use std::ffi::OsStr;
 use std::io::{self, Write};
 use std::process::ExitCode;

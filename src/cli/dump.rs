@@ -1,7 +1,5 @@
 //! `mini-broker dump`.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,7 +1,5 @@
 //! Why a command ends early, in words for the person who typed it.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 use std::io;
 use std::process::ExitCode;

@@ -1,7 +1,5 @@
 //! `mini-broker import`.
 
-#![forbid(unsafe_code)]
-
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,7 +1,5 @@
 //! What the system allows, beside what the flags do.
 
-#![forbid(unsafe_code)]
-
 use crate::api::counted;
 use crate::fs::is_out_of_descriptors;
 

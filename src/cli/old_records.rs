@@ -1,7 +1,5 @@
 //! Records whose own timestamps are older than their topic keeps records: retention by time goes by them.
 
-#![forbid(unsafe_code)]
-
 use crate::api::counted;
 use crate::client::{Admin, Endpoint};
 use crate::clock::{Clock, SystemClock};

@@ -1,7 +1,5 @@
 //! What the commands that talk to a broker through the client library have in common.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 use std::io::{self, IsTerminal, Write};
 use std::os::fd::AsFd;

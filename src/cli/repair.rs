@@ -1,7 +1,5 @@
 //! `mini-broker repair`.
 
-#![forbid(unsafe_code)]
-
 use std::fmt::Write as _;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! `mini-broker retention`.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::fmt::Write;
 use std::io;

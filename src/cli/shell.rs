@@ -1,7 +1,5 @@
 //! `mini-broker shell`: the lines of nc, with history, and replies that are read to their end.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::ffi::OsString;
 use std::io::{self, BufWriter, IsTerminal, Write};

@@ -1,7 +1,5 @@
 //! What is said to the shell while a TAIL or a CONSUME runs: in its arguments, and on stdin.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::io::{self, Read};
 

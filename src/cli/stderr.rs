@@ -3,8 +3,6 @@
 //!
 //! Making stderr non-blocking instead would change it for every process that shares it.
 
-#![forbid(unsafe_code)]
-
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fs::File;
 use std::io::{self, Write};

@@ -1,7 +1,5 @@
 //! Which of many records, numbered from 1, are known to be stored: what a person needs to go on behind them.
 
-#![forbid(unsafe_code)]
-
 use crate::api::counted;
 
 use std::fmt::{self, Write as _};

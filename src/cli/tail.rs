@@ -1,8 +1,6 @@
 //! The shell's side of a TAIL or a CONSUME: lines are printed as they come, until the person has seen enough. What is typed meanwhile ends
 //! a TAIL, and is carried out behind it where it is a request; in a CONSUME it is sent, so that ACK acknowledges.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::net::UnixStream;

@@ -1,7 +1,5 @@
 //! `TOPIC`, `TOPIC/PARTITION` and the data directory on the command line.
 
-#![forbid(unsafe_code)]
-
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 

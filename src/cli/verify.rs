@@ -1,7 +1,5 @@
 //! `mini-broker verify`.
 
-#![forbid(unsafe_code)]
-
 use std::io::{BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;

@@ -1,7 +1,5 @@
 //! Topics, offsets and groups: one request, one answer.
 
-#![forbid(unsafe_code)]
-
 use std::time::{Duration, Instant};
 
 use crate::api::word::{escape, unescape};

@@ -1,7 +1,5 @@
 //! What can go wrong between a program and a broker.
 
-#![forbid(unsafe_code)]
-
 use std::fmt;
 use std::io;
 use std::sync::Arc;

@@ -2,8 +2,6 @@
 //!
 //! Every wait for an answer has an end that counts from the request: [`Connection::expect`] sets it, whatever trickles in meanwhile.
 
-#![forbid(unsafe_code)]
-
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd};

@@ -1,7 +1,5 @@
 //! The words of the protocol, in both directions.
 
-#![forbid(unsafe_code)]
-
 use crate::api::word::{EMPTY_GROUP, escape};
 use crate::api::{OffsetSpec, TimeSpec};
 

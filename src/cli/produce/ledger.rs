@@ -1,7 +1,5 @@
 //! What became of the lines or files that were read, and how to go on after those that are stored.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::fmt;
 use std::path::PathBuf;

@@ -3,8 +3,6 @@
 //! Records come as JSON, which alone carries headers, and are put into the stored layout again, so that a program sees one kind of
 //! records. Answers to ACK come between them, in order. While nothing comes, a PING now and then tells whether the broker is still there.
 
-#![forbid(unsafe_code)]
-
 #[cfg(test)]
 mod tests;
 

@@ -1,7 +1,5 @@
 //! What a broker sends a connection that consumes, a line at a time: records as JSON, answers, and what it has to tell.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
 use std::fmt;
 use std::sync::Arc;

@@ -1,7 +1,5 @@
 //! The consumer: partitions that the program chose, or a share of a topic in a group.
 
-#![forbid(unsafe_code)]
-
 mod assigned;
 mod group;
 mod lines;

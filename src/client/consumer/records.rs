@@ -1,7 +1,5 @@
 //! What a poll gives: records that lie in the buffer they came in, decoded as they are looked at.
 
-#![forbid(unsafe_code)]
-
 use std::ops::Range;
 use std::sync::Arc;
 

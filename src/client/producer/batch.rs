@@ -4,8 +4,6 @@
 //! those with a timestamp or headers are counted PRODUCEs one behind another. Room for the line of a BATCH is kept in front of its payload, so
 //! that the request leaves in one write.
 
-#![forbid(unsafe_code)]
-
 use std::sync::Arc;
 use std::time::Instant;
 

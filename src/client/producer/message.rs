@@ -1,7 +1,5 @@
 //! A record as a program hands it over.
 
-#![forbid(unsafe_code)]
-
 use std::borrow::Cow;
 
 use crate::api::counted;

@@ -8,8 +8,6 @@
 //! is stored at least once: one whose answer was lost with the connection, or that was stored behind one that was refused, is stored
 //! twice, and its handle names the later place.
 
-#![forbid(unsafe_code)]
-
 mod batch;
 mod flight;
 mod message;

@@ -1,7 +1,5 @@
 //! What became of records: one receipt for a batch, a handle for each record in it.
 
-#![forbid(unsafe_code)]
-
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 

@@ -1,7 +1,5 @@
 //! The two threads of a producer: one writes requests and makes connections, one reads answers.
 
-#![forbid(unsafe_code)]
-
 use std::net::Shutdown;
 use std::sync::{Arc, MutexGuard, PoisonError};
 use std::thread;

@@ -1,7 +1,5 @@
 //! A topic as a producer knows it: where its records go, and in which form.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher, RandomState};
 use std::time::Instant;
