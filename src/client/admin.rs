@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+#[cfg(feature = "cli")]
 use crate::api::word::{escape, unescape};
 use crate::api::{
     ConfigSource, ErrorCode, OffsetSpec, PartitionHealth, PartitionInfo, TimeSpec, TopicInfo,
@@ -100,6 +101,7 @@ pub(crate) struct GroupRow {
 }
 
 /// A line of `TXN LIST`.
+#[cfg(feature = "cli")]
 #[derive(Debug)]
 pub(crate) struct OpenTransaction {
     pub(crate) id: String,
@@ -317,14 +319,6 @@ impl Admin {
         })
     }
 
-    /// The offline partitions of a topic, ascending; none if the broker refuses to describe it.
-    pub(crate) fn offline_partitions(&mut self, topic: &str) -> Result<Vec<u32>, Error> {
-        match self.describe(topic) {
-            Err(error @ Error::Refused(_)) if !error.is_retryable() => Ok(Vec::new()),
-            described => self.offline_in(topic, &described?.partitions),
-        }
-    }
-
     /// A description shows offline partitions as damaged, like some that are still served.
     pub(super) fn offline_in(
         &mut self,
@@ -503,6 +497,36 @@ impl Admin {
         })
     }
 
+    /// Deletes a group that nobody consumes in, with all that it committed.
+    ///
+    /// # Errors
+    /// `UNKNOWN_GROUP`, `BAD_ARGUMENT` where it has consumers, or the broker cannot be reached.
+    pub fn delete_group(&mut self, group: &str) -> Result<(), Error> {
+        self.ask(group_line("FORGET", group, "")).map(drop)
+    }
+
+    /// The broker's counters, by name.
+    ///
+    /// # Errors
+    /// The broker cannot be reached.
+    pub fn stats(&mut self) -> Result<Vec<(String, u64)>, Error> {
+        self.table("STATS", |[name, value]| {
+            Some((text_of(name)?, number_of(value)?))
+        })
+    }
+}
+
+/// Requests that only the commands send.
+#[cfg(feature = "cli")]
+impl Admin {
+    /// The offline partitions of a topic, ascending; none if the broker refuses to describe it.
+    pub(crate) fn offline_partitions(&mut self, topic: &str) -> Result<Vec<u32>, Error> {
+        match self.describe(topic) {
+            Err(error @ Error::Refused(_)) if !error.is_retryable() => Ok(Vec::new()),
+            described => self.offline_in(topic, &described?.partitions),
+        }
+    }
+
     /// The topics in which a group has a lag; `None` if the broker is too old to list them.
     pub(crate) fn group_topics(&mut self, group: &str) -> Result<Option<Vec<String>>, Error> {
         let line = group_line("LAG", group, "");
@@ -534,14 +558,6 @@ impl Admin {
         })
     }
 
-    /// Deletes a group that nobody consumes in, with all that it committed.
-    ///
-    /// # Errors
-    /// `UNKNOWN_GROUP`, `BAD_ARGUMENT` where it has consumers, or the broker cannot be reached.
-    pub fn delete_group(&mut self, group: &str) -> Result<(), Error> {
-        self.ask(group_line("FORGET", group, "")).map(drop)
-    }
-
     /// The open transactions that the user may describe.
     pub(crate) fn open_transactions(&mut self) -> Result<Vec<OpenTransaction>, Error> {
         let partition = |item: &str| {
@@ -565,16 +581,6 @@ impl Admin {
     pub(crate) fn abort_transaction(&mut self, id: &str) -> Result<(), Error> {
         let line = [b"TXN ABORT id=", &*escape(id.as_bytes())].concat();
         self.ask(line).map(drop)
-    }
-
-    /// The broker's counters, by name.
-    ///
-    /// # Errors
-    /// The broker cannot be reached.
-    pub fn stats(&mut self) -> Result<Vec<(String, u64)>, Error> {
-        self.table("STATS", |[name, value]| {
-            Some((text_of(name)?, number_of(value)?))
-        })
     }
 }
 

@@ -174,6 +174,7 @@ impl Assigned {
     }
 
     /// The partitions that are skipped because they are offline.
+    #[cfg(feature = "cli")]
     pub(super) fn offline(&self) -> Vec<u32> {
         let offline = self.slots.iter().filter(|slot| slot.offline_at.is_some());
         offline.map(|slot| slot.partition).collect()

@@ -261,6 +261,7 @@ impl Consumer {
     }
 
     /// The assigned partitions that polls have found offline.
+    #[cfg(feature = "cli")]
     pub(crate) fn offline(&self) -> Vec<u32> {
         match &self.source {
             Source::Assigned(chosen) => chosen.offline(),

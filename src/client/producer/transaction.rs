@@ -189,6 +189,7 @@ impl Transaction<'_> {
     }
 
     /// The number of the request that the broker refused, from 1.
+    #[cfg(feature = "cli")]
     pub(crate) fn refused_request(&self) -> Option<u64> {
         matches!(&self.connection, Err(Error::Refused(refusal)) if refusal.word != "TXN_ABORTED")
             .then_some(self.answered)
