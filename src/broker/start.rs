@@ -25,10 +25,9 @@ use crate::broker::upkeep::compaction::Cleaner;
 use crate::broker::upkeep::deletions::Removals;
 use crate::broker::upkeep::producers::SnapshotQueue;
 use crate::broker::upkeep::retention::Retention;
+use crate::broker::write::admission::{Ownership, Space};
 use crate::broker::write::durability::Durability;
 use crate::broker::write::journal::Journaling;
-use crate::broker::write::ownership::Ownership;
-use crate::broker::write::space::Space;
 use crate::broker::{Broker, Settings, errors, is_internal};
 use crate::clock::Clock;
 use crate::fs::{Fs, is_out_of_descriptors};
@@ -75,7 +74,7 @@ impl<F: Fs> Broker<F> {
         let groups = Groups::new(started.mono, Classic::new(random_id().map_err(words)?));
         let mut store = Store {
             fs,
-            space: Space::new(settings.min_free_bytes),
+            space: Space::default(),
             ownership: Ownership::default(),
             reserves_schemas: false,
             settings,

@@ -10,16 +10,15 @@ use crate::api::{PartitionKey, RequestError, Response};
 use crate::broker::configs::{Defaults, Overrides};
 use crate::broker::partition::Partitions;
 use crate::broker::read::waiters::Waiters;
-use crate::broker::registry::Topics;
+use crate::broker::registry::{Topic, Topics};
 use crate::broker::stats::Stats;
 use crate::broker::topics::making::Making;
 use crate::broker::upkeep::compaction::Cleaner;
 use crate::broker::upkeep::deletions::Removals;
 use crate::broker::upkeep::retention::Retention;
+use crate::broker::write::admission::{Ownership, Space};
 use crate::broker::write::durability::Durability;
-use crate::broker::write::ownership::Ownership;
 use crate::broker::write::route::LastTarget;
-use crate::broker::write::space::Space;
 use crate::fs::Fs;
 use crate::storage::data_dir::DataDir;
 use crate::storage::{Log, LogContext};
@@ -87,11 +86,16 @@ impl<F: Fs> Store<F> {
         Some(&self.partitions.get(key)?.log)
     }
 
+    pub(super) fn topic_of(&self, key: PartitionKey) -> Option<&Topic> {
+        self.topics.get(self.partitions.get(key)?.topic)
+    }
+
     /// Topic and number of a partition, for messages.
     pub(super) fn place(&self, key: PartitionKey) -> (&str, u32) {
         let partition = self.partitions.get(key);
-        let topic = partition.and_then(|partition| self.topics.get(partition.topic));
-        let name = topic.map_or("a deleted topic", |topic| &topic.name);
+        let name = self
+            .topic_of(key)
+            .map_or("a deleted topic", |topic| &topic.name);
         (name, partition.map_or(0, |partition| partition.number))
     }
 

@@ -59,11 +59,8 @@ pub(in crate::broker) struct Passwords {
 impl Passwords {
     pub(in crate::broker) fn is_cached(&self, attempt: &Attempt) -> bool {
         attempt.credentials.iter().any(|credential| {
-            let cached = self
-                .cache
-                .get(&credential.stored_key)
-                .map_or(&[][..], Vec::as_slice);
-            secrets_equal(&attempt.tag(credential), cached)
+            let cached = self.cache.get(&credential.stored_key);
+            secrets_equal(&attempt.tag(credential), cached.map_or(&[], Vec::as_slice))
         })
     }
 

@@ -3,8 +3,6 @@
 //! What cannot be cleaned (damage, an error of the disk) is quarantined until a restart or an ALTER of its topic: it must not keep
 //! the others from being cleaned. A full disk is no such error: what finds no room is tried again after a rest, behind all others.
 
-#![forbid(unsafe_code)]
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -17,7 +15,7 @@ use crate::storage::{Error, Log};
 
 use super::{BUSY_TIME, DISK_POLL};
 use crate::broker::configs::Config;
-use crate::broker::partition::Before;
+use crate::broker::partition::{Before, Partition};
 use crate::broker::registry::TopicId;
 
 /// Bytes that a slice reads.
@@ -178,18 +176,12 @@ impl<F: Fs> Store<F> {
     }
 
     fn begin_round(&mut self, best: Option<Candidate>, now: Now) {
-        let map_bytes = self
-            .in_force(None)
-            .value(Config::CleanerDedupeBufferSize)
-            .unsigned_abs();
-        let Some(Candidate { key, .. }) = best else {
+        let map_bytes = self.in_force(None).value(Config::CleanerDedupeBufferSize);
+        let found = best.and_then(|best| Some((best.key, self.partitions.get_mut(best.key)?)));
+        let Some((key, Partition { log, .. })) = found else {
             return self.rest(now.mono);
         };
-        let begun = self
-            .partitions
-            .get_mut(key)
-            .map_or(Ok(None), |p| p.log.start_cleaning(map_bytes, now.wall_ms));
-        match begun {
+        match log.start_cleaning(map_bytes.unsigned_abs(), now.wall_ms) {
             Ok(Some(cleaning)) => {
                 self.stats.cleaner_runs += 1;
                 self.cleaner.state = State::Running(key, Box::new(cleaning), Duration::ZERO);
@@ -269,22 +261,16 @@ impl<F: Fs> Store<F> {
 
     /// Remembers why a partition is not cleaned now. Room and descriptors come back; whatever else it is needs somebody.
     fn note_uncleanable(&mut self, key: PartitionKey, error: &Error) {
-        if !error.is_disk_full() && !error.is_out_of_descriptors() {
-            self.quarantine(key, error);
+        let until = if !error.is_disk_full() && !error.is_out_of_descriptors() {
+            self.cleaner.quarantined.insert(key);
+            "a restart or an ALTER"
         } else if self.cleaner.starved.insert(key) {
-            let (topic, number) = self.place(key);
-            log::error!(
-                "topic={topic} partition={number} is not compacted until there is space: {error}"
-            );
-        }
-    }
-
-    fn quarantine(&mut self, key: PartitionKey, error: &Error) {
-        self.cleaner.quarantined.insert(key);
+            "there is space"
+        } else {
+            return;
+        };
         let (topic, number) = self.place(key);
-        log::error!(
-            "topic={topic} partition={number} is not compacted until a restart or an ALTER: {error}"
-        );
+        log::error!("topic={topic} partition={number} is not compacted until {until}: {error}");
     }
 
     /// Gives up a round in one of the topic's partitions.

@@ -8,8 +8,6 @@
 //! Segments that retention or compaction took out have the name `.deleted` until their delay is over. A stop does not wait for them, since a start
 //! removes what is left.
 
-#![forbid(unsafe_code)]
-
 use std::collections::{BTreeMap, VecDeque};
 use std::ffi::OsString;
 use std::io;
@@ -189,14 +187,10 @@ impl<F: Fs> Deletions<F> {
     pub(in crate::broker) fn forget(&mut self, directory: &Path) -> Vec<Weak<F::File>> {
         // With its final separator, so that `t-1` does not match `t-10`.
         let prefix = directory.join("").into_os_string();
-        let inside = self.owners.range(prefix.clone()..).map(|(path, _)| path);
-        let inside: Vec<OsString> = inside
-            .take_while(|path| {
-                path.as_encoded_bytes()
-                    .starts_with(prefix.as_encoded_bytes())
-            })
-            .cloned()
-            .collect();
+        let start = prefix.as_encoded_bytes();
+        let later = self.owners.range(prefix.clone()..).map(|(path, _)| path);
+        let inside = later.take_while(|path| path.as_encoded_bytes().starts_with(start));
+        let inside: Vec<OsString> = inside.cloned().collect();
         let forgotten = inside
             .iter()
             .filter_map(|path| self.doomed.remove(&self.owners.remove(path)?));
@@ -280,15 +274,14 @@ impl<F: Fs> Deletions<F> {
             self.end_doomed(fs, mono);
             return None;
         }
-        let Some(mut cut) = self.cut.take() else {
-            self.begin_cut(fs, mono);
+        let Some(cut) = self.cut.take_if(|cut| cut.work.is_over()) else {
+            if self.cut.is_some() {
+                self.due = mono + DISK_POLL;
+            } else {
+                self.begin_cut(fs, mono);
+            }
             return None;
         };
-        if !cut.work.is_over() {
-            self.cut = Some(cut);
-            self.due = mono + DISK_POLL;
-            return None;
-        }
         let Cut { len, lent, .. } = cut;
         match cut.work.wait() {
             (file, Ok(())) if len > 0 => self.files.push_front(BigFile { file, len, lent }),
@@ -303,7 +296,7 @@ impl<F: Fs> Deletions<F> {
     }
 
     fn begin_cut(&mut self, fs: &F, mono: Duration) {
-        let is_free = |file: &BigFile<F>| !are_held(&file.lent);
+        let is_free = |file: &BigFile<F>| file.lent.iter().all(|lent| lent.strong_count() == 0);
         let place = self.files.iter().position(is_free);
         self.is_stuck = place.is_none();
         let Some(big) = place.and_then(|place| self.files.remove(place)) else {
@@ -361,11 +354,6 @@ fn open_alone<F: Fs>(fs: &F, path: &Path) -> Option<F::File> {
     let file = fs.open(path, OpenMode::Write).ok()?;
     let has_others = file.has_other_names().unwrap_or(true);
     (!has_others).then_some(file)
-}
-
-/// Whether a reader still sends from any of them.
-fn are_held<T>(lent: &[Weak<T>]) -> bool {
-    lent.iter().any(|file| file.strong_count() > 0)
 }
 
 #[cfg(test)]

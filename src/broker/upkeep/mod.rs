@@ -1,7 +1,5 @@
 //! Work that no client waits for, a bounded slice a turn: syncs that are due, the recovery point, retention, compaction, deleted files.
 
-#![forbid(unsafe_code)]
-
 pub(super) mod backup;
 pub(super) mod compaction;
 pub(super) mod deletions;

@@ -32,12 +32,10 @@ impl SnapshotQueue {
 impl<F: Fs> Store<F> {
     /// Queues the partitions with the most to replay, until the others are within the limit.
     pub(in crate::broker) fn plan_snapshots(&mut self) {
-        let keys = self
-            .partitions
-            .keys_of(|found| found.log.replay_bytes() > 0);
+        let keys = self.partitions.keys_of(|it| it.log.replay_bytes() > 0);
         let sizes = keys
             .into_iter()
-            .filter_map(|key| Some((self.partitions.get(key)?.log.replay_bytes(), key)));
+            .filter_map(|key| Some((self.log(key)?.replay_bytes(), key)));
         let mut waiting: Vec<_> = sizes.collect();
         waiting.sort_unstable();
         let mut total = 0;
@@ -74,12 +72,9 @@ impl<F: Fs> Store<F> {
         if !self.context.has_damaged_txn_index.get() {
             return;
         }
-        match self
-            .partitions
-            .iter_mut()
-            .find(|found| found.log.is_rebuilding_txn_index())
-        {
-            Some(found) => found.log.rebuild_txn_index(Budget::new(work::PHASE / 4)),
+        let mut logs = self.partitions.iter_mut().map(|found| &mut found.log);
+        match logs.find(|log| log.is_rebuilding_txn_index()) {
+            Some(log) => log.rebuild_txn_index(Budget::new(work::PHASE / 4)),
             None => self.context.has_damaged_txn_index.set(false),
         }
     }

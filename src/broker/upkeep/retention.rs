@@ -4,8 +4,6 @@
 //! them: it makes no other record go sooner. When every partition was looked at, the limit of the whole broker is: the oldest sealed segment of all topics with the policy `delete` goes until what is left is
 //! within it.
 
-#![forbid(unsafe_code)]
-
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashSet, VecDeque};
 use std::time::Duration;
@@ -51,7 +49,7 @@ pub(in crate::broker) enum Rules {
 }
 
 /// Where retention stands.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::broker) struct Retention {
     /// When the next pass begins.
     due: Duration,
@@ -81,12 +79,7 @@ impl Retention {
     pub(in crate::broker) fn new(due: Duration) -> Self {
         Self {
             due,
-            resting_until: Duration::ZERO,
-            left: VecDeque::new(),
-            requested: HashSet::new(),
-            is_pass: false,
-            total: None,
-            retired: (0, 0),
+            ..Self::default()
         }
     }
 
@@ -181,10 +174,7 @@ impl<F: Fs> Store<F> {
             return Some(Look::Nothing);
         };
         if let Some(key) = total.left.pop() {
-            let time = self.oldest_time(key);
-            if let (Some(time), Some(total)) = (time, &mut self.retention.total) {
-                total.oldest.push(Reverse((time, key)));
-            }
+            self.enqueue_oldest(key);
             return Some(Look::Nothing);
         }
         let oldest = total.oldest.pop();
@@ -193,25 +183,26 @@ impl<F: Fs> Store<F> {
             return None;
         };
         // The partition may have changed since the time was taken.
-        let is_oldest = self.oldest_time(key) == Some(time);
-        let look = if is_oldest {
-            self.retire(key, now, Log::retire_oldest)
-        } else {
-            Look::Nothing
-        };
-        if is_oldest && look == Look::Nothing {
-            // It cannot be retired; asking again would be endless.
-            return Some(look);
+        let mut look = Look::Nothing;
+        if self.oldest_time(key) == Some(time) {
+            look = self.retire(key, now, Log::retire_oldest);
+            match look {
+                // It cannot be retired; asking again would be endless.
+                Look::Nothing => return Some(look),
+                // It is handed over whatever the total comes to.
+                Look::Waiting => self.retention.ask(key, Rules::All),
+                Look::Retired => {}
+            }
         }
-        if look == Look::Waiting {
-            // It is handed over whatever the total comes to.
-            self.retention.ask(key, Rules::All);
-        }
-        let next = self.oldest_time(key);
-        if let (Some(time), Some(total)) = (next, &mut self.retention.total) {
+        self.enqueue_oldest(key);
+        Some(look)
+    }
+
+    /// Makes the partition's oldest sealed segment a candidate for the broker's own limit.
+    fn enqueue_oldest(&mut self, key: PartitionKey) {
+        if let (Some(time), Some(total)) = (self.oldest_time(key), &mut self.retention.total) {
             total.oldest.push(Reverse((time, key)));
         }
-        Some(look)
     }
 
     fn end_pass(&mut self) {
@@ -289,10 +280,8 @@ impl<F: Fs> Store<F> {
 
     /// `file.delete.delay.ms` of the partition's topic.
     pub(in crate::broker) fn delete_delay(&self, key: PartitionKey) -> Duration {
-        let topic = self.partitions.get(key).map(|partition| partition.topic);
-        let topic = topic.and_then(|id| self.topics.get(id));
-        let in_force = self.in_force(topic.map(|topic| &topic.overrides));
-        in_force.time(Config::FileDeleteDelayMs)
+        let overrides = self.topic_of(key).map(|topic| &topic.overrides);
+        self.in_force(overrides).time(Config::FileDeleteDelayMs)
     }
 }
 

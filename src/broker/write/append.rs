@@ -1,7 +1,5 @@
 //! Appends: a record goes into its partition's write buffer. The flush of the turn stores it, and decides the answer.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{ApiError, Batch, Now, PartitionKey, Payload, RequestError, Run};
 use crate::broker::store::Store;
 use crate::fs::Fs;
@@ -89,6 +87,10 @@ impl<F: Fs> Store<F> {
             count,
             is_batch,
         };
+        let whole = |count, appended| match appended {
+            Ok(first_offset) => (Some(run(first_offset, count, true)), None),
+            Err(error) => (None, Some(error)),
+        };
         let first = match *first {
             Payload::Record {
                 timestamp,
@@ -102,16 +104,10 @@ impl<F: Fs> Store<F> {
                 headers,
             },
             Payload::Batch(batch) => {
-                return match self.append_batch(route.key, &batch, now) {
-                    Ok(first_offset) => (Some(run(first_offset, batch.count, true)), None),
-                    Err(error) => (None, Some(error)),
-                };
+                return whole(batch.count, self.append_batch(route.key, &batch, now));
             }
             Payload::Encoded { count, bytes } => {
-                return match self.append_announced(route.key, count, bytes, now) {
-                    Ok(first_offset) => (Some(run(first_offset, count, true)), None),
-                    Err(error) => (None, Some(error)),
-                };
+                return whole(count, self.append_announced(route.key, count, bytes, now));
             }
         };
         let first_offset = partition.log.log_end_offset();
@@ -131,13 +127,11 @@ impl<F: Fs> Store<F> {
             }
         };
         let run = (count > 0).then(|| run(first_offset, count, false));
-        if let Some(run) = &run {
-            partition.turn_end = first_offset + i64::from(run.count);
+        if count > 0 {
+            partition.turn_end = first_offset + i64::from(count);
         }
-        (
-            run,
-            refused.map(|error| self.refuse_append(route.key, &error)),
-        )
+        let error = refused.map(|error| self.refuse_append(route.key, &error));
+        (run, error)
     }
 
     /// Appends a batch; returns its first offset.
@@ -195,37 +189,26 @@ impl<F: Fs> Store<F> {
         let Some(partition) = self.partitions.get_mut(key) else {
             return answer;
         };
-        let good_below = partition.log.written_offset();
-        let (is_full, has_failed) = (partition.log.is_full(), partition.log.has_failed());
-        let failure = Failure {
-            good_below,
+        let failure = partition.failure.get_or_insert(Box::new(Failure {
+            good_below: partition.log.written_offset(),
             error: answer,
-        };
-        let answer = partition
-            .failure
-            .get_or_insert_with(|| Box::new(failure))
-            .error
-            .clone();
-        if is_full {
+        }));
+        let answer = failure.error.clone();
+        if partition.log.is_full() {
             self.schedule_reopening(key);
-        } else if has_failed {
+        } else if partition.log.has_failed() {
             let (topic, number) = self.place(key);
             let lost = errors::of_sync(error, topic, number);
             self.durability.failed.get_or_insert(lost);
         }
         answer
     }
-}
 
-impl<F: Fs> Store<F> {
     /// Every failed write or sync of a partition passes here, so none in a state log goes unnoticed.
     pub(super) fn note_failure(&mut self, key: PartitionKey, error: &RequestError) {
-        let topic = self
-            .partitions
-            .get(key)
-            .and_then(|found| self.topics.get(found.topic));
-        if let Some(topic) = topic.filter(|topic| is_internal(&topic.name)) {
-            self.durability.fail_state(&topic.name, error.clone());
+        if let Some(topic) = self.topic_of(key).filter(|topic| is_internal(&topic.name)) {
+            let name = topic.name.clone();
+            self.durability.fail_state(&name, error.clone());
         }
     }
 
@@ -249,7 +232,7 @@ impl<F: Fs> Store<F> {
         if self.durability.has_unstored_rewinds {
             self.check_state_logs()?;
         }
-        if self.space.is_watched() {
+        if self.settings.min_free_bytes > 0 {
             self.check_space(now)?;
         }
         ensure_spare(&self.data_dir)

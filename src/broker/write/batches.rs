@@ -1,7 +1,5 @@
 //! Batches that a producer has encoded.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{
     AppendedBatch, BatchFault, BatchRefusal, ErrorCode, Now, PartitionKey, Payload, RequestError,
     Run, Target, counted, quoted,
@@ -73,11 +71,8 @@ impl<F: Fs> Store<F> {
             })?;
         let must_upgrade = self.must_upgrade(target, key, batch, now)?;
         self.begin_append(now)?;
-        let id = self
-            .partitions
-            .get(key)
-            .ok_or_else(errors::topic_is_gone)?
-            .topic;
+        let partition = self.partitions.get(key).ok_or_else(errors::topic_is_gone)?;
+        let id = partition.topic;
         if must_upgrade {
             self.alter_topic(target.topic, &[(RECORD_VERSION, "3")], now)?;
         } else if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
@@ -89,8 +84,7 @@ impl<F: Fs> Store<F> {
         };
         let is_stamped = partition.log.config().timestamp_type == TimestampType::LogAppendTime;
         // A duplicate shares the fate of the first copy, which may still be in the write buffer: the flush decides on its offsets.
-        let appended = partition.log.append_encoded(batch, head, now.wall_ms);
-        match appended {
+        match partition.log.append_encoded(batch, head, now.wall_ms) {
             Ok(placed) => {
                 partition.turn_end = partition.turn_end.max(placed.last_offset + 1);
                 Ok(AppendedBatch {
@@ -126,9 +120,7 @@ impl<F: Fs> Store<F> {
         }
         refusal
     }
-}
 
-impl<F: Fs> Store<F> {
     /// Whether the topic must change to `record.version=3` to store a batch. One whose own config names another version refuses it.
     fn must_upgrade(
         &mut self,
@@ -141,9 +133,8 @@ impl<F: Fs> Store<F> {
         if partition.log.config().record_version == Layout::V3 || partition.log.is_read_only() {
             return Ok(false);
         }
-        let topic = self.topics.get(partition.topic);
-        let mut own = topic.iter().flat_map(|topic| topic.overrides.iter());
-        if own.any(|(name, _)| name == RECORD_VERSION) {
+        let overrides = self.topic_of(key).map(|topic| &topic.overrides);
+        if overrides.is_some_and(|own| own.iter().any(|(name, _)| name == RECORD_VERSION)) {
             let name = quoted(target.topic);
             return Err(BatchRefusal {
                 fault: BatchFault::Layout,
@@ -153,7 +144,6 @@ impl<F: Fs> Store<F> {
                 records: Vec::new(),
             });
         }
-        drop(own);
         // A refused batch must leave the topic as it is.
         let upgraded = LogConfig {
             record_version: Layout::V3,
@@ -211,20 +201,17 @@ impl<F: Fs> Store<F> {
         now: Now,
     ) -> Result<(), RequestError> {
         announced(topic, config.record_version, count, batch)?;
-        if config.record_version == Layout::V3 {
-            let checked = self
-                .context
-                .check_batch(config, batch, now.wall_ms)
-                .map(drop);
-            return checked.map_err(|error| errors::of_partition(&error, topic, 0));
-        }
-        let check = |record: Record<'_>| config.check_record(&record, now.wall_ms).map(drop);
-        let checked = self
-            .context
-            .look_into(batch, self.unpacked_bytes_max(), |records| {
-                each(records)?.try_for_each(check)
-            });
-        let checked = checked.and_then(|checked| checked);
+        let context = &self.context;
+        let checked = if config.record_version == Layout::V3 {
+            context.check_batch(config, batch, now.wall_ms).map(drop)
+        } else {
+            let check = |record: Record<'_>| config.check_record(&record, now.wall_ms).map(drop);
+            context
+                .look_into(batch, self.unpacked_bytes_max(), |records| {
+                    each(records)?.try_for_each(check)
+                })
+                .flatten()
+        };
         checked.map_err(|error| errors::of_partition(&error, topic, 0))
     }
 

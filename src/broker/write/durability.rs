@@ -1,7 +1,5 @@
 //! Which partitions are still to be written and synced, and when. `flush.rs` decides which need an fsync.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use crate::api::{ApiError, ErrorCode, PartitionKey, RequestError};
@@ -67,23 +65,18 @@ impl Durability {
         failure.error.clone().into()
     }
 
-    /// When the next sealed segment is synced.
-    fn sealed_due(&self) -> Option<Duration> {
-        let due = self.sealed.next_deadline();
-        due.map(|due| due.max(self.sealed_rest))
-    }
-
     /// When a flush or a tick has something to write or to sync: zero for at once.
     #[inline]
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
         if !self.dirty.is_empty() || self.rounds.is_wanted() {
             return Some(Duration::ZERO);
         }
+        let sealed = self.sealed.next_deadline();
         let times = [
             self.due.next_deadline(),
             self.checkpoint_due,
             self.journal_due,
-            self.sealed_due(),
+            sealed.map(|due| due.max(self.sealed_rest)),
         ];
         earliest(&times)
     }

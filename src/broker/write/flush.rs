@@ -1,10 +1,11 @@
 //! The durability point of a turn: writes the partitions that were appended to, syncs them where the policy asks for it, and shows the records to readers.
-
-#![forbid(unsafe_code)]
+//!
+//! Partitions whose sync found the disk full, as network disks report it, take appends again once there is room. Those that a full
+//! disk kept offline at startup come online in the same way.
 
 use std::time::Duration;
 
-use crate::api::{PartitionKey, RequestError, Run, Verdict};
+use crate::api::{ErrorCode, Now, PartitionKey, RequestError, Run, Verdict};
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::Fs;
@@ -14,6 +15,9 @@ use crate::storage::{Error, FsyncPolicy, Log};
 use crate::auth::SCHEMAS_TOPIC;
 use crate::broker::errors;
 use crate::broker::partition::Failure;
+
+/// Interval between tries while the disk is full.
+pub(super) const RETRY: Duration = Duration::from_secs(1);
 
 impl<F: Fs> Store<F> {
     /// Writes every partition that was appended to, syncs as the policy says, and publishes.
@@ -68,16 +72,11 @@ impl<F: Fs> Store<F> {
             return;
         };
         partition.is_dirty = false;
+        let failure = partition.failure.take();
         let end = partition.log.log_end_offset();
-        let verdict = match partition.failure.take() {
-            None => Verdict {
-                good_below: end,
-                error: None,
-            },
-            Some(failure) => Verdict {
-                good_below: failure.good_below,
-                error: Some(failure.error.into()),
-            },
+        let verdict = Verdict {
+            good_below: failure.as_ref().map_or(end, |failure| failure.good_below),
+            error: failure.map(|failure| failure.error.into()),
         };
         let good_end = verdict
             .good_below
@@ -125,10 +124,8 @@ impl<F: Fs> Store<F> {
             FsyncPolicy::EveryMs(ms) => Some(Duration::from_millis(u64::from(ms))),
             FsyncPolicy::Always | FsyncPolicy::Never => None,
         };
-        let own = self
-            .topics
-            .get(partition.topic)
-            .and_then(|topic| topic.flush.after);
+        let topic = self.topics.get(partition.topic);
+        let own = topic.and_then(|topic| topic.flush.after);
         if let Some(after) = every.into_iter().chain(own).min() {
             self.durability
                 .due
@@ -171,9 +168,7 @@ impl<F: Fs> Store<F> {
 
     #[cold]
     pub(in crate::broker) fn fail_sync(&mut self, key: PartitionKey, error: &Error) {
-        let partition = self.partitions.get(key);
-        let full = partition.filter(|partition| partition.log.is_full());
-        let full = full.map(|partition| partition.log.refusal());
+        let full = self.log(key).filter(|log| log.is_full()).map(Log::refusal);
         let error = full.as_ref().unwrap_or(error);
         let (topic, number) = self.place(key);
         let answer = errors::of_sync(error, topic, number);
@@ -196,17 +191,10 @@ impl<F: Fs> Store<F> {
             partition.turn_end > partition.turn_start || durable < partition.turn_start;
         if partition.is_dirty && (before.is_some() || has_appends) {
             // Later appends of the turn were answered with the first error, so it stays; fewer records may be good now.
-            let failure = before.map_or(
-                Failure {
-                    good_below: durable,
-                    error: answer,
-                },
-                |before| Failure {
-                    good_below: before.good_below.min(durable),
-                    error: before.error,
-                },
-            );
-            partition.failure = Some(Box::new(failure));
+            let (good_below, error) = before.map_or((durable, answer), |before| {
+                (before.good_below.min(durable), before.error)
+            });
+            partition.failure = Some(Box::new(Failure { good_below, error }));
         }
     }
 
@@ -265,5 +253,73 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn has_unsynced_transaction(&self, key: PartitionKey) -> bool {
         self.settings.fsync != FsyncPolicy::Never
             && self.log(key).is_some_and(Log::has_unsynced_transaction)
+    }
+
+    /// If the log has found the disk full, has the next tick after a pause try whether there is room.
+    pub(in crate::broker) fn schedule_reopening(&mut self, key: PartitionKey) {
+        let due = self.last_heard.saturating_add(RETRY);
+        let is_later = self.durability.due.get(&key).is_none_or(|sync| sync > due);
+        if is_later && self.log(key).is_some_and(Log::is_full) {
+            self.durability.due.set(key, due);
+        }
+    }
+
+    /// Opens the log of a partition that found the disk full anew, if there is room.
+    fn reopen_log(&mut self, key: PartitionKey, now: Now) {
+        self.last_heard = self.last_heard.max(now.mono);
+        if self.cleaner.is_cleaning(key)
+            && let Some(found) = self.partitions.get(key)
+        {
+            self.abort_cleaning(found.topic, now.mono);
+        }
+        // Reopening truncates refused records, which a journal entry could bring back over newer ones.
+        let mut must_wait = !self.try_close_journal(now.mono);
+        let Some(partition) = self.partitions.get_mut(key) else {
+            return;
+        };
+        let offline = partition.log.check_online().err();
+        // A backup relies on an offline partition not to change.
+        must_wait |= offline.is_some() && self.backup.paused_until().is_some();
+        if must_wait {
+            return self.schedule_reopening(key);
+        }
+        match partition.log.reopen(now.wall_ms) {
+            Ok(has_lost) => {
+                let (topic, number) = self.place(key);
+                log::info!("topic={topic} partition={number} accepts appends again");
+                if has_lost {
+                    let lost = RequestError::new(
+                        ErrorCode::Storage,
+                        format!(
+                            "records of {topic}/{number} that were not synced are lost: the disk was full"
+                        ),
+                    );
+                    log::error!("{lost}");
+                    self.durability.failed.get_or_insert(lost);
+                }
+                if let Some(error) = offline {
+                    self.bring_online(key, &errors::of_system(&error));
+                }
+                self.cleaner.release(key);
+                self.note_moved(key, now.mono);
+                self.waiters.wake(key);
+            }
+            Err(error) if error.is_disk_full() => self.schedule_reopening(key),
+            Err(_) => self.fail_sync(key, &Error::ReadOnly),
+        }
+    }
+
+    /// Does for a log that was offline with `error` what startup has done for the others.
+    fn bring_online(&mut self, key: PartitionKey, error: &RequestError) {
+        self.join_leader_epoch(key);
+        // They have no position in it.
+        self.waiters.end_tails(key, error);
+        // The reload of the coordinators compares offsets, queues and transactions with the log, which may have lost its end.
+        let (topic, number) = self.place(key);
+        let reason = format!("{topic}/{number} is coming online; try again");
+        let reason = RequestError::new(ErrorCode::Storage, reason);
+        let topic = topic.to_owned();
+        self.durability.fail_state(&topic, reason);
+        self.durability.has_unstored_rewinds |= self.settings.fsync != FsyncPolicy::Always;
     }
 }

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use crate::api::{PartitionKey, SmallList};
+use crate::broker::partition::Partition;
 use crate::broker::store::Store;
 use crate::clock::Clock;
 use crate::fs::task::Task;
@@ -76,6 +77,10 @@ impl<F: Fs> Journaling<F> {
     pub(in crate::broker) fn is_kept(&self) -> bool {
         matches!(self.state, State::Kept)
     }
+}
+
+fn needs_journal<F: Fs>(partition: &Partition<F>) -> bool {
+    partition.log.needs_journal()
 }
 
 impl<F: Fs> Store<F> {
@@ -170,7 +175,7 @@ impl<F: Fs> Store<F> {
                 return;
             }
         }
-        self.durability.journal_due = Some(now + super::full_disk::RETRY);
+        self.durability.journal_due = Some(now + super::flush::RETRY);
     }
 
     fn advance_creation(&mut self) -> io::Result<()> {
@@ -210,9 +215,7 @@ impl<F: Fs> Store<F> {
         let piece = (self.journal.file_bytes / CHECKPOINT_PIECES) as u64;
         let checkpoint = self.journal.checkpoint.get_or_insert_with(|| {
             journal.switch();
-            let keys = self
-                .partitions
-                .keys_of(|partition| partition.log.needs_journal());
+            let keys = self.partitions.keys_of(needs_journal);
             let targets = keys.into_iter().filter_map(|key| {
                 let (path, target) = self.partitions.get(key)?.log.sync_target();
                 Some(((path, target), (key, target)))
@@ -266,10 +269,7 @@ impl<F: Fs> Store<F> {
 
     /// A failed `syncfs` does not say which file lost writes.
     pub(in crate::broker) fn fail_journaled_logs(&mut self, error: &io::Error) {
-        for key in self
-            .partitions
-            .keys_of(|partition| partition.log.needs_journal())
-        {
+        for key in self.partitions.keys_of(needs_journal) {
             if let Some(partition) = self.partitions.get_mut(key) {
                 let error = partition.log.sync_failed(error);
                 self.fail_sync(key, &error);
@@ -296,14 +296,9 @@ impl<F: Fs> Store<F> {
         // Logs that fail here still need the journal, and are replayed below.
         drop(self.finish_checkpoint(now));
         let mut failed = std::collections::BTreeMap::new();
-        for key in self
-            .partitions
-            .keys_of(|partition| partition.log.needs_journal())
-        {
-            if let Some(Err(error)) = self
-                .partitions
-                .get_mut(key)
-                .map(|found| found.log.sync_journaled())
+        for key in self.partitions.keys_of(needs_journal) {
+            if let Some(partition) = self.partitions.get_mut(key)
+                && let Err(error) = partition.log.sync_journaled()
             {
                 self.fail_sync(key, &error);
                 let (topic, number) = self.place(key);

@@ -1,7 +1,5 @@
 //! Choosing the partition of an append.
 
-#![forbid(unsafe_code)]
-
 use crate::api::{PartitionKey, Payload, RequestError, Target};
 use crate::broker::store::Store;
 use crate::fs::Fs;
@@ -59,41 +57,30 @@ impl<F: Fs> Store<F> {
         if self.topics.get(id).is_some_and(|topic| topic.is_doubtful) {
             self.restore_topic(id)?;
         }
-        let topic = self
-            .topics
-            .get(id)
-            .ok_or_else(|| errors::unknown_topic(target.topic))?;
+        let unknown = || errors::unknown_topic(target.topic);
+        let topic = self.topics.get(id).ok_or_else(unknown)?;
         let number = match (target.partition, topic.partitions.as_slice()) {
             (Some(number), _) => number,
             (None, &[_]) => 0,
             (None, _) => self.choose_partition(id, payload)?,
         };
-        let topic = self
-            .topics
-            .get(id)
-            .ok_or_else(|| errors::unknown_topic(target.topic))?;
-        let place = usize::try_from(number).unwrap_or(usize::MAX);
-        match topic.partitions.get(place) {
-            Some(&key) => {
-                let route = Route {
-                    key,
-                    number,
-                    is_fixed: target.partition.is_some() || topic.partitions.len() == 1,
-                };
-                if route.is_fixed {
-                    let last = self.last.get_or_insert_default();
-                    last.topic.clear();
-                    last.topic.extend_from_slice(target.topic);
-                    (last.partition, last.route) = (target.partition, route);
-                }
-                Ok(route)
-            }
-            None => Err(errors::unknown_partition(
-                &topic.name,
-                number,
-                topic.partition_count(),
-            )),
+        let topic = self.topics.get(id).ok_or_else(unknown)?;
+        let Some(&key) = topic.partitions.get(number as usize) else {
+            let count = topic.partition_count();
+            return Err(errors::unknown_partition(&topic.name, number, count));
+        };
+        let route = Route {
+            key,
+            number,
+            is_fixed: target.partition.is_some() || topic.partitions.len() == 1,
+        };
+        if route.is_fixed {
+            let last = self.last.get_or_insert_default();
+            last.topic.clear();
+            last.topic.extend_from_slice(target.topic);
+            (last.partition, last.route) = (target.partition, route);
         }
+        Ok(route)
     }
 
     /// The partition that a record or batch without one goes to, of several.
@@ -125,9 +112,7 @@ impl<F: Fs> Store<F> {
         };
         let (keys, partitions) = (&topic.partitions, &self.partitions);
         let is_open = |number: u32| {
-            let key = usize::try_from(number)
-                .ok()
-                .and_then(|number| keys.get(number));
+            let key = keys.get(number as usize);
             let partition = key.and_then(|&key| partitions.get(key));
             partition.is_some_and(|p| {
                 p.failure.is_none()
@@ -135,9 +120,7 @@ impl<F: Fs> Store<F> {
             })
         };
         let number = topic.sticky.choose(self.turn, count, is_open);
-        topic
-            .sticky
-            .count(records, u64::try_from(bytes).unwrap_or(u64::MAX));
+        topic.sticky.count(records, bytes as u64);
         Ok(number)
     }
 }

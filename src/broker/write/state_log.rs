@@ -10,7 +10,7 @@ use crate::broker::partition::Before;
 use crate::broker::store::Store;
 use crate::fs::Fs;
 use crate::record::{Records, StoredRecord};
-use crate::storage::Error;
+use crate::storage::{Error, Log};
 
 /// Bytes that a replay reads at a time.
 const REPLAY_BYTES: u64 = 1024 * 1024;
@@ -104,21 +104,19 @@ impl<F: Fs> Store<F> {
         self.partition_key(log.topic, 0)
     }
 
+    fn state_log(&self, log: StateLog) -> Option<&Log<F>> {
+        self.log(self.state_partition(log)?)
+    }
+
     /// The offset that the next record will get.
     pub(in crate::broker) fn state_end_offset(&self, log: StateLog) -> i64 {
-        let partition = self
-            .state_partition(log)
-            .and_then(|key| self.partitions.get(key));
-        partition.map_or(0, |partition| partition.log.log_end_offset())
+        self.state_log(log).map_or(0, Log::log_end_offset)
     }
 
     /// Fails with `STORAGE` if startup could not open or replay the log.
     pub(in crate::broker) fn check_state(&self, log: StateLog) -> Result<(), RequestError> {
         self.check_served(log.topic.as_bytes())?;
-        let partition = self
-            .state_partition(log)
-            .and_then(|key| self.partitions.get(key));
-        let online = partition.map_or(Ok(()), |partition| partition.log.check_online());
+        let online = self.state_log(log).map_or(Ok(()), Log::check_online);
         online.map_err(|error| errors::of_system(&error))
     }
 
@@ -128,51 +126,44 @@ impl<F: Fs> Store<F> {
         log: StateLog,
         mut apply: impl FnMut(&Self, &StoredRecord<'_>),
     ) -> Result<(), Error> {
-        let mut keys = self.partition_keys(log.topic).to_vec().into_iter();
-        keys.try_for_each(|key| self.replay_partition(log, key, &mut apply))
-    }
-
-    fn replay_partition(
-        &mut self,
-        log: StateLog,
-        key: PartitionKey,
-        apply: &mut impl FnMut(&Self, &StoredRecord<'_>),
-    ) -> Result<(), Error> {
-        let Some(partition) = self.partitions.get(key) else {
-            return Ok(());
-        };
-        let mut offset = partition.log.log_start_offset();
-        // Beyond the high watermark: a record that this startup could not sync was in effect before it.
-        let end = partition.log.written_offset();
-        let mut records = Records::new();
-        while offset < end
-            && let Some(partition) = self.partitions.get_mut(key)
-        {
-            records.clear();
-            let next = match partition
-                .log
-                .read_written(offset, REPLAY_BYTES, &mut records)
-            {
-                Ok(outcome) => outcome.next_offset,
-                Err(Error::Corrupt(damage)) => {
-                    log::error!(
-                        "{} is damaged at offset {offset}: {} before {} are lost",
-                        log.topic,
-                        log.contents,
-                        damage.next
-                    );
-                    self.stats.corrupt_records += 1;
-                    damage.next
-                }
-                Err(error) => return Err(error),
+        let keys = self.partition_keys(log.topic).to_vec();
+        for key in keys {
+            let Some(partition) = self.partitions.get(key) else {
+                continue;
             };
-            for record in records.iter() {
-                apply(self, &record);
+            let mut offset = partition.log.log_start_offset();
+            // Beyond the high watermark: a record that this startup could not sync was in effect before it.
+            let end = partition.log.written_offset();
+            let mut records = Records::new();
+            while offset < end
+                && let Some(partition) = self.partitions.get_mut(key)
+            {
+                records.clear();
+                let next = match partition
+                    .log
+                    .read_written(offset, REPLAY_BYTES, &mut records)
+                {
+                    Ok(outcome) => outcome.next_offset,
+                    Err(Error::Corrupt(damage)) => {
+                        log::error!(
+                            "{} is damaged at offset {offset}: {} before {} are lost",
+                            log.topic,
+                            log.contents,
+                            damage.next
+                        );
+                        self.stats.corrupt_records += 1;
+                        damage.next
+                    }
+                    Err(error) => return Err(error),
+                };
+                for record in records.iter() {
+                    apply(self, &record);
+                }
+                if next <= offset {
+                    break;
+                }
+                offset = next;
             }
-            if next <= offset {
-                break;
-            }
-            offset = next;
         }
         Ok(())
     }

@@ -3,8 +3,6 @@
 //! A sync may take a disk milliseconds, and without `always` every one of thousands of partitions may need one. So a round goes
 //! over as many turns as it takes. Who asks while one is under way waits for the next: the partitions behind it may have been appended to since.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::time::Duration;
 

@@ -1,0 +1,178 @@
+//! The checks before an append.
+//!
+//! - Two brokers on one data directory would give the same offsets twice: one that has lost its directory takes no more appends and deletes
+//!   nothing. Nor does one whose directory is on a read-only file system.
+//! - `--min-free-bytes` stops appends before the disk is full, so that what makes room still has some. Asking the file system costs a system call,
+//!   so its answer is used for a while, or until half of the room it left is used.
+//! - `message.timestamp.before.max.ms` refuses records whose timestamps are too old.
+
+use std::time::Duration;
+
+use crate::api::{ErrorCode, Now, PartitionKey, Payload, RequestError};
+use crate::broker::store::Store;
+use crate::fs::Fs;
+use crate::record::NO_TIMESTAMP;
+
+/// Interval between looks at the directory, while there is something to do.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Whether the data directory is this broker's.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Ownership {
+    /// When it is looked at next, by the monotonic clock.
+    due: Duration,
+    /// Why nothing may be written there any more.
+    refusal: Option<RequestError>,
+}
+
+impl Ownership {
+    /// Nothing is written any more, for that reason.
+    pub(in crate::broker) fn refuse(&mut self, refusal: RequestError) {
+        self.refusal = Some(refusal);
+    }
+
+    /// Whether nothing may be written.
+    pub(in crate::broker) fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+    }
+}
+
+/// How long a sample of the free space is used.
+const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// What is known of the free space.
+#[derive(Debug, Default)]
+pub(in crate::broker) struct Space {
+    /// What the file system said, when, and how much had been appended by then.
+    sample: Option<Sample>,
+    is_refusing: bool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Sample {
+    free: u64,
+    at: Duration,
+    appended: u64,
+}
+
+impl Sample {
+    /// Whether it still counts; `appended` is a sum of bytes.
+    fn is_valid(&self, min_free: u64, appended: u64, mono: Duration) -> bool {
+        let slack = self.free.saturating_sub(min_free);
+        // Others write, too, and records are not all that takes room: so half of it, and then it is asked again.
+        mono.saturating_sub(self.at) < SAMPLE_INTERVAL
+            && appended.saturating_sub(self.appended) <= slack / 2
+    }
+}
+
+impl<F: Fs> Store<F> {
+    /// Whether the data directory is still this broker's, as far as a look of the last second tells, and can be written to.
+    ///
+    /// # Errors
+    /// `READ_ONLY` with the reason, until a restart.
+    #[inline]
+    pub(in crate::broker) fn check_owner(&mut self, now: Now) -> Result<(), RequestError> {
+        if self.ownership.refusal.is_none() && now.mono < self.ownership.due {
+            return Ok(());
+        }
+        self.look_at_owner(now)
+    }
+
+    /// As [`Self::check_owner`], but never from the last second's result. For changes that open files by path, which would reach a new owner's files.
+    #[cold]
+    pub(in crate::broker) fn look_at_owner(&mut self, now: Now) -> Result<(), RequestError> {
+        self.ownership.due = now.mono.saturating_add(LOOK_INTERVAL);
+        let root = self.settings.data_dir.display();
+        if self.ownership.refusal.is_none()
+            && let Err(reason) = self.data_dir.check_owner()
+        {
+            log::error!(
+                "{root} no longer belongs to this broker: {reason}. It refuses appends until a restart"
+            );
+            self.ownership.refusal = Some(RequestError::new(
+                ErrorCode::ReadOnly,
+                format!(
+                    "{root} no longer belongs to this broker: {reason}; nothing was stored. Stop this broker, and write to the one that has the directory"
+                ),
+            ));
+        }
+        self.ownership.refusal.clone().map_or(Ok(()), Err)
+    }
+
+    /// Whether there is room for appends.
+    ///
+    /// # Errors
+    /// `DISK_FULL`.
+    pub(in crate::broker) fn check_space(&mut self, now: Now) -> Result<(), RequestError> {
+        let (min_free, appended) = (self.settings.min_free_bytes, self.stats.traffic.bytes_in);
+        let (sample, at) = (&mut self.space.sample, now.mono);
+        sample.take_if(|sample| !sample.is_valid(min_free, appended, at));
+        let Sample { free, .. } = *sample.get_or_insert_with(|| {
+            // An error is no sign of a full disk; the write that follows tells.
+            let free = self.fs.free_bytes(&self.settings.data_dir);
+            let free = free.unwrap_or(u64::MAX);
+            Sample { free, at, appended }
+        });
+        let is_full = free < min_free;
+        if is_full != self.space.is_refusing {
+            self.space.is_refusing = is_full;
+            if is_full {
+                log::warn!("appends are refused: free_bytes={free} min_free_bytes={min_free}");
+            } else {
+                log::info!("appends are accepted again: free_bytes={free}");
+            }
+        }
+        if !is_full {
+            return Ok(());
+        }
+        Err(RequestError::new(
+            ErrorCode::DiskFull,
+            format!(
+                "free space is {free} and --min-free-bytes is {min_free}; nothing was stored, free some space and send it again"
+            ),
+        ))
+    }
+
+    /// Checks a payload against the limit of a partition's topic.
+    #[inline]
+    pub(in crate::broker) fn check_age(
+        &self,
+        key: PartitionKey,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        match self.topic_of(key).and_then(|topic| topic.max_age_ms) {
+            Some(max_ms) => self.check_max_age(max_ms, payload, now),
+            None => Ok(()),
+        }
+    }
+
+    #[cold]
+    pub(in crate::broker) fn check_max_age(
+        &self,
+        max_ms: i64,
+        payload: &Payload<'_>,
+        now: Now,
+    ) -> Result<(), RequestError> {
+        let earliest = now.wall_ms.saturating_sub(max_ms);
+        let oldest = match *payload {
+            Payload::Record { timestamp, .. } => timestamp.filter(|&time| time != NO_TIMESTAMP),
+            Payload::Batch(_) => None,
+            // The append refuses a batch that cannot be decoded.
+            Payload::Encoded { bytes, .. } => self
+                .context
+                .validate(bytes)
+                .ok()
+                .and_then(|batch| batch.min_timestamp),
+        };
+        match oldest {
+            Some(timestamp) if timestamp < earliest => Err(RequestError::new(
+                ErrorCode::InvalidTimestamp,
+                format!(
+                    "timestamp {timestamp} is earlier than {earliest}, the broker's clock minus message.timestamp.before.max.ms"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+}
