@@ -2,6 +2,7 @@
 
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use crate::fs::DirEntry;
@@ -80,6 +81,15 @@ fn segment_file_kind(name: &str) -> Option<FileKind> {
 pub fn entry_kind(entry: &DirEntry) -> FileKind {
     let name = entry.name.to_str().filter(|_| !entry.is_dir);
     name.map_or(FileKind::Unknown, file_kind)
+}
+
+/// The length of each `.log` among the entries of a directory, by base offset.
+pub(in crate::storage) fn log_sizes(entries: &[DirEntry]) -> BTreeMap<i64, u64> {
+    let logs = entries.iter().filter_map(|entry| match entry_kind(entry) {
+        FileKind::Log(base) => Some((base, entry.len)),
+        _ => None,
+    });
+    logs.collect()
 }
 
 /// Whether a directory has the name of a file that is made anew where it is missing.

@@ -238,22 +238,6 @@ impl<'a, F: Fs> Contents<'a, F> {
                 }
             })
     }
-
-    /// `None` if the topic is deleted.
-    fn topic_id(&self, name: &str) -> io::Result<Option<TopicUuid>> {
-        let found = Found::read(self.fs, &self.root.join(TOPICS).join(name), name)?;
-        let found = found.map_err(|fault| io::Error::other(format!("topics/{name}: {fault}")))?;
-        let Some(Found::Topic(file)) = found else {
-            return Ok(None);
-        };
-        if file.id.is_some() {
-            return Ok(file.id);
-        }
-        let text = read_text(self.fs, &self.root.join(PROPERTIES))?.unwrap_or_default();
-        let identity =
-            parse_properties(&text).map_err(|fault| io::Error::other(fault.to_string()))?;
-        Ok(Some(derived_id(&identity.cluster_id, name)))
-    }
 }
 
 impl<F: Fs> Redo<'_, F> {
@@ -334,7 +318,19 @@ impl<F: Fs> Redo<'_, F> {
                 self.topic
             )));
         }
-        self.contents.topic_id(self.topic)
+        let name = self.topic;
+        let found = Found::read(*fs, &root.join(TOPICS).join(name), name)?;
+        let found = found.map_err(|fault| io::Error::other(format!("topics/{name}: {fault}")))?;
+        let Some(Found::Topic(file)) = found else {
+            return Ok(None);
+        };
+        if file.id.is_some() {
+            return Ok(file.id);
+        }
+        let text = read_text(*fs, &root.join(PROPERTIES))?.unwrap_or_default();
+        let identity =
+            parse_properties(&text).map_err(|fault| io::Error::other(fault.to_string()))?;
+        Ok(Some(derived_id(&identity.cluster_id, name)))
     }
 
     fn dir(&self) -> PathBuf {

@@ -7,9 +7,10 @@ use crate::fs::{File, Fs, OpenMode};
 use crate::storage::data_dir::replace;
 use crate::storage::log::producers::txn_index::{Aborted, ENTRY_BYTES};
 use crate::storage::segment::index_rows::{RowBuilder, SCAN_CHUNK_BYTES};
+use crate::storage::segment::sparse_index::encode;
 use crate::storage::segment::walk::{Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
-use crate::storage::{Error, LogConfig, OffsetRow, Row};
+use crate::storage::{Error, LogConfig, OffsetRow};
 
 /// The part of a segment before its first incomplete or damaged entry.
 pub(crate) struct Intact {
@@ -33,19 +34,12 @@ pub(crate) fn intact_part<F: Fs>(fs: &F, log: &Path, base: i64) -> io::Result<In
         }
     }
     builder.note_time();
+    let (offsets, times) = (builder.offset_rows, builder.time_rows);
     let indexes = [
-        ("index", encode(&builder.offset_rows)),
-        ("timeindex", encode(&builder.time_rows)),
+        ("index", encode(offsets.len(), offsets.into_iter())),
+        ("timeindex", encode(times.len(), times.into_iter())),
     ];
     Ok(Intact { bytes, indexes })
-}
-
-fn encode(entries: &[impl Row]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for entry in entries {
-        entry.encode(&mut bytes);
-    }
-    bytes
 }
 
 /// Completes the renames of a compaction, as startup does. Returns whether there was one.

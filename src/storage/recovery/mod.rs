@@ -4,20 +4,14 @@
 //! is copied to a `.torn` file and cut off, and so is everything from an unwritten sector on. Damage anywhere else stays and is named in the log. The next offset never
 //! goes back over a durable record.
 
-#![forbid(unsafe_code)]
-
 #[cfg(feature = "cli")]
 pub(crate) mod copy;
-mod gaps;
-mod log_end;
 mod open;
 mod producers;
 pub mod repair;
-pub(super) mod scan;
+mod scan;
 mod text_files;
 pub(crate) mod txn_audit;
-mod txn_rebuild;
-mod unwritable;
 mod upgrade;
 
 use std::collections::BTreeMap;
@@ -49,9 +43,9 @@ use super::segment::index_rows::SCAN_CHUNK_BYTES;
 use super::segment::sealed::SealedFiles;
 use super::segment::walk::{Bounds, Step, Walk};
 use super::segment::window::Window;
-use gaps::{Short, Unsure};
 use scan::{Scan, Scanned};
 pub(crate) use text_files::is_possible_recovery_point;
+use text_files::{Short, Unsure};
 
 /// What a start knows of a partition before it reads the directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +76,18 @@ struct Last<F: Fs> {
     cut: Option<PendingCut>,
     /// One past the highest good offset in the torn end; 0 where there is none.
     cut_end: i64,
+}
+
+impl<F: Fs> Last<F> {
+    /// One that needs no cut.
+    fn intact(active: Active<F>, end: i64) -> Self {
+        Self {
+            active,
+            end,
+            cut: None,
+            cut_end: 0,
+        }
+    }
 }
 
 /// An opening in progress.
@@ -197,12 +203,7 @@ impl<F: Fs> Opening<'_, F> {
         let active = Active::create(files, &self.dir, floor, &self.config, self.now_ms)
             .map_err(Error::io("create", &path))?;
         self.context.sync_new_dir(&self.dir)?;
-        Ok(Last {
-            active,
-            end: floor,
-            cut: None,
-            cut_end: 0,
-        })
+        Ok(Last::intact(active, floor))
     }
 
     /// Opens the last segment after an orderly stop; `None` where it differs from what such a stop leaves.
@@ -246,12 +247,7 @@ impl<F: Fs> Opening<'_, F> {
         drop(window);
         drop(files);
         let active = self.activate(base, extent, layout)?;
-        Ok(Some(Last {
-            active,
-            end: self.recovery_point,
-            cut: None,
-            cut_end: 0,
-        }))
+        Ok(Some(Last::intact(active, self.recovery_point)))
     }
 
     fn activate(&self, base: i64, extent: Extent, layout: Layout) -> io::Result<Active<F>> {
@@ -332,39 +328,37 @@ impl<F: Fs> Opening<'_, F> {
         Ok(scanned)
     }
 
-    fn note_rebuilt(&mut self, base: i64, is_changed: bool) {
-        self.report.rebuilt_indexes += u64::from(is_changed);
-        if is_changed {
+    /// Brings a segment's index files up to date with its scan.
+    fn write_indexes(&mut self, scanned: &Scanned, base: i64, upper: i64) -> io::Result<()> {
+        if scanned.write_rows(&self.context.fs, &self.dir, base..upper, !self.is_synced)? {
+            self.report.rebuilt_indexes += 1;
             log::info!(
                 "{}: indexes of {base:020}.log did not match it and were rebuilt",
                 self.label()
             );
         }
+        Ok(())
     }
 
     fn recover_sealed(&mut self, base: i64, upper: i64, size: u64) -> io::Result<()> {
         let scanned = self.scan(base, upper, size)?;
         self.note_if_short(base..upper, size, &scanned);
-        let last_append_ms = self.last_append(base, scanned.max_timestamp);
+        let last_append_ms = self.last_append(base, scanned.builder.max_timestamp);
         self.appended_ms
             .extend(last_append_ms.map(|last_append_ms| (base, last_append_ms)));
-        if self.health.is_unwritable {
-            return Ok(());
-        }
-        let fs = &self.context.fs;
-        match scanned.write_rows(fs, &self.name(base, upper, size), !self.is_synced) {
-            Ok(is_changed) => self.note_rebuilt(base, is_changed),
-            Err(error) => {
-                log::warn!(
-                    "{}: indexes of {base:020}.log: {error}; they are rebuilt on demand",
-                    self.label()
-                );
-                self.health.unindexed.insert(base);
-                for suffix in ["index", "timeindex"] {
-                    match fs.remove_file(&segment_file(&self.dir, base, suffix)) {
-                        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-                        _ => {}
-                    }
+        if !self.health.is_unwritable
+            && let Err(error) = self.write_indexes(&scanned, base, upper)
+        {
+            let fs = &self.context.fs;
+            log::warn!(
+                "{}: indexes of {base:020}.log: {error}; they are rebuilt on demand",
+                self.label()
+            );
+            self.health.unindexed.insert(base);
+            for suffix in ["index", "timeindex"] {
+                match fs.remove_file(&segment_file(&self.dir, base, suffix)) {
+                    Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                    _ => {}
                 }
             }
         }
@@ -385,25 +379,21 @@ impl<F: Fs> Opening<'_, F> {
         }
         let cut = (cut_at.is_some() || is_lost).then_some(PendingCut::at(bytes));
         self.report.torn_bytes += size - bytes;
-        let all_rows = (scanned.offset_rows(), scanned.time_rows());
-        let mut rows = all_rows;
-        let name = self.name(base, i64::MAX, size);
-        let fs = &self.context.fs;
-        if self.health.is_unwritable {
-            rows = scanned.rows_there(fs, &name)?;
-        } else {
-            match scanned.write_rows(fs, &name, !self.is_synced) {
-                Ok(is_changed) => self.note_rebuilt(base, is_changed),
-                Err(error) => {
-                    log::warn!("{}: {error}; lookups scan for now", self.label());
-                    rows = scanned.rows_there(fs, &name)?;
-                }
-            }
+        let all_rows = scanned.row_counts();
+        let mut is_indexed = !self.health.is_unwritable;
+        if is_indexed && let Err(error) = self.write_indexes(&scanned, base, i64::MAX) {
+            log::warn!("{}: {error}; lookups scan for now", self.label());
+            is_indexed = false;
         }
+        let rows = if is_indexed {
+            all_rows
+        } else {
+            scanned.rows_there(&self.context.fs, &self.dir, base)?
+        };
         let extent = Extent {
             bytes,
             first_timestamp: scanned.first_timestamp,
-            max_timestamp: scanned.max_timestamp,
+            max_timestamp: scanned.builder.max_timestamp,
             offset_rows: rows.0,
             time_rows: rows.1,
         };
@@ -427,10 +417,7 @@ impl<F: Fs> Opening<'_, F> {
         let next_offset = self.next_offset(&last, floor);
         let log_start = self.believed_log_start(next_offset);
         let active_base = last.active.base;
-        let is_short = self
-            .short
-            .last()
-            .is_some_and(|short| short.base == active_base);
+        let is_short = self.short.last().map(|short| short.base) == Some(active_base);
         let gap = (next_offset > last.end && !is_short).then_some(last.active.written.bytes);
         let cleaned = self.record_gaps(&mut listing.logs, (active_base, gap), next_offset)?;
         let append_times = self.append_times(&listing.logs);

@@ -1,21 +1,23 @@
 //! Opening a log: at a start, and again after a sync found the disk full.
 
-#![forbid(unsafe_code)]
-
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
+use crate::format::Layout;
 use crate::fs::{File, Fs, OpenMode};
 
-use super::{Health, Obstacle, OpenReport, Opening, StartFrom, Unsure};
+use super::{Health, Last, Obstacle, OpenReport, Opening, StartFrom, Unsure};
 use crate::storage::context::LogContext;
-use crate::storage::data_dir::UNKNOWN;
 use crate::storage::data_dir::listing::Listing;
+use crate::storage::data_dir::{PROPERTIES, UNKNOWN};
 use crate::storage::log::Log;
 use crate::storage::log::marks::Mark;
-use crate::storage::names::{FileKind, entry_kind, segment_file};
+use crate::storage::names::{log_sizes, segment_file};
+use crate::storage::segment::active::{Active, Extent};
+use crate::storage::segment::open_files::{Content, SegmentFile};
+use crate::storage::segment::sparse_index::SparseIndex;
 use crate::storage::{Error, FsyncPolicy, LogConfig};
 
 /// With more that is not synced, a log waits for a restart: the event loop would wait for all of it to be written.
@@ -138,6 +140,38 @@ impl<F: Fs> Log<F> {
         reopened
     }
 
+    /// Cuts off the torn end of a log that was just opened, unless that `is_put_off`, or rolls where nothing may be appended to its last segment. A full disk
+    /// puts both off.
+    pub(super) fn cut_or_roll(&mut self, now_ms: i64, is_put_off: bool) -> Result<(), Error> {
+        if self.health.is_read_only {
+            return Ok(());
+        }
+        let is_behind = self.marks.next() > self.active.base && self.active.now.bytes == 0;
+        let done = match self.pending_cut {
+            Some(_) if is_put_off => Ok(()),
+            Some(_) => self.cut_pending(now_ms),
+            None if is_behind && self.active.must_roll => self.roll(now_ms, true),
+            None => Ok(()),
+        };
+        match done {
+            Err(error) if error.is_disk_full() => {
+                log::warn!("{}: {error}; appends wait for free space", self.label());
+            }
+            other => other?,
+        }
+        self.marks.publish_written();
+        let checkpoints = &self.context.checkpoints;
+        // Somebody may have copied the partition here. A later write tries again.
+        if self.active.layout == Layout::V3
+            && self.active.written.bytes > 0
+            && let Err(error) = checkpoints.allow_batches()
+        {
+            log::error!("{}: {error}", self.label());
+        }
+        checkpoints.set_recovery_point(&self.topic, self.partition, self.marks.durable().offset);
+        Ok(())
+    }
+
     fn write_anew(&mut self) -> Result<(), Error> {
         if self.is_offline() {
             return Ok(());
@@ -172,13 +206,9 @@ impl<F: Fs> Log<F> {
     /// Removes what the files hold after `end`: refused records, and the segments of a roll or a batch that could not be rolled back.
     fn remove_refused(&self, end: Mark) -> io::Result<()> {
         let fs = &self.context.fs;
-        let entries = fs.read_dir(&self.dir)?;
-        let bases = entries.iter().filter_map(|entry| match entry_kind(entry) {
-            FileKind::Log(base) if base > end.base => Some(base),
-            _ => None,
-        });
+        let bases = log_sizes(&fs.read_dir(&self.dir)?).into_keys();
         // Later segments go first, so that an error or a crash leaves no gap.
-        for base in bases.collect::<BTreeSet<_>>().into_iter().rev() {
+        for base in bases.rev().take_while(|base| *base > end.base) {
             self.remove_segment(base)?;
         }
         fs.sync_dir(&self.dir)?;
@@ -242,6 +272,45 @@ impl<'o, F: Fs> Opening<'o, F> {
             report: OpenReport::default(),
             health: Health::default(),
         }
+    }
+
+    /// How the `.log` of a segment is opened. On a read-only file system, what is whole is served, and what startup would fix stays as it is.
+    pub(super) fn log_mode(&self) -> OpenMode {
+        if self.health.is_unwritable {
+            OpenMode::Read
+        } else {
+            OpenMode::Write
+        }
+    }
+
+    /// The end of the log. Where nothing can be appended, readers see no more than what is there.
+    pub(super) fn next_offset(&self, last: &Last<F>, floor: i64) -> i64 {
+        if self.health.is_unwritable {
+            last.end
+        } else {
+            last.end.max(floor).max(last.cut_end)
+        }
+    }
+
+    /// The first segment of a log that has none, where none can be made. No byte of an empty segment is ever read, so its file is any that is there.
+    pub(super) fn stand_in(&self, floor: i64) -> io::Result<Last<F>> {
+        let files = &self.context.files;
+        let path = Rc::from(self.dir.with_file_name(PROPERTIES));
+        let file = SegmentFile::open(files, &path, OpenMode::Read, Content::Log)?;
+        let active = Active {
+            base: floor,
+            log: file,
+            index: SparseIndex::empty(&path),
+            time: SparseIndex::empty(&path),
+            layout: self.config.record_version,
+            now: Extent::default(),
+            written: Extent::default(),
+            last_append_ms: self.now_ms,
+            must_roll: false,
+            writeback_from: 0,
+            writeback_ms: self.now_ms,
+        };
+        Ok(Last::intact(active, floor))
     }
 
     /// `reopened_at` is the high watermark of a log that is open already. No offset below it is assigned again.

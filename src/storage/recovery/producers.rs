@@ -2,8 +2,9 @@
 //!
 //! The file is not believed against the log. One that is damaged, that speaks of more than the log has, or that ends before the log begins is removed; then
 //! the batches of the last day tell, for after that a producer is forgotten anyway.
-
-#![forbid(unsafe_code)]
+//!
+//! The same replay rebuilds a `.txnindex` that a read found damaged, a slice at a time. The old page summaries stay in use until the end. A page
+//! that the rebuild has not yet restored fails its checksum, so no read misses an abort.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -20,11 +21,13 @@ use crate::storage::data_dir::append_times::last_append_by_file;
 use crate::storage::data_dir::remove_if_there;
 use crate::storage::log::Log;
 use crate::storage::log::producers::transactions::{Transactions, TxnEvent};
+use crate::storage::log::producers::txn_index::TxnIndex;
 use crate::storage::log::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX, Sequence};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file};
 use crate::storage::segment::lookup::View;
 use crate::storage::segment::walk::{Step, Stretch, Walk};
 use crate::storage::segment::window::Window;
+use crate::work::Budget;
 
 /// The newest segments that startup checks for batches if there is no snapshot. Every roll after a batch writes one, so few can lack it.
 const CHECKED_SEGMENTS_MAX: usize = 100;
@@ -37,12 +40,8 @@ impl<F: Fs> Log<F> {
         written_ms: &BTreeMap<i64, i64>,
         now_ms: i64,
     ) -> Result<bool, Error> {
-        for (&base, _) in self
-            .segments
-            .range(i64::MIN..)
-            .rev()
-            .take(CHECKED_SEGMENTS_MAX)
-        {
+        let newest = self.segments.range(i64::MIN..).rev();
+        for (&base, _) in newest.take(CHECKED_SEGMENTS_MAX) {
             let appended_ms = self.segments.append_times().get(base);
             let last_ms = written_ms.get(&base).copied().max(appended_ms);
             if last_ms.is_some_and(|time| now_ms.saturating_sub(time) >= IDLE_MS) {
@@ -179,12 +178,9 @@ impl<F: Fs> Log<F> {
         let config = self.config;
         let mut sequences_from = snapshot_end.unwrap_or(self.active.base);
         for base in bases {
-            let appended_ms = if base == self.active.base {
-                Some(self.active.last_append_ms)
-            } else {
-                self.segments.append_times().get(base)
-            };
-            let appended_ms = appended_ms.or(Some(now_ms));
+            let active = (base == self.active.base).then_some(self.active.last_append_ms);
+            let sealed = self.segments.append_times().get(base);
+            let appended_ms = active.or(sealed).or(Some(now_ms));
             let mut damaged = Vec::new();
             let read = self.with_log_view(base, |log, view, window| {
                 each_batch(view, window, from, |found| {
@@ -229,7 +225,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// Applies a stored batch to `transactions`, as a batch of the segment `base`.
-    pub(super) fn replay_batch(
+    fn replay_batch(
         &self,
         transactions: &mut Transactions,
         base: i64,
@@ -281,10 +277,122 @@ impl<F: Fs> Log<F> {
         }
         Ok(())
     }
+
+    /// Continues the rebuild that a read has requested.
+    pub(crate) fn rebuild_txn_index(&mut self, budget: Budget) {
+        let transactions = &mut self.producers.transactions;
+        let progress = transactions.rebuild.take();
+        let Some(base) = transactions.damaged_index.take() else {
+            return;
+        };
+        // Retention or compaction may have made the index obsolete.
+        let Some(index) = transactions.indexes.get(&base) else {
+            return;
+        };
+        // Appends move the end of the active segment's pages.
+        let end = index.pages.last().map_or(base, |page| page.offsets.end);
+        let (mut next, mut replayed) = progress.unwrap_or((index.replay_from, Box::default()));
+        // The index also lists markers that readers cannot see yet.
+        let published = self.marks.published();
+        self.marks.publish_written();
+        let mut result = self.replay_aborts(&mut replayed, base, (&mut next, end), budget);
+        if result.is_ok() && next >= end {
+            result = self.check_complete(&replayed, base);
+        }
+        self.marks.show_below(published);
+
+        let path = segment_file(&self.dir, base, TXN_INDEX);
+        let transactions = &mut self.producers.transactions;
+        let Some(index) = transactions.indexes.get_mut(&base) else {
+            return;
+        };
+        match result {
+            Ok(()) if next < end => {
+                transactions.damaged_index.set(Some(base));
+                transactions.rebuild = Some((next, replayed));
+            }
+            Ok(()) => {
+                index.replace_pages(replayed.indexes.remove(&base).unwrap_or_default());
+                transactions.due.push(base);
+                if !self.health.is_unwritable {
+                    transactions.write_indexes(&self.context, &self.dir);
+                    self.snapshots.note_rebuilt(base);
+                    self.store_producers();
+                }
+                log::warn!("{} was rebuilt from the log", path.display());
+            }
+            // The next read requests it again.
+            Err(error) if error.is_out_of_descriptors() => {}
+            Err(error) => {
+                index.has_failed_rebuild = true;
+                self.health.is_damaged = true;
+                log::error!(
+                    "{} cannot be rebuilt: {error}; stop the broker and run `mini-broker repair`",
+                    path.display()
+                );
+            }
+        }
+    }
+
+    /// Fails if the replay found fewer aborts than the pages have, and neither retention nor compaction explains that.
+    fn check_complete(&self, replayed: &Transactions, base: i64) -> Result<(), Error> {
+        let found = replayed.indexes.get(&base).map_or(0, TxnIndex::file_bytes);
+        let may_have_gaps = self.config.cleanup.compacts() || self.cleaned.is_there();
+        let old = self.producers.transactions.indexes.get(&base);
+        if old.is_some_and(|old| {
+            found < old.written_bytes() && old.replay_from >= self.first_base() && !may_have_gaps
+        }) {
+            return Err(self.aborts_error(io::Error::other("an aborted transaction is missing")));
+        }
+        Ok(())
+    }
+
+    /// Replays batches from `next` to `end` for the index of the segment `base`, and advances `next`.
+    fn replay_aborts(
+        &mut self,
+        replayed: &mut Transactions,
+        base: i64,
+        (next, end): (&mut i64, i64),
+        budget: Budget,
+    ) -> Result<(), Error> {
+        let segment = self.floor_base(*next);
+        let mut reached = self.next_base(segment).unwrap_or(end);
+        self.with_log_view(segment, |log, view, window| {
+            each_batch(view, window, *next, |found| {
+                let (head, batch) = match found {
+                    Ok(batch) => batch,
+                    Err(bad) if bad.offset >= end || replayed.open().is_empty() => {
+                        return Ok(ControlFlow::Continue(()));
+                    }
+                    // It may have been an abort marker.
+                    Err(bad) => {
+                        return Err(io::Error::other(format!(
+                            "offset {} is damaged",
+                            bad.offset
+                        )));
+                    }
+                };
+                if head.base_offset < end {
+                    log.replay_batch(replayed, base, head, batch);
+                }
+                if head.base_offset < base {
+                    // Earlier markers belong to other indexes.
+                    replayed.indexes.clear();
+                }
+                if head.last_offset() + 1 < end && !budget.is_spent() {
+                    return Ok(ControlFlow::Continue(()));
+                }
+                reached = head.last_offset() + 1;
+                Ok(ControlFlow::Break(()))
+            })
+        })?;
+        *next = reached.min(end);
+        Ok(())
+    }
 }
 
 /// Calls `show` for a segment's batches, and for damage that lost offsets, from an offset until it breaks. Returns the bytes of these batches.
-pub(super) fn each_batch<F: Fs>(
+fn each_batch<F: Fs>(
     view: &View<'_, F>,
     window: &mut Window<'_>,
     from: i64,

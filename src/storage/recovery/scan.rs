@@ -1,20 +1,17 @@
 //! Scans one segment after a crash: finds where its good entries end, and makes its index rows.
 
-#![forbid(unsafe_code)]
-
 use std::io;
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::format::Layout;
 use crate::fs::{File, Fs, OpenMode};
 
 use crate::storage::names::segment_file;
 use crate::storage::segment::SealedName;
-use crate::storage::segment::index_rows;
-use crate::storage::segment::index_rows::{OldRows, RowBuilder, SCAN_CHUNK_BYTES};
+use crate::storage::segment::index_rows::{self, OldRows, RowBuilder, SCAN_CHUNK_BYTES};
 use crate::storage::segment::offset_index::{OffsetIndex, OffsetRow, OffsetRows};
-use crate::storage::segment::sparse_index::{Row, SparseIndex};
+use crate::storage::segment::sparse_index::{Row, SparseIndex, encode, partition_point};
 use crate::storage::segment::time_index::{TimeIndex, TimeRow};
 use crate::storage::segment::walk::{Bounds, Step, Stretch, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -28,42 +25,41 @@ const HEADS_CHUNK_BYTES: u64 = 8 * 1024;
 const SECTOR_BYTES: u64 = 512;
 
 /// What is scanned, and how.
-pub(in crate::storage) struct Scan<'s, F: Fs> {
-    pub(in crate::storage) fs: &'s F,
-    pub(in crate::storage) name: SealedName<'s>,
-    pub(in crate::storage) recovery_point: i64,
+pub(super) struct Scan<'s, F: Fs> {
+    pub(super) fs: &'s F,
+    pub(super) name: SealedName<'s>,
+    pub(super) recovery_point: i64,
     /// Whether no segment follows: its end may be torn.
-    pub(in crate::storage) is_last: bool,
+    pub(super) is_last: bool,
     /// Whether a sealed segment may have lost its unsynced end in a power cut.
-    pub(in crate::storage) may_be_short: bool,
+    pub(super) may_be_short: bool,
     /// From this offset on, an unwritten sector ends the segment. `None` if it is unknown what was synced.
-    pub(in crate::storage) unsynced_from: Option<i64>,
+    pub(super) unsynced_from: Option<i64>,
     /// The layout of a segment that holds no entry.
-    pub(in crate::storage) new_layout: Layout,
+    pub(super) new_layout: Layout,
 }
 
 /// What a scan found.
 #[derive(Debug)]
-pub(in crate::storage) struct Scanned {
-    pub(in crate::storage) layout: Layout,
+pub(super) struct Scanned {
+    pub(super) layout: Layout,
     /// One past the last good offset.
-    pub(in crate::storage) end: i64,
+    pub(super) end: i64,
     /// Where the torn end begins.
-    pub(in crate::storage) torn_from: Option<u64>,
+    pub(super) torn_from: Option<u64>,
     /// One past the highest good offset behind `torn_from`; 0 where there is none.
-    pub(in crate::storage) cut_end: i64,
+    pub(super) cut_end: i64,
     /// The offsets of the valid entries after an unwritten sector, which are cut off with it.
-    pub(in crate::storage) discarded: Option<Range<i64>>,
-    pub(in crate::storage) damaged: Vec<Stretch>,
+    pub(super) discarded: Option<Range<i64>>,
+    pub(super) damaged: Vec<Stretch>,
     /// Damage beyond the recovery point that a good entry follows: nothing is cut, and the next append rolls.
-    pub(in crate::storage) has_damage_to_keep: bool,
-    pub(in crate::storage) first_timestamp: Option<i64>,
-    pub(in crate::storage) max_timestamp: Option<TimeRow>,
-    pub(in crate::storage) read_bytes: u64,
+    pub(super) has_damage_to_keep: bool,
+    pub(super) first_timestamp: Option<i64>,
+    pub(super) read_bytes: u64,
     /// Rows of the files that stay, and those behind them.
     offset_rows_kept: usize,
     time_rows_kept: usize,
-    builder: RowBuilder,
+    pub(super) builder: RowBuilder,
 }
 
 /// Where a scan starts: an offset row that holds, and the rows before it that stay.
@@ -73,11 +69,10 @@ struct Start {
     row: Option<OffsetRow>,
     offset_rows: usize,
     time_rows: usize,
-    time_row: Option<TimeRow>,
 }
 
 impl<F: Fs> Scan<'_, F> {
-    pub(in crate::storage) fn run(&self, log: &F::File) -> io::Result<Scanned> {
+    pub(super) fn run(&self, log: &F::File) -> io::Result<Scanned> {
         let path = |suffix| segment_file(self.name.dir, self.name.base, suffix);
         let index = optional(SparseIndex::open_unsure(self.fs, &path("index")))?;
         let time = optional(SparseIndex::open_unsure(self.fs, &path("timeindex")))?;
@@ -130,19 +125,12 @@ impl<F: Fs> Scan<'_, F> {
         index: &OffsetIndex<F>,
         window: &mut Window<'_>,
     ) -> io::Result<Start> {
-        let rising = index.rising_rows();
         let is_durable =
             |row: OffsetRow| bounds.base + i64::from(row.relative) <= self.recovery_point;
-        let (mut low, mut high) = (0, rising);
-        while low < high {
-            let middle = low + (high - low) / 2;
-            if index.get(middle).is_some_and(is_durable) {
-                low = middle + 1;
-            } else {
-                high = middle;
-            }
-        }
-        for number in (0..low).rev() {
+        let durable = partition_point(index.rising_rows(), |at| {
+            index.get(at).is_some_and(is_durable)
+        });
+        for number in (0..durable).rev() {
             if let Some(row) = index.get(number)
                 && bounds.is_met(window, row, bounds.base)?
             {
@@ -180,7 +168,6 @@ impl<F: Fs> Scan<'_, F> {
             damaged: Vec::new(),
             has_damage_to_keep: false,
             first_timestamp: None,
-            max_timestamp: None,
             read_bytes: 0,
             offset_rows_kept: start.offset_rows,
             time_rows_kept: start.time_rows,
@@ -227,7 +214,6 @@ impl<F: Fs> Scan<'_, F> {
         if !self.is_last {
             scanned.builder.note_time();
         }
-        scanned.max_timestamp = scanned.builder.max_timestamp;
         Ok(scanned)
     }
 }
@@ -291,20 +277,13 @@ fn prepare_times<F: Fs>(
     window: &mut Window<'_>,
 ) -> io::Result<RowBuilder> {
     let rising = time.map_or(0, SparseIndex::rising_rows);
-    let mut kept = (0..rising)
-        .rev()
-        .find(|number| {
-            let row_at = time.and_then(|time| time.get(*number));
-            row_at.is_some_and(|time_row| time_row.relative <= row.relative)
-        })
-        .map_or(0, |number| number + 1);
+    let time_row = |number| time?.get(number);
+    let is_before = |number| time_row(number).is_some_and(|time| time.relative <= row.relative);
+    let mut kept = (0..rising).rposition(is_before).map_or(0, |last| last + 1);
     loop {
-        let last = kept
-            .checked_sub(1)
-            .and_then(|number| time.and_then(|time| time.get(number)));
+        let last = kept.checked_sub(1).and_then(time_row);
         if let Some(builder) = times_between(bounds, index, start.offset_rows, last, row, window)? {
             start.time_rows = kept;
-            start.time_row = last;
             return Ok(builder);
         }
         kept = 0;
@@ -327,10 +306,8 @@ fn times_between<F: Fs>(
             .is_some_and(|(last, relative)| relative <= last.relative)
     };
     let mut number = (0..rows).rev().find(stands_before).unwrap_or(0);
-    let mut position = index.get(number).map_or(0, |row| u64::from(row.position));
-    if number == 0 {
-        position = 0;
-    }
+    let position_of = |number| index.get(number).map(|row| u64::from(row.position));
+    let mut position = position_of(number).filter(|_| number > 0).unwrap_or(0);
     let mut builder = RowBuilder::after(Some(row), last);
     let mut is_named = last.is_none();
     let mut at_least = bounds.base;
@@ -345,10 +322,7 @@ fn times_between<F: Fs>(
         is_named |= last
             .is_some_and(|last| last.relative == relative && last.timestamp == head.max_timestamp);
         builder.note_max(relative, head.max_timestamp);
-        if index
-            .get(number)
-            .is_some_and(|row| u64::from(row.position) == position)
-        {
+        if position_of(number) == Some(position) {
             number += 1;
             builder.note_time();
         }
@@ -356,11 +330,10 @@ fn times_between<F: Fs>(
         at_least = head.last_offset + 1;
     }
     window.read_at_least(LOOK_CHUNK_BYTES as u64);
-    if last.is_some_and(|last| last.relative == row.relative) {
-        let head = bounds.good_head(window, u64::from(row.position), bounds.base)?;
-        is_named =
-            head.is_ok_and(|head| last.is_some_and(|last| last.timestamp == head.max_timestamp));
-    } else if let Ok(head) = bounds.good_head(window, u64::from(row.position), bounds.base)? {
+    let head = bounds.good_head(window, u64::from(row.position), bounds.base)?;
+    if let Some(last) = last.filter(|last| last.relative == row.relative) {
+        is_named = head.is_ok_and(|head| last.timestamp == head.max_timestamp);
+    } else if let Ok(head) = head {
         builder.note_max(row.relative, head.max_timestamp);
         builder.note_time();
     }
@@ -368,8 +341,7 @@ fn times_between<F: Fs>(
 }
 
 /// One past the highest offset of an undamaged entry that frames lead to from `position` on; 0 where there is none.
-fn good_end(bounds: &Bounds, window: &mut Window<'_>, position: u64) -> io::Result<i64> {
-    let mut position = position;
+fn good_end(bounds: &Bounds, window: &mut Window<'_>, mut position: u64) -> io::Result<i64> {
     let mut end = 0;
     while position < window.limit() {
         let Ok(head) = window.head(bounds.layout, position)? else {
@@ -384,31 +356,28 @@ fn good_end(bounds: &Bounds, window: &mut Window<'_>, position: u64) -> io::Resu
 }
 
 impl Scanned {
-    /// Rows of the offset index.
-    pub(in crate::storage) fn offset_rows(&self) -> usize {
-        self.offset_rows_kept + self.builder.offset_rows.len()
-    }
-
-    /// Rows of the time index.
-    pub(in crate::storage) fn time_rows(&self) -> usize {
-        self.time_rows_kept + self.builder.time_rows.len()
+    /// Rows of the offset index and of the time index.
+    pub(super) fn row_counts(&self) -> (usize, usize) {
+        (
+            self.offset_rows_kept + self.builder.offset_rows.len(),
+            self.time_rows_kept + self.builder.time_rows.len(),
+        )
     }
 
     /// How many rows of both index files are as the scan found them, for lookups where no more can be written. An offset row counts only below the first
     /// time that is missing: from the last one on, lookups expect everything that is later than the last time.
-    pub(in crate::storage) fn rows_there<F: Fs>(
+    pub(super) fn rows_there<F: Fs>(
         &self,
         fs: &F,
-        name: &SealedName<'_>,
+        dir: &Path,
+        base: i64,
     ) -> io::Result<(usize, usize)> {
-        let path = |suffix| segment_file(name.dir, name.base, suffix);
+        let path = |suffix| segment_file(dir, base, suffix);
         let (offsets, times) = (&self.builder.offset_rows, &self.builder.time_rows);
         let offsets = Change::of(fs, path("index"), self.offset_rows_kept, offsets)?;
         let times = Change::of(fs, path("timeindex"), self.time_rows_kept, times)?;
-        let (Some(missing), Some(index)) = (
-            times.missing.first(),
-            optional(OffsetIndex::open_unsure(fs, &path("index")))?,
-        ) else {
+        let index = optional(OffsetIndex::open_unsure(fs, &path("index")))?;
+        let Some((missing, index)) = times.missing.first().zip(index) else {
             return Ok((offsets.kept, times.kept));
         };
         let is_below = |number: &usize| {
@@ -421,30 +390,22 @@ impl Scanned {
 
     /// Brings the index files to the rows that the scan found, where they are not so already; says whether anything but an unused
     /// tail was changed. Without `syncs`, the caller syncs the whole file system before anything is appended.
-    pub(in crate::storage) fn write_rows<F: Fs>(
+    pub(super) fn write_rows<F: Fs>(
         &self,
         fs: &F,
-        name: &SealedName<'_>,
+        dir: &Path,
+        bounds: Range<i64>,
         syncs: bool,
     ) -> io::Result<bool> {
-        let path = |suffix| segment_file(name.dir, name.base, suffix);
-        let is_sealed = name.upper != i64::MAX;
-        let offsets = Change::of(
-            fs,
-            path("index"),
-            self.offset_rows_kept,
-            &self.builder.offset_rows,
-        )?;
+        let path = |suffix| segment_file(dir, bounds.start, suffix);
+        let is_sealed = bounds.end != i64::MAX;
+        let (offsets, times) = (&self.builder.offset_rows, &self.builder.time_rows);
+        let offsets = Change::of(fs, path("index"), self.offset_rows_kept, offsets)?;
         if syncs && !offsets.missing.is_empty() {
             index_rows::cut_index::<F, TimeRow>(fs, &path("timeindex"), self.time_rows_kept)?;
         }
         let is_changed = offsets.make(fs, is_sealed, syncs)?;
-        let times = Change::of(
-            fs,
-            path("timeindex"),
-            self.time_rows_kept,
-            &self.builder.time_rows,
-        )?;
+        let times = Change::of(fs, path("timeindex"), self.time_rows_kept, times)?;
         Ok(times.make(fs, is_sealed, syncs)? || is_changed)
     }
 }
@@ -489,10 +450,7 @@ impl<'r, R: Row> Change<'r, R> {
         if file.len()? != len {
             file.set_len(len)?;
         }
-        let mut bytes = Vec::with_capacity(self.missing.len() * R::BYTES);
-        for row in self.missing {
-            row.encode(&mut bytes);
-        }
+        let bytes = encode(self.missing.len(), self.missing.iter().copied());
         file.write_all_at(&bytes, len)?;
         let is_changed = !self.missing.is_empty() || self.cuts_rows;
         // Where nothing changed, that of the active segment is synced when it is sealed. Where something did, the two indexes were

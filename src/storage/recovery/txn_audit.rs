@@ -16,9 +16,7 @@ use crate::storage::Aborted;
 use crate::storage::data_dir::cleaned_end;
 use crate::storage::log::producers::transactions::OpenTxn;
 use crate::storage::log::producers::{Producers, SNAPSHOT_BYTES_MAX};
-use crate::storage::names::{
-    FileKind, PRODUCERS, TXN_INDEX, entry_kind, segment_file, txn_index_base,
-};
+use crate::storage::names::{PRODUCERS, TXN_INDEX, log_sizes, segment_file, txn_index_base};
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
 use crate::storage::segment::walk::{Step, Walk, detect_bounds};
 use crate::storage::segment::window::Window;
@@ -40,6 +38,15 @@ pub(crate) struct Loss {
 }
 
 impl Loss {
+    fn new(txn: OpenTxn, offset: i64, restore: Option<TxnOutcome>, timestamp: i64) -> Self {
+        Self {
+            txn,
+            offset,
+            restore,
+            timestamp,
+        }
+    }
+
     /// The marker to restore.
     pub(super) fn marker(&self) -> Option<Vec<u8>> {
         let mut batch = marker(self.txn.producer, self.restore?, self.timestamp);
@@ -89,19 +96,13 @@ pub(crate) fn audit<F: Fs>(fs: &F, dir: &Path, end: i64, has_damage: bool) -> io
     if indexes.is_empty() && !has_damage {
         return Ok(Audit::default());
     }
-    let logs = entries.iter().filter_map(|entry| match entry_kind(entry) {
-        FileKind::Log(base) => Some((base, entry.len)),
-        _ => None,
-    });
-    let logs: BTreeMap<i64, u64> = logs.collect();
+    let logs = log_sizes(&entries);
     let mut scan = Scan::default();
     scan.load(fs, dir, &indexes);
     scan.next_offset = logs.keys().next().copied().unwrap_or(0);
     scan.floor = scan.floor.max(scan.next_offset).max(cleaned_end(fs, dir));
-    for ((&base, &size), upper) in logs
-        .iter()
-        .zip(logs.keys().copied().skip(1).chain([i64::MAX]))
-    {
+    let uppers = logs.keys().copied().skip(1).chain([i64::MAX]);
+    for ((&base, &size), upper) in logs.iter().zip(uppers) {
         scan.segment(fs, dir, base..upper, size)?;
     }
     Ok(scan.finish(end))
@@ -219,12 +220,7 @@ impl Scan {
                             producer: head.producer(),
                             first_offset: bad.offset,
                         };
-                        self.found.losses.push(Loss {
-                            txn,
-                            offset: bad.offset,
-                            restore: None,
-                            timestamp: 0,
-                        });
+                        self.found.losses.push(Loss::new(txn, bad.offset, None, 0));
                     }
                     if bad.offset < self.floor && bad.next_offset < i64::MAX {
                         self.note_hole(bad.offset..bad.next_offset);
@@ -251,12 +247,8 @@ impl Scan {
             ..head
         };
         self.batch(base, &head, Some(outcome));
-        self.found.losses.push(Loss {
-            txn,
-            offset,
-            restore: Some(outcome),
-            timestamp: head.max_timestamp,
-        });
+        let loss = Loss::new(txn, offset, Some(outcome), head.max_timestamp);
+        self.found.losses.push(loss);
         true
     }
 
@@ -277,12 +269,9 @@ impl Scan {
                 scanned.hole = Some(hole.clone());
                 return true;
             };
-            self.found.losses.push(Loss {
-                txn: scanned.txn,
-                offset,
-                restore: Some(TxnOutcome::Abort),
-                timestamp: scanned.timestamp,
-            });
+            let Scanned { txn, timestamp, .. } = *scanned;
+            let loss = Loss::new(txn, offset, Some(TxnOutcome::Abort), timestamp);
+            self.found.losses.push(loss);
             false
         });
     }
@@ -349,12 +338,9 @@ impl Scan {
         } else {
             TxnOutcome::Abort
         };
-        self.found.losses.push(Loss {
-            txn: scanned.txn,
-            offset: free.unwrap_or(hole.start),
-            restore: free.map(|_| outcome),
-            timestamp: scanned.timestamp,
-        });
+        let (offset, restore) = free.map_or((hole.start, None), |free| (free, Some(outcome)));
+        let loss = Loss::new(scanned.txn, offset, restore, scanned.timestamp);
+        self.found.losses.push(loss);
         if has_ended {
             self.open.remove(&id);
         }
@@ -363,17 +349,12 @@ impl Scan {
     fn finish(mut self, end: i64) -> Audit {
         self.skip_to(end);
         let open: Vec<OpenTxn> = self.open.values().map(|scanned| scanned.txn).collect();
-        for OpenTxn {
-            producer,
-            first_offset,
-        } in open
-        {
+        for txn in open {
             // The coordinator ends the others at the next start.
-            let was_open = self
-                .open_at_covered
-                .get(&producer.id)
-                .is_some_and(|open| open.first_offset <= first_offset);
-            self.report(producer.id, first_offset < self.covered && !was_open);
+            let (id, first_offset) = (txn.producer.id, txn.first_offset);
+            let at_covered = self.open_at_covered.get(&id);
+            let was_open = at_covered.is_some_and(|open| open.first_offset <= first_offset);
+            self.report(id, first_offset < self.covered && !was_open);
         }
         for ((_, offset), (base, _)) in std::mem::take(&mut self.listed) {
             // A running broker may have indexed more since its log was listed. Entries after the snapshot may be torn, and startup replaces them.

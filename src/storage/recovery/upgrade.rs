@@ -34,13 +34,9 @@ impl<F: Fs> LogContext<F> {
         if matches!(self.fs.exists(&root.join(LEADER_EPOCHS)), Ok(true)) {
             return;
         }
-        for topic in &loaded.topics {
-            for partition in 0..topic.partitions {
-                if let Err(error) = self.record_losses(root, &topic.name, partition) {
-                    log::error!(
-                        "{error}; readers may skip records that an older version lost there"
-                    );
-                }
+        for (topic, partition) in partitions(loaded) {
+            if let Err(error) = self.record_losses(root, topic, partition) {
+                log::error!("{error}; readers may skip records that an older version lost there");
             }
         }
     }
@@ -78,12 +74,10 @@ impl<F: Fs> LogContext<F> {
         };
         log::info!("checking the batch headers that an older version stored; this happens once");
         let mut result = Ok(());
-        for topic in &loaded.topics {
-            for partition in 0..topic.partitions {
-                let dir = root.join(partition_dir_name(&topic.name, partition));
-                result =
-                    result.and(upgrade_partition(&self.fs, &dir).map_err(Error::io("check", &dir)));
-            }
+        for (topic, partition) in partitions(loaded) {
+            let dir = root.join(partition_dir_name(topic, partition));
+            result =
+                result.and(upgrade_partition(&self.fs, &dir).map_err(Error::io("check", &dir)));
         }
         if result.is_err() || !loaded.unserved.is_empty() || !loaded.unread.is_empty() {
             return result;
@@ -91,6 +85,11 @@ impl<F: Fs> LogContext<F> {
         let marked = format!("{}\n{TIMESTAMPS_CHECKED}", text.trim_end());
         self.checkpoints.replace_text(&path, &marked)
     }
+}
+
+fn partitions(loaded: &Loaded) -> impl Iterator<Item = (&str, u32)> {
+    let topics = loaded.topics.iter();
+    topics.flat_map(|topic| std::iter::repeat(&*topic.name).zip(0..topic.partitions))
 }
 
 fn sealed_name(dir: &Path, offsets: Range<i64>, size: u64) -> SealedName<'_> {

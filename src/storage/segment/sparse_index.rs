@@ -377,7 +377,10 @@ pub(in crate::storage) fn probed(rows: usize, point: usize) -> impl Iterator<Ite
 }
 
 /// A binary search for the first of `count` numbers for which `is_before` is false.
-pub(super) fn partition_point(count: usize, mut is_before: impl FnMut(usize) -> bool) -> usize {
+pub(in crate::storage) fn partition_point(
+    count: usize,
+    mut is_before: impl FnMut(usize) -> bool,
+) -> usize {
     let (mut low, mut high) = (0, count);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -391,7 +394,7 @@ pub(super) fn partition_point(count: usize, mut is_before: impl FnMut(usize) -> 
 }
 
 /// The bytes of `count` rows in a file.
-pub(super) fn encode<R: Row>(count: usize, rows: impl Iterator<Item = R>) -> Vec<u8> {
+pub(in crate::storage) fn encode<R: Row>(count: usize, rows: impl Iterator<Item = R>) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(count * R::BYTES);
     rows.for_each(|row| row.encode(&mut bytes));
     bytes

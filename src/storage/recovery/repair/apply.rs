@@ -1,7 +1,5 @@
 //! Doing what a plan says: damaged bytes go to `.damaged` files, the undamaged entries to a new log.
 
-#![forbid(unsafe_code)]
-
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -31,16 +29,16 @@ pub fn apply<F: Fs>(
     dir: &Path,
     plan: &PartitionPlan,
 ) -> Result<Vec<PathBuf>, Error> {
+    let fs = &context.fs;
     if plan.goes_on_at.is_some() {
-        make_directory(&context.fs, dir)?;
+        make_directory(fs, dir)?;
     }
-    let mut aside = Vec::new();
     // First: a segment that is replaced below gets a manifest with such a name.
-    rename_aside(&context.fs, dir, &plan.strange, &mut aside)?;
+    let mut aside = rename_aside(fs, dir, &plan.strange)?;
     if plan.has_bad_producers {
-        remove_if_there(&context.fs, &dir.join(PRODUCERS))?;
+        remove_if_there(fs, &dir.join(PRODUCERS))?;
     }
-    let mut cleaned = Cleaned::read(&context.fs, dir);
+    let mut cleaned = Cleaned::read(fs, dir);
     if plan.makes_gaps() && (cleaned.accept_losses() || !cleaned.is_there()) {
         // From here on a missing offset is no loss that a reader is to be told of: before one is missing, or a repair that is cut short
         // would leave a log that nobody can read past the gap.
@@ -49,28 +47,29 @@ pub fn apply<F: Fs>(
     for segment in &plan.segments {
         let path = segment_file(dir, segment.base, "log");
         if segment.damaged.is_empty() && segment.losses.iter().all(|loss| loss.restore.is_none()) {
-            if !segment.indexes_are_wrong {
-                continue;
+            if segment.indexes_are_wrong {
+                sealed_indexes(fs, &segment.name(dir))
+                    .map_err(Error::io("rebuild indexes", &path))?;
             }
-            let name = segment.name(dir);
-            sealed_indexes(&context.fs, &name).map_err(Error::io("rebuild indexes", &path))?;
             continue;
         }
         let mut copies = Vec::new();
-        let result = copy_aside(&context.fs, dir, segment, &mut copies)
+        let result = copy_aside(fs, dir, segment, &mut copies)
             .map_err(Error::io("move damage aside", &path));
         if let Err(error) = result.and_then(|()| announce_undamaged(context, dir, segment)) {
             // The log keeps these bytes, and the next repair copies them again. Were it announced still, the copies would soon be all that is left of them.
-            replace::withdraw(&context.fs, dir, segment.base)?;
+            replace::withdraw(fs, dir, segment.base)?;
             for copy in copies {
-                remove_if_there(&context.fs, &copy)?;
+                remove_if_there(fs, &copy)?;
             }
             return Err(error);
         }
         aside.append(&mut copies);
-        end_replacement(&context.fs, dir, segment.base)?;
+        replace::finish(fs, dir, &[segment.base])?;
+        for old in replace::old_names(dir, &[segment.base]) {
+            remove_if_there(fs, &old)?;
+        }
     }
-    let fs = &context.fs;
     if plan.segments.iter().any(SegmentPlan::affects_transactions) {
         reset_txn_indexes(fs, dir)?;
     }
@@ -107,12 +106,8 @@ fn make_directory<F: Fs>(fs: &F, dir: &Path) -> Result<(), Error> {
 }
 
 /// Gives each file a free `.damaged` name, durably.
-fn rename_aside<F: Fs>(
-    fs: &F,
-    dir: &Path,
-    files: &[(i64, String)],
-    aside: &mut Vec<PathBuf>,
-) -> Result<(), Error> {
+fn rename_aside<F: Fs>(fs: &F, dir: &Path, files: &[(i64, String)]) -> Result<Vec<PathBuf>, Error> {
+    let mut aside = Vec::new();
     for (base, name) in files {
         let from = dir.join(name);
         let to = free_name(fs, &segment_file(dir, *base, "damaged"));
@@ -120,7 +115,8 @@ fn rename_aside<F: Fs>(
         fs.rename(&from, &to).map_err(Error::io("rename", &from))?;
         aside.push(to);
     }
-    fs.sync_dir(dir).map_err(Error::io("fsync", dir))
+    fs.sync_dir(dir).map_err(Error::io("fsync", dir))?;
+    Ok(aside)
 }
 
 /// Copies every damaged stretch to a file of its own, durably.
@@ -157,15 +153,6 @@ fn announce_undamaged<F: Fs>(
     replace::announce(fs, dir, &[(base, segment.size)])
 }
 
-/// Puts the undamaged entries in the segment's place.
-fn end_replacement<F: Fs>(fs: &F, dir: &Path, base: i64) -> Result<(), Error> {
-    replace::finish(fs, dir, &[base])?;
-    for old in replace::old_names(dir, &[base]) {
-        remove_if_there(fs, &old)?;
-    }
-    Ok(())
-}
-
 /// Writes the undamaged entries to `.log.cleaned`, and makes their index rows.
 fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Result<RowBuilder> {
     let base = segment.base;
@@ -185,21 +172,22 @@ fn write_undamaged<F: Fs>(fs: &F, dir: &Path, segment: &SegmentPlan) -> io::Resu
         }
         io::Result::Ok(())
     };
+    let is_damaged = |at| {
+        segment
+            .damaged
+            .binary_search_by_key(&at, |bad| bad.position)
+            .is_ok()
+    };
     if let Some(bounds) = detect_bounds(&mut window, base, segment.upper, &rows)? {
         let mut walk = Walk::new(bounds, 0, base);
         loop {
             match walk.step(&mut window, &rows)? {
-                Step::Entry { position, .. }
-                    if segment
-                        .damaged
-                        .binary_search_by_key(&position, |bad| bad.position)
-                        .is_ok() => {}
-                Step::Entry { position, head } => {
+                Step::Entry { position, head } if !is_damaged(position) => {
                     restore_below(head.first_offset, &mut output)?;
                     output.note(0, &head, INTERVAL_BYTES);
                     output.push(window.slice(position, u64::from(head.length))?)?;
                 }
-                Step::Damage(_) => {}
+                Step::Entry { .. } | Step::Damage(_) => {}
                 Step::End => break,
             }
         }

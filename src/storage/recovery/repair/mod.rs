@@ -3,11 +3,8 @@
 //! No byte of a log is lost: what is undamaged goes into a new log, what is not into `.damaged` files beside it, and only
 //! then does the new log take the old one's place, by the way that compaction replaces segments. Indexes are rebuilt.
 
-#![forbid(unsafe_code)]
-
 mod apply;
 
-use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -24,7 +21,7 @@ use crate::storage::data_dir::replace::Manifests;
 use crate::storage::data_dir::{Cleaned, replace};
 use crate::storage::log::snapshots::producers_fault;
 use crate::storage::names::{
-    FileKind, PRODUCERS, entry_kind, is_in_the_way, replaces_segment, segment_file,
+    FileKind, PRODUCERS, entry_kind, is_in_the_way, log_sizes, replaces_segment, segment_file,
 };
 use crate::storage::segment::SealedName;
 use crate::storage::segment::index_rows::{SCAN_CHUNK_BYTES, read_rows};
@@ -125,7 +122,7 @@ impl PartitionPlan {
         if segment.overlaps {
             self.overlaps.push((segment.base, segment.upper));
         }
-        if !segment.damaged.is_empty() || segment.indexes_are_wrong {
+        if segment.is_faulty() {
             self.segments.push(segment);
         }
     }
@@ -157,23 +154,9 @@ impl PartitionPlan {
                 segment.has_bad_txn_index = true;
             }
         }
-        all.retain(|segment| {
-            !segment.damaged.is_empty()
-                || segment.indexes_are_wrong
-                || segment.affects_transactions()
-        });
+        all.retain(|segment| segment.is_faulty() || segment.affects_transactions());
         self.segments = all;
         Ok(self)
-    }
-
-    /// Nothing is to be done with segments of which a person must say which belongs there.
-    fn leave_overlaps(&mut self) {
-        let overlaps = &self.overlaps;
-        self.segments.retain(|segment| {
-            overlaps
-                .iter()
-                .all(|&(low, high)| segment.base != low && segment.base != high)
-        });
     }
 
     /// Whether offsets are missing afterwards of which readers would be told.
@@ -238,17 +221,10 @@ pub fn plan<F: Fs>(
         ..PartitionPlan::default()
     };
     let cleaned = Cleaned::read(fs, dir);
-    let mut has_leftovers = false;
-    let mut logs = BTreeMap::new();
-    for entry in entries {
-        match entry_kind(&entry) {
-            FileKind::Log(base) => {
-                logs.insert(base, entry.len);
-            }
-            FileKind::Leftover => has_leftovers = true,
-            _ => {}
-        }
-    }
+    let logs = log_sizes(&entries);
+    let has_leftovers = entries
+        .iter()
+        .any(|entry| matches!(entry_kind(entry), FileKind::Leftover));
     if has_leftovers && let Some((_, name)) = plan.strange.pop() {
         return Ok(PartitionPlan {
             unclear: Some(name),
@@ -266,7 +242,7 @@ pub fn plan<F: Fs>(
         let mut segment =
             plan_segment(fs, dir, base..upper, size, floor).map_err(Error::io("read", &path))?;
         log_end = segment.end;
-        if segment.damaged.is_empty() && !segment.indexes_are_wrong {
+        if !segment.is_faulty() {
             let next = Some(upper).filter(|upper| *upper < i64::MAX);
             segment.indexes_are_wrong =
                 are_indexes_wrong(&path, next).map_err(Error::io("read", &path))?;
@@ -274,7 +250,13 @@ pub fn plan<F: Fs>(
         all.push(segment.clone());
         plan.note(segment, &cleaned, is_compacted);
     }
-    plan.leave_overlaps();
+    // A person must say which of two overlapping segments belongs there.
+    let overlaps = |base| {
+        plan.overlaps
+            .iter()
+            .any(|&(low, high)| base == low || base == high)
+    };
+    plan.segments.retain(|segment| !overlaps(segment.base));
     // The offsets of an undecodable last batch were acknowledged, and are not assigned again.
     let damaged = plan.segments.iter().flat_map(|segment| &segment.damaged);
     let ends = damaged.map(|stretch| stretch.next_offset);
@@ -290,10 +272,7 @@ fn plan_segment<F: Fs>(
     size: u64,
     floor: i64,
 ) -> io::Result<SegmentPlan> {
-    let Range {
-        start: base,
-        end: upper,
-    } = offsets;
+    let (base, upper) = (offsets.start, offsets.end);
     let rows = read_rows::<F>(fs, &segment_file(dir, base, "index"))?;
     let log = fs.open(&segment_file(dir, base, "log"), OpenMode::Read)?;
     let mut window = Window::new(&log, size, SCAN_CHUNK_BYTES, Vec::new());
@@ -321,6 +300,10 @@ fn plan_segment<F: Fs>(
 }
 
 impl SegmentPlan {
+    fn is_faulty(&self) -> bool {
+        !self.damaged.is_empty() || self.indexes_are_wrong
+    }
+
     fn affects_transactions(&self) -> bool {
         self.has_bad_txn_index || !self.losses.is_empty()
     }
