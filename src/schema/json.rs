@@ -177,10 +177,9 @@ struct Parser<'a> {
 
 impl Parser<'_> {
     fn parse(text: &str, is_java: bool) -> Result<Json, Error> {
-        let rest = text;
         let mut parser = Parser {
             text,
-            rest,
+            rest: text,
             is_java,
         };
         let value = parser.value(0)?;

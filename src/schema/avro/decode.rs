@@ -86,12 +86,8 @@ impl<'a> Decoder<'a> {
                 }
                 _ = write!(self.out, "{value}");
             }
-            Kind::Float => self
-                .array()
-                .map(|bytes| self.float(f32::from_le_bytes(bytes)))?,
-            Kind::Double => self
-                .array()
-                .map(|bytes| self.float(f64::from_le_bytes(bytes)))?,
+            Kind::Float => write_float(f32::from_le_bytes(self.array()?), &mut self.out),
+            Kind::Double => write_float(f64::from_le_bytes(self.array()?), &mut self.out),
             Kind::String => json::write_string(self.string()?.chars(), &mut self.out),
             Kind::Bytes => {
                 take_size(&mut self.input).and_then(|size| self.bytes(size, of.decimal))?;
@@ -118,15 +114,6 @@ impl<'a> Decoder<'a> {
     fn string(&mut self) -> Result<&'a str, Error> {
         let size = take_size(&mut self.input)?;
         str::from_utf8(take(&mut self.input, size)?).or_else(|_| refuse!("a string is not UTF-8"))
-    }
-
-    fn float(&mut self, value: impl Into<f64> + Debug + Copy) {
-        match value.into() {
-            f64::INFINITY => self.out.push_str("\"Infinity\""),
-            f64::NEG_INFINITY => self.out.push_str("\"-Infinity\""),
-            wide if wide.is_nan() => self.out.push_str("\"NaN\""),
-            _ => _ = write!(self.out, "{value:?}"),
-        }
     }
 
     fn bytes(&mut self, size: usize, decimal: Option<Decimal>) -> Result<(), Error> {
@@ -170,5 +157,14 @@ impl<'a> Decoder<'a> {
         }
         self.out.push(if is_map { '}' } else { ']' });
         Ok(())
+    }
+}
+
+fn write_float(value: impl Into<f64> + Debug + Copy, out: &mut String) {
+    match value.into() {
+        f64::INFINITY => out.push_str("\"Infinity\""),
+        f64::NEG_INFINITY => out.push_str("\"-Infinity\""),
+        wide if wide.is_nan() => out.push_str("\"NaN\""),
+        _ => _ = write!(out, "{value:?}"),
     }
 }

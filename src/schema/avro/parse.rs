@@ -103,20 +103,13 @@ impl Parser {
         let mut seen = BTreeSet::new();
         let given: Vec<_> = aliases.iter().filter(|alias| seen.insert(*alias)).collect();
         let sorted: Vec<_> = seen.into_iter().collect();
-        self.print(|out, order| {
-            let aliases = if order == Order::Given {
-                &given
-            } else {
-                &sorted
-            };
-            let items = aliases
-                .iter()
-                .map(|alias| Json::String((**alias).to_owned()));
+        for (out, aliases) in self.texts.iter_mut().zip([given, sorted]) {
             if !aliases.is_empty() {
+                let items = aliases.iter().map(|it| Json::String((**it).to_owned()));
                 json::write_name("aliases", out);
                 out.push_str(&Json::Array(items.collect()).to_string());
             }
-        });
+        }
     }
 
     /// Parses a type inside the namespace `space`.
@@ -132,10 +125,14 @@ impl Parser {
         };
         let primitive = PRIMITIVES.into_iter().find(|(name, _)| *name == word);
         let has_properties = properties(json, TYPE_MEMBERS, Order::Sorted).count() > 0;
+        let mut element = |name| {
+            self.push(&format!("{{\"type\":\"{word}\",\"{name}\":"));
+            self.any(member(json, name)?, space)
+        };
         let kind = match (word, primitive) {
             ("record" | "error" | "enum" | "fixed", _) => return self.define(json, word, space),
-            ("array", _) => Kind::Array(self.element(json, word, "items", space)?),
-            ("map", _) => Kind::Map(self.element(json, word, "values", space)?),
+            ("array", _) => Kind::Array(element("items")?),
+            ("map", _) => Kind::Map(element("values")?),
             (_, Some((_, kind))) if has_properties => {
                 self.push(&format!("{{\"type\":\"{word}\""));
                 kind
@@ -149,17 +146,6 @@ impl Parser {
             added.decimal = decimal(json);
         }
         Ok(id)
-    }
-
-    fn element(
-        &mut self,
-        json: &Json,
-        word: &str,
-        name: &str,
-        space: &str,
-    ) -> Result<TypeId, Error> {
-        self.push(&format!("{{\"type\":\"{word}\",\"{name}\":"));
-        self.any(member(json, name)?, space)
     }
 
     fn reference(&mut self, name: &str, space: &str) -> Result<TypeId, Error> {
@@ -228,14 +214,8 @@ impl Parser {
             _ => self.fields(json, space),
         }
         .map_err(|error| error.at(name))?;
-        self.print_properties(
-            json,
-            if word == "enum" {
-                ENUM_MEMBERS
-            } else {
-                TYPE_MEMBERS
-            },
-        );
+        let is_enum = word == "enum";
+        self.print_properties(json, if is_enum { ENUM_MEMBERS } else { TYPE_MEMBERS });
         let aliases = strings(json, "aliases")?.into_iter();
         let aliases: Vec<_> = aliases.map(|alias| qualify(alias, space)).collect();
         let printed: Vec<_> = aliases.iter().map(|alias| relative(alias, space)).collect();

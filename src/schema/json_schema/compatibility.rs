@@ -91,22 +91,13 @@ impl<'a> Check<'a> {
     fn compare(&mut self, reader: Node<'a>, writer: Node<'a>, place: Place) -> bool {
         let [for_reader, for_writer] = self.has_ref_siblings;
         let (read, written) = (reader.shape(for_reader), writer.shape(for_writer));
-        let size = |shape: &Shape| {
-            if let Shape::Combined(_, nodes) = shape {
-                nodes.len()
-            } else {
-                0
-            }
+        let size = |shape: &Shape| match shape {
+            Shape::Combined(_, nodes) => nodes.len(),
+            _ => 0,
         };
         self.comparison
             .spend(2 + (size(&read) + size(&written)) / 8);
-        let target = |node: Node<'a>| {
-            Node::whole(
-                self.targets
-                    .get(&std::ptr::from_ref(node.json))
-                    .unwrap_or(&&ANYTHING),
-            )
-        };
+        let target = |node: Node<'a>| Node::whole(self.target(node.json).unwrap_or(&ANYTHING));
         match (&read, &written) {
             (Shape::Anything, _) | (_, Shape::Nothing) => true,
             (Shape::Single("$ref"), _) => self.follow(target(reader), writer, place),
@@ -121,6 +112,17 @@ impl<'a> Check<'a> {
             }
             _ => self.mismatch(&read, &written, place),
         }
+    }
+
+    /// Where the `$ref` of a schema leads.
+    fn target(&self, schema: &Json) -> Option<&'a Json> {
+        self.targets.get(&std::ptr::from_ref(schema)).copied()
+    }
+
+    /// Whether the reader accepts all of the writer, without recording why not.
+    fn accepts(&mut self, reader: &'a Json, writer: &'a Json, place: Place) -> bool {
+        let (reader, writer) = (Node::whole(reader), Node::whole(writer));
+        self.attempt(reader, writer, place, &mut Vec::new())
     }
 
     fn mismatch(&mut self, read: &Shape, written: &Shape, place: Place) -> bool {
@@ -250,30 +252,17 @@ impl<'a> Check<'a> {
     }
 
     fn single(&mut self, name: &str, reader: &'a Json, writer: &'a Json, place: Place) -> bool {
-        let keywords: &[&str] = match name {
-            "string" => &["minLength", "maxLength", "pattern"],
-            "number" | "integer" => &[
-                "minimum",
-                "maximum",
-                "exclusiveMinimum",
-                "exclusiveMaximum",
-                "multipleOf",
-            ],
-            "array" => &[
-                "minItems",
-                "maxItems",
-                "uniqueItems",
-                "contains",
-                "minContains",
-                "maxContains",
-            ],
-            "object" => &["minProperties", "maxProperties", "propertyNames"],
-            "if" => &["if", "then", "else"],
-            "null" | "boolean" => &[],
-            _ => &[name],
+        let keywords = match name {
+            "string" => "minLength maxLength pattern",
+            "number" | "integer" => "minimum maximum exclusiveMinimum exclusiveMaximum multipleOf",
+            "array" => "minItems maxItems uniqueItems contains minContains maxContains",
+            "object" => "minProperties maxProperties propertyNames",
+            "if" => "if then else",
+            "null" | "boolean" => "",
+            _ => name,
         };
         let failures = keywords
-            .iter()
+            .split_whitespace()
             .filter(|keyword| !self.keyword(keyword, reader, writer, place))
             .count();
         let is_readable = match name {
@@ -318,12 +307,7 @@ impl<'a> Check<'a> {
         };
         if keyword == "not" {
             self.has_ref_siblings.reverse();
-            let is_looser = self.attempt(
-                Node::whole(written),
-                Node::whole(read),
-                &place,
-                &mut Vec::new(),
-            );
+            let is_looser = self.accepts(written, read, &place);
             self.has_ref_siblings.reverse();
             return is_looser
                 || self.comparison.refuse(
@@ -437,10 +421,7 @@ impl<'a> Check<'a> {
     }
 
     fn properties(&mut self, reader: &'a Json, writer: &'a Json, place: Place) -> bool {
-        let (read, written) = (
-            or_anything(reader, "properties"),
-            or_anything(writer, "properties"),
-        );
+        let [read, written] = [reader, writer].map(|json| or_anything(json, "properties"));
         let [read_required, required] =
             [reader, writer].map(|json| or_anything(json, "required").items());
         if !self.comparison.spend(
@@ -478,12 +459,8 @@ impl<'a> Check<'a> {
             let Some(schema) = read.get(name) else {
                 continue;
             };
-            let target = self.targets.get(&std::ptr::from_ref(schema));
-            if target
-                .into_iter()
-                .chain([&schema])
-                .all(|schema| schema.get("default").is_none())
-            {
+            let has_default = |schema: &Json| schema.get("default").is_some();
+            if !has_default(schema) && !self.target(schema).is_some_and(has_default) {
                 let rule = format_args!(
                     "it is required without a default in {by}, and not required in {of}"
                 );
@@ -527,12 +504,7 @@ impl<'a> Check<'a> {
         };
         let remedy = "an open object (the default) may lose properties and a closed one may gain them, and the reverse under FORWARD; \
                       \"compatibilityPolicy\": \"LENIENT\" lets optional properties come and go";
-        self.attempt(
-            Node::whole(read),
-            Node::whole(written),
-            place,
-            &mut Vec::new(),
-        ) || self.comparison.refuse(place, rule, [remedy; 2])
+        self.accepts(read, written, place) || self.comparison.refuse(place, rule, [remedy; 2])
     }
 
     fn dependencies(&mut self, reader: &'a Json, writer: &'a Json, place: Place) -> bool {

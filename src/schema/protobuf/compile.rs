@@ -155,9 +155,7 @@ impl Compiler {
         file.name = Some(name.to_owned());
         file.source_code_info = None;
         file.syntax.take_if(|syntax| syntax == "proto2");
-        if let Err(error) = self.pool.add_file_descriptor_proto(file) {
-            refuse!("{}", shortened(&error));
-        }
+        self.pool.add_file_descriptor_proto(file).map_err(invalid)?;
         let missing = || Error::Invalid(format!("{} was not compiled", quoted(name)));
         Ok((self.pool.get_file_by_name(name).ok_or_else(missing)?, text))
     }
@@ -190,13 +188,10 @@ impl Compiler {
     }
 }
 
-/// A library's message, which may quote its input.
-pub(super) fn shortened(error: &dyn std::fmt::Display) -> String {
-    let text = error.to_string();
-    text.chars()
-        .take(500)
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect()
+/// A library's message, shortened because it may quote its input.
+pub(super) fn invalid(error: impl std::fmt::Display) -> Error {
+    let printable = |c: char| if c.is_control() { ' ' } else { c };
+    Error::Invalid(error.to_string().chars().take(500).map(printable).collect())
 }
 
 fn parse_text(text: &str) -> Result<FileDescriptorProto, Error> {
@@ -219,12 +214,12 @@ fn parse_text(text: &str) -> Result<FileDescriptorProto, Error> {
             _ => {}
         }
     }
-    let mut file = protox_parse::parse(ROOT, text).or_else(|error| {
+    let mut file = protox_parse::parse(ROOT, text).map_err(|error| {
         let before = text
             .bytes()
             .take(error.span().map_or(text.len(), |span| span.start));
         let line = 1 + before.filter(|byte| *byte == b'\n').count();
-        refuse!("line {line}: {}", shortened(&error))
+        invalid(error).at(format_args!("line {line}"))
     })?;
     if options::tokens(text).next() == Some("syntax") {
         file.syntax.get_or_insert_with(|| "proto2".to_owned());

@@ -34,15 +34,12 @@ pub(super) fn read(bytes: &[u8], pool: &DescriptorPool) -> Result<FileDescriptor
 
 /// The names that can hide an outermost package of the same name.
 fn inner_scopes(file: &FileDescriptorProto, pool: &DescriptorPool) -> BTreeSet<String> {
-    let own = file
-        .message_type
-        .iter()
-        .map(DescriptorProto::name)
-        .chain(file.enum_type.iter().map(EnumDescriptorProto::name));
-    let mut names: BTreeSet<_> = own
-        .chain(file.package().split('.').skip(1))
-        .map(str::to_owned)
-        .collect();
+    let messages = file.message_type.iter().map(DescriptorProto::name);
+    let enums = file.enum_type.iter().map(EnumDescriptorProto::name);
+    let own = messages
+        .chain(enums)
+        .chain(file.package().split('.').skip(1));
+    let mut names: BTreeSet<_> = own.map(str::to_owned).collect();
     names.extend(pool.all_messages().map(|message| message.name().to_owned()));
     names.extend(pool.all_enums().map(|of| of.name().to_owned()));
     names

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::fmt::Write as _;
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{
@@ -100,22 +101,12 @@ impl<'a> Nested<'a> {
 
 fn is_map(field: &FieldDescriptorProto, entry: &DescriptorProto) -> bool {
     let is_named = (field.name().replace('_', "") + "Entry").eq_ignore_ascii_case(entry.name());
-    let mut options = entry
-        .options
-        .iter()
-        .filter(|_| is_named && field.label() == Label::Repeated);
-    entry
-        .field
-        .iter()
-        .map(FieldDescriptorProto::number)
-        .eq([1, 2])
-        && options.any(|options| {
-            options.map_entry()
-                || options
-                    .uninterpreted_option
-                    .iter()
-                    .any(options::is_map_entry)
-        })
+    let numbers = entry.field.iter().map(FieldDescriptorProto::number);
+    let is_entry = entry.options.as_ref().is_some_and(|options| {
+        let mut spelled = options.uninterpreted_option.iter();
+        options.map_entry() || spelled.any(options::is_map_entry)
+    });
+    is_named && field.label() == Label::Repeated && numbers.eq([1, 2]) && is_entry
 }
 
 /// Joins the sections that are not empty, each after a line break.
@@ -143,14 +134,9 @@ fn bracketed(options: &[String]) -> Text {
 }
 
 fn type_name(field: &FieldDescriptorProto) -> String {
-    let scalar = || {
-        field
-            .r#type()
-            .as_str_name()
-            .replace("TYPE_", "")
-            .to_lowercase()
-    };
-    field.type_name.clone().unwrap_or_else(scalar)
+    let scalar = || field.r#type().as_str_name().replace("TYPE_", "");
+    let name = field.type_name.clone();
+    name.unwrap_or_else(|| scalar().to_lowercase())
 }
 
 impl Printer {
@@ -201,11 +187,8 @@ impl Printer {
         let mut imports = self.sorted(imports, |import| import.1);
         imports.sort_by_key(|import| import.0);
         let imports = imports.into_iter().map(|(is_public, name)| {
-            format!(
-                "{}{}",
-                if is_public { "public " } else { "" },
-                literal(name.as_bytes())
-            )
+            let public = if is_public { "public " } else { "" };
+            format!("{public}{}", literal(name.as_bytes()))
         });
         let mut nested = Nested::new(&file.message_type);
         let extends = self.extends(&nested.members(&file.extension), scope)?;
@@ -278,21 +261,15 @@ impl Printer {
             let sections = [statements("option", options!(self, oneof)), fields];
             oneofs += &block(&format!("oneof {}", oneof.name()), &sections)?;
         }
-        let reserved = message
-            .reserved_range
-            .iter()
-            .map(|range| (range.start(), range.end().saturating_sub(1), String::new()));
+        let reserved = message.reserved_range.iter();
+        let reserved = reserved.map(|range| (range.start(), range.end().saturating_sub(1)));
         let mut extensions = Vec::new();
         for range in &message.extension_range {
-            extensions.push((
-                range.start(),
-                range.end().saturating_sub(1),
-                bracketed(&options!(self, range))?,
-            ));
+            let options = bracketed(&options!(self, range))?;
+            extensions.push((range.start(), range.end().saturating_sub(1), options));
         }
         let sections = [
-            self.ranges("reserved", reserved.collect(), FIELD_NUMBER_MAX)?
-                + &self.reserved_names(&message.reserved_name),
+            self.reserved(reserved.collect(), &message.reserved_name, FIELD_NUMBER_MAX)?,
             statements("option", options!(self, message)),
             fields,
             oneofs,
@@ -306,14 +283,12 @@ impl Printer {
         )
     }
 
-    fn reserved_names(&self, names: &[String]) -> String {
-        statements(
-            "reserved",
-            self.sorted(
-                names.iter().map(|name| literal(name.as_bytes())),
-                String::clone,
-            ),
-        )
+    /// Each range has its first and last number.
+    fn reserved(&self, ranges: Vec<(i32, i32)>, names: &[String], max: i32) -> Text {
+        let ranges = ranges.into_iter().map(|(a, b)| (a, b, String::new()));
+        let names = names.iter().map(|name| literal(name.as_bytes()));
+        let names = statements("reserved", self.sorted(names, String::clone));
+        Ok(self.ranges("reserved", ranges.collect(), max)? + &names)
     }
 
     /// Each range has its first and last number, and its options.
@@ -352,12 +327,9 @@ impl Printer {
             };
             options.push(format!("default = {value}"));
         }
-        options.extend(
-            field
-                .json_name
-                .iter()
-                .map(|name| format!("json_name = {}", literal(name.as_bytes()))),
-        );
+        if let Some(name) = &field.json_name {
+            options.push(format!("json_name = {}", literal(name.as_bytes())));
+        }
         let label = match field.label() {
             Label::Repeated => "repeated ",
             Label::Required => "required ",
@@ -403,39 +375,22 @@ impl Printer {
             (*index > 0, value.number())
         }) {
             self.qualify(scope, value.name())?;
-            let line = format!(
-                "{} = {}{};\n",
-                value.name(),
-                value.number(),
-                bracketed(&options!(self, value))?
-            );
-            body += &line;
+            let options = bracketed(&options!(self, value))?;
+            _ = writeln!(body, "{} = {}{options};", value.name(), value.number());
         }
-        let reserved = of
-            .reserved_range
-            .iter()
-            .map(|range| (range.start(), range.end(), String::new()));
-        let reserved = self.ranges("reserved", reserved.collect(), i32::MAX)?
-            + &self.reserved_names(&of.reserved_name);
+        let ranges = of.reserved_range.iter().map(|it| (it.start(), it.end()));
+        let reserved = self.reserved(ranges.collect(), &of.reserved_name, i32::MAX)?;
         block(&format!("enum {}", of.name()), &[reserved, body])
     }
 
     fn service(&self, service: &ServiceDescriptorProto, scope: &str) -> Text {
         let scope = self.qualify(scope, service.name())?;
-        let stream = |is_stream| if is_stream { "stream " } else { "" };
+        let side = |is_stream, name: &str| [if is_stream { "stream " } else { "" }, name].concat();
         let mut methods = String::new();
         for method in &service.method {
             self.qualify(&scope, method.name())?;
-            let input = format!(
-                "{}{}",
-                stream(method.client_streaming()),
-                method.input_type()
-            );
-            let output = format!(
-                "{}{}",
-                stream(method.server_streaming()),
-                method.output_type()
-            );
+            let input = side(method.client_streaming(), method.input_type());
+            let output = side(method.server_streaming(), method.output_type());
             let mut line = format!("rpc {} ({input}) returns ({output})", method.name());
             let options = statements("option", options!(self, method));
             if !options.is_empty() {

@@ -9,7 +9,7 @@ use serde_json::ser::Formatter;
 use super::super::json::Json;
 use super::super::limits::{self, Error, STEPS_MAX, quoted, refuse};
 use super::super::wire::{Framed, put_long, put_size, take_size};
-use super::compile::{File, shortened};
+use super::compile::{File, invalid};
 
 impl File {
     /// Refuses input whose fields would take too long to set.
@@ -46,21 +46,16 @@ impl File {
         framed: &Framed,
         bytes_max: usize,
     ) -> Result<String, Error> {
-        let Framed {
-            mut header,
-            mut payload,
-            ..
-        } = *framed;
+        let (mut header, mut payload) = (framed.header, framed.payload);
         let form = self.take_message(header.as_mut().unwrap_or(&mut payload))?;
         self.check_width(payload.len())?;
-        let message = DynamicMessage::decode(form.clone(), payload)
-            .or_else(|error| refuse!("{}", shortened(&error)))?;
+        let message = DynamicMessage::decode(form.clone(), payload).map_err(invalid)?;
         let mut out = Bounded(Vec::new(), bytes_max);
         let mut serializer = serde_json::Serializer::with_formatter(&mut out, Depth(0));
         let options = SerializeOptions::new().use_proto_field_name(true);
         let written = message.serialize_with_options(&mut serializer, &options);
         limits::check_output(out.0.len(), bytes_max)?;
-        written.or_else(|error| refuse!("{}", shortened(&error)))?;
+        written.map_err(invalid)?;
         let mut json = Json::parse(&String::from_utf8_lossy(&out.0))?;
         sort_maps(&mut json, &form);
         Ok(json.to_string())
@@ -97,11 +92,7 @@ impl File {
         let mut input = serde_json::Deserializer::from_str(json);
         let message = DynamicMessage::deserialize(form, &mut input)
             .and_then(|message| input.end().map(|()| message));
-        out.extend(
-            message
-                .or_else(|error| refuse!("{}", shortened(&error)))?
-                .encode_to_vec(),
-        );
+        out.extend(message.map_err(invalid)?.encode_to_vec());
         Ok(())
     }
 }
