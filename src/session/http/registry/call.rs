@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::api::{RequestError, quoted};
 use crate::auth::Operation;
@@ -88,14 +89,16 @@ pub(super) enum Reply {
     Body(Vec<u8>),
     /// The items of an array, encoded as the peer reads them.
     List(Box<dyn Iterator<Item = Vec<u8>>>),
-    /// The body is sent once the records are durable.
-    Change {
-        /// The permission that it needs on the subject.
-        needs: Operation,
-        subject: String,
-        records: Vec<SchemaRecord>,
-        body: Vec<u8>,
-    },
+    Change(Change),
+}
+
+/// Records to append. The body is sent once they are durable.
+pub(super) struct Change {
+    /// The permission that it needs on the subject.
+    pub(super) needs: Operation,
+    pub(super) subject: String,
+    pub(super) records: Vec<SchemaRecord>,
+    pub(super) body: Vec<u8>,
 }
 
 pub(super) type Handled = Result<Reply, Stop>;
@@ -163,7 +166,7 @@ impl<'a, F: Fs> Call<'a, F> {
     }
 
     /// The page of the items that `offset` and `limit` select.
-    pub(super) fn list<T: 'static>(
+    pub(super) fn list_with<T: 'static>(
         &self,
         items: impl Iterator<Item = T>,
         encode: fn(T) -> Vec<u8>,
@@ -178,6 +181,14 @@ impl<'a, F: Fs> Call<'a, F> {
         let page = items.skip(number("offset")?.unwrap_or(0));
         let page: Vec<T> = page.take(number("limit")?.unwrap_or(usize::MAX)).collect();
         Ok(Reply::List(Box::new(page.into_iter().map(encode))))
+    }
+
+    /// As [`Self::list_with`], for items that serialize themselves.
+    pub(super) fn list<T: Serialize + 'static>(
+        &self,
+        items: impl IntoIterator<Item = T>,
+    ) -> Handled {
+        self.list_with(items.into_iter(), |item| encode(&json!(item)))
     }
 
     /// The full name of a subject or context, if the caller has the permission on it.
@@ -236,7 +247,7 @@ impl<'a, F: Fs> Call<'a, F> {
                 ));
             }
         };
-        let latest = self.state.versions(subject, with_deleted).next_back();
+        let latest = self.state.latest(subject, with_deleted);
         let latest =
             latest.ok_or_else(|| refusal!(NoSubject, "subject {} not found", named(subject)))?;
         let found = self.state.version(subject, number.unwrap_or(latest.number));
@@ -369,9 +380,7 @@ impl<'a, F: Fs> Call<'a, F> {
                     "the references, with their own, exceed the limit of {IMPORTS_MAX}"
                 ));
             }
-            let target = self
-                .state
-                .version(&qualify(context_of(subject), &to.subject), to.version);
+            let target = self.state.target(context_of(subject), to);
             let target = target.ok_or_else(|| missing_reference(to))?;
             self.import(&target.subject, &target.content.references, names, source)?;
             source

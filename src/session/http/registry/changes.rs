@@ -6,7 +6,7 @@ use crate::auth::Operation::{Alter, Describe, Write};
 use crate::broker::SchemaRecord;
 use crate::fs::Fs;
 
-use super::call::{Call, Code, Handled, Reply, Stop, encode, named, refusal};
+use super::call::{Call, Change, Code, Handled, Reply, Stop, encode, named, refusal};
 use super::state::{Setting, Version, is_blank};
 use super::subject::{context_of, is_in, qualify, resource};
 use super::topic::{Key, record_of};
@@ -33,12 +33,12 @@ const UNSUPPORTED: [(&str, Code); 6] = [
 ];
 
 fn change(subject: String, records: Vec<SchemaRecord>, body: &Value) -> Reply {
-    Reply::Change {
+    Reply::Change(Change {
         needs: Alter,
         subject,
         records,
         body: encode(body),
-    }
+    })
 }
 
 impl<F: Fs> Call<'_, F> {
@@ -112,10 +112,8 @@ impl<F: Fs> Call<'_, F> {
             for version in versions.iter().rev() {
                 let key = Key::DeletedId(version.context().to_owned(), version.id);
                 records.push(key.record(&json!({"guid": version.content.guid().to_string()})));
-                records.extend(
-                    self.replica
-                        .tombstones(&Key::Schema(subject.clone(), version.number)),
-                );
+                let key = Key::Schema(subject.clone(), version.number);
+                records.extend(self.replica.tombstones(&key));
             }
         } else if !is_whole {
             records.push(record_of(&Version {
@@ -135,10 +133,7 @@ impl<F: Fs> Call<'_, F> {
         }
         for setting in [Setting::Config, Setting::Mode] {
             if self.own(setting, &subject).is_some() {
-                records.extend(
-                    self.replica
-                        .tombstones(&Key::Setting(setting, subject.clone())),
-                );
+                records.extend(self.unset(setting, &subject));
             }
         }
         Ok(change(
@@ -150,6 +145,11 @@ impl<F: Fs> Call<'_, F> {
 
     fn own(&self, setting: Setting, scope: &str) -> Option<&Map<String, Value>> {
         self.state.settings.get(&(setting, scope.to_owned()))
+    }
+
+    fn unset(&self, setting: Setting, scope: &str) -> Vec<SchemaRecord> {
+        self.replica
+            .tombstones(&Key::Setting(setting, scope.to_owned()))
     }
 
     /// The setting as a response shows it. The global one always exists.
@@ -187,11 +187,8 @@ impl<F: Fs> Call<'_, F> {
 
     pub(super) fn get_setting(&self, setting: Setting, name: &str) -> Handled {
         let scope = self.scope(name, Describe)?;
-        Ok(Reply::Body(encode(&self.describe(
-            setting,
-            &scope,
-            self.flag("defaultToGlobal"),
-        )?)))
+        let body = self.describe(setting, &scope, self.flag("defaultToGlobal"))?;
+        Ok(Reply::Body(encode(&body)))
     }
 
     fn check_setting_writable(&self, setting: Setting, scope: &str) -> Result<(), Stop> {
@@ -211,9 +208,7 @@ impl<F: Fs> Call<'_, F> {
                 named(&scope)
             )
         })?;
-        let records = self
-            .replica
-            .tombstones(&Key::Setting(setting, scope.clone()));
+        let records = self.unset(setting, &scope);
         Ok(change(scope, records, &before))
     }
 
@@ -238,11 +233,8 @@ impl<F: Fs> Call<'_, F> {
             && self.state.mode(&scope) != "IMPORT"
             && !self.flag("force")
         {
-            let mut subjects = self
-                .state
-                .subjects()
-                .filter(|subject| is_in(subject, &scope));
-            if subjects.any(|subject| self.state.versions(subject, false).next().is_some()) {
+            let mut subjects = self.state.subjects();
+            if subjects.any(|own| is_in(own, &scope) && self.state.latest(own, false).is_some()) {
                 return Err(refusal!(
                     NotPermitted,
                     "IMPORT needs a subject or context without schemas, or force=true"

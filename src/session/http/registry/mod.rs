@@ -5,7 +5,6 @@
 
 mod call;
 mod changes;
-mod decode;
 mod reads;
 mod register;
 mod state;
@@ -19,20 +18,17 @@ use std::rc::Rc;
 use serde_json::json;
 
 use crate::api::{ErrorCode, RequestError, Verdict};
-use crate::auth::Operation;
 use crate::auth::quota::Direction;
-use crate::broker::SchemaRecord;
 use crate::fs::Fs;
 use crate::protocol::http::{Head, Method, Status};
 use crate::schema::SCHEMA_BYTES_MAX;
 use crate::session::listing::is_piece_full;
 use crate::session::request::{Event, Pending};
-use crate::work;
-use crate::work::Budget;
+use crate::work::{self, Budget};
 
 use super::fault::Fault;
 use super::{Client, Context, Input, Step};
-use call::{Call, Code, Handled, Reply, Request, Stop, encode, refusal};
+use call::{Call, Change, Code, Handled, Reply, Request, Stop, encode, refusal};
 use state::Setting;
 use subject::{DEFAULT_CONTEXT, resource};
 use tasks::{Tasks, Ticket};
@@ -216,13 +212,9 @@ impl<F: Fs> Pending<F, Client> for Job {
         match handled {
             Ok(Reply::Body(body)) => context.send(Status::OK, MEDIA_TYPE, &body),
             Ok(Reply::List(items)) => Listing::start(items, context),
-            Ok(Reply::Change {
-                needs,
-                subject,
-                records,
-                body,
-            }) => append((needs, &subject), &records, body, context)
-                .unwrap_or(Step::Continue(self, Event::NextTurn)),
+            Ok(Reply::Change(change)) => {
+                append(change, context).unwrap_or(Step::Continue(self, Event::NextTurn))
+            }
             Err(Stop::Waits(ticket)) => {
                 self.tickets
                     .drain(..self.tickets.len().saturating_sub(TICKETS_MAX));
@@ -240,21 +232,16 @@ impl<F: Fs> Pending<F, Client> for Job {
 }
 
 /// Responds after the flush. `None` if the log has records that the state lacks, so that the handler must run again.
-fn append<F: Fs>(
-    (operation, subject): (Operation, &str),
-    records: &[SchemaRecord],
-    body: Vec<u8>,
-    context: &mut Context<'_, F>,
-) -> Option<Step<F>> {
+fn append<F: Fs>(change: Change, context: &mut Context<'_, F>) -> Option<Step<F>> {
     let replica = &context.shared.registry.replica;
     let appended = if replica.is_damaged {
         let message = "_schemas is damaged, so an id could be given twice; restore a backup, or run `mini-broker repair`";
         Err(RequestError::new(ErrorCode::Corrupt, message))
     } else {
-        context
-            .caller
-            .append_schemas(operation, resource(subject), replica.next_offset, records)
+        let (caller, on) = (&mut context.caller, resource(&change.subject));
+        caller.append_schemas(change.needs, on, replica.next_offset, &change.records)
     };
+    let body = change.body;
     Some(match appended.transpose()? {
         Err(error) => context.respond(Err(error.into())),
         Ok(run) => Step::after(

@@ -19,10 +19,6 @@ use super::tasks::Work;
 /// Begins a `subjectPrefix` that applies in all contexts.
 const ALL_CONTEXTS: &str = ":*:";
 
-fn plain<T: serde::Serialize>(item: T) -> Vec<u8> {
-    encode(&json!(item))
-}
-
 impl<'a, F: Fs> Call<'a, F> {
     /// The schema's text in the requested `format`.
     fn text(&mut self, version: &Version) -> Result<Arc<str>, Stop> {
@@ -114,16 +110,13 @@ impl<'a, F: Fs> Call<'a, F> {
 
     /// Ids count in a context, which the `subject` parameter may name.
     pub(super) fn by_id(&mut self, text: &str, rest: &[&str]) -> Handled {
-        let (state, id) = (
-            self.state,
-            text.parse().map_err(|_| self.not_found(text, None))?,
-        );
+        let state = self.state;
+        let id = text.parse().map_err(|_| self.not_found(text, None))?;
         let subject = qualify(
             &self.request.context,
             self.parameter("subject").unwrap_or_default(),
         );
         let (context, name) = split(&subject);
-        let is_near = |version: &&Version| version.context() == context;
         let is_visible = |version: &&Version| self.sees(&version.subject);
         // The consumer of a copied topic knows only the plain name of its subject.
         let copy = || {
@@ -141,27 +134,23 @@ impl<'a, F: Fs> Call<'a, F> {
             .filter(is_visible)
             .or_else(copy)
             .or_else(|| {
-                let mut near = state.with_id(id).filter(is_near);
+                let mut near = state.holders(context, id);
                 near.find(|version| !state.is_disputed(version) && is_visible(version))
             })
-            .ok_or_else(|| self.not_found(text, state.with_id(id).find(is_near)))?;
+            .ok_or_else(|| self.not_found(text, state.holders(context, id).next()))?;
         if !matches!(rest, ["subjects" | "versions"]) {
             return self.show(version, rest);
         }
         let with_deleted = self.flag("deleted");
-        let users = state.with_id(id).filter(|user| {
-            user.context() == version.context()
-                && (with_deleted || !user.is_deleted)
-                && is_visible(user)
-        });
+        let users = state
+            .holders(version.context(), id)
+            .filter(|user| (with_deleted || !user.is_deleted) && is_visible(user));
         if rest == ["versions"] {
-            return self.list(
-                users.map(|user| json!({"subject": *user.subject, "version": user.number})),
-                plain,
-            );
+            let entry = |user: &Version| json!({"subject": *user.subject, "version": user.number});
+            return self.list(users.map(entry));
         }
         let subjects: BTreeSet<_> = users.map(|user| user.subject.to_string()).collect();
-        self.list(subjects.into_iter(), plain)
+        self.list(subjects)
     }
 
     pub(super) fn by_guid(&mut self, text: &str, rest: &[&str]) -> Handled {
@@ -180,11 +169,8 @@ impl<'a, F: Fs> Call<'a, F> {
             .filter(|user| self.sees(&user.subject))
             .map(|user| (user.context(), user.id));
         let ids: BTreeSet<_> = ids.collect();
-        self.list(
-            ids.into_iter()
-                .map(|(context, id)| json!({"context": context, "id": id})),
-            plain,
-        )
+        let entry = |(context, id)| json!({"context": context, "id": id});
+        self.list(ids.into_iter().map(entry))
     }
 
     pub(super) fn by_version(&mut self, name: &str, which: &str, rest: &[&str]) -> Handled {
@@ -198,26 +184,23 @@ impl<'a, F: Fs> Call<'a, F> {
             .referrers(version)
             .filter(|user| !user.is_deleted && self.sees(&user.subject));
         let ids: BTreeSet<_> = referrers.map(|user| user.id).collect();
-        self.list(ids.into_iter(), plain)
+        self.list(ids)
     }
 
     /// The latest version that has all the properties.
     pub(super) fn by_metadata(&mut self, name: &str) -> Handled {
         let subject = self.subject(name, Describe)?;
-        let version = self
-            .versions(&subject, self.flag("deleted"))?
-            .into_iter()
-            .rfind(|version| {
-                let properties = version
-                    .content
-                    .metadata
-                    .as_ref()
-                    .and_then(|all| all.get("properties"));
-                let mut wanted = self.parameters("key").zip(self.parameters("value"));
-                properties.is_some_and(|own| {
+        let has_properties = |version: &&Version| {
+            let metadata = version.content.metadata.as_ref();
+            let mut wanted = self.parameters("key").zip(self.parameters("value"));
+            metadata
+                .and_then(|all| all.get("properties"))
+                .is_some_and(|own| {
                     wanted.all(|(key, value)| own.get(key).is_some_and(|own| own == value))
                 })
-            });
+        };
+        let versions = self.versions(&subject, self.flag("deleted"))?;
+        let version = versions.into_iter().rfind(has_properties);
         let missing = || refusal!(NoSchema, "no version has this metadata");
         self.show(version.ok_or_else(missing)?, &[])
     }
@@ -234,7 +217,7 @@ impl<'a, F: Fs> Call<'a, F> {
         let subject = self.subject(name, Describe)?;
         let versions = self.versions(&subject, self.flag("deleted") || self.flag("deletedOnly"))?;
         let selected = versions.into_iter().filter(|version| self.selects(version));
-        self.list(selected.map(|version| version.number), plain)
+        self.list(selected.map(|version| version.number))
     }
 
     /// The visible subjects that `subjectPrefix` selects.
@@ -251,29 +234,23 @@ impl<'a, F: Fs> Call<'a, F> {
 
     pub(super) fn list_subjects(&self) -> Handled {
         let subjects = self.subjects(ALL_CONTEXTS).filter(|subject| {
-            let mut versions = self.state.versions(subject, true);
-            let representative = self
-                .state
-                .versions(subject, false)
-                .next_back()
-                .or(versions.next());
+            let oldest = self.state.versions(subject, true).next();
+            let representative = self.state.latest(subject, false).or(oldest);
             representative.is_some_and(|version| self.selects(version))
         });
-        self.list(subjects.cloned(), |subject| plain(&*subject))
+        self.list_with(subjects.cloned(), |subject| encode(&json!(*subject)))
     }
 
     pub(super) fn list_schemas(&self) -> Handled {
         let (with_deleted, only_latest) = (self.flag("deleted"), self.flag("latestOnly"));
         let versions = self.subjects("").flat_map(|subject| {
-            let latest = self
-                .state
-                .versions(subject, with_deleted)
-                .next_back()
-                .map(|last| last.number);
             let all = self.state.versions(subject, with_deleted);
-            all.filter(move |version| !only_latest || Some(version.number) == latest)
+            let latest = self.state.latest(subject, with_deleted);
+            all.filter(move |it| {
+                !only_latest || latest.is_some_and(|last| last.number == it.number)
+            })
         });
-        self.list(versions.cloned(), |version| {
+        self.list_with(versions.cloned(), |version| {
             version.to_json(&version.content.text)
         })
     }
@@ -284,10 +261,10 @@ impl<'a, F: Fs> Call<'a, F> {
             .map(|subject| context_of(subject))
             .chain([DEFAULT_CONTEXT])
             .collect();
-        self.list(contexts.into_iter().map(str::to_owned), plain)
+        self.list(contexts.into_iter().map(str::to_owned))
     }
 
     pub(super) fn list_types(&self) -> Handled {
-        self.list(Language::ALL.into_iter().map(Language::name), plain)
+        self.list(Language::ALL.into_iter().map(Language::name))
     }
 }

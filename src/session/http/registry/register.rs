@@ -1,8 +1,7 @@
 //! Requests that bring a schema: looking it up, checking it, and registering it.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -13,7 +12,9 @@ use crate::fs::Fs;
 use crate::schema::Direction::{self, Backward, Forward};
 use crate::schema::IMPORTS_MAX;
 
-use super::call::{Call, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal};
+use super::call::{
+    Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
+};
 use super::state::{Content, Document, Setting, Version};
 use super::subject::{context_of, qualify, resource};
 use super::tasks::{Printed, Work};
@@ -38,6 +39,17 @@ struct Candidate {
     id: Option<i32>,
     number: Option<i32>,
     is_normalized: bool,
+}
+
+impl Candidate {
+    /// The printing that is stored for it.
+    fn text_of(&self, printed: &Printed) -> Arc<str> {
+        if self.is_normalized {
+            Arc::clone(&printed.normalized)
+        } else {
+            Arc::clone(&printed.stored)
+        }
+    }
 }
 
 impl<'a, F: Fs> Call<'a, F> {
@@ -109,12 +121,8 @@ impl<'a, F: Fs> Call<'a, F> {
             return Ok(found);
         }
         let new = self.print_candidate(candidate)?;
-        let text = if candidate.is_normalized {
-            &new.normalized
-        } else {
-            &new.stored
-        };
-        if let found @ Some(_) = first(&|old| old.content.text == *text) {
+        let text = candidate.text_of(&new);
+        if let found @ Some(_) = first(&|old| old.content.text == text) {
             return Ok(found);
         }
         // Another registry may have stored the same schema in its own printing.
@@ -250,36 +258,21 @@ impl<'a, F: Fs> Call<'a, F> {
             self.place_import(&candidate)?
         } else {
             let number = self.check_next_version(&mut candidate)?;
-            candidate.content.text = if candidate.is_normalized {
-                printed.normalized
-            } else {
-                printed.stored
-            };
-            (self.id_for(&candidate)?, number)
+            candidate.content.text = candidate.text_of(&printed);
+            (self.id_for(&candidate.subject, &candidate.content)?, number)
         };
-        let Candidate {
-            subject, content, ..
-        } = candidate;
-        let version = Version {
-            subject: subject.as_str().into(),
-            number,
-            id,
-            guid: content.guid(),
-            is_deleted: false,
-            content: Rc::new(content),
-            printed: OnceCell::new(),
-            bytes: 0,
-        };
+        let (subject, content) = (candidate.subject, candidate.content);
+        let version = Version::new(&subject, number, id, content.guid(), content);
         let body = version.to_json(&version.content.text);
         self.check_room(body.len())?;
         let mut records = self.replica.reserve(version.context(), id);
         records.push(record_of(&version));
-        Ok(Reply::Change {
+        Ok(Reply::Change(Change {
             needs: Write,
             subject,
             records,
             body,
-        })
+        }))
     }
 
     /// The number of a new version that may follow the latest, whose metadata it inherits if it has none.
@@ -292,9 +285,8 @@ impl<'a, F: Fs> Call<'a, F> {
             ));
         }
         for to in &candidate.content.references {
-            let target = qualify(context_of(&candidate.subject), &to.subject);
             state
-                .version(&target, to.version)
+                .target(context_of(&candidate.subject), to)
                 .filter(|target| !target.is_deleted)
                 .ok_or_else(|| missing_reference(to))?;
         }
@@ -305,18 +297,15 @@ impl<'a, F: Fs> Call<'a, F> {
                 "the next version of subject {subject} is {number}; give that, or none"
             ));
         }
-        if let Some(latest) = state.versions(&candidate.subject, false).next_back() {
+        if let Some(latest) = state.latest(&candidate.subject, false) {
             if latest.content.rule_set.is_some() {
                 return Err(refusal!(
                     InvalidRuleSet,
                     "subject {subject} has rules, which a new version here would lose; register it in the registry that set them"
                 ));
             }
-            candidate.content.metadata = candidate
-                .content
-                .metadata
-                .take()
-                .or(latest.content.metadata.clone());
+            let metadata = &mut candidate.content.metadata;
+            *metadata = metadata.take().or(latest.content.metadata.clone());
         }
         let problems = self.problems(candidate, None)?;
         if problems.is_empty() {
@@ -331,17 +320,12 @@ impl<'a, F: Fs> Call<'a, F> {
     }
 
     fn next_number(&self, subject: &str) -> Result<i32, Stop> {
-        let last = self.state.versions(subject, true).next_back();
+        let last = self.state.latest(subject, true);
         successor(last.map(|last| last.number), "version")
     }
 
     /// The id that the schema has in other subjects of its context, or else a new one.
-    fn id_for(
-        &self,
-        Candidate {
-            subject, content, ..
-        }: &Candidate,
-    ) -> Result<i32, Stop> {
+    fn id_for(&self, subject: &str, schema: &Content) -> Result<i32, Stop> {
         let (state, context) = (self.state, context_of(subject));
         if self.replica.is_trimmed && state.highest_ids.is_empty() {
             return Err(refusal!(
@@ -349,9 +333,9 @@ impl<'a, F: Fs> Call<'a, F> {
                 "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
             ));
         }
-        let same = state.with_guid(content.guid()).find(|other| {
+        let same = state.with_guid(schema.guid()).find(|other| {
             other.context() == context
-                && *other.content == *content
+                && *other.content == *schema
                 && !state
                     .conflicts
                     .contains_key(&(context.to_owned(), other.id))
@@ -377,9 +361,7 @@ impl<'a, F: Fs> Call<'a, F> {
         let number = candidate
             .number
             .map_or_else(|| self.next_number(subject), Ok)?;
-        let holder = state
-            .with_id(id)
-            .find(|other| other.context() == context_of(subject));
+        let holder = state.holders(context_of(subject), id).next();
         let deleted = state.deleted_ids.get(&(context_of(subject).to_owned(), id));
         if holder.map_or_else(
             || deleted.is_some_and(|guid| *guid != candidate.content.guid()),

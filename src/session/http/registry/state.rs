@@ -97,6 +97,20 @@ pub(super) struct Version {
 }
 
 impl Version {
+    /// One that is not deleted, and has no record yet.
+    pub(super) fn new(subject: &str, number: i32, id: i32, guid: Guid, content: Content) -> Self {
+        Self {
+            subject: subject.into(),
+            number,
+            id,
+            guid,
+            is_deleted: false,
+            content: Rc::new(content),
+            printed: OnceCell::new(),
+            bytes: 0,
+        }
+    }
+
     /// The members of its record, and of responses. `text` is the schema in the requested format.
     pub(super) fn write(&self, text: &str, object: &mut json::Object<'_>) {
         let content = &self.content;
@@ -196,6 +210,20 @@ impl State {
         self.subjects.get(subject)?.get(&number)
     }
 
+    pub(super) fn latest(&self, subject: &str, with_deleted: bool) -> Option<&Version> {
+        self.versions(subject, with_deleted).next_back()
+    }
+
+    /// The version that a reference of a schema in this context names.
+    pub(super) fn target(&self, context: &str, to: &Reference) -> Option<&Version> {
+        self.version(&qualify(context, &to.subject), to.version)
+    }
+
+    /// The versions of one context that have this id.
+    pub(super) fn holders(&self, context: &str, id: i32) -> impl Iterator<Item = &Version> {
+        self.with_id(id).filter(move |it| it.context() == context)
+    }
+
     /// In all contexts.
     pub(super) fn with_id(&self, id: i32) -> impl Iterator<Item = &Version> {
         self.find(&self.by_id, id)
@@ -264,7 +292,7 @@ impl State {
         let (subject, number, id) = (Rc::clone(&version.subject), version.number, version.id);
         let context = context_of(&subject);
         self.remove(&subject, number);
-        let holder = self.with_id(id).find(|other| other.context() == context);
+        let holder = self.holders(context, id).next();
         if let Some(other) = holder.filter(|other| other.content != version.content) {
             log::error!(
                 "_schemas gives id {id} to different schemas, in the subjects {} and {}; delete one of them permanently",
@@ -306,9 +334,7 @@ impl State {
         }
         let claim = (version.context().to_owned(), version.id);
         if self.conflicts.contains_key(&claim) {
-            let holders = self
-                .with_id(version.id)
-                .filter(|other| other.context() == claim.0);
+            let holders = self.holders(&claim.0, version.id);
             let holders: Vec<_> = holders.map(|other| &other.content).collect();
             if holders
                 .iter()

@@ -2,9 +2,7 @@
 //!
 //! The state changes only by reading them, whoever wrote them, and without validating them: compaction can leave a deletion without its creation.
 
-use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -259,14 +257,10 @@ fn version(subject: &str, number: i32, value: &[u8]) -> serde_json::Result<Versi
     let guid = document.guid.as_deref().and_then(Guid::parse);
     let is_deleted = document.deleted == Some(true);
     let content = Content::from(document);
+    let guid = guid.unwrap_or_else(|| content.guid());
     Ok(Version {
-        subject: subject.into(),
-        number,
-        id,
-        guid: guid.unwrap_or_else(|| content.guid()),
         is_deleted,
-        content: Rc::new(content),
-        printed: OnceCell::new(),
         bytes: value.len(),
+        ..Version::new(subject, number, id, guid, content)
     })
 }
