@@ -158,19 +158,15 @@ impl Acls {
     /// Of what `select` picks from the ACLs of the user, its subject and `*`, those that apply. An allow for `*` excludes anonymous peers.
     fn matching<'a, I: Iterator<Item = &'a Acl>>(
         &'a self,
-        Peer {
-            user,
-            subject,
-            address,
-        }: Peer<'_>,
+        peer: Peer<'_>,
         operation: Operation,
         select: impl Fn(&'a [Acl]) -> I,
     ) -> impl Iterator<Item = &'a Acl> {
-        let is_user = user != ANONYMOUS;
+        let (is_user, address) = (peer.user != ANONYMOUS, peer.address);
         let shared = select(self.of_user(WILDCARD))
             .filter(move |acl| is_user || acl.permission == Permission::Deny);
-        let of_subject = select(subject.map_or(&[], |subject| self.of_user(subject)));
-        select(self.of_user(user))
+        let of_subject = select(peer.subject.map_or(&[], |subject| self.of_user(subject)));
+        select(self.of_user(peer.user))
             .chain(of_subject)
             .chain(shared)
             .filter(move |acl| acl.applies(operation, address))
@@ -221,9 +217,7 @@ impl Acls {
         is_implied: bool,
     ) -> bool {
         let mut has_wildcard = is_implied;
-        let mut matching = self.matching(peer, Operation::Describe, |acls| {
-            equal_range(acls, |acl| acl.kind.cmp(&kind)).iter()
-        });
+        let mut matching = self.matching(peer, Operation::Describe, of_kind(kind));
         matching.all(|acl| {
             has_wildcard |= acl.is_wildcard();
             acl.permission == Permission::Allow
@@ -232,9 +226,7 @@ impl Acls {
 
     /// An allow to write to topics that no deny cancels entirely.
     pub(super) fn any_write(&self, peer: Peer<'_>) -> Option<&Acl> {
-        let matching = self.matching(peer, Operation::Write, |acls| {
-            equal_range(acls, |acl| acl.kind.cmp(&ResourceType::Topic)).iter()
-        });
+        let matching = self.matching(peer, Operation::Write, of_kind(ResourceType::Topic));
         let (denies, allows): (Vec<&Acl>, Vec<&Acl>) =
             matching.partition(|acl| acl.permission == Permission::Deny);
         allows.into_iter().find(|allow| {
@@ -244,6 +236,10 @@ impl Acls {
             })
         })
     }
+}
+
+fn of_kind<'a>(kind: ResourceType) -> impl Fn(&'a [Acl]) -> std::slice::Iter<'a, Acl> {
+    move |acls| equal_range(acls, |acl| acl.kind.cmp(&kind)).iter()
 }
 
 fn equal_range(acls: &[Acl], compare: impl Fn(&Acl) -> Ordering) -> &[Acl] {

@@ -87,14 +87,9 @@ pub(crate) enum Change {
 impl Change {
     /// Sets a user's password for both mechanisms.
     pub(crate) fn password(user: &str, password: &[u8]) -> io::Result<Vec<Self>> {
-        Mechanism::all()
-            .map(|mechanism| {
-                Ok(Self::SetCredential(
-                    user.to_owned(),
-                    Credential::new(mechanism, password)?,
-                ))
-            })
-            .collect()
+        let set = |credential| Self::SetCredential(user.to_owned(), credential);
+        let credentials = Mechanism::all().map(|mechanism| Credential::new(mechanism, password));
+        credentials.map(|credential| credential.map(set)).collect()
     }
 }
 
@@ -436,23 +431,18 @@ impl Change {
                 check_length("principal", acl.principal_type.len() + acl.user.len())?;
                 check_length("host", acl.host.len())
             }
-            Self::SetQuota(
-                QuotaKey {
-                    user: Selector::Absent,
-                    client: Selector::Absent,
-                    ..
-                },
-                _,
-            ) => Err(invalid(
-                "a quota needs a user, a client id or both".to_owned(),
-            )),
             Self::SetQuota(key, _) => {
-                [&key.user, &key.client]
-                    .into_iter()
-                    .try_for_each(|selector| match selector {
-                        Selector::Name(name) => check_length("name in a quota", name.len()),
-                        Selector::Default | Selector::Absent => Ok(()),
-                    })
+                if key.user == Selector::Absent && key.client == Selector::Absent {
+                    return Err(invalid(
+                        "a quota needs a user, a client id or both".to_owned(),
+                    ));
+                }
+                for selector in [&key.user, &key.client] {
+                    if let Selector::Name(name) = selector {
+                        check_length("name in a quota", name.len())?;
+                    }
+                }
+                Ok(())
             }
             Self::RemoveUser(_)
             | Self::RemoveCredential(..)

@@ -27,18 +27,16 @@ pub(crate) trait Named: Copy + PartialEq + 'static {
         Self::TABLE.iter().map(|row| row.0)
     }
 
+    fn row(self) -> Option<&'static (Self, &'static str, i8)> {
+        Self::TABLE.iter().find(|row| row.0 == self)
+    }
+
     fn name(self) -> &'static str {
-        Self::TABLE
-            .iter()
-            .find(|row| row.0 == self)
-            .map_or("", |row| row.1)
+        self.row().map_or("", |row| row.1)
     }
 
     fn code(self) -> i8 {
-        Self::TABLE
-            .iter()
-            .find(|row| row.0 == self)
-            .map_or(0, |row| row.2)
+        self.row().map_or(0, |row| row.2)
     }
 
     fn from_code(code: i8) -> Option<Self> {

@@ -21,23 +21,14 @@ impl Policy {
     /// The changes that build this policy from an empty one.
     fn entries(&self) -> impl Iterator<Item = Change> {
         let users = self.users().iter().flat_map(|(name, user)| {
-            let credentials = user
-                .credentials
-                .values()
-                .map(|credential| Change::SetCredential(name.to_string(), credential.clone()));
-            std::iter::once(Change::AddUser {
-                name: name.to_string(),
-                is_admin: user.is_admin,
-            })
-            .chain(credentials)
+            let set = |credential| Change::SetCredential(name.to_string(), credential);
+            let credentials = user.credentials.values().cloned().map(set);
+            let (name, is_admin) = (name.to_string(), user.is_admin);
+            std::iter::once(Change::AddUser { name, is_admin }).chain(credentials)
         });
-        let quotas = self
-            .quotas()
-            .iter()
-            .map(|(key, rate)| Change::SetQuota(key.clone(), *rate));
-        users
-            .chain(self.acls().iter().cloned().map(Change::AddAcl))
-            .chain(quotas)
+        let acls = self.acls().iter().cloned().map(Change::AddAcl);
+        let quota = |(key, rate): (&QuotaKey, &u64)| Change::SetQuota(key.clone(), *rate);
+        users.chain(acls).chain(self.quotas().iter().map(quota))
     }
 
     /// A line for each user and ACL, without secrets.
@@ -109,10 +100,7 @@ fn escaped(name: &str) -> Cow<'_, str> {
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::AddUser {
-                name,
-                is_admin: true,
-            } => write!(f, "admin {}", escaped(name)),
+            Self::AddUser { name, is_admin } if *is_admin => write!(f, "admin {}", escaped(name)),
             Self::AddUser { name, .. } => write!(f, "user {}", escaped(name)),
             Self::RemoveUser(name) => write!(f, "remove-user {}", escaped(name)),
             Self::SetCredential(name, credential) => {

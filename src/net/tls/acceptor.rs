@@ -66,7 +66,7 @@ impl Acceptor {
     }
 
     pub(crate) fn renewing_with(mut self, renew: Renew) -> Self {
-        self.expiry = Expiry::new(renew);
+        self.expiry.renew = Some(renew);
         self
     }
 

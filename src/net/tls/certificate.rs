@@ -111,20 +111,13 @@ impl Certificate {
 
 impl fmt::Display for Certificate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let is_shown = |c: char| c.escape_debug().len() <= 2 && !c.is_control();
+        let logged = |text: &String| -> String {
+            let start = text.chars().take(LOGGED_CHARS_MAX);
+            start.map(|c| if is_shown(c) { c } else { '?' }).collect()
+        };
         let [subject, issuer, signature] =
-            [&self.subject, &self.issuer, &self.signature].map(|text| {
-                let printable = |c: char| {
-                    if c.escape_debug().len() > 2 || c.is_control() {
-                        '?'
-                    } else {
-                        c
-                    }
-                };
-                text.chars()
-                    .take(LOGGED_CHARS_MAX)
-                    .map(printable)
-                    .collect::<String>()
-            });
+            [&self.subject, &self.issuer, &self.signature].map(logged);
         write!(
             f,
             "'{subject}' (issuer '{issuer}', {signature}, valid until {})",

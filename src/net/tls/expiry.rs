@@ -24,7 +24,7 @@ pub(crate) type Renew = fn(&Path) -> Result<(), String>;
 
 #[derive(Debug, Default)]
 pub(super) struct Expiry {
-    renew: Option<Renew>,
+    pub(super) renew: Option<Renew>,
     /// Those of the last check.
     expirations: Option<Expirations>,
     check_at: Duration,
@@ -32,13 +32,6 @@ pub(super) struct Expiry {
 }
 
 impl Expiry {
-    pub(super) fn new(renew: Renew) -> Self {
-        Self {
-            renew: Some(renew),
-            ..Self::default()
-        }
-    }
-
     pub(super) fn next_deadline(&self, files: &IdentityFiles) -> Option<Duration> {
         if files.expirations() == self.expirations.as_ref() {
             self.expirations.as_ref().map(|_| self.check_at)
