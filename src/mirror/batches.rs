@@ -86,7 +86,7 @@ fn hash(parts: &[&[u8]]) -> u64 {
 }
 
 impl Digest {
-    fn new(head: &BatchHead, offset: i64, record: &Record<'_>, headers: &[u8]) -> Self {
+    pub(super) fn new(head: &BatchHead, offset: i64, record: &Record<'_>, headers: &[u8]) -> Self {
         Self {
             offset,
             is_tombstone: record.value.is_none(),
@@ -188,22 +188,13 @@ impl<'a> Fetched<'a> {
         ))
     }
 
-    /// `visit` gets each offset, its record, and its headers in the raw form, which alone can hold all that Kafka accepts.
+    /// `visit` gets each offset with the head of its batch, its record, and its headers in the raw form, which alone can hold all that Kafka accepts.
     pub(super) fn for_each(
         &self,
-        mut visit: impl FnMut(i64, &Record<'_>, &[u8]) -> Result<()>,
+        mut visit: impl FnMut(&BatchHead, i64, &Record<'_>, &[u8]) -> Result<()>,
     ) -> Result<()> {
-        self.batches
-            .iter()
-            .try_for_each(|(head, bytes)| self.decode(head, bytes, &mut visit))
-    }
-
-    pub(super) fn digests(&self, mut visit: impl FnMut(Digest)) -> Result<()> {
         self.batches.iter().try_for_each(|(head, bytes)| {
-            self.decode(head, bytes, |offset, record, headers| {
-                visit(Digest::new(head, offset, record, headers));
-                Ok(())
-            })
+            self.decode(head, bytes, |at, record, raw| visit(head, at, record, raw))
         })
     }
 
@@ -262,18 +253,14 @@ impl<'a> Fetched<'a> {
         self.range.end = map.source_end;
         self.batches
             .retain(|(head, _)| head.base_offset < map.source_end);
+        let mut codecs = self.batches.iter().map(|(head, _)| codec_of(head));
+        let compressed = codecs.find(|codec| *codec != Codec::None);
         let mut packer = Packer {
             fill_bytes: limits.batch_bytes,
+            codec: compressed.unwrap_or(Codec::None),
             ..Packer::new(limits)
         };
-        let mut codecs = self
-            .batches
-            .iter()
-            .map(|(head, _)| head.attributes.codec().unwrap_or(Codec::None));
-        packer.codec = codecs
-            .find(|codec| *codec != Codec::None)
-            .unwrap_or(Codec::None);
-        self.for_each(|offset, record, headers| {
+        self.for_each(|_, offset, record, headers| {
             if map.find(offset).is_some() {
                 packer.push(record, Some(headers))?;
             }
@@ -294,23 +281,18 @@ impl<'a> Fetched<'a> {
                 end = end.min(head.base_offset);
                 break;
             }
-            let codec = head.attributes.codec().unwrap_or(Codec::None);
+            let codec = codec_of(head);
             let is_whole = is_dense(head)
                 && self.range.contains(&head.base_offset)
                 && self.range.contains(&head.last_offset());
             let is_broker_stamped =
                 head.attributes.is_append_time() || head.attributes.has_delete_horizon();
-            let is_small = bytes.len()
-                < if codec == Codec::None {
-                    MERGE_BELOW_BYTES
-                } else {
-                    MERGE_COMPRESSED_BELOW_BYTES
-                };
-            if is_whole
-                && !is_broker_stamped
-                && !is_small
-                && self.is_admitted(head, bytes, limits)?
-            {
+            let is_small = match codec {
+                Codec::None => bytes.len() < MERGE_BELOW_BYTES,
+                _ => bytes.len() < MERGE_COMPRESSED_BELOW_BYTES,
+            };
+            let is_kept = is_whole && !is_broker_stamped && !is_small;
+            if is_kept && self.is_admitted(head, bytes, limits)? {
                 packer.flush();
                 packer.batches.push(Batch {
                     bytes: bytes.to_vec(),
@@ -340,6 +322,10 @@ impl<'a> Fetched<'a> {
             refused,
         })
     }
+}
+
+fn codec_of(head: &BatchHead) -> Codec {
+    head.attributes.codec().unwrap_or(Codec::None)
 }
 
 /// Whether a batch has a record for each of its offsets.
@@ -395,12 +381,8 @@ impl Packer {
         let builder = self
             .builder
             .get_or_insert_with(|| BatchBuilder::new(0, record.timestamp, &mut self.buffer));
-        if !builder.push_with(
-            builder.count().into(),
-            record,
-            raw_headers,
-            &mut self.buffer,
-        ) {
+        let offset = builder.count().into();
+        if !builder.push_with(offset, record, raw_headers, &mut self.buffer) {
             return Err(Error::Fatal(format!(
                 "a record of size {len} does not fit in a batch"
             )));

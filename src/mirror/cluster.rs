@@ -1,13 +1,13 @@
 //! One side of the mirror: its nodes, topics and leaders.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, btree_map};
 use std::fmt;
 use std::rc::Rc;
 
 use super::connection::{Bootstrap, Connection};
 use super::error::{Error, Result};
 use crate::addr::Address;
-use crate::auth::Mechanism;
+
 use crate::client::endpoint::Endpoint;
 use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 use crate::protocol::wire::{ErrorCode, Uuid};
@@ -69,7 +69,7 @@ pub(crate) struct Cluster {
     names: BTreeMap<Uuid, String>,
     /// The server of `any`.
     pub(crate) endpoint: Endpoint,
-    scram: Option<Mechanism>,
+
     connections: BTreeMap<i32, Connection>,
 }
 
@@ -86,7 +86,7 @@ impl Cluster {
             request_limits: BTreeMap::new(),
             names: BTreeMap::new(),
             endpoint: endpoint.clone(),
-            scram: bootstrap.scram,
+
             connections: BTreeMap::new(),
         };
         cluster.refresh()?;
@@ -100,22 +100,22 @@ impl Cluster {
             name: Some(&name),
             ..Default::default()
         };
-        let frame = self.any.call(&MetadataRequest {
+        let response = self.any.call(&MetadataRequest {
             topics: Some(vec![topic]),
             allow_auto_topic_creation: false,
             ..Default::default()
         })?;
-        let mut topics = frame.response_to::<MetadataRequest>()?.topics.into_iter();
+        let mut topics = response.topics.into_iter();
         Ok(topics.any(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
     }
 
     pub(super) fn refresh(&mut self) -> Result<()> {
-        let frame = self.any.call(&MetadataRequest {
+        let response = self.any.call(&MetadataRequest {
             topics: None,
             allow_auto_topic_creation: false,
             ..Default::default()
         })?;
-        let response = frame.response_to::<MetadataRequest>()?;
+
         self.controller = response.controller_id;
         self.nodes.clear();
         for node in &response.brokers {
@@ -164,15 +164,18 @@ impl Cluster {
             address: Address::Tcp(address.clone()),
             ..self.endpoint.clone()
         };
-        Connection::open(&endpoint, self.scram)
+        Connection::open(&endpoint)
+    }
+
+    /// The partitions of a topic with their leaders; none if it does not exist.
+    fn leaders(&self, topic: &str) -> btree_map::Iter<'_, i32, i32> {
+        let known = self.topics.get(topic);
+        known.map(|topic| topic.leaders.iter()).unwrap_or_default()
     }
 
     /// 0 if the topic does not exist.
     pub(super) fn partition_count(&self, topic: &str) -> i32 {
-        let last = self
-            .topics
-            .get(topic)
-            .and_then(|topic| topic.leaders.last_key_value());
+        let last = self.leaders(topic).next_back();
         last.map_or(0, |(index, _)| index.saturating_add(1))
     }
 
@@ -196,17 +199,9 @@ impl Cluster {
 
     /// A topic's id, and which of its partitions have a leader.
     pub(super) fn layout(&self, topic: &str) -> (Uuid, Vec<bool>) {
-        let leaders = self
-            .topics
-            .get(topic)
-            .into_iter()
-            .flat_map(|topic| topic.leaders.values());
-        (
-            self.topic_id(topic),
-            leaders
-                .map(|leader| self.nodes.contains_key(leader))
-                .collect(),
-        )
+        let leaders = self.leaders(topic);
+        let are_led = leaders.map(|(_, leader)| self.nodes.contains_key(leader));
+        (self.topic_id(topic), are_led.collect())
     }
 
     pub(super) fn leader(&self, partition: &Partition) -> Result<i32> {

@@ -25,37 +25,29 @@ const RESPONSE_BYTES_MAX: u32 = 256 << 20;
 
 /// How to reach a cluster and log in.
 #[derive(Debug, Clone)]
-pub(crate) struct Bootstrap {
-    pub(super) servers: Vec<Endpoint>,
-    /// `None` is PLAIN.
-    pub(super) scram: Option<Mechanism>,
-}
+pub(crate) struct Bootstrap(Vec<Endpoint>);
 
 impl Bootstrap {
     /// `endpoint` parses one address of a list.
     pub(crate) fn parse(
         text: &str,
-        endpoint: fn(&str) -> std::result::Result<Endpoint, String>,
-    ) -> std::result::Result<Self, String> {
+        endpoint: fn(&str) -> Result<Endpoint, String>,
+    ) -> Result<Self, String> {
         // A host may be called `file`.
-        let Some(path) = text
-            .strip_prefix("file:")
-            .filter(|path| path.parse::<u16>().is_err())
-        else {
-            let servers = text.split(',').map(|server| endpoint(server.trim()));
-            return Ok(Self {
-                servers: servers.collect::<std::result::Result<_, _>>()?,
-                scram: None,
-            });
-        };
-        Self::from_file(Path::new(path), None)
+        if let Some(path) = text.strip_prefix("file:")
+            && path.parse::<u16>().is_err()
+        {
+            return Self::from_file(Path::new(path), None);
+        }
+        let servers = text.split(',').map(|server| endpoint(server.trim()));
+        servers.collect::<Result<_, _>>().map(Self)
     }
 
     /// Connects to the first server that responds. `side` names the cluster in an error.
     pub(super) fn connect(&self, side: &str) -> Result<(&Endpoint, Connection)> {
         let mut failures = Vec::new();
-        for endpoint in &self.servers {
-            match Connection::open(endpoint, self.scram) {
+        for endpoint in &self.0 {
+            match Connection::open(endpoint) {
                 Err(Error::Retriable(message)) => failures.push(message),
                 result => return Ok((endpoint, result?)),
             }
@@ -65,10 +57,7 @@ impl Bootstrap {
     }
 
     /// `servers` replaces those of the file.
-    pub(crate) fn from_file(
-        path: &Path,
-        servers: Option<&str>,
-    ) -> std::result::Result<Self, String> {
+    pub(crate) fn from_file(path: &Path, servers: Option<&str>) -> Result<Self, String> {
         let file = ClientFile::read(path)?;
         let path = path.display();
         let name = file
@@ -81,14 +70,9 @@ impl Bootstrap {
                 "{path}: sasl.mechanism is {name:?}; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
             ));
         }
-        let servers = servers
-            .map_or_else(|| file.servers(), Ok)?
-            .split(',')
-            .map(|server| file.endpoint_at(server));
-        Ok(Self {
-            servers: servers.collect::<std::result::Result<_, _>>()?,
-            scram,
-        })
+        let servers = servers.map_or_else(|| file.servers(), Ok)?.split(',');
+        let endpoint = |server| file.endpoint_at(server).map(|at| Endpoint { scram, ..at });
+        servers.map(endpoint).collect::<Result<_, _>>().map(Self)
     }
 }
 
@@ -110,10 +94,12 @@ pub(crate) struct Connection {
     pub(crate) versions: Vec<ApiVersion>,
     in_flight: VecDeque<Call>,
     correlation_id: i32,
+    /// The frame that the result of the last call borrows from.
+    last: Option<Frame>,
 }
 
 impl Connection {
-    pub(super) fn open(endpoint: &Endpoint, scram: Option<Mechanism>) -> Result<Self> {
+    pub(super) fn open(endpoint: &Endpoint) -> Result<Self> {
         let address = endpoint.to_string();
         let stream =
             Stream::connect(endpoint, Instant::now() + CONNECT_TIMEOUT).and_then(|stream| {
@@ -128,32 +114,26 @@ impl Connection {
             versions: Vec::new(),
             in_flight: VecDeque::new(),
             correlation_id: 0,
+            last: None,
         };
-        connection.send_as(&ApiVersionsRequest::default(), 0)?;
         connection.versions = connection
-            .receive()?
-            .response_to::<ApiVersionsRequest>()?
+            .call_as(&ApiVersionsRequest::default(), 0)?
             .api_keys;
         if let Some((user, password)) = &endpoint.login {
-            connection.log_in(scram, user, password)?;
+            connection.log_in(endpoint.scram, user, password)?;
         }
         Ok(connection)
     }
 
     fn log_in(&mut self, scram: Option<Mechanism>, user: &str, password: &str) -> Result<()> {
         let mechanism = scram.map_or("PLAIN", Named::name);
-        let frame = self.call(&SaslHandshakeRequest { mechanism })?;
-        let response = frame.response_to::<SaslHandshakeRequest>()?;
+        let action = format!("use {mechanism} with {}", self.address);
+        let response = self.call(&SaslHandshakeRequest { mechanism })?;
         let offered = format!("it offers {:?}", response.mechanisms);
-        check(
-            response.error_code,
-            Some(&offered),
-            format_args!("use {mechanism} with {}", self.address),
-        )?;
+        check(response.error_code, Some(&offered), action)?;
         let Some(scram) = scram else {
-            return self
-                .authenticate(&format!("\0{user}\0{password}"))
-                .map(drop);
+            self.authenticate(&format!("\0{user}\0{password}"))?;
+            return Ok(());
         };
         let nonce = random_text().map_err(|error| Error::Fatal(error.to_string()))?;
         let mut client = ScramClient::new(scram, user, nonce);
@@ -168,19 +148,14 @@ impl Connection {
     }
 
     fn authenticate(&mut self, message: &str) -> Result<Vec<u8>> {
-        let frame = self.call(&SaslAuthenticateRequest {
-            auth_bytes: message.as_bytes(),
-        })?;
-        let response = frame.response_to::<SaslAuthenticateRequest>()?;
-        check(
-            response.error_code,
-            response.error_message,
-            format_args!("log in to {}", self.address),
-        )?;
+        let action = format!("log in to {}", self.address);
+        let auth_bytes = message.as_bytes();
+        let response = self.call(&SaslAuthenticateRequest { auth_bytes })?;
+        check(response.error_code, response.error_message, action)?;
         Ok(response.auth_bytes.to_vec())
     }
 
-    pub(super) fn call<R: ApiRequest>(&mut self, request: &R) -> Result<Frame> {
+    pub(super) fn call<R: ApiRequest>(&mut self, request: &R) -> Result<R::Response<'_>> {
         self.call_up_to(request, i16::MAX)
     }
 
@@ -189,9 +164,14 @@ impl Connection {
         &mut self,
         request: &R,
         max_version: i16,
-    ) -> Result<Frame> {
-        self.send_as(request, self.version::<R>()?.min(max_version))?;
-        self.receive()
+    ) -> Result<R::Response<'_>> {
+        self.call_as(request, self.version::<R>()?.min(max_version))
+    }
+
+    fn call_as<R: ApiRequest>(&mut self, request: &R, version: i16) -> Result<R::Response<'_>> {
+        self.send_as(request, version)?;
+        let frame = self.receive()?;
+        self.last.insert(frame).response_to::<R>()
     }
 
     pub(super) fn send<R: ApiRequest>(&mut self, request: &R) -> Result<()> {

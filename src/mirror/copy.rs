@@ -190,11 +190,8 @@ impl Session<'_> {
                 if left == 0 {
                     self.checkpoint()?;
                     self.check_tombstones()?;
-                    return self
-                        .paused
-                        .first()
-                        .cloned()
-                        .map_or(Ok(()), |reason| Err(Error::Retriable(reason)));
+                    let reason = self.paused.first().cloned();
+                    return reason.map(Error::Retriable).map_or(Ok(()), Err);
                 }
             }
             let chunks = self.read(round_bytes, if is_idle { IDLE_WAIT_MS } else { 0 })?;
@@ -246,24 +243,17 @@ impl Session<'_> {
     fn has_target_moved(&mut self) -> Result<bool> {
         let (_, targets) = self.partitions();
         let ends = self.target.offsets(&targets, Bound::End)?;
-        Ok(self
-            .cursors
-            .values()
-            .map(|cursor| cursor.target_end)
-            .ne(ends))
+        let expected = self.cursors.values().map(|cursor| cursor.target_end);
+        Ok(expected.ne(ends))
     }
 
     /// Changes when a selected topic or its copy is created, deleted or extended, or a partition loses or regains its leader.
     fn layout(&self) -> Vec<[(Uuid, Vec<bool>); 2]> {
-        self.selected()
-            .iter()
-            .map(|name| {
-                [
-                    self.source.layout(name),
-                    self.target.layout(&self.options.target_name(name)),
-                ]
-            })
-            .collect()
+        let layouts = |name: &String| {
+            let copy = self.options.target_name(name);
+            [self.source.layout(name), self.target.layout(&copy)]
+        };
+        self.selected().iter().map(layouts).collect()
     }
 
     fn checkpoint(&mut self) -> Result<()> {
@@ -305,14 +295,11 @@ impl Session<'_> {
                         cursor.served_at = Some(Instant::now());
                     }
                     if !fetched.range.is_empty() {
-                        chunks.extend(Chunk::new(
-                            source,
-                            fetched,
-                            cursor,
-                            placement,
-                            cursor.limits(&self.target, now_ms),
-                            max_bytes < ROUND_BYTES_MAX,
-                        )?);
+                        let limits = cursor.limits(&self.target, now_ms);
+                        let can_grow = max_bytes < ROUND_BYTES_MAX;
+                        let chunk =
+                            Chunk::new(source, fetched, cursor, placement, limits, can_grow);
+                        chunks.extend(chunk?);
                     }
                     cursor.empty_at.take_if(|_| cursor.is_at_end);
                 }
@@ -451,23 +438,17 @@ impl Session<'_> {
             let placement = self.state.journal.placements.get(&cursor.target);
             let placement = placement.ok_or_else(|| foreign_records(&cursor.target))?;
             if !chunk.batches.is_empty() {
-                is_known &= cursor
-                    .written_at
-                    .replace(Instant::now())
-                    .is_some_and(|at| at.elapsed() < PRODUCER_MEMORY);
+                let before = cursor.written_at.replace(Instant::now());
+                is_known &= before.is_some_and(|at| at.elapsed() < PRODUCER_MEMORY);
             }
             waves.resize_with(waves.len().max(chunk.batches.len()), Vec::new);
+            let planned = expected.entry(cursor.target.clone()).or_default();
             for (wave, batch) in waves.iter_mut().zip(chunk.batches) {
                 let offset = cursor.target_end;
                 cursor.target_end += batch.count;
-                expected
-                    .entry(cursor.target.clone())
-                    .or_default()
-                    .push_back((offset, batch.count));
-                wave.push((
-                    cursor.target.clone(),
-                    placement.producer.stamp(batch, offset),
-                ));
+                planned.push_back((offset, batch.count));
+                let batch = placement.producer.stamp(batch, offset);
+                wave.push((cursor.target.clone(), batch));
             }
             cursor.position = chunk.map.source_end;
         }
@@ -493,15 +474,10 @@ impl Session<'_> {
             let next = expected.get_mut(partition).and_then(VecDeque::pop_front);
             let (planned, count) = next.ok_or_else(|| foreign_records(partition))?;
             if let Err(Error::Topics(errors)) = &mut result {
-                for error in errors
-                    .iter_mut()
-                    .filter(|error| error.cause != Cause::Transient)
-                {
-                    let offset = source_offset(self.state, partition, planned);
-                    error.message = format!(
-                        "{}; the copy stops before source offset {offset}",
-                        error.message
-                    );
+                let offset = source_offset(self.state, partition, planned);
+                let stop = format!("; the copy stops before source offset {offset}");
+                for error in errors.iter_mut().filter(|e| e.cause != Cause::Transient) {
+                    error.message.push_str(&stop);
                 }
             }
             if result? != planned {

@@ -103,9 +103,7 @@ impl Comparison<'_> {
     }
 
     fn compare_with_copy(&mut self, original: &Digest, are_gaps_final: bool) -> Result<Continuity> {
-        let Self {
-            cursor, placement, ..
-        } = *self;
+        let (cursor, placement) = (self.cursor, self.placement);
         let map = placement.map_at(cursor.target_end);
         let at = map.to_target(original.offset);
         let mut copies = Reader::open(self.target, &cursor.target)?;
@@ -172,10 +170,8 @@ impl Comparison<'_> {
         }
         // What retention has deleted needed no tombstone.
         let log_start = self.source.offset(self.partition, Bound::Start)?;
-        let mut offsets: Vec<_> = live
-            .into_values()
-            .filter(|offset| *offset >= log_start)
-            .collect();
+        let mut offsets: Vec<_> = live.into_values().collect();
+        offsets.retain(|offset| *offset >= log_start);
         offsets.sort_unstable();
         let listed = offsets.iter().take(LISTED_MAX);
         let listed: Vec<_> = listed

@@ -53,7 +53,7 @@ impl Refusal {
     }
 }
 
-pub(super) type Result<T> = std::result::Result<T, Error>;
+pub(super) type Result<T, E = Error> = std::result::Result<T, E>;
 
 impl Error {
     fn topic(side: &'static str, topic: &str, cause: Cause, message: String) -> Self {
@@ -104,6 +104,13 @@ impl Display for Error {
 pub(super) struct Failures(Vec<TopicError>);
 
 impl Failures {
+    /// Confines the error, if any, to one topic.
+    pub(super) fn note_in(&mut self, side: &'static str, topic: &str, result: Result<()>) {
+        if let Err(Error::Topics(errors)) = result.map_err(|error| error.in_topic(side, topic)) {
+            self.0.extend(errors);
+        }
+    }
+
     /// Returns only errors that are not confined to topics.
     pub(super) fn note(&mut self, result: Result<()>) -> Result<()> {
         let Err(Error::Topics(errors)) = result else {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::cluster::{Cluster, Partition};
+use super::cluster::{Cluster, Partition, SOURCE, TARGET};
 use super::connection::Connection;
 use super::error::{Error, Result, check};
 use super::journal::{Key, Value};
@@ -12,7 +12,7 @@ use crate::protocol::wire::ErrorCode;
 use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
 use crate::protocol::wire::messages::groups::ListGroupsRequest;
 use crate::protocol::wire::messages::offsets::{
-    OffsetCommitPartition, OffsetCommitRequest, OffsetCommitTopic, OffsetFetchRequest,
+    OffsetCommitPartition, OffsetCommitRequest, OffsetFetchRequest,
 };
 
 /// Offsets with their metadata.
@@ -35,10 +35,8 @@ impl Session<'_> {
             .map(|(source, cursor)| (source.clone(), (cursor.position, String::new())))
             .collect();
         if commits != self.published {
-            match self
-                .source
-                .commit(&self.state.journal.partition.topic, &commits)
-            {
+            let group = &self.state.journal.partition.topic;
+            match self.source.commit(group, &commits) {
                 Err(Error::Fatal(message)) => self
                     .state
                     .warn_once(format!("the mirror's lag is not shown: {message}")),
@@ -101,12 +99,8 @@ impl Session<'_> {
                 .retain(|group, _| on_source.contains_key(group));
         }
         for (group, kind) in on_source {
-            if kind == GroupKind::Share || on_target.get(&group) == Some(&GroupKind::Share) {
-                let side = if kind == GroupKind::Share {
-                    self.source.side
-                } else {
-                    self.target.side
-                };
+            let kinds = [(SOURCE, Some(&kind)), (TARGET, on_target.get(&group))];
+            if let Some((side, _)) = kinds.iter().find(|on| on.1 == Some(&GroupKind::Share)) {
                 self.state.warn_once(format!(
                     "group {group:?} is a share group on {side}; it is not copied"
                 ));
@@ -134,10 +128,8 @@ impl Session<'_> {
                 && let Some(placement) = self.state.journal.placements.get(&cursor.target)
             {
                 let offset = placement.map_at(cursor.target_end).to_target(offset);
-                commits.insert(
-                    cursor.target.clone(),
-                    (offset.min(cursor.target_end), metadata),
-                );
+                let commit = (offset.min(cursor.target_end), metadata);
+                commits.insert(cursor.target.clone(), commit);
             }
         }
         Ok(commits)
@@ -145,26 +137,15 @@ impl Session<'_> {
 
     /// Returns false if the group has members.
     fn copy_group(&mut self, group: &str, mut commits: Commits) -> Result<bool> {
-        let key = |partition: &Partition| {
-            Key::Commit(
-                group.to_owned(),
-                partition.topic.to_string(),
-                partition.index,
-            )
-        };
+        let key = |at: &Partition| Key::Commit(group.to_owned(), at.topic.to_string(), at.index);
         let current = self.target.committed(group)?;
         commits.retain(|partition, commit| {
             let Some(current) = current.get(partition) else {
                 return true;
             };
             // Only the mirror's own commit is moved back, never a consumer's.
-            let is_ahead = current.0 > commit.0
-                && self
-                    .state
-                    .journal
-                    .commits
-                    .get(&key(partition))
-                    .is_none_or(|own| !own.contains(&current.0));
+            let own = self.state.journal.commits.get(&key(partition));
+            let is_ahead = current.0 > commit.0 && own.is_none_or(|own| !own.contains(&current.0));
             if is_ahead {
                 self.state.warn_once(format!(
                     "group {group:?} has read further in {} on the target; it is not moved back",
@@ -177,23 +158,17 @@ impl Session<'_> {
             let before = current.get(partition).unwrap_or(commit);
             (key(partition), Some(Value::Commit([before.0, commit.0])))
         });
-        self.state
-            .journal
-            .append(&mut self.target, entries.collect())?;
+        let journal = &mut self.state.journal;
+        journal.append(&mut self.target, entries.collect())?;
         if !commits.is_empty() && !self.target.commit(group, &commits)? {
             return Ok(false);
         }
         // A consumer may now reach an offset that the mirror has moved the group back from.
-        let moved_back = commits.iter().filter(|(partition, commit)| {
-            current
-                .get(partition)
-                .is_some_and(|before| before.0 > commit.0)
-        });
-        let entries = moved_back
+        commits.retain(|at, commit| current.get(at).is_some_and(|before| before.0 > commit.0));
+        let moved_back = commits
+            .iter()
             .map(|(partition, commit)| (key(partition), Some(Value::Commit([commit.0; 2]))));
-        self.state
-            .journal
-            .append(&mut self.target, entries.collect())?;
+        journal.append(&mut self.target, moved_back.collect())?;
         Ok(true)
     }
 }
@@ -201,74 +176,57 @@ impl Session<'_> {
 impl Cluster {
     /// All groups but those of mirrors.
     fn groups(&mut self) -> Result<BTreeMap<String, GroupKind>> {
+        let action = format!("list the groups of {}", self.side);
         let mut groups = BTreeMap::new();
         for node in self.nodes.clone().into_keys() {
-            let frame = self.node(node)?.call(&ListGroupsRequest::default())?;
-            let response = frame.response_to::<ListGroupsRequest>()?;
-            check(
-                response.error_code,
-                None,
-                format_args!("list the groups of {}", self.side),
-            )?;
+            let response = self.node(node)?.call(&ListGroupsRequest::default())?;
+            check(response.error_code, None, &action)?;
             for group in response.groups {
-                if !group.group_id.starts_with(STATE_PREFIX) {
-                    groups.insert(
-                        group.group_id.to_owned(),
-                        match (group.protocol_type, group.group_state) {
-                            ("share", _) => GroupKind::Share,
-                            (_, "" | "Empty" | "Dead") => GroupKind::Empty,
-                            _ => GroupKind::Active,
-                        },
-                    );
-                }
+                let kind = match (group.protocol_type, group.group_state) {
+                    ("share", _) => GroupKind::Share,
+                    (_, "" | "Empty" | "Dead") => GroupKind::Empty,
+                    _ => GroupKind::Active,
+                };
+                groups.insert(group.group_id.to_owned(), kind);
             }
         }
+        groups.retain(|group, _| !group.starts_with(STATE_PREFIX));
         Ok(groups)
     }
 
     /// Whether permissions may hide groups from [`Self::groups`].
     fn may_hide_groups(&mut self) -> Result<bool> {
+        Ok(self.find_coordinator("(any)")?.0 == ErrorCode::GROUP_AUTHORIZATION_FAILED)
+    }
+
+    fn find_coordinator(&mut self, key: &str) -> Result<(ErrorCode, i32)> {
         let request = FindCoordinatorRequest {
-            key: "(any)",
+            key,
             ..Default::default()
         };
-        let frame = self.any.call_up_to(&request, 3)?;
-        Ok(frame.response_to::<FindCoordinatorRequest>()?.error_code
-            == ErrorCode::GROUP_AUTHORIZATION_FAILED)
+        let response = self.any.call_up_to(&request, 3)?;
+        Ok((response.error_code, response.node_id))
     }
 
     fn coordinator(&mut self, group: &str) -> Result<&mut Connection> {
         if let Some(&node) = self.coordinators.get(group) {
             return self.node(node);
         }
-        let frame = self.any.call_up_to(
-            &FindCoordinatorRequest {
-                key: group,
-                ..Default::default()
-            },
-            3,
-        )?;
-        let response = frame.response_to::<FindCoordinatorRequest>()?;
-        check(
-            response.error_code,
-            None,
-            format_args!("find the coordinator of group {group:?} on {}", self.side),
-        )?;
-        self.coordinators.insert(group.to_owned(), response.node_id);
-        self.node(response.node_id)
+        let (code, node) = self.find_coordinator(group)?;
+        let action = format!("find the coordinator of group {group:?} on {}", self.side);
+        check(code, None, action)?;
+        self.coordinators.insert(group.to_owned(), node);
+        self.node(node)
     }
 
     fn committed(&mut self, group: &str) -> Result<Commits> {
         let action = format!("read the offsets of group {group:?} on {}", self.side);
-        let frame = self.coordinator(group)?.call_up_to(
-            &OffsetFetchRequest {
-                group_id: group,
-                topics: None,
-                ..Default::default()
-            },
-            7,
-        )?;
-        let response = frame.response_to::<OffsetFetchRequest>()?;
+        let request = OffsetFetchRequest {
+            group_id: group,
+            topics: None,
+            ..Default::default()
+        };
+        let response = self.coordinator(group)?.call_up_to(&request, 7)?;
         // The group may have been deleted since it was listed.
         if response.error_code != ErrorCode::GROUP_ID_NOT_FOUND {
             check(response.error_code, None, &action)?;
@@ -278,13 +236,9 @@ impl Cluster {
             for result in topic.partitions {
                 check(result.error_code, None, &action)?;
                 if result.committed_offset >= 0 {
-                    commits.insert(
-                        Partition::new(topic.name, result.partition_index),
-                        (
-                            result.committed_offset,
-                            result.metadata.unwrap_or_default().to_owned(),
-                        ),
-                    );
+                    let partition = Partition::new(topic.name, result.partition_index);
+                    let metadata = result.metadata.unwrap_or_default().to_owned();
+                    commits.insert(partition, (result.committed_offset, metadata));
                 }
             }
         }
@@ -293,40 +247,26 @@ impl Cluster {
 
     /// Returns false if the group has members.
     fn commit(&mut self, group: &str, commits: &Commits) -> Result<bool> {
-        let mut topics: BTreeMap<&str, Vec<_>> = BTreeMap::new();
+        let action = format!("commit offsets of group {group:?} on {}", self.side);
+        let mut request = OffsetCommitRequest {
+            group_id: group,
+            ..Default::default()
+        };
         for (partition, (offset, metadata)) in commits {
-            topics
-                .entry(&partition.topic)
-                .or_default()
-                .push(OffsetCommitPartition {
-                    partition_index: partition.index,
-                    committed_offset: *offset,
-                    committed_metadata: Some(metadata),
-                    ..Default::default()
-                });
+            let name = &*partition.topic;
+            let topic = request.topics.pop_if(|last| last.name == name);
+            let mut topic = topic.unwrap_or_default();
+            topic.name = name;
+            topic.partitions.push(OffsetCommitPartition {
+                partition_index: partition.index,
+                committed_offset: *offset,
+                committed_metadata: Some(metadata),
+                ..Default::default()
+            });
+            request.topics.push(topic);
         }
-        let topics = topics
-            .into_iter()
-            .map(|(name, partitions)| OffsetCommitTopic {
-                name,
-                partitions,
-                ..Default::default()
-            })
-            .collect();
-        let frame = self.coordinator(group)?.call_up_to(
-            &OffsetCommitRequest {
-                group_id: group,
-                topics,
-                ..Default::default()
-            },
-            9,
-        )?;
-        for result in frame
-            .response_to::<OffsetCommitRequest>()?
-            .topics
-            .iter()
-            .flat_map(|topic| &topic.partitions)
-        {
+        let response = self.coordinator(group)?.call_up_to(&request, 9)?;
+        for result in response.topics.iter().flat_map(|topic| &topic.partitions) {
             if matches!(
                 result.error_code,
                 ErrorCode::UNKNOWN_MEMBER_ID
@@ -335,11 +275,7 @@ impl Cluster {
             ) {
                 return Ok(false);
             }
-            check(
-                result.error_code,
-                None,
-                format_args!("commit offsets of group {group:?} on {}", self.side),
-            )?;
+            check(result.error_code, None, &action)?;
         }
         Ok(true)
     }

@@ -184,7 +184,7 @@ impl Journal {
         while self.end < end {
             target.fetch(&[(partition.clone(), self.end)], FETCH_BYTES, 500, |_, result| {
                 let fetched = Fetched::parse(&partition, result, self.end..end)?;
-                fetched.for_each(|offset, record, _| {
+                fetched.for_each(|_, offset, record, _| {
                     self.clock = Some((record.timestamp, Instant::now()));
                     self.apply(offset, decode(record).map_err(|error| {
                         Error::Fatal(format!("offset {offset} of {partition} is not a mirror's state ({error}); use another --name"))
@@ -228,14 +228,8 @@ impl Journal {
             Some((_, previous)) => previous.successor(target, self.end)?,
             None => Producer::allocate(target, self.end)?,
         };
-        self.write(
-            target,
-            producer,
-            &[(
-                Key::Owner(producer.id),
-                Some(Value::Owner(self.process.clone(), producer)),
-            )],
-        )?;
+        let owner = Value::Owner(self.process.clone(), producer);
+        self.write(target, producer, &[(Key::Owner(producer.id), Some(owner))])?;
         // A simultaneous claim has the same sequence number, so the acknowledgement proves nothing.
         self.catch_up(target)?;
         self.own_producer()?;
@@ -291,14 +285,9 @@ impl Journal {
             // A first claim has a producer id of its own, so nothing fences it if it is delayed.
             (_, Some(Value::Owner(_, producer)))
                 if producer.epoch == 0 && producer.origin != offset => {}
-            (_, Some(Value::Owner(process, producer))) => {
-                self.owner = Some((
-                    process,
-                    Producer {
-                        origin: offset,
-                        ..producer
-                    },
-                ));
+            (_, Some(Value::Owner(process, mut producer))) => {
+                producer.origin = offset;
+                self.owner = Some((process, producer));
             }
             (key, Some(Value::Commit(offsets))) => {
                 self.commits.insert(key, offsets);
@@ -335,14 +324,11 @@ impl Journal {
     /// Forgets the runs of records that the target has deleted.
     pub(super) fn prune(&mut self, target: &mut Cluster, partitions: &[Partition]) -> Result<()> {
         let mut tombstones = Vec::new();
-        for (partition, log_start) in partitions
-            .iter()
-            .zip(target.offsets(partitions, Bound::Start)?)
-        {
-            if let (Some(starts), Some(Placement { map, .. })) = (
-                self.starts.get(partition),
-                self.placements.get_mut(partition),
-            ) {
+        let log_starts = target.offsets(partitions, Bound::Start)?;
+        for (partition, log_start) in partitions.iter().zip(log_starts) {
+            if let Some(starts) = self.starts.get(partition)
+                && let Some(Placement { map, .. }) = self.placements.get_mut(partition)
+            {
                 let obsolete = starts.range(..log_start).rev().skip(1);
                 tombstones.extend(obsolete.map(|&start| (Key::placement(partition, start), None)));
                 map.runs

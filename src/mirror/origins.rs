@@ -117,19 +117,18 @@ impl Session<'_> {
                     let mut failures = Failures::default();
                     for (name, _) in found.values() {
                         let waiting = Error::Retriable(format!("cannot tell whether {name} is a copy: {error}"));
-                        failures.note(Err(waiting.in_topic(SOURCE, name)))?;
+                        failures.note_in(SOURCE, name, Err(waiting));
                     }
                     return failures.into_result();
                 }
                 Err(error) => return Err(error),
             }
             for (name, lineage) in found.values_mut() {
-                let ancestors = journal
-                    .origin(&self.source, name)
-                    .map(|origin| origin.ancestors.clone());
+                let origin = journal.origin(&self.source, name);
                 // Version 0.3.0 recorded only the parent.
                 let parent = || Some(vec![journal.first_placement(&self.source, name)?.source_id]);
-                if let Some(mut ancestors) = ancestors.or_else(parent) {
+                if let Some(mut ancestors) = origin.map(|own| own.ancestors.clone()).or_else(parent)
+                {
                     ancestors.retain(|id| *id != Uuid::default());
                     (lineage.ancestors, lineage.journal) =
                         (ancestors, self.source.topic_id(&topic));
@@ -152,10 +151,8 @@ impl Session<'_> {
                 id: exists.then(|| self.target.topic_id(&plan.target)),
             };
             if journal.origin(&self.target, &plan.target) != Some(&origin) {
-                entries.push((
-                    Key::Origin(plan.target.clone()),
-                    Some(Value::Origin(origin)),
-                ));
+                let key = Key::Origin(plan.target.clone());
+                entries.push((key, Some(Value::Origin(origin))));
             }
         }
         for (id, lineage) in &self.state.lineages {

@@ -28,13 +28,9 @@ pub(super) struct Producer {
 
 impl Producer {
     pub(super) fn allocate(target: &mut Cluster, origin: i64) -> Result<Self> {
-        let frame = target.any.call(&InitProducerIdRequest::default())?;
-        let response = frame.response_to::<InitProducerIdRequest>()?;
-        check(
-            response.error_code,
-            None,
-            "get a producer id from the target",
-        )?;
+        let response = target.any.call(&InitProducerIdRequest::default())?;
+        let action = "get a producer id from the target";
+        check(response.error_code, None, action)?;
         Ok(Self {
             id: response.producer_id,
             epoch: response.producer_epoch,
@@ -59,14 +55,9 @@ impl Producer {
     }
 
     pub(super) fn stamp(self, mut batch: Batch, offset: i64) -> Vec<u8> {
-        batch::set_idempotent(
-            &mut batch.bytes,
-            ProducerEpoch {
-                id: self.id,
-                epoch: self.epoch,
-            },
-            self.sequence(offset),
-        );
+        let Self { id, epoch, .. } = self;
+        let producer = ProducerEpoch { id, epoch };
+        batch::set_idempotent(&mut batch.bytes, producer, self.sequence(offset));
         batch.bytes
     }
 }

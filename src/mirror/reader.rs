@@ -42,17 +42,18 @@ impl<'a> Reader<'a> {
         {}
         self.unread.start = self.unread.start.max(offset);
         while self.records.is_empty() && !self.unread.is_empty() {
-            self.cluster.fetch(
-                &[(self.partition.clone(), self.unread.start)],
-                FETCH_BYTES,
-                500,
-                |partition, result| {
+            let position = [(self.partition.clone(), self.unread.start)];
+            self.cluster
+                .fetch(&position, FETCH_BYTES, 500, |partition, result| {
                     let fetched = Fetched::parse(partition, result, self.unread.clone())?;
                     self.unread.start = fetched.range.end;
                     self.has_gaps |= fetched.has_gaps;
-                    fetched.digests(|digest| self.records.push_back(digest))
-                },
-            )?;
+                    fetched.for_each(|head, offset, record, headers| {
+                        self.records
+                            .push_back(Digest::new(head, offset, record, headers));
+                        Ok(())
+                    })
+                })?;
         }
         Ok(self.records.front().copied())
     }

@@ -28,20 +28,15 @@ impl Cluster {
     /// One offset for each partition, in their order.
     pub(super) fn offsets(&mut self, partitions: &[Partition], bound: Bound) -> Result<Vec<i64>> {
         let timestamp = if bound == Bound::Start { -2 } else { -1 };
-        let wanted = partitions.iter().map(|p| {
-            (
-                p,
-                ListOffsetsPartition {
-                    partition_index: p.index,
-                    timestamp,
-                    ..Default::default()
-                },
-            )
+        let wanted = partitions.iter().map(|p| ListOffsetsPartition {
+            partition_index: p.index,
+            timestamp,
+            ..Default::default()
         });
-        let mut offsets = BTreeMap::new();
+        let (side, mut offsets) = (self.side, BTreeMap::new());
         let mut failures = Failures::default();
-        for (node, topics) in self.route(wanted)? {
-            let frame = self.node(node)?.call(&ListOffsetsRequest {
+        for (node, topics) in self.route(partitions.iter().zip(wanted))? {
+            let response = self.node(node)?.call(&ListOffsetsRequest {
                 replica_id: -1,
                 isolation_level: (bound == Bound::Stable).into(),
                 topics: topics
@@ -50,16 +45,11 @@ impl Cluster {
                     .collect(),
                 timeout_ms: REQUEST_TIMEOUT_MS,
             })?;
-            for topic in frame.response_to::<ListOffsetsRequest>()?.topics {
+            for topic in response.topics {
                 for result in topic.partitions {
                     let partition = Partition::new(topic.name, result.partition_index);
-                    let checked = check(
-                        result.error_code,
-                        None,
-                        format_args!("list the offsets of {partition} on {}", self.side),
-                    );
-                    failures
-                        .note(checked.map_err(|error| error.in_topic(self.side, topic.name)))?;
+                    let action = format_args!("list the offsets of {partition} on {side}");
+                    failures.note_in(side, topic.name, check(result.error_code, None, action));
                     offsets.insert(partition, result.offset);
                 }
             }
@@ -104,17 +94,13 @@ impl Cluster {
     ) -> Result<()> {
         let share = |count: usize| i32::try_from(max_bytes / count.max(1)).unwrap_or(i32::MAX);
         let partition_max_bytes = i32::try_from(partition_bytes).unwrap_or(i32::MAX);
-        let routes = self.route(positions.iter().map(|(p, offset)| {
-            (
-                p,
-                FetchPartition {
-                    partition: p.index,
-                    fetch_offset: *offset,
-                    partition_max_bytes,
-                    ..Default::default()
-                },
-            )
-        }))?;
+        let wanted = positions.iter().map(|(p, offset)| FetchPartition {
+            partition: p.index,
+            fetch_offset: *offset,
+            partition_max_bytes,
+            ..Default::default()
+        });
+        let routes = self.route(positions.iter().map(|(p, _)| p).zip(wanted))?;
         let nodes: Vec<i32> = routes.keys().copied().collect();
         for (node, topics) in routes {
             let topics = topics
@@ -138,24 +124,16 @@ impl Cluster {
         for node in nodes {
             let frame = self.node(node)?.receive()?;
             let response = frame.response_to::<FetchRequest>()?;
-            check(
-                response.error_code,
-                None,
-                format_args!("read from {}", self.side),
-            )?;
+            let action = format_args!("read from {}", self.side);
+            check(response.error_code, None, action)?;
             for topic in &response.responses {
                 for result in &topic.partitions {
                     let partition =
                         self.resolve(topic.topic, topic.topic_id, result.partition_index);
-                    let visited = check(
-                        result.error_code,
-                        None,
-                        format_args!("read {partition} on {}", self.side),
-                    )
-                    .and_then(|()| visit(&partition, result));
-                    failures.note(
-                        visited.map_err(|error| error.in_topic(self.side, &partition.topic)),
-                    )?;
+                    let action = format_args!("read {partition} on {}", self.side);
+                    let checked = check(result.error_code, None, action);
+                    let visited = checked.and_then(|()| visit(&partition, result));
+                    failures.note_in(self.side, &partition.topic, visited);
                 }
             }
         }
@@ -178,16 +156,11 @@ impl Cluster {
             {
                 in_flight = in_flight.saturating_sub(self.receive_acks(node, &mut acknowledge)?);
             }
-            let batches = wave.iter().map(|(p, batch)| {
-                (
-                    p,
-                    ProducePartition {
-                        index: p.index,
-                        records: Some(batch),
-                    },
-                )
+            let batches = wave.iter().map(|(p, batch)| ProducePartition {
+                index: p.index,
+                records: Some(batch),
             });
-            for (node, topics) in self.route(batches)? {
+            for (node, topics) in self.route(wave.iter().map(|(p, _)| p).zip(batches))? {
                 let topic_data = topics
                     .into_iter()
                     .map(|(name, topic_id, partition_data)| ProduceTopic {
@@ -242,19 +215,16 @@ impl Cluster {
         for topic in frame.response_to::<ProduceRequest>()?.responses {
             for result in topic.partition_responses {
                 let partition = self.resolve(topic.name, topic.topic_id, result.index);
-                let checked = check(
-                    result.error_code,
-                    result.error_message,
-                    format_args!("write to {partition} on {}", self.side),
-                )
-                .map_err(|error| match Refusal::of(result.error_code) {
-                    Some(refusal) => refusal.error(self.side, &partition.topic, error.to_string()),
-                    None => error.in_topic(self.side, &partition.topic),
-                });
-                failures.note(acknowledge(
-                    &partition,
-                    checked.map(|()| result.base_offset),
-                ))?;
+                let (side, topic, code) = (self.side, &partition.topic, result.error_code);
+                let action = format_args!("write to {partition} on {side}");
+                let offset = match (check(code, result.error_message, action), Refusal::of(code)) {
+                    (Ok(()), _) => Ok(result.base_offset),
+                    (Err(error), Some(refusal)) => {
+                        Err(refusal.error(side, topic, error.to_string()))
+                    }
+                    (Err(error), None) => Err(error.in_topic(side, topic)),
+                };
+                failures.note(acknowledge(&partition, offset))?;
                 count += 1;
             }
         }

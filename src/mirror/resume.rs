@@ -76,14 +76,10 @@ impl Session<'_> {
                     ..Cursor::default()
                 };
                 let source = Partition::new(&plan.source, index);
-                if let Err(reason) = self
-                    .source
-                    .leader(&source)
-                    .and(self.target.leader(&cursor.target))
-                {
-                    self.paused.push(reason.to_string());
-                } else {
-                    self.cursors.insert(source, cursor);
+                let leader = self.source.leader(&source);
+                match leader.and(self.target.leader(&cursor.target)) {
+                    Ok(_) => drop(self.cursors.insert(source, cursor)),
+                    Err(reason) => self.paused.push(reason.to_string()),
                 }
             }
         }
@@ -118,15 +114,13 @@ impl Session<'_> {
     /// Finds foreign records at offsets that were planned for the mirror's: the last batch is then foreign or displaced.
     fn check_last_batches(&mut self, targets: &[Partition]) -> Result<()> {
         let starts = self.target.offsets(targets, Bound::Start)?;
-        let filled = self
-            .cursors
-            .values()
-            .zip(starts)
-            .filter(|(cursor, start)| cursor.target_end > *start);
-        let mut unchecked: BTreeMap<_, _> = filled
-            .map(|(cursor, _)| (cursor.target.clone(), cursor.target_end - 1))
-            .collect();
-        unchecked.retain(|partition, last| self.state.checked.get(partition) != Some(&(*last + 1)));
+        let mut unchecked = BTreeMap::new();
+        for (cursor, start) in self.cursors.values().zip(starts) {
+            let end = cursor.target_end;
+            if end > start && self.state.checked.get(&cursor.target) != Some(&end) {
+                unchecked.insert(cursor.target.clone(), end - 1);
+            }
+        }
         while !unchecked.is_empty() {
             let positions: Vec<_> = unchecked.clone().into_iter().collect();
             self.target
@@ -137,11 +131,8 @@ impl Session<'_> {
                     ) else {
                         return Ok(());
                     };
-                    let expected = (
-                        producer.id,
-                        producer.epoch,
-                        producer.sequence(head.base_offset),
-                    );
+                    let sequence = producer.sequence(head.base_offset);
+                    let expected = (producer.id, producer.epoch, sequence);
                     if head.count > 0
                         && head.base_offset >= producer.origin
                         && (head.producer_id, head.producer_epoch, head.base_sequence) != expected

@@ -84,11 +84,8 @@ impl Settings {
             (MAX_BYTES, "1048588"),
             (TIMESTAMP_TYPE, "LogAppendTime"),
         ];
-        Self(
-            settings
-                .map(|(name, value)| (name, value.to_owned()))
-                .into(),
-        )
+        let settings = settings.map(|(name, value)| (name, value.to_owned()));
+        Self(settings.into())
     }
 
     fn get(&self, name: &str) -> &str {
@@ -235,7 +232,7 @@ pub(super) fn first_accepted(
 impl Cluster {
     pub(super) fn settings(&mut self, topics: &[String]) -> Result<BTreeMap<String, Settings>> {
         let known = [&EFFECTIVE[..], &OVERRIDES].concat();
-        let mut described = BTreeMap::new();
+        let (side, mut described) = (self.side, BTreeMap::new());
         let mut failures = Failures::default();
         for topics in topics.chunks(200) {
             let resources = topics.iter().map(|name| DescribeConfigsResource {
@@ -243,26 +240,21 @@ impl Cluster {
                 resource_name: name,
                 configuration_keys: Some(known.clone()),
             });
-            let frame = self.any.call(&DescribeConfigsRequest {
+            let response = self.any.call(&DescribeConfigsRequest {
                 resources: resources.collect(),
                 ..Default::default()
             })?;
-            for result in frame.response_to::<DescribeConfigsRequest>()?.results {
+            for result in response.results {
                 let topic = result.resource_name;
-                let checked = check(
-                    result.error_code,
-                    result.error_message,
-                    format_args!("read the settings of {topic} on {}", self.side),
-                );
-                failures.note(checked.map_err(|error| error.in_topic(self.side, topic)))?;
+                let action = format!("read the settings of {topic} on {side}");
+                let checked = check(result.error_code, result.error_message, action);
+                failures.note_in(side, topic, checked);
                 let relevant = result.configs.iter().filter(|config| {
                     EFFECTIVE.contains(&config.name) || config.config_source == SET_ON_TOPIC
                 });
                 let values = relevant.filter_map(|config| {
-                    Some((
-                        *known.iter().find(|name| **name == config.name)?,
-                        config.value?.to_owned(),
-                    ))
+                    let name = known.iter().find(|name| **name == config.name)?;
+                    Some((*name, config.value?.to_owned()))
                 });
                 described.insert(topic.to_owned(), Settings(values.collect()));
             }
@@ -276,7 +268,8 @@ impl Cluster {
             config_operation: 0,
             value: Some(value),
         });
-        let frame = self.any.call(&IncrementalAlterConfigsRequest {
+        let action = format!("set {changes} for {topic} on {}", self.side);
+        let response = self.any.call(&IncrementalAlterConfigsRequest {
             resources: vec![IncrementalAlterConfigsResource {
                 resource_type: TOPIC_RESOURCE,
                 resource_name: topic,
@@ -284,15 +277,8 @@ impl Cluster {
             }],
             validate_only: false,
         })?;
-        for result in frame
-            .response_to::<IncrementalAlterConfigsRequest>()?
-            .responses
-        {
-            check(
-                result.error_code,
-                result.error_message,
-                format_args!("set {changes} for {topic} on {}", self.side),
-            )?;
+        for result in response.responses {
+            check(result.error_code, result.error_message, &action)?;
         }
         Ok(())
     }

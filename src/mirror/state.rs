@@ -16,11 +16,6 @@ const TOPIC_OUTAGE_MAX: Duration = Duration::from_secs(5);
 const RETRY_TRANSIENT: Duration = Duration::from_secs(10);
 const RETRY_PERMANENT: Duration = Duration::from_mins(1);
 
-pub(super) struct Stop {
-    pub(super) is_permanent: bool,
-    retry_at: Instant,
-}
-
 #[derive(Default)]
 pub(super) struct State {
     pub(super) journal: Journal,
@@ -34,8 +29,8 @@ pub(super) struct State {
     pub(super) refusals: BTreeMap<String, BTreeSet<Refusal>>,
     /// The target partitions whose deleted keys were reported.
     pub(super) stale: BTreeSet<(Uuid, i32)>,
-    /// By target topic.
-    pub(super) stopped: BTreeMap<String, Stop>,
+    /// By target topic: why it was stopped, and when.
+    pub(super) stopped: BTreeMap<String, (Cause, Instant)>,
     /// Stopped topics that are being tried again. Their first error stops them.
     pub(super) on_trial: BTreeSet<String>,
     /// Whether a connection broke during a write, which may have been too large for the target.
@@ -79,10 +74,8 @@ impl State {
     }
 
     pub(super) fn end_outage(&mut self) {
-        if self
-            .outage
-            .take()
-            .is_some_and(|(_, reported)| !reported.is_empty())
+        if let Some((_, reported)) = self.outage.take()
+            && !reported.is_empty()
         {
             log::warn!("copying again");
         }
@@ -95,14 +88,12 @@ impl State {
         let mut handled = BTreeSet::new();
         let mut result = Ok(());
         for error in errors {
-            let is_permanent = error.cause != Cause::Transient;
             let topic = if error.side == SOURCE {
                 options.target_name(&error.topic)
             } else if *error.topic == *self.journal.partition.topic {
-                return Err(if is_permanent {
-                    Error::Fatal(error.message)
-                } else {
-                    Error::Retriable(error.message)
+                return Err(match error.cause {
+                    Cause::Transient => Error::Retriable(error.message),
+                    _ => Error::Fatal(error.message),
                 });
             } else {
                 error.topic
@@ -128,29 +119,17 @@ impl State {
             }
             self.fail(error.message);
             handled.insert(topic.clone());
-            let delay = if is_permanent {
-                RETRY_PERMANENT
-            } else {
-                RETRY_TRANSIENT
-            };
-            let retry_at = Instant::now() + delay;
-            self.stopped.insert(
-                topic,
-                Stop {
-                    is_permanent,
-                    retry_at,
-                },
-            );
+            self.stopped.insert(topic, (error.cause, Instant::now()));
         }
         result
     }
 
     /// Puts stopped topics on trial if their time has come, or `all` of them. Returns whether there are any.
     pub(super) fn retry_stopped(&mut self, all: bool) -> bool {
-        let now = Instant::now();
-        let due = self
-            .stopped
-            .extract_if(.., |_, stop| all || stop.retry_at <= now);
+        let due = self.stopped.extract_if(.., |_, (cause, at)| match cause {
+            Cause::Transient => all || at.elapsed() >= RETRY_TRANSIENT,
+            _ => all || at.elapsed() >= RETRY_PERMANENT,
+        });
         self.on_trial = due.map(|(topic, _)| topic).collect();
         !self.on_trial.is_empty()
     }

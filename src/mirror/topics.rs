@@ -3,7 +3,7 @@
 use super::Session;
 use super::cluster::{Cluster, Partition, TARGET};
 use super::connection::REQUEST_TIMEOUT_MS;
-use super::error::{Error, Failures, Result, check};
+use super::error::{Cause, Error, Failures, Result, check};
 use super::reader::Reader;
 use super::requests::Bound;
 use super::settings::{Settings, first_accepted};
@@ -26,6 +26,13 @@ pub(crate) struct TopicPlan {
     pub(super) source_settings: Settings,
     /// The ids of the source topic and of those that it is a copy of.
     pub(super) ancestors: Vec<Uuid>,
+}
+
+impl TopicPlan {
+    /// Whether either side compacts the topic.
+    pub(super) fn is_compacted(&self) -> bool {
+        self.settings.is_compacted() || self.source_settings.is_compacted()
+    }
 }
 
 /// The state of a schema registry. Its copy gives the target the same ids.
@@ -68,18 +75,12 @@ impl Session<'_> {
             ));
         }
         let selected = names.len();
-        names.retain(|name| {
-            !self
-                .state
-                .stopped
-                .contains_key(&self.options.target_name(name))
-        });
-        let is_any_stopped = names.len() < selected;
+        let stopped = &self.state.stopped;
+        names.retain(|name| !stopped.contains_key(&self.options.target_name(name)));
+        let is_hopeless =
+            names.len() < selected && stopped.values().all(|stop| stop.0 != Cause::Transient);
         let traced = self.trace(&names)?;
-        if traced.is_empty()
-            && is_any_stopped
-            && self.state.stopped.values().all(|stop| stop.is_permanent)
-        {
+        if traced.is_empty() && is_hopeless {
             return Err(Error::Fatal("every topic has failed".to_owned()));
         }
         let names: Vec<_> = traced.keys().cloned().collect();
@@ -183,20 +184,12 @@ impl Session<'_> {
         let existing = plans.iter().flat_map(|plan| {
             (0..plan.existing.min(plan.partitions)).map(|index| Partition::new(&plan.target, index))
         });
+        let (journal, target) = (&self.state.journal, &mut self.target);
         let unknown: Vec<_> = existing
-            .filter(|partition| {
-                self.state
-                    .journal
-                    .placement(&self.target, partition)
-                    .is_none()
-                    && self.target.leader(partition).is_ok()
-            })
+            .filter(|at| journal.placement(target, at).is_none() && target.leader(at).is_ok())
             .collect();
         let mut failures = Failures::default();
-        for (partition, end) in unknown
-            .iter()
-            .zip(self.target.offsets(&unknown, Bound::End)?)
-        {
+        for (partition, end) in unknown.iter().zip(target.offsets(&unknown, Bound::End)?) {
             if end > 0 {
                 failures.note(Err(foreign_records(partition)))?;
             }
@@ -276,9 +269,7 @@ impl Session<'_> {
                     let message = format!(
                         "{source} still receives records; stop its producers, and run --finish again"
                     );
-                    failures.note(Err(
-                        Error::Fatal(message).in_topic(TARGET, &cursor.target.topic)
-                    ))?;
+                    failures.note_in(TARGET, &cursor.target.topic, Err(Error::Fatal(message)));
                 }
             }
         }
@@ -314,22 +305,20 @@ impl Cluster {
             assignments: Vec::new(),
             configs: configs.collect(),
         }];
-        let frame = self.node(self.controller)?.call(&CreateTopicsRequest {
+        let response = self.node(self.controller)?.call(&CreateTopicsRequest {
             topics,
             timeout_ms: REQUEST_TIMEOUT_MS,
             validate_only: false,
         })?;
-        for result in frame.response_to::<CreateTopicsRequest>()?.topics {
-            check(
-                result.error_code,
-                result.error_message,
-                format_args!("create {name} on the target"),
-            )
-            .map_err(|error| match error {
-                // The caller may try other settings.
-                Error::Fatal(_) => error,
-                _ => error.in_topic(TARGET, name),
-            })?;
+        for result in response.topics {
+            let action = format!("create {name} on the target");
+            check(result.error_code, result.error_message, action).map_err(
+                |error| match error {
+                    // The caller may try other settings.
+                    Error::Fatal(_) => error,
+                    _ => error.in_topic(TARGET, name),
+                },
+            )?;
         }
         Ok(())
     }
@@ -343,24 +332,19 @@ impl Cluster {
             count: plan.partitions,
             assignments: None,
         }];
-        let frame = self.node(self.controller)?.call(&CreatePartitionsRequest {
+        let response = self.node(self.controller)?.call(&CreatePartitionsRequest {
             topics,
             timeout_ms: REQUEST_TIMEOUT_MS,
             validate_only: false,
         })?;
-        for result in frame.response_to::<CreatePartitionsRequest>()?.results {
+        for result in response.results {
+            let (code, message) = (result.error_code, result.error_message);
             // Stale metadata: the partitions exist already.
-            if result.error_code != ErrorCode::INVALID_PARTITIONS
-                || !result
-                    .error_message
-                    .is_some_and(|text| text.contains("already"))
-            {
-                check(
-                    result.error_code,
-                    result.error_message,
-                    format_args!("add partitions to {} on the target", plan.target),
-                )
-                .map_err(|error| error.in_topic(TARGET, &plan.target))?;
+            let exist = message.is_some_and(|text| text.contains("already"));
+            if code != ErrorCode::INVALID_PARTITIONS || !exist {
+                let action = format!("add partitions to {} on the target", plan.target);
+                check(code, message, action)
+                    .map_err(|error| error.in_topic(TARGET, &plan.target))?;
             }
         }
         Ok(())

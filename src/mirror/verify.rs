@@ -77,11 +77,8 @@ impl Session<'_> {
         let stable_end = self.source.offset(partition, Bound::Stable)?;
         cursor.target_end = self.target.offset(&cursor.target, Bound::End)?;
         self.state.journal.catch_up(&mut self.target)?;
-        let placement = self
-            .state
-            .journal
-            .placement(&self.target, &cursor.target)
-            .ok_or_else(not_copied)?;
+        let placement = self.state.journal.placement(&self.target, &cursor.target);
+        let placement = placement.ok_or_else(not_copied)?;
         let position = placement.position(cursor.target_end);
         cursor.position = position.unwrap_or(placement.map.source_end);
         let mut comparison = self.comparison(partition).ok_or_else(not_copied)?;
@@ -94,10 +91,7 @@ impl Session<'_> {
             return Err(foreign_records(&comparison.cursor.target));
         }
         comparison.check_continuity(&mut history)?;
-        let plan = &comparison.cursor.plan;
-        if (plan.source_settings.is_compacted()
-            || plan.settings.is_compacted()
-            || may_lack_tombstones)
+        if (comparison.cursor.plan.is_compacted() || may_lack_tombstones)
             && let Some(message) = comparison.find_deleted_keys()?
         {
             return Err(differs(message));
@@ -113,11 +107,7 @@ impl Session<'_> {
 
 impl Comparison<'_> {
     /// The number of equal records before the source offset `end`, or the first difference.
-    fn compare_records(
-        &mut self,
-        end: i64,
-        skipped: &mut Skipped,
-    ) -> Result<std::result::Result<i64, String>> {
+    fn compare_records(&mut self, end: i64, skipped: &mut Skipped) -> Result<Result<i64, String>> {
         let (source, cursor) = (self.partition, self.cursor);
         let target = &cursor.target;
         let missing = |offset| format!("offset {offset} of {source} is missing on the target");
@@ -154,9 +144,7 @@ impl Comparison<'_> {
                     )));
                 }
                 equal += 1;
-            } else if !(cursor.plan.settings.is_compacted()
-                || cursor.plan.source_settings.is_compacted())
-            {
+            } else if !cursor.plan.is_compacted() {
                 return Ok(Err(missing(offset)));
             } else if let Some(key) = original.key() {
                 if !original.is_tombstone {
@@ -172,9 +160,7 @@ impl Comparison<'_> {
                 record.key().and_then(|key| compacted.remove(&key));
             })?;
         }
-        Ok(compacted
-            .into_values()
-            .min()
-            .map_or(Ok(equal), |offset| Err(missing(offset))))
+        let first = compacted.into_values().min();
+        Ok(first.map(missing).map_or(Ok(equal), Err))
     }
 }
