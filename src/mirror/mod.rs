@@ -28,13 +28,10 @@ mod offset_map;
 mod origins;
 mod placement;
 mod reader;
-mod request_size;
 mod requests;
-mod resume;
 mod settings;
 mod state;
 mod topics;
-mod verify;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
