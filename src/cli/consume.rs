@@ -3,7 +3,6 @@
 #![forbid(unsafe_code)]
 
 mod args;
-mod ends;
 mod exec;
 mod group;
 mod jobs;
@@ -15,6 +14,7 @@ mod tests;
 mod window;
 
 use std::collections::BTreeMap;
+use std::io::{IsTerminal, stdout};
 use std::process::ExitCode;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -101,13 +101,6 @@ struct Part {
 /// By partition.
 type Parts = BTreeMap<u32, Part>;
 
-impl Part {
-    fn is_done(&self, position: Option<i64>) -> bool {
-        self.end
-            .is_some_and(|end| position.is_some_and(|position| position >= end))
-    }
-}
-
 impl<'a> Run<'a> {
     fn new(args: &'a Args, topic: &'a str, partition: Option<u32>) -> Self {
         Self {
@@ -169,11 +162,10 @@ impl<'a> Run<'a> {
 
     /// How long a poll may take.
     fn wait(&self) -> Duration {
-        let left = self
-            .args
-            .timeout
-            .map(|ms| Duration::from_millis(ms).saturating_sub(self.heard.elapsed()));
-        left.map_or(POLL, |left| left.clamp(Duration::from_millis(1), POLL))
+        self.args.timeout.map_or(POLL, |ms| {
+            let left = Duration::from_millis(ms).saturating_sub(self.heard.elapsed());
+            left.clamp(Duration::from_millis(1), POLL)
+        })
     }
 
     /// Reads partitions up to their ends.
@@ -190,7 +182,7 @@ impl<'a> Run<'a> {
             let from = OffsetSpec::Offset(part.start);
             consumer.assign(self.topic, &[partition], from)?;
         }
-        self.progress = Progress::new(self.total(&parts), "record", !is_stdout_a_terminal());
+        self.progress = Progress::new(self.total(&parts), "record", !stdout().is_terminal());
         let mut counted = Instant::now();
         while !parts.is_empty() {
             let records = consumer.poll(self.wait());
@@ -275,10 +267,13 @@ impl<'a> Run<'a> {
                 continue;
             }
             if offline.contains(&ends.partition) {
-                parts.extend(
-                    self.offline_part(ends, from)
-                        .map(|part| (ends.partition, part)),
-                );
+                // A run without an end reads it when it is back, and its first poll reports it. Any other run skips it.
+                if args.follow && args.to.is_none() {
+                    let start = from.lower_bound(ends.earliest, ends.latest);
+                    parts.insert(ends.partition, Part { start, end: None });
+                } else {
+                    self.report_skip(&Error::skipped_offline(topic, ends.partition));
+                }
                 continue;
             }
             let window = self.window;
@@ -319,13 +314,8 @@ impl<'a> Run<'a> {
                 continue;
             }
             consumer.assign(self.topic, &[ends.partition], OffsetSpec::Earliest)?;
-            parts.insert(
-                ends.partition,
-                Part {
-                    start: ends.earliest,
-                    end: None,
-                },
-            );
+            let start = ends.earliest;
+            parts.insert(ends.partition, Part { start, end: None });
             if ends.latest > ends.earliest {
                 self.heard = Instant::now();
             }
@@ -353,11 +343,13 @@ impl<'a> Run<'a> {
                 self.report_skip(&error);
                 Ok(None)
             }
-            Err(error) => {
-                self.try_again(error)?;
-                Ok(None)
-            }
+            Err(error) => self.try_again(error).map(|()| None),
         }
+    }
+
+    fn report(&self, partition: u32, offset: i64, message: &str) {
+        let line = format!("{}/{partition} offset {offset}: {message}", self.topic);
+        self.progress.tell(&line);
     }
 
     fn report_skip(&mut self, error: &Error) {
@@ -397,10 +389,8 @@ impl<'a> Run<'a> {
         while let Some(decoder) = self.decoder.as_mut().filter(|_| !is_hidden) {
             match decoder.decode(record, part) {
                 Ok(Some(Err(reason))) if self.form != Form::Json => {
-                    self.progress.tell(&format!(
-                        "{}/{} offset {}: the {part} is not decoded: {reason}",
-                        self.topic, record.partition, record.offset
-                    ));
+                    let message = format!("the {part} is not decoded: {reason}");
+                    self.report(record.partition, record.offset, &message);
                     break;
                 }
                 Ok(decoded) => return Ok(decoded),
@@ -435,7 +425,7 @@ impl<'a> Run<'a> {
         };
         let with_partition = self.partition.is_none();
         match &self.args.format {
-            Some(template) => template.write(self.topic, record, &mut self.out),
+            Some(template) => template.write(record, &mut self.out),
             None if self.args.decode && self.form == Form::Json => {
                 write_json(record, &decoded, &mut self.out);
             }
@@ -461,11 +451,51 @@ impl<'a> Run<'a> {
         }
         Ok(())
     }
+
+    /// Where the partitions begin and end now. A broker that does not answer cannot hold up the end of --timeout.
+    fn offsets_now(&self, admin: &mut Admin) -> Result<Vec<PartitionOffsets>, Error> {
+        let limit = self.args.timeout.map(|_| Instant::now() + PARTITIONS_POLL);
+        admin.set_limit(limit);
+        let offsets = admin.offsets(self.topic);
+        admin.set_limit(None);
+        offsets
+    }
+
+    /// Stops reading the partitions that have reached their end, or went offline before it. After records of one partition, only that is checked.
+    fn drop_finished(
+        &self,
+        consumer: &mut Consumer,
+        parts: &mut Parts,
+        polled: Option<u32>,
+    ) -> Result<(), Error> {
+        let (checked, offline) = match polled {
+            Some(partition) => (partition..=partition, Vec::new()),
+            None => (0..=u32::MAX, consumer.offline()),
+        };
+        let finished: Vec<_> = parts
+            .extract_if(checked, |partition, part| {
+                let position = consumer.position(self.topic, *partition);
+                part.end
+                    .is_some_and(|end| position >= Some(end) || offline.contains(partition))
+            })
+            .collect();
+        finished
+            .iter()
+            .try_for_each(|(partition, _)| consumer.pause(self.topic, *partition))
+    }
+
+    /// Reads partitions no further than they go now. One that was made anew, or lost its end in a power cut, may never reach the end it had.
+    fn end_parts(&mut self, admin: &mut Admin, parts: &mut Parts) -> Result<(), Stop> {
+        let offsets = self.offsets_now(admin);
+        for ends in self.or_again(offsets)?.unwrap_or_default() {
+            if let Some(part) = parts.get_mut(&ends.partition) {
+                let end = part.end.unwrap_or(ends.latest);
+                part.end = Some(end.min(ends.latest));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Bytes that are written at once.
 const OUT_BYTES: usize = 64 * 1024;
-
-fn is_stdout_a_terminal() -> bool {
-    std::io::IsTerminal::is_terminal(&std::io::stdout())
-}

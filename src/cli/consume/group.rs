@@ -83,13 +83,10 @@ impl Run<'_> {
 
     /// Tells of a place to begin at that does not count, since the group has one.
     fn tell_of_place(&self, name: &str, admin: &mut Admin) {
-        if self.args.from.is_none() && !self.args.from_beginning {
-            return;
-        }
-        let flag = if self.args.from_beginning {
-            "--from-beginning"
-        } else {
-            "--from"
+        let flag = match self.args.from {
+            _ if self.args.from_beginning => "--from-beginning",
+            Some(_) => "--from",
+            None => return,
         };
         // A group that nobody used has no place; whatever else is wrong is told soon.
         let rows = admin.committed(name, self.topic).unwrap_or_default();
@@ -240,11 +237,9 @@ impl Member<'_, '_> {
         }
         let is_moved = |error: &Error| error.is_refusal(ErrorCode::NotAssigned);
         let committed = if self.has_passed_over {
+            let topic = self.run.topic;
             printed.iter().try_for_each(|(partition, next)| {
-                match self
-                    .consumer
-                    .commit_offset(self.run.topic, *partition, *next)
-                {
+                match self.consumer.commit_offset(topic, *partition, *next) {
                     // Whoever has the partition now prints them again.
                     Err(error) if self.consumer.is_placed() && is_moved(&error) => Ok(()),
                     result => result,
@@ -253,21 +248,19 @@ impl Member<'_, '_> {
         } else {
             self.consumer.commit()
         };
-        match committed {
-            Ok(()) => Ok(()),
-            Err(error) => {
-                if self.consumer.is_placed() {
-                    // It keeps its place, so nothing comes again: the next commit is for these, too.
-                    self.run.printed = printed;
-                } else {
-                    self.note_printed(printed);
-                }
-                if is_moved(&error) {
-                    return Ok(());
-                }
-                self.run.try_again(error)
-            }
+        let Err(error) = committed else {
+            return Ok(());
+        };
+        if self.consumer.is_placed() {
+            // It keeps its place, so nothing comes again: the next commit is for these, too.
+            self.run.printed = printed;
+        } else {
+            self.note_printed(printed);
         }
+        if is_moved(&error) {
+            return Ok(());
+        }
+        self.run.try_again(error)
     }
 
     /// Whether the group has everything that was printed, also what a lost connection kept from being committed. Of a partition that another

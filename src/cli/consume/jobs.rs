@@ -105,12 +105,8 @@ impl<K: Copy> JobProcesses<K> {
         Ok(())
     }
 
-    /// Sends a signal, such as `TERM`, to all jobs and their descendants.
-    pub(super) fn signal(&mut self, name: &str) {
-        self.instruct_guard(name);
-    }
-
-    fn instruct_guard(&mut self, line: &str) {
+    /// See [`GUARD`]. The name of a signal, such as `TERM`, sends it to all jobs and their descendants.
+    pub(super) fn instruct_guard(&mut self, line: &str) {
         // Jobs run without a guard that an operator has killed.
         let _ = self.guard_input.write_all(format!("{line}\n").as_bytes());
     }

@@ -89,13 +89,10 @@ struct Worker<'a, 'r> {
 
 impl Run<'_> {
     pub(super) fn queue(&mut self, queue: &str) -> Result<(), Stop> {
-        let from = match (
-            self.group_start("queue")?,
-            self.args.from.is_some() || self.args.from_beginning,
-        ) {
-            (_, false) => "",
-            (StartAt::Earliest, true) => " from=earliest",
-            (StartAt::Latest, true) => " from=latest",
+        let from = match self.group_start("queue")? {
+            _ if self.args.from.is_none() && !self.args.from_beginning => "",
+            StartAt::Earliest => " from=earliest",
+            StartAt::Latest => " from=latest",
         };
         if self.args.dead_letter.as_deref() == Some(self.topic) {
             return Err(Failure::Usage(format!(
@@ -121,19 +118,21 @@ impl Run<'_> {
         let lock = info
             .config(LOCK_CONFIG)
             .map_or(DEFAULT_LOCK, Duration::from_millis);
-        let runs_jobs = self.args.exec.is_some();
+
         let endpoint = self.args.connect.endpoint()?;
         let failed = |error| Failure::Failed(format!("cannot start the worker: {error}"));
+        let (mut signals, mut jobs, mut printing) = (None, None, None);
+        if self.args.exec.is_some() {
+            let socket = signals::catch_stops().map_err(failed)?;
+            socket.set_nonblocking(true).map_err(failed)?;
+            (signals, jobs) = (Some(socket), Some(JobProcesses::new().map_err(failed)?));
+        } else {
+            printing = Some(Printing::release_on_signal(endpoint).map_err(failed)?);
+        }
         let worker = Worker {
-            signals: runs_jobs.then(catch_signals).transpose().map_err(failed)?,
-            jobs: runs_jobs
-                .then(JobProcesses::new)
-                .transpose()
-                .map_err(failed)?,
-            printing: (!runs_jobs)
-                .then(|| Printing::release_on_signal(endpoint))
-                .transpose()
-                .map_err(failed)?,
+            signals,
+            jobs,
+            printing,
             run: self,
             admin,
             queue,
@@ -155,11 +154,6 @@ impl Run<'_> {
         };
         worker.work()
     }
-}
-
-fn catch_signals() -> std::io::Result<UnixStream> {
-    let socket = signals::catch_stops()?;
-    socket.set_nonblocking(true).map(|()| socket)
 }
 
 fn is_lock_lost(error: &Error) -> bool {
@@ -229,30 +223,23 @@ impl Worker<'_, '_> {
     }
 
     fn report(&self, id: JobId, message: &str) {
-        self.run.progress.tell(&format!(
-            "{}/{} offset {}: {message}",
-            self.run.topic, id.partition, id.offset
-        ));
+        self.run.report(id.partition, id.offset, message);
     }
 
     fn signal_jobs(&mut self, signal: &str) {
         if let Some(jobs) = &mut self.jobs {
-            jobs.signal(signal);
+            jobs.instruct_guard(signal);
         }
     }
 
     fn check_signals(&mut self) {
-        if self
-            .terminated_at
-            .is_some_and(|time| time.elapsed() >= KILL_DELAY)
+        if let Some(time) = self.terminated_at
+            && time.elapsed() >= KILL_DELAY
         {
             self.signal_jobs("KILL");
         }
-        if self
-            .signals
-            .as_ref()
-            .is_none_or(|mut socket| socket.read(&mut [0; 64]).is_err())
-        {
+        let signals = self.signals.as_ref();
+        if signals.is_none_or(|mut socket| socket.read(&mut [0; 64]).is_err()) {
             return;
         }
         self.stop(Ok(()));
@@ -291,10 +278,8 @@ impl Worker<'_, '_> {
                     self.complete(id, lease, outcome);
                 }
                 JobEvent::Stopped(group) => {
-                    self.report(
-                        id,
-                        &format!("the job is stopped; `kill -CONT -{group}` continues it"),
-                    );
+                    let message = format!("the job is stopped; `kill -CONT -{group}` continues it");
+                    self.report(id, &message);
                 }
             }
         }
@@ -415,13 +400,11 @@ impl Worker<'_, '_> {
             self.complete(id, Some(lease), outcome);
         } else if let Some(script) = &self.run.args.exec {
             if let Some(key) = record.key.filter(|key| key.len() > KEY_BYTES_MAX) {
-                self.report(
-                    id,
-                    &format!(
-                        "MINI_BROKER_KEY is unset: the key has {}, more than {KEY_BYTES_MAX}",
-                        counted(key.len(), "byte")
-                    ),
+                let size = counted(key.len(), "byte");
+                let message = format!(
+                    "MINI_BROKER_KEY is unset: the key has {size}, more than {KEY_BYTES_MAX}"
                 );
+                self.report(id, &message);
             }
             self.run.left = self.run.left.map(|left| left.saturating_sub(1));
             let started = exec::command(script, record, lease.delivery).and_then(|mut command| {
@@ -492,11 +475,8 @@ impl Worker<'_, '_> {
                 continue;
             }
             // An operator may raise the limit during an outage.
-            self.delivery_limit = self
-                .admin
-                .queue(self.queue, "")?
-                .config(LIMIT_CONFIG)
-                .unwrap_or(u32::MAX);
+            let info = self.admin.queue(self.queue, "")?;
+            self.delivery_limit = info.config(LIMIT_CONFIG).unwrap_or(u32::MAX);
             if *delivery >= self.delivery_limit {
                 *outcome = Outcome::Rejected(JobFailure {
                     reason: format!("{} in delivery {delivery}, the last", failure.reason),

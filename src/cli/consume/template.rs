@@ -12,15 +12,8 @@ pub(super) struct Template(Vec<Part>);
 #[derive(Debug, Clone, Copy)]
 enum Part {
     Literal(char),
-    Topic,
-    Partition,
-    Offset,
-    Timestamp,
-    Key,
-    KeyLength,
-    Value,
-    ValueLength,
-    Headers,
+    /// Appends a field of the record.
+    Field(fn(&Fetched<'_>, &mut Vec<u8>)),
 }
 
 impl FromStr for Template {
@@ -35,15 +28,19 @@ impl FromStr for Template {
                 continue;
             }
             parts.push(match (first, characters.next()) {
-                ('%', Some('t')) => Part::Topic,
-                ('%', Some('p')) => Part::Partition,
-                ('%', Some('o')) => Part::Offset,
-                ('%', Some('T')) => Part::Timestamp,
-                ('%', Some('k')) => Part::Key,
-                ('%', Some('K')) => Part::KeyLength,
-                ('%', Some('s')) => Part::Value,
-                ('%', Some('S')) => Part::ValueLength,
-                ('%', Some('h')) => Part::Headers,
+                ('%', Some('t')) => Part::Field(|record, out| out.extend(record.topic.as_bytes())),
+                ('%', Some('p')) => Part::Field(|record, out| integer(record.partition, out)),
+                ('%', Some('o')) => Part::Field(|record, out| integer(record.offset, out)),
+                ('%', Some('T')) => Part::Field(|record, out| integer(record.timestamp, out)),
+                ('%', Some('k')) => {
+                    Part::Field(|record, out| out.extend(record.key.unwrap_or(&[])))
+                }
+                ('%', Some('K')) => Part::Field(|record, out| write_length(record.key, out)),
+                ('%', Some('s')) => {
+                    Part::Field(|record, out| out.extend(record.value.unwrap_or(&[])))
+                }
+                ('%', Some('S')) => Part::Field(|record, out| write_length(record.value, out)),
+                ('%', Some('h')) => Part::Field(write_headers),
                 ('\\', Some('n')) => Part::Literal('\n'),
                 ('\\', Some('r')) => Part::Literal('\r'),
                 ('\\', Some('t')) => Part::Literal('\t'),
@@ -62,32 +59,24 @@ impl FromStr for Template {
 }
 
 impl Template {
-    pub(super) fn write(&self, topic: &str, record: &Fetched<'_>, out: &mut Vec<u8>) {
+    pub(super) fn write(&self, record: &Fetched<'_>, out: &mut Vec<u8>) {
         for part in &self.0 {
             match part {
                 Part::Literal(character) => {
                     out.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
                 }
-                Part::Topic => out.extend_from_slice(topic.as_bytes()),
-                Part::Partition => integer(record.partition, out),
-                Part::Offset => integer(record.offset, out),
-                Part::Timestamp => integer(record.timestamp, out),
-                Part::Key => out.extend_from_slice(record.key.unwrap_or_default()),
-                Part::KeyLength => write_length(record.key, out),
-                Part::Value => out.extend_from_slice(record.value.unwrap_or_default()),
-                Part::ValueLength => write_length(record.value, out),
-                Part::Headers => {
-                    for (index, (name, value)) in
-                        crate::format::headers(record.header_block).enumerate()
-                    {
-                        out.extend((index > 0).then_some(b','));
-                        out.extend_from_slice(name);
-                        out.push(b'=');
-                        out.extend_from_slice(value.unwrap_or(b"NULL"));
-                    }
-                }
+                Part::Field(write) => write(record, out),
             }
         }
+    }
+}
+
+fn write_headers(record: &Fetched<'_>, out: &mut Vec<u8>) {
+    for (index, (name, value)) in record.headers().enumerate() {
+        out.extend((index > 0).then_some(b','));
+        out.extend_from_slice(name);
+        out.push(b'=');
+        out.extend_from_slice(value.unwrap_or(b"NULL"));
     }
 }
 
