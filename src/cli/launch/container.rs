@@ -42,11 +42,8 @@ pub(super) fn set_defaults(plan: &mut Plan) {
     plan.set("listen", ["0.0.0.0:9092"], &image);
     plan.set("data-dir", [VOLUME], &image);
     if let Some(directory) = variable("DATA_DIR") {
-        plan.set(
-            "data-dir",
-            [directory],
-            &Origin::new(Rank::Variable, "DATA_DIR"),
-        );
+        let origin = Origin::new(Rank::Variable, "DATA_DIR");
+        plan.set("data-dir", [directory], &origin);
     }
 }
 
@@ -186,10 +183,8 @@ pub(super) fn prepare(directory: &Path, warnings: &mut Vec<String>) -> Result<()
 
 /// Keeps what `secure` or `users` wrote before the first start.
 fn set_cluster_id(directory: &Path, id: &str) -> Result<(), Box<dyn std::error::Error>> {
-    let (locked, path) = (
-        DataDir::lock(DiskFs, directory)?,
-        directory.join(PROPERTIES),
-    );
+    let locked = DataDir::lock(DiskFs, directory)?;
+    let path = directory.join(PROPERTIES);
     let text = read_text(&DiskFs, &path)?;
     let lines = text.as_deref().unwrap_or("format=1\nbroker.id=0").lines();
     let kept: Vec<_> = lines

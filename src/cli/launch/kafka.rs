@@ -63,14 +63,9 @@ const TYPOS_MAX: usize = 2;
 pub(super) fn is_interpreted(name: &str) -> bool {
     let long = name.replace('.', "-");
     TRANSLATED.contains(&name)
-        || matches(
+        || matches!(
             name,
-            &[
-                "log.dir",
-                "ssl.client.auth",
-                "ssl.keystore.location",
-                "ssl.truststore.location",
-            ],
+            "log.dir" | "ssl.client.auth" | "ssl.keystore.location" | "ssl.truststore.location"
         )
         || broker_names().any(|known| known == name)
         || super::flags()
@@ -132,14 +127,12 @@ pub(super) fn translate(found: &Properties, plan: &mut Plan) -> Result<(), Strin
                 || advice.is_some()
                 || is_secure_protocol(value)
                 || protection::depends_on(&meant, origin);
-            let lines = if is_fatal {
-                &mut errors
+            let line = format!("{origin}: unknown setting; did you mean '{meant}'?");
+            if is_fatal {
+                errors.push(line);
             } else {
-                &mut plan.warnings
-            };
-            lines.push(format!(
-                "{origin}: unknown setting; did you mean '{meant}'?"
-            ));
+                plan.warnings.push(line);
+            }
         } else if let Some(advice) = advice {
             errors.push(format!(
                 "{origin} is not supported, and must not be ignored; remove it: {advice}"

@@ -23,18 +23,12 @@ pub(super) fn translate(
     let controllers =
         take_names("controller.listener.names").unwrap_or_else(|| "CONTROLLER".to_owned());
     let protocols = take_names("listener.security.protocol.map").unwrap_or_default();
-    let (own, public) = (
-        found.remove("listeners"),
-        found.remove("advertised.listeners"),
-    );
+    let own = found.remove("listeners");
+    let public = found.remove("advertised.listeners");
     let Some((_, origin)) = own.as_ref().or(public.as_ref()) else {
         let origin = Origin::new(Rank::File, "listener.security.protocol.map");
-        return require_protection(
-            &[("PLAINTEXT".to_owned(), String::new())],
-            &protocols,
-            &origin,
-            plan,
-        );
+        let default = ("PLAINTEXT".to_owned(), String::new());
+        return require_protection(&[default], &protocols, &origin, plan);
     };
     let advertised = parse(public.as_ref(), &controllers)?;
     let mut listeners = parse(own.as_ref(), &controllers)?;
@@ -46,12 +40,8 @@ pub(super) fn translate(
             "{origin} has no listener for clients; add one, such as PLAINTEXT://:9092"
         ));
     }
-    require_protection(
-        &[listeners.as_slice(), &advertised].concat(),
-        &protocols,
-        origin,
-        plan,
-    )?;
+    let all = [listeners.as_slice(), &advertised].concat();
+    require_protection(&all, &protocols, origin, plan)?;
     // Without a host, clients get the address that they connected to.
     let address_of = |name: &str| {
         advertised
@@ -61,22 +51,14 @@ pub(super) fn translate(
     };
     // The n-th --advertise belongs to the n-th --listen.
     listeners.sort_by_key(|(name, _)| address_of(name).is_none());
-    let with_host = |address: &str| {
-        address
-            .strip_prefix(':')
-            .map_or_else(|| address.to_owned(), |port| format!("0.0.0.0:{port}"))
+    let with_host = |(_, address): &Listener| match address.strip_prefix(':') {
+        Some(port) => format!("0.0.0.0:{port}"),
+        None => address.clone(),
     };
-    plan.set(
-        "listen",
-        listeners.iter().map(|(_, address)| with_host(address)),
-        origin,
-    );
+    plan.set("listen", listeners.iter().map(with_host), origin);
     if let Some((_, origin)) = &public {
-        plan.set(
-            "advertise",
-            listeners.iter().filter_map(|(name, _)| address_of(name)),
-            origin,
-        );
+        let addresses = listeners.iter().filter_map(|(name, _)| address_of(name));
+        plan.set("advertise", addresses, origin);
     }
     Ok(())
 }
@@ -135,10 +117,8 @@ fn require_protection(
                 "listener.security.protocol.map: '{shown}' is not PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"
             ));
         }
-        let (has_tls, has_login) = (
-            protocol.contains("SSL") || protocol.contains("TLS"),
-            protocol.contains("SASL"),
-        );
+        let has_tls = protocol.contains("SSL") || protocol.contains("TLS");
+        let has_login = protocol.contains("SASL");
         if !is_known {
             let message = format!(
                 "{origin}: listener {shown} has no security protocol; add {shown}:PLAINTEXT or {shown}:SASL_SSL to listener.security.protocol.map"
@@ -167,11 +147,8 @@ fn require_protection(
     }
     if plan.needs_users.is_some() && plan.needs_tls.is_none() {
         // Only a default: an explicit value from any source wins.
-        plan.set(
-            "plaintext",
-            ["any"],
-            &Origin::new(Rank::Image, &origin.label),
-        );
+        let origin = Origin::new(Rank::Image, &origin.label);
+        plan.set("plaintext", ["any"], &origin);
     }
     Ok(())
 }

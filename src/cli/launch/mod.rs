@@ -9,11 +9,11 @@ mod placeholders;
 mod plan;
 mod properties;
 mod protection;
-mod temporary;
 
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
+use std::process::{Child, Command, ExitCode, Stdio};
 
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args as _, FromArgMatches};
@@ -23,11 +23,11 @@ use crate::broker::policy_store;
 use crate::fs::disk::DiskFs;
 
 use crate::storage::FsyncPolicy;
+use crate::testing::Temporary;
 
 use super::online::Rows;
 use super::{Failure, secrets, serve, usage_line};
 use plan::{Origin, Plan, Rank, is_true};
-use temporary::TemporaryData;
 
 /// Run the broker; this is the default without a subcommand.
 #[derive(Debug, PartialEq, clap::Args)]
@@ -106,7 +106,12 @@ pub(super) fn run(
         crate::fs::disk::skip_syncs();
     }
     let data_dir = plan.data_dir();
-    refuse_kafka_directory(&data_dir).map_err(Failure::Failed)?;
+    if container::is_kafkas(&data_dir) {
+        return Err(Failure::Failed(format!(
+            "{} is a data directory of Apache Kafka, and nothing in it was changed; choose another with --data-dir, and copy the topics from the running Kafka with `mini-broker mirror`",
+            data_dir.display()
+        )));
+    }
     args.check_protection(plan.needs_users.as_deref(), plan.needs_tls.as_deref())?;
     if let Some(cause) = &plan.needs_no_policy {
         let policy = policy_store::load(&DiskFs, &data_dir).map_err(Failure::Failed)?;
@@ -138,14 +143,11 @@ pub(super) fn run(
 
 impl Launch {
     fn plan(&self, mut plan: Plan, matches: &ArgMatches) -> Result<Plan, String> {
-        let file = self
-            .config_file
-            .clone()
-            .or_else(|| properties::variable("MINI_BROKER_CONFIG_FILE").map(PathBuf::from));
-        let mut found = file
-            .map(|path| properties::from_file(&path))
-            .transpose()?
-            .unwrap_or_default();
+        let named = properties::variable("MINI_BROKER_CONFIG_FILE").map(PathBuf::from);
+        let mut found = match self.config_file.as_ref().or(named.as_ref()) {
+            Some(path) => properties::from_file(path)?,
+            None => properties::Properties::new(),
+        };
         if self.container {
             container::set_defaults(&mut plan);
             found.extend(properties::from_environment("KAFKA_", Rank::KafkaVariable)?);
@@ -167,20 +169,12 @@ impl Launch {
             if matches.value_source(id) != Some(ValueSource::CommandLine) {
                 continue;
             }
+            let given = matches.get_raw(id).into_iter().flatten();
+            let mut values: Vec<_> = given.map(OsString::from).collect();
             // In the container, these flags add to the listeners.
-            let adds = self.container && matches!(name, "listen" | "advertise");
-            let mut values = if adds {
-                plan.flag(name).to_vec()
-            } else {
-                Vec::new()
-            };
-            values.extend(
-                matches
-                    .get_raw(id)
-                    .into_iter()
-                    .flatten()
-                    .map(OsString::from),
-            );
+            if self.container && matches!(name, "listen" | "advertise") {
+                values = [plan.flag(name), &values].concat();
+            }
             plan.set_flag(name, values, &origin)?;
         }
         if self.container {
@@ -204,48 +198,27 @@ fn parse(plan: &Plan) -> Result<serve::Args, Failure> {
             if is_switch && is_true(value) {
                 words.push(format!("--{name}").into());
             } else if !is_switch || !(value.eq_ignore_ascii_case("false") || value == "0") {
-                words.push(
-                    [format!("--{name}=").as_ref(), value.as_os_str()]
-                        .into_iter()
-                        .collect(),
-                );
+                let mut word = OsString::from(format!("--{name}="));
+                word.push(value);
+                words.push(word);
             }
         }
     }
-    words.extend(
-        plan.settings
-            .iter()
-            .map(|(name, (value, _))| format!("--config={name}={value}").into()),
-    );
+    for (name, (value, _)) in &plan.settings {
+        words.push(format!("--config={name}={value}").into());
+    }
     let args = secrets::parse(&words, |words| {
         serve::Args::from_arg_matches(&flags().try_get_matches_from(words)?)
     });
     args.map_err(|error| {
-        let flag = error
-            .get(clap::error::ContextKind::InvalidArg)
-            .map(ToString::to_string)
-            .unwrap_or_default();
-        let name = flag
-            .trim_start_matches('-')
-            .split(' ')
-            .next()
-            .unwrap_or_default();
-        let origin = plan
-            .flags
-            .get(name)
-            .map(|(_, origin)| format!("{origin}: "));
-        Failure::Usage(origin.unwrap_or_default() + &usage_line(&error))
+        let flag = error.get(clap::error::ContextKind::InvalidArg);
+        let flag = flag.map(ToString::to_string).unwrap_or_default();
+        let name = flag.trim_start_matches('-').split(' ').next();
+        Failure::Usage(match name.and_then(|name| plan.flags.get(name)) {
+            Some((_, origin)) => format!("{origin}: {}", usage_line(&error)),
+            None => usage_line(&error),
+        })
     })
-}
-
-fn refuse_kafka_directory(data_dir: &Path) -> Result<(), String> {
-    if container::is_kafkas(data_dir) {
-        return Err(format!(
-            "{} is a data directory of Apache Kafka, and nothing in it was changed; choose another with --data-dir, and copy the topics from the running Kafka with `mini-broker mirror`",
-            data_dir.display()
-        ));
-    }
-    Ok(())
 }
 
 /// `--check`.
@@ -263,20 +236,11 @@ fn print(plan: &Plan) -> Result<(), Failure> {
         .filter(|flag| flag.get_id() != "config")
     {
         let name = flag.get_long().unwrap_or_default();
-        let (values, source): (Vec<_>, _) = match plan.flags.get(name) {
-            Some((values, origin)) => (
-                values.iter().map(|value| value.to_string_lossy()).collect(),
-                origin.label.as_str(),
-            ),
-            None => (
-                flag.get_default_values()
-                    .iter()
-                    .map(|value| value.to_string_lossy())
-                    .collect(),
-                "default",
-            ),
+        let (value, source) = match plan.flags.get(name) {
+            Some((values, origin)) => (values.join(OsStr::new(",")), origin.label.as_str()),
+            None => (flag.get_default_values().join(OsStr::new(",")), "default"),
         };
-        row(name, &values.join(","), source);
+        row(name, &value.to_string_lossy(), source);
     }
     let stored =
         Defaults::load(&DiskFs, &plan.data_dir(), Overrides::default()).map_err(Failure::Failed)?;
@@ -292,4 +256,54 @@ fn print(plan: &Plan) -> Result<(), Failure> {
         }
     }
     rows.print()
+}
+
+/// Outlives a killed broker and then deletes its directory.
+const CLEANER: &str = r#"trap '' HUP INT QUIT TERM; read -r line; rm -rf -- "$0""#;
+
+/// A data directory that is deleted with this process.
+struct TemporaryData {
+    directory: Temporary,
+    /// `None` on a system without a shell.
+    cleaner: Option<Child>,
+}
+
+impl TemporaryData {
+    fn create() -> Result<Self, Failure> {
+        let directory = Temporary::new().map_err(|error| {
+            Failure::Failed(format!(
+                "cannot create a directory in {}: {error}; set TMPDIR to another place",
+                std::env::temp_dir().display()
+            ))
+        })?;
+        let cleaner = Command::new("sh")
+            .args(["-c", CLEANER])
+            .arg(&directory.path)
+            .process_group(0)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()
+            .ok();
+        Ok(Self { directory, cleaner })
+    }
+
+    /// Sets the directory, which no variable or file can change, and the defaults for tests.
+    fn apply(&self, plan: &mut Plan) {
+        let origin = Origin::new(Rank::Flag, "temporary");
+        plan.set("data-dir", [&self.directory.path], &origin);
+        let origin = Origin::new(Rank::Image, "temporary");
+        plan.set("listen", ["127.0.0.1:0"], &origin);
+        plan.set("fsync", ["never"], &origin);
+        plan.set("http-writes", ["true"], &origin);
+    }
+}
+
+impl Drop for TemporaryData {
+    fn drop(&mut self) {
+        if let Some(cleaner) = &mut self.cleaner {
+            // This closes its stdin first.
+            let _ = cleaner.wait();
+        }
+    }
 }

@@ -113,12 +113,8 @@ impl Plan {
             .iter()
             .map(|pair| crate::config::parse_config(&pair.to_string_lossy()));
         let pairs: Vec<_> = pairs.collect::<Result<_, _>>()?;
-        self.set_settings(
-            pairs
-                .iter()
-                .map(|(name, value)| (name.as_str(), value.as_str())),
-            origin,
-        )
+        let pairs = pairs.iter().map(|(name, value)| (&**name, &**value));
+        self.set_settings(pairs, origin)
     }
 
     pub(super) fn set_settings<'a>(
@@ -126,15 +122,10 @@ impl Plan {
         pairs: impl IntoIterator<Item = (&'a str, &'a str)>,
         origin: &Origin,
     ) -> Result<(), String> {
-        for (name, value) in Overrides::of_broker(pairs)
-            .map_err(|error| error.message)?
-            .iter()
-        {
-            if self
-                .settings
-                .get(name)
-                .is_none_or(|(_, set)| set.rank <= origin.rank)
-            {
+        let overrides = Overrides::of_broker(pairs).map_err(|error| error.message)?;
+        for (name, value) in overrides.iter() {
+            let known = self.settings.get(name);
+            if known.is_none_or(|(_, set)| set.rank <= origin.rank) {
                 self.settings.insert(name, (value, origin.clone()));
             }
         }

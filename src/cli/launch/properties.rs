@@ -118,10 +118,8 @@ pub(super) fn from_environment(prefix: &str, rank: Rank) -> Result<Properties, S
 pub(super) fn topic_variables() -> Properties {
     let names = ["KAFKA_CREATE_TOPICS", "KAFKA_CREATE_TOPICS_SEPARATOR"].into_iter();
     let found = names.filter_map(|name| {
-        let (value, origin) = (
-            std::env::var(name).ok()?,
-            Origin::new(Rank::KafkaVariable, name),
-        );
+        let value = std::env::var(name).ok()?;
+        let origin = Origin::new(Rank::KafkaVariable, name);
         Some((dotted(name.trim_start_matches("KAFKA_")), (value, origin)))
     });
     found.collect()
