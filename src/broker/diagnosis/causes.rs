@@ -4,8 +4,7 @@ use std::slice::Iter;
 use std::time::Duration;
 
 use super::evidence::{Evidence, PATIENCE, RECENT, is_within};
-use super::facts::{Facts, Fetch, Partition, distance};
-use super::report::{Cause, Diagnosis};
+use super::facts::{Facts, Partition, distance};
 use crate::api::share::ShareProgress;
 use crate::api::{GroupKind, counted, quoted};
 use crate::auth::shell_word;
@@ -19,6 +18,67 @@ const LOOP_MIN: u32 = 3;
 /// A smaller lag shows no trend.
 const TREND_LAG_MIN: u64 = 10;
 const DEPARTURES_SHOWN: usize = 3;
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Cause {
+    #[default]
+    UpToDate,
+    CatchingUp,
+    FallingBehind,
+    NoMembers,
+    NotFetching,
+    NotCommitting,
+    RebalanceLoop,
+    OpenTransaction,
+    NotAuthorized,
+    Throttled,
+    PartitionOffline,
+    RecordsDeleted,
+    JobsFailing,
+}
+
+impl Cause {
+    /// Its name, and the rest of a sentence that begins with the group.
+    pub(crate) fn words(self) -> (&'static str, &'static str) {
+        match self {
+            Self::UpToDate => ("up_to_date", "is up to date"),
+            Self::CatchingUp => ("catching_up", "is catching up"),
+            Self::FallingBehind => ("falling_behind", "is falling behind"),
+            Self::NoMembers => ("no_members", "has no consumer for the records that wait"),
+            Self::NotFetching => ("not_fetching", "has stopped fetching"),
+            Self::NotCommitting => ("not_committing", "gets records, but has not committed them"),
+            Self::RebalanceLoop => ("rebalance_loop", "keeps rebalancing"),
+            Self::OpenTransaction => ("open_transaction", "is blocked by an open transaction"),
+            Self::NotAuthorized => ("not_authorized", "lacks a permission"),
+            Self::Throttled => ("throttled", "is slowed down by a quota"),
+            Self::PartitionOffline => ("partition_offline", "cannot read an offline partition"),
+            Self::RecordsDeleted => ("records_deleted", "has missed records that were deleted"),
+            Self::JobsFailing => ("jobs_failing", "has jobs that keep failing"),
+        }
+    }
+}
+
+/// Why a group is where it is. Names in its sentences are escaped for a terminal.
+#[derive(Debug, Default)]
+pub(crate) struct Diagnosis {
+    pub(crate) cause: Cause,
+    /// Whether somebody should act. A group that lost its last member a moment ago has no problem yet.
+    pub(crate) is_problem: bool,
+    /// Whether it leaves out topics that the user may not describe.
+    pub(crate) is_partial: bool,
+    pub(crate) evidence: Vec<String>,
+    /// The next step, and the arguments of `mini-broker` for it.
+    pub(crate) advice: Option<String>,
+    pub(crate) command: Option<String>,
+    /// The partition that shows the cause best, with the group's position.
+    pub(crate) place: Option<(String, u32, i64)>,
+    /// The offsets that open transactions hold back. They are not part of the lag.
+    pub(crate) held: u64,
+    pub(crate) transaction: Option<String>,
+    /// Produced and consumed records per minute.
+    pub(crate) rates: Option<(u64, u64)>,
+    pub(crate) time_to_go: Option<Duration>,
+}
 
 struct Case<'a> {
     facts: &'a Facts<'a>,
@@ -119,11 +179,8 @@ impl<'a> Case<'a> {
     }
 
     fn activity(&self) -> Option<String> {
-        let (fetch, commit) = (
-            self.evidence.last_fetch(self.facts),
-            self.evidence.last_commit,
-        );
-        let last = [("fetch", fetch), ("commit", commit)].into_iter();
+        let fetch = self.evidence.last_fetch(self.facts);
+        let last = [("fetch", fetch), ("commit", self.evidence.last_commit)].into_iter();
         let last = last.filter_map(|(what, at)| Some(format!("Last {what}: {}.", self.ago(at?))));
         last.reduce(|fetch, commit| format!("{fetch} {commit}"))
     }
@@ -219,11 +276,8 @@ impl<'a> Case<'a> {
                 "{} cannot be copied to the dead-letter topic.",
                 counted(uncopied, "failed job")
             );
-            problem(
-                Cause::JobsFailing,
-                evidence,
-                "The broker's log has the reason.",
-            )
+            let advice = "The broker's log has the reason.";
+            problem(Cause::JobsFailing, evidence, advice)
         })
     }
 
@@ -256,11 +310,8 @@ impl<'a> Case<'a> {
     }
 
     fn open_transaction(&self) -> Option<Diagnosis> {
-        let transaction = self
-            .facts
-            .transaction
-            .as_ref()
-            .filter(|open| open.age >= LATE)?;
+        let transaction = self.facts.transaction.as_ref();
+        let transaction = transaction.filter(|open| open.age >= LATE)?;
         let partition = self
             .partitions()
             .find(|partition| partition.blocked_by() == Some(transaction.producer_id))?;
@@ -293,11 +344,8 @@ impl<'a> Case<'a> {
             let lag = counted(self.unread, "record");
             let evidence =
                 format!("Its consumers have used up their consumer_byte_rate, with {lag} to go.");
-            problem(
-                Cause::Throttled,
-                evidence,
-                "Raise or remove the quota of their user or client id.",
-            )
+            let advice = "Raise or remove the quota of their user or client id.";
+            problem(Cause::Throttled, evidence, advice)
         })
     }
 
@@ -334,11 +382,11 @@ impl<'a> Case<'a> {
         diagnosis.is_problem = match most {
             Some(partition) if self.is_reading => evidence.stall(partition, self.now) >= RECENT,
             None if facts.kind == GroupKind::Simple => false,
-            _ => !is_within(
-                Some(evidence.last_active.max(facts.started)),
-                grace,
-                self.now,
-            ),
+            _ => {
+                self.now
+                    .saturating_sub(evidence.last_active.max(facts.started))
+                    > grace
+            }
         };
         if self.is_reading {
             (diagnosis.advice, diagnosis.command) =
@@ -353,35 +401,26 @@ impl<'a> Case<'a> {
 
     /// Whether the consumers still get the records of a partition. True if the broker cannot know.
     fn is_fetching(&self, partition: &Partition<'_>) -> bool {
-        let is_kafka = self
-            .evidence
-            .client
-            .as_ref()
-            .is_some_and(|client| client.is_kafka);
-        match partition.jobs {
-            Some(_) => is_within(self.evidence.last_acquire, PATIENCE, self.now),
-            None => {
-                !is_kafka
-                    || self.facts.members == 0
-                    || is_within(partition.fetch.map(|fetch| fetch.at), RECENT, self.now)
-            }
+        if partition.jobs.is_some() {
+            return is_within(self.evidence.last_acquire, PATIENCE, self.now);
         }
+        let client = self.evidence.client.as_ref();
+        client.is_none_or(|client| !client.is_kafka)
+            || self.facts.members == 0
+            || is_within(partition.fetch.map(|fetch| fetch.at), RECENT, self.now)
     }
 
     /// Whether the consumers may get on without committing. One that asks for the same record again does not.
     fn may_progress(&self, partition: &Partition<'_>) -> bool {
         let unread = self.evidence.unread(partition);
-        let is_repeated = |fetch: Fetch| distance(fetch.offset, partition.end) >= unread;
-        self.is_fetching(partition) && !partition.fetch.is_some_and(is_repeated)
+        let fetch = partition.fetch.map(|fetch| fetch.offset);
+        self.is_fetching(partition) && fetch.is_none_or(|at| distance(at, partition.end) < unread)
     }
 
     fn stalled(&self) -> Option<Diagnosis> {
         let (evidence, partitions) = (self.evidence, self.partitions());
         // A worker that holds a lock is busy. If it hangs, the lock expires.
-        if partitions
-            .clone()
-            .any(|partition| partition.jobs.is_some_and(|jobs| jobs.locked > 0))
-        {
+        if self.facts.has_locked_jobs() {
             return None;
         }
         let stall = |partition| {
@@ -450,11 +489,8 @@ impl<'a> Case<'a> {
         let mut diagnosis = if self.unread <= trend.usual_lag {
             healthy(Cause::UpToDate, rates)
         } else if trend.is_growing && self.unread > TREND_LAG_MIN {
-            problem(
-                Cause::FallingBehind,
-                rates,
-                "Make the consumers faster, or add some: up to one for each partition, and any number to a queue.",
-            )
+            let advice = "Make the consumers faster, or add some: up to one for each partition, and any number to a queue.";
+            problem(Cause::FallingBehind, rates, advice)
         } else {
             let gain = consumed.checked_sub(produced);
             let time_to_go = gain

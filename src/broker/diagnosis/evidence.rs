@@ -121,7 +121,7 @@ pub(super) struct Evidence {
     committers: VecDeque<ConnectionId>,
     /// The sender of the last request that was allowed.
     pub(super) client: Option<Client>,
-    clients: Vec<u64>,
+    pub(super) clients: Vec<u64>,
     pub(super) refusal: Option<Refusal>,
     /// When a sample last found deleted records that were not consumed, and how many.
     pub(super) deleted: Option<(Duration, u64)>,
@@ -159,13 +159,6 @@ pub(super) fn is_within(at: Option<Duration>, span: Duration, now: Duration) -> 
 }
 
 impl Evidence {
-    pub(super) fn new(began_refused: bool) -> Self {
-        Self {
-            began_refused,
-            ..Self::default()
-        }
-    }
-
     pub(super) fn note_request(&mut self, client: Client, activity: Activity, now: Duration) {
         match activity {
             Activity::Membership | Activity::MemberCommit => self.own_commits = 0,
@@ -193,10 +186,6 @@ impl Evidence {
         self.clients.len() == CLIENTS_MAX || self.clients.contains(&key)
     }
 
-    pub(super) fn clients(&self) -> &[u64] {
-        &self.clients
-    }
-
     pub(super) fn note_change(&mut self, event: MemberEvent, now: Duration) {
         if event.left_because.is_some() {
             let joined = self
@@ -204,11 +193,8 @@ impl Evidence {
                 .iter()
                 .rfind(|old| old.event.member == event.member);
             let (run, last) = self.churn;
-            let run = if now.saturating_sub(last) > LOOP_PERIOD_MAX {
-                0
-            } else {
-                run
-            };
+            let is_recent = is_within(Some(last), LOOP_PERIOD_MAX, now);
+            let run = if is_recent { run } else { 0 };
             if run == 0 || joined.is_some_and(|joined| joined.turnovers == self.turnovers) {
                 (self.churn, self.turnovers) = ((run + 1, now), self.turnovers + 1);
             }
@@ -233,13 +219,10 @@ impl Evidence {
     /// Whether the group has a consumer: a member, a worker, or a client that only commits.
     pub(super) fn is_reading(&self, facts: &Facts<'_>, now: Duration) -> bool {
         let is_fetching = is_within(self.last_fetch(facts), RECENT, now);
-        let mut jobs = facts
-            .partitions
-            .iter()
-            .filter_map(|partition| partition.jobs);
+
         facts.members > 0
             || is_fetching && (self.own_commits > 0 || facts.kind == GroupKind::Share)
-            || jobs.any(|jobs| jobs.locked > 0)
+            || facts.has_locked_jobs()
             || self.own_commits > 1 && is_within(self.last_commit, self.patience(true), now)
     }
 
@@ -323,20 +306,13 @@ impl Evidence {
                     unconfirmed
                         .push((partition.key, partition.end.saturating_sub_unsigned(unread)));
                 }
-                let new = Wait {
+                let wait = Wait {
                     position: partition.next,
-                    since: now,
-                    start: None,
-                    is_confirmed: false,
+                    since: waiting.map_or(now, |wait| wait.since),
+                    start: self.start(partition),
+                    is_confirmed: waiting.is_some_and(|wait| wait.is_confirmed),
                 };
-                let start = self.start(partition);
-                waits.insert(
-                    partition.key,
-                    Wait {
-                        start,
-                        ..waiting.unwrap_or(new)
-                    },
-                );
+                waits.insert(partition.key, wait);
             }
             room += usize::from(ended.is_some());
         }
@@ -347,11 +323,8 @@ impl Evidence {
                 self.churn.0 = 0;
             }
         }
-        self.note_progress(
-            sample,
-            longest.min(self.reading_for(now)),
-            facts.partitions.len(),
-        );
+        let waited = longest.min(self.reading_for(now));
+        self.note_progress(sample, waited, facts.partitions.len());
         let deleted =
             facts.jobs.deleted + facts.partitions.iter().map(Partition::deleted).sum::<u64>();
         if deleted > 0 && is_reading {
@@ -435,19 +408,13 @@ impl Evidence {
         };
         let consumed = last.consumed - from.consumed;
         let produced = consumed + last.lag - from.lag;
+        let usual = produced.min(if is_growing { produced } else { consumed });
         let delay = self.longest_wait.0.max(2 * SAMPLE_INTERVAL) + now.saturating_sub(last.at);
         Some(Trend {
             produced: over(Duration::from_mins(1), produced),
             consumed: over(Duration::from_mins(1), consumed),
             is_growing,
-            usual_lag: over(
-                delay,
-                if is_growing {
-                    produced
-                } else {
-                    produced.min(consumed)
-                },
-            ),
+            usual_lag: over(delay, usual),
         })
     }
 }

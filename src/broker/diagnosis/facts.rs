@@ -72,6 +72,14 @@ pub(super) struct Transaction {
     pub(super) timeout: Duration,
 }
 
+impl Facts<'_> {
+    /// Whether a worker of the queue holds a lock.
+    pub(super) fn has_locked_jobs(&self) -> bool {
+        let mut partitions = self.partitions.iter();
+        partitions.any(|partition| partition.jobs.is_some_and(|jobs| jobs.locked > 0))
+    }
+}
+
 impl fmt::Display for Partition<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.topic, self.number)

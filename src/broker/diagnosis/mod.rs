@@ -9,7 +9,7 @@ mod causes;
 mod evidence;
 mod facts;
 mod observe;
-mod report;
+
 #[cfg(test)]
 #[expect(
     clippy::unwrap_used,
@@ -30,10 +30,10 @@ use crate::fs::Fs;
 use crate::record::{Isolation, Records};
 use crate::work::{self, Budget};
 
+pub(crate) use causes::Diagnosis;
 pub(crate) use evidence::Activity;
 pub(super) use evidence::Client;
 use evidence::{Evidence, Refusal, SAMPLE_INTERVAL, is_within};
-pub(crate) use report::Diagnosis;
 
 /// Active groups with evidence. Further ones are diagnosed from their facts alone.
 const GROUPS_MAX: usize = 10_000;
@@ -76,8 +76,7 @@ impl Observations {
                 self.sample_due = now + SAMPLE_INTERVAL;
             }
             self.refused_groups += usize::from(is_outsider);
-            self.groups
-                .insert(group.into(), Box::new(Evidence::new(is_outsider)));
+            self.groups.entry(group.into()).or_default().began_refused = is_outsider;
         }
         let Some(evidence) = self.groups.get_mut(group) else {
             return;
@@ -122,22 +121,17 @@ impl<F: Fs> Broker<F> {
     pub(super) fn sample_slice(&mut self, now: Duration) {
         let budget = Budget::new(work::PHASE / 4);
         while self.observations.sample_due <= now && !budget.is_spent() {
-            let Observations {
-                groups,
-                sampled,
-                sample_due,
-                ..
-            } = &mut self.observations;
-            let after = sampled.take().map_or(Bound::Unbounded, Bound::Excluded);
-            let next = groups.range((after, Bound::Unbounded)).next();
-            *sampled = next.map(|(group, _)| Rc::clone(group));
-            let Some((group, mut evidence)) = sampled
-                .as_ref()
-                .and_then(|group| groups.remove_entry(group))
-            else {
-                *sample_due = now + SAMPLE_INTERVAL;
+            let all = &mut self.observations;
+            let after = all.sampled.take().map_or(Bound::Unbounded, Bound::Excluded);
+            let next = all
+                .groups
+                .extract_if((after, Bound::Unbounded), |_, _| true)
+                .next();
+            let Some((group, mut evidence)) = next else {
+                all.sample_due = now + SAMPLE_INTERVAL;
                 return;
             };
+            all.sampled = Some(Rc::clone(&group));
             self.sample(&group, &mut evidence, now);
             let exists = self.groups.group_summary(&group).state != GroupState::Dead;
             let refused_at = evidence.refusal.as_ref().map(|refusal| refusal.at);

@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::causes::diagnose;
+use super::causes::{Diagnosis, diagnose};
 use super::evidence::{Client, Evidence, RECENT, is_within};
 use super::facts::{Facts, Fetch, Partition, Transaction, distance};
-use super::report::Diagnosis;
 use crate::api::share::REPLAY_GROUP_SUFFIX;
 use crate::api::{GroupKind, GroupState, Now, quoted};
 use crate::auth::{Named, Operation, Resource};
@@ -34,10 +33,8 @@ impl<F: Fs> Broker<F> {
             .topics_of_group(group)
             .filter(|topic| sees(Resource::Topic(topic.as_bytes())));
         facts.lag = topics.map(|topic| self.total_lag(group, topic, lags)).sum();
-        let throttled = evidence
-            .clients()
-            .iter()
-            .filter_map(|client| observations.throttled.get(client));
+        let clients = evidence.clients.iter();
+        let throttled = clients.filter_map(|client| observations.throttled.get(client));
         facts.is_throttled = is_within(throttled.max().copied(), RECENT / 2, now.mono);
         facts.refusal = self.missing_permission(&facts, evidence, sees, now.mono);
         facts.transaction = self.blocking_transaction(&facts, sees, now);
@@ -102,16 +99,11 @@ impl<F: Fs> Broker<F> {
                 let own = places.take_while(|place| (place.group, place.topic) == (group, topic));
                 own.map(|place| place.partition).collect()
             };
-            facts
-                .partitions
-                .extend(numbers.into_iter().filter_map(|partition| {
-                    let partition =
-                        self.partition(Place { partition, ..first }, summary.kind, evidence)?;
-                    Some(Partition {
-                        is_subscribed,
-                        ..partition
-                    })
-                }));
+            for partition in numbers {
+                let place = Place { partition, ..first };
+                let found = self.partition(place, summary.kind, is_subscribed, evidence);
+                facts.partitions.extend(found);
+            }
         }
         facts
     }
@@ -128,14 +120,11 @@ impl<F: Fs> Broker<F> {
         &self,
         place: Place<'a>,
         kind: GroupKind,
+        is_subscribed: bool,
         evidence: &Evidence,
     ) -> Option<Partition<'a>> {
         work::charge(8 * work::ITEM);
-        let Place {
-            group,
-            topic,
-            partition: number,
-        } = place;
+        let (group, topic, number) = (place.group, place.topic, place.partition);
         let key = *self.store.partition_keys(topic).get(number as usize)?;
         let log = &self.store.partitions.get(key)?.log;
         let mut committed = self.groups.committed.get(place).map(|commit| commit.offset);
@@ -172,7 +161,7 @@ impl<F: Fs> Broker<F> {
             held,
             held_by: is_held.then(oldest).flatten().map(|open| open.producer.id),
             is_offline: log.is_offline(),
-            is_subscribed: true,
+            is_subscribed,
             fetch: fetch.map(|fetch| Fetch {
                 at: fetch.at,
                 first_offset: fetch.first_offset,
@@ -200,12 +189,9 @@ impl<F: Fs> Broker<F> {
         });
         let blocking = open.filter(|(_, txn)| producers.contains(&txn.producer.id));
         let (id, txn) = blocking.min_by_key(|(_, txn)| txn.started_ms)?;
-        let owner = (
-            id.to_string(),
-            txn.address.map(|address| address.to_string()),
-        );
+        let host = txn.address.map(|address| address.to_string());
         Some(Transaction {
-            owner: sees(Resource::TransactionalId(id.as_bytes())).then_some(owner),
+            owner: sees(Resource::TransactionalId(id.as_bytes())).then(|| (id.to_string(), host)),
             producer_id: txn.producer.id,
             age: Duration::from_millis(distance(txn.started_ms, now.wall_ms)),
             timeout: Duration::from_millis(distance(0, txn.timeout_ms.into())),
@@ -257,24 +243,18 @@ impl<F: Fs> Broker<F> {
         // Users and their ACLs are part of the cluster's description.
         let (who, advice) = if sees(Resource::Cluster) && sees(resource) {
             let advice = policy.advice(peer, operation, resource, true);
-            (
-                format!("User {}", quoted(peer.user.as_bytes())),
-                format!("Change the ACLs{advice}"),
-            )
+            let user = format!("User {}", quoted(peer.user.as_bytes()));
+            (user, format!("Change the ACLs{advice}"))
         } else {
-            (
-                "A client".to_owned(),
-                "The broker's log has the command that allows it.".to_owned(),
-            )
+            let advice = "The broker's log has the command that allows it.";
+            ("A client".to_owned(), advice.to_owned())
         };
         let what = if sees(resource) {
             resource.to_string()
         } else {
             "a topic that you may not describe".to_owned()
         };
-        Some((
-            format!("{who} at {host} needs {operation_name} on {what}."),
-            advice,
-        ))
+        let lack = format!("{who} at {host} needs {operation_name} on {what}.");
+        Some((lack, advice))
     }
 }

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use super::causes::diagnose;
+use super::causes::{Cause, Diagnosis, diagnose};
 use super::evidence::{Activity, Client, Evidence, WAITS_MAX};
 use super::facts::{Facts, Fetch, Partition, Transaction};
-use super::report::{Cause, Diagnosis};
 use crate::api::share::{JobCounts, ShareProgress};
 use crate::api::{ConnectionId, GroupKind, PartitionKey};
 use crate::auth::Principal;
