@@ -3,7 +3,6 @@
 #![forbid(unsafe_code)]
 
 mod args;
-mod exec;
 mod group;
 mod jobs;
 mod printing;
@@ -230,10 +229,8 @@ impl<'a> Run<'a> {
         if self.window.is_narrow() {
             return None;
         }
-        let mut sum: u64 = 0;
-        for part in parts.values() {
-            sum += u64::try_from(part.end? - part.start).unwrap_or(0);
-        }
+        let size = |part: &Part| Some(u64::try_from(part.end? - part.start).unwrap_or(0));
+        let sum: u64 = parts.values().map(size).sum::<Option<_>>()?;
         Some(self.left.map_or(sum, |left| left.min(sum)))
     }
 

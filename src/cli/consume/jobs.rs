@@ -1,9 +1,12 @@
-//! The processes of a queue worker's jobs: it reaps them, and ends them when it ends.
+//! The jobs of `consume --exec`: their commands, their processes, which end with the worker, and what an exit status means.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ffi::OsStr;
 use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::OwnedFd;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
 use std::process::{Child, ChildStderr, Command, Stdio};
@@ -12,13 +15,15 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, WaitOptions, wait};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use rustix::process::{Pid, WaitOptions, WaitStatus, wait};
 use signal_hook::consts::SIGCHLD;
 use signal_hook::low_level::pipe;
 
-use super::exec::Outcome;
 use crate::api::share::STDERR_BYTES_MAX;
 use crate::cli::stdio;
+use crate::client::Fetched;
 use crate::sys;
 
 /// Outlives a killed worker and then kills its jobs. Each input line is `? [PID]` for the job that is starting, if any, `+ PID` or `- PID` for one that has
@@ -123,13 +128,9 @@ impl<K: Copy> JobProcesses<K> {
                 continue;
             };
             self.instruct_guard(&format!("- {number}"));
-            let mut outcome = Outcome::of(status);
             // This also waits until its last lines are forwarded.
             let stderr = process.stderr.as_ref().map(StderrTail::bytes);
-            if let Outcome::Failed(failure) | Outcome::Rejected(failure) = &mut outcome {
-                failure.stderr = stderr;
-            }
-            events.push((process.key, JobEvent::Ended(outcome)));
+            events.push((process.key, JobEvent::Ended(Outcome::of(status, stderr))));
         }
         if self.checked_at.elapsed() >= STOP_CHECK_INTERVAL {
             self.checked_at = Instant::now();
@@ -184,5 +185,91 @@ impl StderrTail {
         let _ = self.closed.recv_timeout(STDERR_WAIT);
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
         tail.iter().copied().collect()
+    }
+}
+
+/// Longer keys are not passed: Linux limits an environment variable to 128 KiB.
+pub(super) const KEY_BYTES_MAX: usize = 64 * 1024;
+
+const KEY: &str = "MINI_BROKER_KEY";
+const KEY_BASE64: &str = "MINI_BROKER_KEY_BASE64";
+
+/// `EX_DATAERR` of sysexits.h.
+const EXIT_REJECT: i32 = 65;
+const RETRY_DELAY_MAX: Duration = Duration::from_mins(1);
+
+/// How a job ended.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Done,
+    /// The record is invalid, or has no delivery left.
+    Rejected(JobFailure),
+    Failed(JobFailure),
+    /// The command cannot run. The delivery does not count.
+    Unrunnable(String),
+    /// The job failed or was not attempted because the worker stops. The delivery does not count.
+    Interrupted,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct JobFailure {
+    pub(super) reason: String,
+    /// The end of the job's stderr, with `--keep-stderr`.
+    pub(super) stderr: Option<Vec<u8>>,
+}
+
+impl Outcome {
+    fn of(status: WaitStatus, stderr: Option<Vec<u8>>) -> Self {
+        let code = status.exit_status();
+        let reason = match code {
+            Some(code) => format!("exit code {code}"),
+            None => format!("signal {}", status.terminating_signal().unwrap_or_default()),
+        };
+        let failure = JobFailure { reason, stderr };
+        match code {
+            Some(0) => Self::Done,
+            Some(EXIT_REJECT) => Self::Rejected(failure),
+            Some(126 | 127) => Self::Unrunnable(failure.reason),
+            _ => Self::Failed(failure),
+        }
+    }
+}
+
+/// The delay after that delivery has failed.
+pub(super) fn retry_delay(delivery: u32) -> Duration {
+    Duration::from_secs(2_u64.saturating_pow(delivery.saturating_sub(1))).min(RETRY_DELAY_MAX)
+}
+
+/// `sh -c script`, with the record in its stdin and environment.
+pub(super) fn command(script: &OsStr, record: &Fetched<'_>, delivery: u32) -> io::Result<Command> {
+    // Unlike a pipe, a file needs no reader, and holds the whole value even if the worker is killed.
+    let stdin = sys::anonymous_file()?;
+    stdin.write_all_at(record.value.unwrap_or_default(), 0)?;
+    let mut command = Command::new("sh");
+    command
+        .arg("-c")
+        .arg(script)
+        .stdin(stdin)
+        .env("MINI_BROKER_TOPIC", record.topic)
+        .env("MINI_BROKER_PARTITION", record.partition.to_string())
+        .env("MINI_BROKER_OFFSET", record.offset.to_string())
+        .env("MINI_BROKER_DELIVERY", delivery.to_string())
+        .env_remove(KEY)
+        .env_remove(KEY_BASE64);
+    if let Some(key) = record.key.filter(|key| key.len() <= KEY_BYTES_MAX) {
+        command.env(KEY_BASE64, STANDARD.encode(key));
+        if !key.contains(&0) {
+            command.env(KEY, OsStr::from_bytes(key));
+        }
+    }
+    Ok(command)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_retry_delay_doubles_from_a_second_up_to_a_minute() {
+        let delays = [1, 2, 3, 6, 7, 1000].map(|delivery| super::retry_delay(delivery).as_secs());
+        assert_eq!(delays, [1, 2, 4, 32, 60, 60]);
     }
 }

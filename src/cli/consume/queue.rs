@@ -14,8 +14,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-use super::exec::{self, JobFailure, KEY_BYTES_MAX, Outcome, retry_delay};
-use super::jobs::{JobEvent, JobProcesses};
+use super::jobs::{self, JobEvent, JobFailure, JobProcesses, KEY_BYTES_MAX, Outcome, retry_delay};
 use super::printing::Printing;
 use super::{POLL, Run};
 use crate::api::share::DEAD_LETTER_TOPIC;
@@ -371,11 +370,8 @@ impl Worker<'_, '_> {
         } else if !self.run.args.follow {
             let rows = self.admin.queue(self.queue, "")?.partitions;
             let offline = self.offline.as_deref().unwrap_or_default();
-            if rows
-                .iter()
-                .filter(|row| !offline.contains(&row.partition))
-                .all(|row| row.topic != self.run.topic || row.ready + row.delayed == 0)
-            {
+            let mut online = rows.iter().filter(|row| !offline.contains(&row.partition));
+            if online.all(|row| row.topic != self.run.topic || row.ready + row.delayed == 0) {
                 self.stop(Ok(()));
                 return Ok(());
             }
@@ -407,7 +403,7 @@ impl Worker<'_, '_> {
                 self.report(id, &message);
             }
             self.run.left = self.run.left.map(|left| left.saturating_sub(1));
-            let started = exec::command(script, record, lease.delivery).and_then(|mut command| {
+            let started = jobs::command(script, record, lease.delivery).and_then(|mut command| {
                 if self.run.args.keep_stderr {
                     command.stderr(Stdio::piped());
                 }
@@ -439,10 +435,8 @@ impl Worker<'_, '_> {
             .collect();
         let responses = self.admin.pipeline(&requests)?;
         let (mut result, mut lost) = (Ok(()), 0);
-        for ((id, lease, outcome), response) in std::mem::take(&mut self.unacknowledged)
-            .into_iter()
-            .zip(responses)
-        {
+        let sent = std::mem::take(&mut self.unacknowledged);
+        for ((id, lease, outcome), response) in sent.into_iter().zip(responses) {
             match response {
                 Ok(()) => self.acknowledged(id, lease.delivery, &outcome),
                 Err(error) if is_lock_lost(&error) => {
@@ -542,13 +536,11 @@ impl Worker<'_, '_> {
 fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
     match outcome {
         Outcome::Done => format!("ACCEPT {receipt}"),
-        Outcome::Rejected(JobFailure { reason, stderr }) => match stderr {
-            Some(stderr) => format!(
-                "REJECT stderr={} {receipt} {reason}",
-                STANDARD.encode(stderr)
-            ),
-            None => format!("REJECT {receipt} {reason}"),
-        },
+        Outcome::Rejected(JobFailure { reason, stderr }) => {
+            let encoded = stderr.as_ref().map(|bytes| STANDARD.encode(bytes));
+            let option = encoded.map_or_else(String::new, |text| format!("stderr={text} "));
+            format!("REJECT {option}{receipt} {reason}")
+        }
         Outcome::Failed(_) => format!(
             "RELEASE {receipt} delay={}",
             retry_delay(*delivery).as_millis()
