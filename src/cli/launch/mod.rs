@@ -8,7 +8,6 @@ mod listeners;
 mod placeholders;
 mod plan;
 mod properties;
-mod protection;
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::process::CommandExt;
@@ -183,7 +182,7 @@ impl Launch {
         } else {
             listeners::drop_orphaned_addresses(&mut plan);
         }
-        protection::require(&found, has_listeners, &mut plan);
+        kafka::require_protection(&found, has_listeners, &mut plan);
         Ok(plan)
     }
 }
