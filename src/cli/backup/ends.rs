@@ -7,7 +7,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::files::{Source, Version, version};
+use super::files::{Source, Version, version, version_at};
 use crate::broker::BACKUP_ENDS;
 use crate::storage::data_dir::{TOPICS, TopicUuid};
 
@@ -81,12 +81,8 @@ impl Ends {
 
     /// Whether the broker has left everything below these ends unchanged so far.
     pub(super) fn still_hold(&self, root: &Path) -> bool {
-        file_version(root) == Some(self.version)
+        version_at(&root.join(BACKUP_ENDS)) == Some(self.version)
     }
-}
-
-fn file_version(root: &Path) -> Option<Version> {
-    root.join(BACKUP_ENDS).metadata().ok().as_ref().map(version)
 }
 
 /// The lock that makes the broker name the ends and pause its cleanup. Backups of one directory wait for each other here.
@@ -115,7 +111,7 @@ impl<'a> Request<'a> {
     fn lock(&mut self) {
         let dir = File::open(self.root.join(TOPICS)).ok();
         self.lock = dir.filter(|dir| dir.lock().is_ok());
-        self.stale = file_version(self.root);
+        self.stale = version_at(&self.root.join(BACKUP_ENDS));
     }
 
     pub(super) fn renew(&mut self) {

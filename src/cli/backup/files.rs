@@ -20,6 +20,11 @@ pub(super) fn version(file: &Metadata) -> Version {
     (file.ino(), file.len(), file.mtime(), file.mtime_nsec())
 }
 
+/// `None` if the file is missing or inaccessible.
+pub(super) fn version_at(path: &Path) -> Option<Version> {
+    path.metadata().ok().as_ref().map(version)
+}
+
 /// Adds the path to an error.
 pub(super) fn at(path: &Path) -> impl Fn(io::Error) -> io::Error {
     move |error| io::Error::new(error.kind(), format!("{}: {error}", path.display()))
@@ -33,13 +38,9 @@ pub(super) fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
 }
 
 pub(super) fn list(dir: &Path) -> io::Result<Listing> {
-    fs::read_dir(dir)
-        .and_then(|entries| {
-            entries
-                .map(|entry| entry.map(|entry| (entry.file_name(), entry.ino())))
-                .collect()
-        })
-        .map_err(at(dir))
+    let entries = fs::read_dir(dir).map_err(at(dir))?;
+    let named = entries.map(|entry| entry.map(|entry| (entry.file_name(), entry.ino())));
+    named.collect::<io::Result<_>>().map_err(at(dir))
 }
 
 /// The versions of everything in a data directory and its subdirectories. If two are equal, nothing changed between them.
@@ -50,10 +51,7 @@ pub(super) fn fingerprint(root: &Path) -> BTreeMap<PathBuf, Option<Version>> {
     };
     let top = paths(root);
     let below: Vec<_> = top.iter().flat_map(|dir| paths(dir)).collect();
-    let with_version = |path: PathBuf| {
-        let found = path.metadata().ok().as_ref().map(version);
-        (path, found)
-    };
+    let with_version = |path: PathBuf| (path.clone(), version_at(&path));
     top.into_iter().chain(below).map(with_version).collect()
 }
 

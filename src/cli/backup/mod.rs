@@ -62,11 +62,8 @@ pub(super) fn run(args: &Args) -> Result<ExitCode, Failure> {
         ))
     };
     copy_dir(&args.dir, &partial, || copy_one_moment(&args.dir, &partial)).map_err(failed)?;
-    if verify::run(&verify::Args {
-        dir: partial.clone(),
-        json: false,
-    })? != ExitCode::SUCCESS
-    {
+    let dir = partial.clone();
+    if verify::run(&verify::Args { dir, json: false })? != ExitCode::SUCCESS {
         return Err(failed(io::Error::other(
             "the copy is damaged: after a crash, start the broker once so that it removes incomplete writes; otherwise check the data directory with `mini-broker repair`",
         )));
@@ -92,11 +89,10 @@ impl Args {
         let mut name = self.copy.file_name().unwrap_or_default().to_owned();
         name.push(".partial");
         let partial = self.copy.with_file_name(name);
-        if let Some(taken) = [&self.copy, &partial]
-            .iter()
-            .find(|path| path.symlink_metadata().is_ok())
-        {
-            return refuse(taken, "already exists; remove it, or choose another name");
+        for path in [&self.copy, &partial] {
+            if path.symlink_metadata().is_ok() {
+                return refuse(path, "already exists; remove it, or choose another name");
+            }
         }
         let (data, copy) = (self.dir.canonicalize()?, std::path::absolute(&self.copy)?);
         let existing = copy.ancestors().find_map(|path| path.canonicalize().ok());
@@ -189,12 +185,10 @@ impl Backup<'_> {
         }
         let is_stopped = ends.is_none() && names.contains_key(OsStr::new(CLEAN_SHUTDOWN));
         // Last, so that the format in broker.properties covers all records.
-        for name in list(from)?
-            .keys()
-            .filter(|name| topic_of(from, name).is_none())
-        {
+        for name in list(from)?.keys() {
             let mut handled = BEFORE_PARTITIONS.iter().chain(&JOURNAL).chain(&SKIPPED);
-            if !handled.any(|other| name == other) && (name != CLEAN_SHUTDOWN || is_stopped) {
+            let is_handled = topic_of(from, name).is_some() || handled.any(|other| name == other);
+            if !is_handled && (name != CLEAN_SHUTDOWN || is_stopped) {
                 copy_tree(&from.join(name), &to.join(name))?;
             }
         }
@@ -247,9 +241,8 @@ impl Backup<'_> {
         for name in partitions {
             if_found(fs::remove_dir_all(to.join(name))).map_err(at(to))?;
         }
-        if_found(fs::remove_file(file(to)))
-            .map(drop)
-            .map_err(at(to))
+        if_found(fs::remove_file(file(to))).map_err(at(to))?;
+        Ok(())
     }
 
     /// Takes the recovery points and log start offsets of the copy back to the named ends.
@@ -259,13 +252,9 @@ impl Backup<'_> {
         for name in CHECKPOINTS {
             let offsets =
                 read_checkpoint(&DiskFs, &self.to.join(name)).map_err(io::Error::other)?;
-            topics.extend(
-                offsets
-                    .into_keys()
-                    .filter(|topic| !ends.whole.contains(topic)),
-            );
+            topics.extend(offsets.into_keys());
         }
-        for topic in &topics {
+        for topic in topics.difference(&ends.whole) {
             let is_copied = self.to.join(TOPICS).join(topic).exists();
             let named = ends.topics.get(topic).filter(|_| is_copied);
             let rewind = |(&number, end): (&u32, &End)| {
@@ -273,11 +262,8 @@ impl Backup<'_> {
                 let start = checkpoints.log_start(topic, number).min(end.log_start);
                 (number, point.map(|point| point.min(end.offset)), start)
             };
-            let lines: Vec<_> = named
-                .iter()
-                .flat_map(|named| &named.partitions)
-                .map(rewind)
-                .collect();
+            let partitions = named.iter().flat_map(|named| &named.partitions);
+            let lines: Vec<_> = partitions.map(rewind).collect();
             checkpoints.remove_partitions(topic, 0);
             for (number, point, start) in lines {
                 if let Some(point) = point {

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::ends::End;
 use super::files::{
-    Listing, Source, Version, at, copy_dir, copy_tree, if_found, list, retain, version,
+    Listing, Source, Version, at, copy_dir, copy_tree, if_found, list, retain, version, version_at,
 };
 use crate::fs::disk::DiskFs;
 use crate::storage::names::{
@@ -119,11 +119,8 @@ impl Partition<'_> {
         }
         let listing = list(self.from)?;
         let segments = Segments::of(listing.clone(), last_base);
-        let pending: Vec<_> = segments
-            .files
-            .keys()
-            .filter(|name| !self.is_copied(name))
-            .collect();
+        let mut pending: Vec<_> = segments.files.keys().collect();
+        pending.retain(|name| !self.is_copied(name));
         if pending.len() > OPEN_FILES_MAX {
             for name in pending.iter().take(pending.len() - OPEN_FILES_MAX / 2) {
                 if let Some((name, source)) = if_found(self.open(name))? {
@@ -137,10 +134,8 @@ impl Partition<'_> {
             return Ok(false);
         }
         sources.extend(opened?);
-        for (name, _) in self
-            .copied
-            .extract_if(.., |name, _| !segments.files.contains_key(name))
-        {
+        let is_gone = |name: &OsString, _: &mut _| !segments.files.contains_key(name);
+        for (name, _) in self.copied.extract_if(.., is_gone) {
             fs::remove_file(self.to.join(name)).map_err(at(self.to))?;
         }
         for (name, source) in sources {
@@ -158,12 +153,8 @@ impl Partition<'_> {
     fn is_copied(&self, name: &OsStr) -> bool {
         let copied = self.copied.get(name).copied().flatten();
         self.end_in(name).is_none()
-            && copied.is_some_and(|copied| {
-                self.from
-                    .join(name)
-                    .metadata()
-                    .is_ok_and(|file| version(&file) == copied)
-            })
+            && copied.is_some()
+            && copied == version_at(&self.from.join(name))
     }
 
     /// The named end, if the file may continue after it.
