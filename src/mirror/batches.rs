@@ -109,13 +109,10 @@ impl Digest {
     /// The first field in which `copy` differs. A mini-broker target gives a record without a timestamp its time of arrival.
     pub(super) fn difference(&self, copy: &Self) -> Option<&'static str> {
         let fields = ["key", "value", "headers"].into_iter();
-        let differing = fields
-            .zip(self.fields.iter().zip(&copy.fields))
-            .find(|(_, (a, b))| a != b);
+        let mut pairs = fields.zip(self.fields.iter().zip(&copy.fields));
+        let differing = pairs.find_map(|(field, (a, b))| (a != b).then_some(field));
         let is_same_time = self.timestamp == copy.timestamp || self.timestamp == -1;
-        differing
-            .map(|(field, _)| field)
-            .or((!is_same_time).then_some("timestamp"))
+        differing.or((!is_same_time).then_some("timestamp"))
     }
 }
 

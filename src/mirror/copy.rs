@@ -183,11 +183,9 @@ impl Session<'_> {
         let mut is_idle = false;
         loop {
             if !self.options.follow {
-                let left = self
-                    .cursors
-                    .values()
-                    .map(|cursor| (cursor.goal - cursor.position).max(0).unsigned_abs())
-                    .sum();
+                let remaining =
+                    |cursor: &Cursor| (cursor.goal - cursor.position).max(0).unsigned_abs();
+                let left = self.cursors.values().map(remaining).sum();
                 progress(left);
                 if left == 0 {
                     self.checkpoint()?;
@@ -268,11 +266,8 @@ impl Session<'_> {
     }
 
     fn read(&mut self, max_bytes: usize, wait_ms: u16) -> Result<Vec<Chunk>> {
-        let mut open: Vec<_> = self
-            .cursors
-            .iter()
-            .filter(|(_, cursor)| cursor.position < cursor.goal)
-            .collect();
+        let mut open: Vec<_> = self.cursors.iter().collect();
+        open.retain(|(_, cursor)| cursor.position < cursor.goal);
         if open.is_empty() {
             std::thread::sleep(Duration::from_millis(wait_ms.into()));
         }
@@ -617,10 +612,9 @@ impl Session<'_> {
             let positions: Vec<_> = unchecked.clone().into_iter().collect();
             self.target
                 .fetch(&positions, 4 * FETCH_BYTES, 0, |partition, result| {
-                    let (Ok(head), Some(Placement { producer, .. })) = (
-                        BatchHead::parse(result.records.bytes()),
-                        self.state.journal.placements.get(partition),
-                    ) else {
+                    let head = BatchHead::parse(result.records.bytes());
+                    let placement = self.state.journal.placements.get(partition);
+                    let (Ok(head), Some(Placement { producer, .. })) = (head, placement) else {
                         return Ok(());
                     };
                     let sequence = producer.sequence(head.base_offset);

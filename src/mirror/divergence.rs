@@ -159,9 +159,7 @@ impl Comparison<'_> {
             let mut originals = Reader::open(self.source, self.partition)?;
             originals.scan(start..i64::MAX, |record| {
                 if let Some(key) = record.key()
-                    && live
-                        .get(&key)
-                        .is_some_and(|&offset| offset <= record.offset)
+                    && live.get(&key).is_some_and(|&at| at <= record.offset)
                 {
                     live.remove(&key);
                 }

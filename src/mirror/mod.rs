@@ -94,13 +94,12 @@ pub(crate) struct Report {
 
 /// Returns what [`copy`] would do; writes nothing.
 pub(crate) fn plan(options: &Options) -> Result<(Vec<TopicPlan>, Report)> {
-    run(options, |session| {
-        let mut plans = session.plan()?;
-        for plan in plans.iter_mut().filter(|_| options.finish) {
-            [plan.settings, _] = plan.source_settings.for_finish();
-        }
-        Ok(plans)
-    })
+    let mut plans = Vec::new();
+    let report = run(options, |session| session.plan().map(|found| plans = found))?;
+    for plan in plans.iter_mut().filter(|_| options.finish) {
+        [plan.settings, _] = plan.source_settings.for_finish();
+    }
+    Ok((plans, report))
 }
 
 /// Writes nothing.
@@ -109,26 +108,22 @@ pub(crate) fn plan(options: &Options) -> Result<(Vec<TopicPlan>, Report)> {
     reason = "the method is not generic over the lifetime"
 )]
 pub(crate) fn verify(options: &Options) -> Result<Report> {
-    run(options, |session| session.verify()).map(|((), report)| report)
+    run(options, |session| session.verify())
 }
 
 /// `progress` gets the number of source offsets that are left.
 pub(crate) fn copy(options: &Options, progress: &mut dyn FnMut(u64)) -> Result<Report> {
-    let job = |session: &mut Session<'_>| {
+    run(options, |session| {
         session.copy(progress)?;
         if options.finish {
             session.finish()?;
         }
         Ok(())
-    };
-    run(options, job).map(|((), report)| report)
+    })
 }
 
 /// Runs `job` in new sessions until it ends or cannot succeed.
-fn run<T>(
-    options: &Options,
-    mut job: impl FnMut(&mut Session<'_>) -> Result<T>,
-) -> Result<(T, Report)> {
+fn run(options: &Options, mut job: impl FnMut(&mut Session<'_>) -> Result<()>) -> Result<Report> {
     let process = crate::auth::random_text().map_err(|error| Error::Fatal(error.to_string()))?;
     let mut state = State {
         journal: Journal::new(&format!("{STATE_PREFIX}{}", options.name), process),
@@ -141,7 +136,7 @@ fn run<T>(
             job(&mut session)
         });
         let error = match result {
-            Ok(value) => return Ok((value, state.report)),
+            Ok(()) => return Ok(state.report),
             Err(Error::Topics(errors)) => match state.isolate(options, errors) {
                 Ok(()) => continue,
                 Err(error) => error,

@@ -96,17 +96,12 @@ impl Session<'_> {
         if found.is_empty() {
             return Ok(());
         }
-        let journals = self
-            .source
-            .topics
-            .keys()
-            .filter(|name| name.starts_with(STATE_PREFIX));
-        for topic in journals.cloned().collect::<Vec<_>>() {
+        let mut journals: Vec<_> = self.source.topics.keys().cloned().collect();
+        journals.retain(|name| name.starts_with(STATE_PREFIX));
+        for topic in journals {
             let mut journal = Journal::new(&topic, String::new());
-            let read = self
-                .source
-                .leader(&journal.partition)
-                .map_err(|error| error.in_topic(SOURCE, &topic));
+            let leader = self.source.leader(&journal.partition);
+            let read = leader.map_err(|error| error.in_topic(SOURCE, &topic));
             match read.and_then(|_| journal.catch_up(&mut self.source)) {
                 Ok(()) => {}
                 Err(error) if error.is_permanent() => self.state.warn_once(format!(
@@ -115,7 +110,7 @@ impl Session<'_> {
                 // Only the new topics have to wait for it.
                 Err(error @ Error::Topics(_)) => {
                     let mut failures = Failures::default();
-                    for (name, _) in found.values() {
+for (name, _) in found.values() {
                         let waiting = Error::Retriable(format!("cannot tell whether {name} is a copy: {error}"));
                         failures.note_in(SOURCE, name, Err(waiting));
                     }

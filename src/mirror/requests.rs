@@ -237,10 +237,8 @@ impl Cluster {
 
     /// The size of the largest request that a partition's leader accepts, if it has been measured.
     pub(super) fn request_bytes_max(&self, partition: &Partition) -> usize {
-        match self
-            .leader(partition)
-            .map(|node| self.request_limits.get(&node))
-        {
+        let leader = self.leader(partition);
+        match leader.map(|node| self.request_limits.get(&node)) {
             Ok(Some(RequestLimit::Exactly(bytes))) => *bytes,
             _ => usize::MAX,
         }
