@@ -40,7 +40,8 @@ impl Bootstrap {
             return Self::from_file(Path::new(path), None);
         }
         let servers = text.split(',').map(|server| endpoint(server.trim()));
-        servers.collect::<Result<_, _>>().map(Self)
+        let with_plain = servers.map(|server| server.map(|at| Endpoint { scram: None, ..at }));
+        with_plain.collect::<Result<_, _>>().map(Self)
     }
 
     /// Connects to the first server that responds. `side` names the cluster in an error.

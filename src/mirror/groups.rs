@@ -90,7 +90,7 @@ impl Session<'_> {
         let on_target = self.target.groups()?;
         let on_source = self.source.groups()?;
         let message = "--groups covers only the groups on the source that this user may describe";
-        if !self.state.has_warned(message) && self.source.may_hide_groups()? {
+        if !self.state.warnings.contains(message) && self.source.may_hide_groups()? {
             self.state.warn_once(message.to_owned());
         }
         for cluster in [&mut self.source, &mut self.target] {

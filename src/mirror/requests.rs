@@ -66,9 +66,8 @@ impl Cluster {
     }
 
     pub(super) fn offset(&mut self, partition: &Partition, bound: Bound) -> Result<i64> {
-        self.offsets(std::slice::from_ref(partition), bound)?
-            .pop()
-            .ok_or_else(|| self.omitted(partition))
+        let mut offsets = self.offsets(std::slice::from_ref(partition), bound)?;
+        offsets.pop().ok_or_else(|| self.omitted(partition))
     }
 
     fn omitted(&self, partition: &Partition) -> Error {

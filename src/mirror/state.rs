@@ -63,10 +63,6 @@ impl State {
         }
     }
 
-    pub(super) fn has_warned(&self, message: &str) -> bool {
-        self.warnings.contains(message)
-    }
-
     /// Reports something that makes the exit code 1.
     pub(super) fn fail(&mut self, message: String) {
         self.report.has_failures = true;

@@ -127,7 +127,7 @@ impl Session<'_> {
                 "{pattern:?} covers only the topics on the source that this user may describe"
             );
             if let Some(prefix) = pattern.strip_suffix('*')
-                && !self.state.has_warned(&message)
+                && !self.state.warnings.contains(&message)
                 && self.source.may_hide_topics(prefix)?
             {
                 self.state.warn_once(message);
