@@ -5,7 +5,6 @@
 mod args;
 mod group;
 mod jobs;
-mod printing;
 mod queue;
 mod template;
 #[cfg(test)]

@@ -5,24 +5,25 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{BuildHasher, RandomState};
-use std::io::Read;
+use std::io::{self, Read};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::jobs::{self, JobEvent, JobFailure, JobProcesses, KEY_BYTES_MAX, Outcome, retry_delay};
-use super::printing::Printing;
 use super::{POLL, Run};
 use crate::api::share::DEAD_LETTER_TOPIC;
 use crate::api::{ErrorCode, StartAt, counted};
 use crate::cli::failure::{Failure, Stop};
 use crate::cli::online::check_reader;
 use crate::cli::signals;
-use crate::client::{Admin, Error, Fetched, Lease};
+use crate::client::{Admin, Endpoint, Error, Fetched, Lease};
 
 const LIMIT_CONFIG: &str = "share.delivery.count.limit";
 const RENEW_CONFIG: &str = "share.renew.acknowledge.enable";
@@ -331,7 +332,7 @@ impl Worker<'_, '_> {
         drop(receipts);
         let (leases, records) = match taken {
             Err(error) if follow && error.is_refusal(ErrorCode::UnknownTopic) => {
-                std::thread::sleep(wait);
+                thread::sleep(wait);
                 return self.idle();
             }
             result => result?,
@@ -525,10 +526,9 @@ impl Worker<'_, '_> {
 
     fn report_lost_locks(&self, count: usize) {
         if count > 0 {
-            self.run.progress.tell(&format!(
-                "lost the lock on {}, which may be delivered again",
-                counted(count, "record")
-            ));
+            let records = counted(count, "record");
+            let message = format!("lost the lock on {records}, which may be delivered again");
+            self.run.progress.tell(&message);
         }
     }
 }
@@ -550,5 +550,56 @@ fn request(Lease { receipt, delivery }: &Lease, outcome: &Outcome) -> String {
             UNRUNNABLE_DELAY.as_millis()
         ),
         Outcome::Interrupted => format!("RELEASE {receipt} count=no"),
+    }
+}
+
+/// How long an unresponsive broker may delay the exit.
+const RELEASE_WAIT: Duration = Duration::from_secs(2);
+
+/// The records that a worker without `--exec` is printing. A signal ends such a worker at once, even in a blocked write, so another
+/// thread releases them first.
+#[derive(Default)]
+struct Printing {
+    receipts: Mutex<Vec<String>>,
+    is_ending: AtomicBool,
+}
+
+impl Printing {
+    /// From now on, a signal releases the records without counting their delivery.
+    fn release_on_signal(endpoint: Endpoint) -> io::Result<Arc<Self>> {
+        let printing = Arc::<Self>::default();
+        let shared = Arc::clone(&printing);
+        signals::before_end(move || {
+            shared.is_ending.store(true, Ordering::SeqCst);
+            let (running, finished) = mpsc::channel::<()>();
+            thread::spawn(move || {
+                shared.release(endpoint);
+                drop(running);
+            });
+            let _ = finished.recv_timeout(RELEASE_WAIT);
+        })?;
+        Ok(printing)
+    }
+
+    fn release(&self, endpoint: Endpoint) {
+        let receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
+        let release = |receipt| format!("RELEASE {receipt} count=no");
+        let requests: Vec<String> = receipts.iter().map(release).collect();
+        if !requests.is_empty() {
+            // Receipts that were accepted meanwhile are refused.
+            let _ = Admin::connect_to(endpoint).and_then(|mut admin| admin.pipeline(&requests));
+        }
+    }
+
+    /// The list to fill with the receipts of the next `TAKE`, locked so that a signal waits for them. After a signal it never returns.
+    fn next_receipts(&self) -> MutexGuard<'_, Vec<String>> {
+        loop {
+            let receipts = self.receipts.lock().unwrap_or_else(PoisonError::into_inner);
+            if !self.is_ending.load(Ordering::SeqCst) {
+                return receipts;
+            }
+            drop(receipts);
+            thread::park();
+        }
     }
 }

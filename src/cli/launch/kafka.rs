@@ -7,7 +7,7 @@ use clap::ArgAction;
 use crate::broker::configs::broker_names;
 use crate::cli::new_topics;
 
-use super::plan::{Origin, Plan, Rank};
+use super::plan::{Origin, Plan, Rank, is_true};
 use super::properties::{Properties, items, matches, variable};
 
 /// Settings of clusters, `ZooKeeper` and the JVM. Those on security protect traffic that does not exist here.
@@ -290,7 +290,8 @@ fn depends_on(meant: &str, origin: &Origin) -> bool {
 
 /// Draws the consequences of the settings that are honoured. `has_listeners` says whether Kafka's `listeners` states the protocols.
 pub(super) fn require_protection(found: &Properties, has_listeners: bool, plan: &mut Plan) {
-    if plan.is_on("require-client-cert") {
+    let switch = plan.flag("require-client-cert");
+    if switch.iter().any(|value| is_true(value)) {
         // Only a default: a plaintext client presents no certificate.
         let origin = Origin::new(Rank::Image, "require-client-cert");
         plan.set("plaintext", ["none"], &origin);

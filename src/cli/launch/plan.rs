@@ -68,10 +68,6 @@ impl Plan {
         self.flags.get(name).map_or(&[], |(values, _)| values)
     }
 
-    pub(super) fn is_on(&self, switch: &str) -> bool {
-        self.flag(switch).iter().any(|value| is_true(value))
-    }
-
     pub(super) fn rank(&self, flag: &str) -> Option<Rank> {
         self.flags.get(flag).map(|(_, origin)| origin.rank)
     }
