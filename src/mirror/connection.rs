@@ -40,8 +40,7 @@ impl Bootstrap {
             return Self::from_file(Path::new(path), None);
         }
         let servers = text.split(',').map(|server| endpoint(server.trim()));
-        let with_plain = servers.map(|server| server.map(|at| Endpoint { scram: None, ..at }));
-        with_plain.collect::<Result<_, _>>().map(Self)
+        servers.collect::<Result<_, _>>().map(Self)
     }
 
     /// Connects to the first server that responds. `side` names the cluster in an error.
@@ -60,19 +59,8 @@ impl Bootstrap {
     /// `servers` replaces those of the file.
     pub(crate) fn from_file(path: &Path, servers: Option<&str>) -> Result<Self, String> {
         let file = ClientFile::read(path)?;
-        let path = path.display();
-        let name = file
-            .get("sasl.mechanism")
-            .or(file.get("sasl.mechanisms"))
-            .unwrap_or("PLAIN");
-        let scram = Mechanism::all().find(|mechanism| mechanism.name() == name);
-        if scram.is_none() && name != "PLAIN" {
-            return Err(format!(
-                "{path}: sasl.mechanism is {name:?}; use PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"
-            ));
-        }
         let servers = servers.map_or_else(|| file.servers(), Ok)?.split(',');
-        let endpoint = |server| file.endpoint_at(server).map(|at| Endpoint { scram, ..at });
+        let endpoint = |server| file.endpoint_at(server);
         servers.map(endpoint).collect::<Result<_, _>>().map(Self)
     }
 }
@@ -250,5 +238,34 @@ fn io_error(address: &str, error: &io::Error) -> Error {
         }
         io::ErrorKind::WouldBlock => Error::Retriable(format!("{address} does not respond")),
         _ => Error::Retriable(format!("{address}: {error}")),
+    }
+}
+
+#[cfg(test)]
+#[expect(clippy::unwrap_used, reason = "a test may panic")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_client_file_chooses_scram_as_it_does_for_other_commands() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("client.conf");
+        for setting in [
+            "sasl.mechanism=scram-sha-512\nsasl.username=u\nsasl.password=p",
+            "sasl.jaas.config=ScramLoginModule required username=\"u\" password=\"p\";",
+        ] {
+            let text =
+                format!("bootstrap.servers=a:1\nsecurity.protocol=SASL_PLAINTEXT\n{setting}");
+            std::fs::write(&path, text).unwrap();
+            for others in ["", "b:1,"] {
+                let list = format!("{others}file:{}", path.display());
+                let Bootstrap(servers) = Bootstrap::parse(&list, str::parse).unwrap();
+                assert_eq!(
+                    servers.last().unwrap().scram,
+                    Some(Mechanism::Sha512),
+                    "{list}"
+                );
+            }
+        }
     }
 }
