@@ -38,6 +38,7 @@ pub(super) struct Loss {
 }
 
 #[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Disk {
     /// What the broker sees at its next start.
     pub(super) files: MemFs,

@@ -106,13 +106,9 @@ impl Connection {
     /// Everything until the broker closes the connection.
     async fn rest(&mut self) -> String {
         let mut text = String::new();
-        loop {
-            match self.read_line().await {
-                Ok(line) | Err(crate::sim::connection::Error::Text(line)) => {
-                    text.extend([&line, "\n"]);
-                }
-                Err(_) => break,
-            }
+        while let Ok(line) | Err(crate::sim::connection::Error::Text(line)) = self.read_line().await
+        {
+            text.extend([&line, "\n"]);
         }
         // The body of an HTTP response need not end with a line break.
         while let Ok(byte) = self.read_bytes(1).await {
