@@ -217,16 +217,17 @@ impl Meters {
         };
         self.by_quota.retain(|(key, rate), meter| {
             meter.waiters = 0;
-            origins(&key.user).into_iter().any(|user| {
-                origins(&key.client).into_iter().any(|client| {
+            let in_force = origins(&key.user).into_iter().find_map(|user| {
+                origins(&key.client).into_iter().find_map(|client| {
                     let (user, direction) = (user.clone(), key.direction);
                     quotas.get(&QuotaKey {
                         user,
                         client,
                         direction,
-                    }) == Some(rate)
+                    })
                 })
-            })
+            });
+            in_force == Some(rate)
         });
         std::mem::take(&mut self.turns)
             .into_keys()

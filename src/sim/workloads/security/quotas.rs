@@ -379,6 +379,13 @@ fn a_debt_ends_with_its_rate_but_outlasts_a_change_of_another_quota() {
             ),
             (
                 [
+                    "name:ann - producer_byte_rate 2000",
+                    "name:ann - producer_byte_rate 1000",
+                ],
+                false,
+            ),
+            (
+                [
                     "name:bob - producer_byte_rate 1000",
                     "default - consumer_byte_rate 1",
                 ],
