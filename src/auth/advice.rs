@@ -35,11 +35,14 @@ impl Policy {
         );
         let consume = ("to let it consume", &[Read][..]);
         let exactly = ("to allow it", &[operation][..]);
+        let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
         // Clients look a resource up before they use it, so a refused `describe` does not show what they need.
         let purposes = match (operation, resource) {
             (_, Resource::Topic(name)) if name == HIDDEN_TOPIC.as_bytes() => {
                 return ", which it named by id".to_owned();
             }
+            // No topic and no ACL can have such a name.
+            (_, Resource::Topic(name)) if !name.iter().all(is_legal) => Vec::new(),
             (Describe, Resource::Topic(_)) => vec![exactly, produce, consume],
             (Describe, Resource::Group(_)) => vec![exactly, consume],
             (Describe, Resource::TransactionalId(_)) => vec![exactly, (produce.0, &[Write])],
