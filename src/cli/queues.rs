@@ -100,10 +100,16 @@ fn list(listing: &Listing) -> Result<(), Failure> {
     let (mut admin, mut rows) = listing.open()?;
     for group in admin.group_rows(true)? {
         if group.kind == "share" {
-            let info = admin.queue(&String::from_utf8_lossy(&group.name), "")?;
+            let counts = match admin.queue(&String::from_utf8_lossy(&group.name), "") {
+                // `describe` on the cluster lists a queue, but does not show its jobs.
+                Err(Error::Refused(refusal)) if refusal.word == "NOT_AUTHORIZED" => {
+                    counts([]).map(|(name, _)| (name, Cell::None))
+                }
+                info => counts(&info?.partitions),
+            };
             let name = Cell::Bytes(&group.name);
             let own = [("queue", name), ("workers", group.members.into())];
-            rows.row(&[&own[..], &counts(&info.partitions)].concat());
+            rows.row(&[&own[..], &counts].concat());
         }
     }
     rows.print()?;
@@ -133,7 +139,7 @@ fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
 /// The unfinished records of these partitions together.
 pub(super) fn counts<'a>(
     partitions: impl IntoIterator<Item = &'a QueueRow> + Copy,
-) -> [(&'static str, Cell<'a>); 4] {
+) -> [(&'static str, Cell<'static>); 4] {
     let sum = |count: fn(&QueueRow) -> u64| partitions.into_iter().map(count).sum::<u64>().into();
     [
         ("ready", sum(|row| row.ready)),

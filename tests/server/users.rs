@@ -144,6 +144,31 @@ fn listings_say_on_stderr_when_permissions_may_filter_them() {
 }
 
 #[test]
+fn describe_on_the_cluster_lists_a_queue_without_its_counts() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let root = run(dir, "users add root --admin", 0);
+    let ann = run(dir, "users add ann --read mine", 0);
+    run(dir, "acls allow ann describe --cluster", 0);
+    let server = Server::start(dir, &[]);
+    let mut client = log_in(&server, "root", root.lines().next().unwrap());
+    for line in ["PUT jobs x", "TAKE q jobs"] {
+        assert!(client.ask(line).starts_with("OK"));
+    }
+    let output = Command::new(BINARY)
+        .args(["queues", "list", "--connect", &server.address.to_string()])
+        .env("MINI_BROKER_USER", "ann")
+        .env("MINI_BROKER_PASSWORD", ann.lines().next().unwrap())
+        .output()
+        .unwrap();
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    assert!(
+        output.status.success() && stdout.starts_with("q\t") && stdout.ends_with("\t-\t-\t-\t-\n"),
+        "{output:?}"
+    );
+}
+
+#[test]
 fn users_and_acls_are_managed_while_the_broker_is_stopped() {
     let temp = tempfile::tempdir().unwrap();
     let dir = &temp.path().join("data");
