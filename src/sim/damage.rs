@@ -325,6 +325,23 @@ fn no_index_gets_a_gap_when_startup_cannot_rebuild_it() {
 }
 
 #[test]
+fn no_index_gets_a_gap_when_a_write_and_its_rollback_fail() {
+    with_failing_index(FaultKind::Io, async |sim, burst| {
+        let client = &mut sim.connect("script").await;
+        sim.sleep(10).await;
+        sim.disk.borrow_mut().bursts.push_back(Burst {
+            includes_reads: true,
+            failures: 3,
+            ..burst
+        });
+        for _ in 0..6 {
+            drop(client.command("PUT a value").await);
+            sim.sleep(2000).await;
+        }
+    });
+}
+
+#[test]
 fn an_index_that_can_be_neither_synced_nor_removed_is_rebuilt_at_its_first_use() {
     with_failing_index(FaultKind::Io, async |sim, burst| {
         let client = &mut sim.connect("script").await;

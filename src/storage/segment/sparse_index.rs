@@ -151,11 +151,10 @@ impl<F: Fs, R: Row> SparseIndex<F, R> {
         let Some(file) = &self.file else {
             return Err(io::ErrorKind::ReadOnlyFilesystem.into());
         };
+        // After an error here the rows must stay, or the next one would be written over the first.
         let opened = file.get()?;
-        self.map = None;
-        self.rows = 0;
-        self.last = None;
         let old = opened.len()?;
+        self.map = None;
         let rows = rows.min(usize::try_from(old).unwrap_or(usize::MAX) / R::BYTES);
         let capacity = (capacity_bytes as usize / R::BYTES).max(rows + 2);
         let kept = (rows * R::BYTES) as u64;
