@@ -341,6 +341,25 @@ fn a_foreign_file_in_the_directory_of_a_deleted_topic_does_not_stop_the_replay()
 }
 
 #[test]
+fn a_foreign_file_does_not_make_a_deleted_topic_look_like_one_without_its_file() {
+    let mut rig = Rig::new(FsyncPolicy::Always);
+    // So many lines that a deletion alone does not rewrite recovery-point.
+    rig.create("wide", 40, &[]);
+    for number in 0..40 {
+        rig.put(&format!("wide/{number}"), "x");
+    }
+    rig.create("a", 1, &[]);
+    rig.put("a", "old");
+    rig.later(INTERVAL);
+    rig.mem.create_dir(Path::new("/data/a-0/notes")).unwrap();
+    rig.reply(&Request::Delete(b"a"));
+    rig.settle();
+    let mut recovered = rig.killed();
+    recovered.create("a", 1, &[]);
+    assert_eq!(recovered.put("a", "new"), (0, 0));
+}
+
+#[test]
 fn a_torn_first_commit_over_an_earlier_pass_is_not_damage() {
     let mut rig = rig_with_journal(&[]);
     for _ in 0..5 {

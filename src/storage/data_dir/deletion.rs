@@ -25,6 +25,8 @@ pub struct Deletion {
     /// Partitions whose directories are not listed yet.
     unlisted: Vec<u32>,
     dirs: Vec<PathBuf>,
+    /// Whether a directory stays, because it holds other files.
+    has_leftovers: bool,
     files: Vec<PathBuf>,
     /// Logs of more than [`BIG_BYTES`], and their lengths.
     big_files: Vec<(PathBuf, u64)>,
@@ -144,13 +146,19 @@ impl<F: Fs> DataDir<F> {
         }
         if let Some(dir) = deletion.dirs.last() {
             self.remove_partition_dir(dir)?;
+            deletion.has_leftovers |= self.fs.exists(dir).unwrap_or(true);
             deletion.dirs.pop();
             if !deletion.dirs.is_empty() {
                 return Ok(false);
             }
         }
         self.sync_root()?;
-        self.checkpoints.remove_topic(&deletion.topic)?;
+        if deletion.has_leftovers {
+            // A directory with a recovery point would pass for a topic that has lost its file.
+            self.checkpoints.forget_partitions(&deletion.topic, 0)?;
+        } else {
+            self.checkpoints.remove_topic(&deletion.topic)?;
+        }
         remove_if_there(&self.fs, &self.topic_path(&deletion.topic))?;
         self.sync(&self.root.join(TOPICS))?;
         Ok(true)
@@ -185,6 +193,7 @@ impl<F: Fs> DataDir<F> {
             is_marked: false,
             unlisted,
             dirs: Vec::new(),
+            has_leftovers: false,
             files: Vec::new(),
             big_files: Vec::new(),
         };
