@@ -113,8 +113,8 @@ impl<'r> Checks<'r> {
             is_indexed |= names == found;
             if names != found {
                 self.offsets.fault(format!(
-"names offset {names} for the record at position {position}, which has offset {found}"
-));
+                    "names offset {names} for the record at position {position}, which has offset {found}"
+                ));
             }
         }
         self.max_timestamp = self.max_timestamp.max(Some(head.max_timestamp));

@@ -110,7 +110,7 @@ impl Session<'_> {
                 // Only the new topics have to wait for it.
                 Err(error @ Error::Topics(_)) => {
                     let mut failures = Failures::default();
-for (name, _) in found.values() {
+                    for (name, _) in found.values() {
                         let waiting = Error::Retriable(format!("cannot tell whether {name} is a copy: {error}"));
                         failures.note_in(SOURCE, name, Err(waiting));
                     }

@@ -31,8 +31,8 @@ pub fn offset(field: &[u8]) -> Result<OffsetSpec, ApiError> {
     };
     spec.ok_or_else(|| {
         let forms = "a number, earliest, latest, -<n> for the last n, @<ms>, @<RFC 3339 time> or @-<n>s|m|h|d";
-let message = format!("'{}' is not an offset: {forms}", quoted(field));
-bad_field(field, message)
+        let message = format!("'{}' is not an offset: {forms}", quoted(field));
+        bad_field(field, message)
     })
 }
 
@@ -52,7 +52,7 @@ pub fn time(field: &[u8]) -> Result<TimeSpec, ApiError> {
     };
     spec.ok_or_else(|| {
         let forms = "milliseconds since 1970, RFC 3339 with its time zone as 2026-01-31T18:30:00Z, or -<n>s|m|h|d";
-bad_field(field, format!("'{}' is not a time: {forms}", quoted(field)))
+        bad_field(field, format!("'{}' is not a time: {forms}", quoted(field)))
     })
 }
 
