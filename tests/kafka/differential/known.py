@@ -170,7 +170,7 @@ KNOWN = {
         ),
     ],
     "[Consumer protocol](groups.md#the-consumer-protocol)": [
-        Known(rf"{BROKER_SETTING}\[group\.consumer\.heartbeat\.interval\.ms\].*\.Value: 5000 / 500"),
+        Known(rf"{BROKER_SETTING}\[group\.(consumer|share)\.heartbeat\.interval\.ms\].*\.Value: 5000 / 500"),
         Known(r"ConsumerGroupHeartbeat\.HeartbeatIntervalMs: 5000 / 500"),
         Known(
             r"JoinGroup\.ErrorCode: \w+ / INCONSISTENT_GROUP_PROTOCOL",
@@ -356,6 +356,7 @@ KNOWN = {
     ],
     "Start offset in `DescribeShareGroupOffsets`": [
         Known(rf"{SHARE_OFFSETS}(\.Partitions\[\d\])?: absent / (present|NONE)", cause=SHARE_REQUEST),
+        Known(rf"{SHARE_OFFSETS}\S+LeaderEpoch: 1 / 0", earlier="restart"),
         Known(rf"{SHARE_OFFSETS}\S+StartOffset: \d+ / \d+", cause=rf"{SHARE_REQUEST}.*AcknowledgeTypes=\[[013]|{TRIMMED}", numbers=operator.lt),
     ],
     "Acknowledgement of records that were never fetched": [
