@@ -343,7 +343,9 @@ impl<F: Fs> Checkpoints<F> {
             .fs
             .open(path, OpenMode::Write)
             .map_err(Error::io("opening", path))?;
+        // The new length must not reach the disk before the new text, or a power cut would leave the beginning of the old one.
         file.write_all_at(text.as_bytes(), 0)
+            .and_then(|()| file.sync_data())
             .and_then(|()| file.set_len(text.len() as u64))
             .map_err(Error::io("write", path))?;
         file.sync_data().map_err(Error::io("fdatasync", path))
