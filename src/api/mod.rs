@@ -65,6 +65,9 @@ pub(crate) use transactions::{
     ProducerDescription, TxnDescription, TxnError, TxnMetrics, TxnProducer, TxnState,
 };
 
+/// The state of a schema registry, ours or an external one. To clients it is an ordinary topic.
+pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
+
 /// The time, as the event loop read it once for a turn.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Now {

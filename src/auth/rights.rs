@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+pub(crate) use crate::api::SCHEMAS_TOPIC;
 use crate::api::{ResourceType, quoted};
 
 /// The name of the cluster resource in Kafka's ACLs.
@@ -15,9 +16,6 @@ pub(crate) const GENERATED_ID_PREFIX: &str = "__txn-";
 
 /// The topics that hold the state of all users' groups and transactions.
 pub(crate) const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
-
-/// The state of a schema registry, ours or an external one. To clients it is an ordinary topic.
-pub(crate) const SCHEMAS_TOPIC: &str = "_schemas";
 
 /// An enum with a name in text and a code in Kafka's protocol.
 pub(crate) trait Named: Copy + PartialEq + 'static {

@@ -57,8 +57,10 @@ impl<F: Fs> Log<F> {
         if self.context.fsync == FsyncPolicy::Always && !self.marks.is_durable() {
             self.sync_active()?;
         }
-        // A power cut must not leave a gap where a transaction's records or marker were.
-        if self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction() {
+        // A power cut must not leave a gap where a transaction's records or marker were, or the record that reserves a schema's id.
+        if self.context.fsync != FsyncPolicy::Never && self.has_unsynced_transaction()
+            || self.topic == crate::api::SCHEMAS_TOPIC
+        {
             self.sync_written()?;
         }
         self.create_txn_index()?;
