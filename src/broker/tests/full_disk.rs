@@ -450,3 +450,31 @@ fn a_roll_that_finds_the_disk_full_needs_no_restart_and_leaves_no_refused_record
         assert_eq!(rig.crashed().values("a"), values, "{fsync:?} at {at}");
     }
 }
+
+#[test]
+fn a_deletion_that_finds_the_disk_full_leaves_the_topic_whole_or_deleted() {
+    let mut rig = full_rig(FsyncPolicy::Always);
+    let path = Path::new("/data/topics/a");
+    let before = read_file(&rig.mem, path, 1000).unwrap();
+    assert_eq!(rig.error(&Request::Delete(b"a")).code, ErrorCode::DiskFull);
+    for seed in 0..20 {
+        let mut rng = fastrand::Rng::with_seed(seed);
+        let after = read_file(&rig.mem.crash(&mut |n| rng.u64(..n)), path, 1000).unwrap();
+        let text = String::from_utf8_lossy(&after);
+        assert!(
+            after == before || text.starts_with("deleted=true"),
+            "seed {seed}: {text:?}"
+        );
+    }
+}
+
+#[test]
+fn the_schemas_topic_is_synced_before_a_roll_under_every_policy() {
+    let mut rig = Rig::new(FsyncPolicy::Never);
+    rig.create("_schemas", 1, &[("segment.bytes", "100")]);
+    let values = ["kept", "last"].map(|word| word.repeat(15));
+    for value in &values {
+        rig.append("_schemas", None, value).unwrap();
+    }
+    assert_eq!(rig.crashed().values("_schemas"), values[..1]);
+}
