@@ -68,6 +68,10 @@ impl Schema {
         if let Parsed::Avro(types) = &schema.parsed {
             types.check_defaults()?;
         }
+        // A lone `syntax = "proto2";` normalizes to no text at all.
+        if schema.normalized.is_empty() {
+            return Err(Error::Invalid("the schema is empty".into()));
+        }
         Ok(schema)
     }
 

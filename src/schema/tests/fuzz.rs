@@ -77,7 +77,9 @@ fn mutate(random: &mut Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
 
 /// `target` returns whether it accepted the input.
 fn fuzz(corpus: &[Vec<u8>], mut target: impl FnMut(&[u8]) -> bool) {
-    let (seed, runs) = (seed(), runs());
+    // The suite must give the same result each time; a run on request explores new inputs.
+    let is_requested = ["FUZZ_RUNS", "SEED"].map(std::env::var_os) != [None, None];
+    let (seed, runs) = (if is_requested { seed() } else { 1 }, runs());
     println!("SEED={seed}");
     let mut random = Rng::with_seed(seed);
     assert!(corpus.iter().all(|input| target(input)));
@@ -134,6 +136,11 @@ fn schema_target(language: Language) -> impl FnMut(&str) -> bool {
         }
         true
     }
+}
+
+#[test]
+fn a_schema_that_normalizes_to_nothing_is_refused() {
+    assert!(Schema::parse(Language::Protobuf, r#"syntax = "proto2";"#, &[]).is_err());
 }
 
 fn fuzz_text(language: Language, files: &[&str]) {
