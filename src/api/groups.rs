@@ -258,7 +258,7 @@ pub enum GroupFault {
     UnknownMember,
     /// The member knows another generation.
     IllegalGeneration,
-    /// The members are joining anew.
+    /// The members are rejoining.
     Rebalancing,
     /// The members know no common way to share, or are of another kind.
     InconsistentProtocol,

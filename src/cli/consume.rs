@@ -480,7 +480,7 @@ impl<'a> Run<'a> {
             .try_for_each(|(partition, _)| consumer.pause(self.topic, *partition))
     }
 
-    /// Reads partitions no further than they go now. One that was made anew, or lost its end in a power cut, may never reach the end it had.
+    /// Reads partitions no further than they go now. One that was recreated, or lost its end in a power cut, may never reach the end it had.
     fn end_parts(&mut self, admin: &mut Admin, parts: &mut Parts) -> Result<(), Stop> {
         let offsets = self.offsets_now(admin);
         for ends in self.or_again(offsets)?.unwrap_or_default() {

@@ -264,7 +264,7 @@ impl<F: Fs> Store<F> {
         }
     }
 
-    /// Opens the log of a partition that found the disk full anew, if there is room.
+    /// Reopens the log of a partition that found the disk full, if there is room.
     fn reopen_log(&mut self, key: PartitionKey, now: Now) {
         self.last_heard = self.last_heard.max(now.mono);
         if self.cleaner.is_cleaning(key)

@@ -192,7 +192,7 @@ impl News {
         *news = Some(Box::new(Self { kept, now }));
     }
 
-    /// What is to be sent. A partition that went and came back begins anew, so the consumer is told that it was gone.
+    /// What is to be sent. A partition that was revoked and reassigned starts again, so the consumer is notified of the revocation.
     fn events(self) -> impl Iterator<Item = TailEvent> {
         let gone = (self.kept != self.now).then_some(self.kept);
         gone.into_iter().chain([self.now]).map(TailEvent::Assigned)

@@ -50,7 +50,7 @@ pub(in crate::storage) struct Segments<T> {
     bytes: u64,
     append_times: AppendTimes,
     /// Segments whose indexes were rebuilt since the start because they misled a lookup; the active one may be among them.
-    pub(super) mended: BTreeSet<i64>,
+    pub(super) rebuilt: BTreeSet<i64>,
     pub(super) in_use: InUse<T>,
 }
 
@@ -64,7 +64,7 @@ impl<T> Segments<T> {
             by_base: BTreeMap::new(),
             bytes: 0,
             append_times,
-            mended: BTreeSet::new(),
+            rebuilt: BTreeSet::new(),
             in_use: InUse::default(),
         };
         for (base, bytes) in logs {
@@ -88,7 +88,7 @@ impl<T> Segments<T> {
     /// Takes a segment out, with everything that is remembered of it. [`Log::forget_segment`](super::Log::forget_segment) is the one caller.
     pub(super) fn forget(&mut self, base: i64) -> Forgotten<T> {
         let (bytes, last_append_ms) = self.reopen(base);
-        self.mended.remove(&base);
+        self.rebuilt.remove(&base);
         Forgotten {
             bytes,
             last_append_ms,
@@ -173,7 +173,7 @@ mod tests {
     fn nothing_is_remembered_of_a_segment_that_is_forgotten() {
         let mut segments = segments();
         segments.insert(0, 10, 77);
-        assert!(segments.mended.insert(0));
+        assert!(segments.rebuilt.insert(0));
         let file = Rc::new(1);
         segments.in_use.remember(0, &file);
         let forgotten = segments.forget(0);
@@ -181,8 +181,8 @@ mod tests {
         assert_eq!(forgotten.in_use.len(), 1);
         assert_eq!(segments.append_times().get(0), None);
         assert!(
-            segments.mended.insert(0),
-            "a new one of that name is mended anew"
+            segments.rebuilt.insert(0),
+            "a new one of that name is rebuilt again"
         );
         assert!(segments.in_use.take_all().is_empty());
     }

@@ -221,7 +221,7 @@ impl<F: Fs> Log<F> {
         let must_wait = is_active && self.active.now != self.active.written
             || self.renames.files_of(base).is_some()
             || self.health.is_unwritable;
-        if must_wait || !self.segments.mended.insert(base) {
+        if must_wait || !self.segments.rebuilt.insert(base) {
             return false;
         }
         let result = if is_active {
@@ -239,7 +239,7 @@ impl<F: Fs> Log<F> {
             log::error!("{}: index of segment {base}: {error}", self.label());
             if is_out_of_descriptors(error) {
                 // The next lookup that they mislead tries again.
-                self.segments.mended.remove(&base);
+                self.segments.rebuilt.remove(&base);
             }
         }
         result.is_ok()
@@ -253,7 +253,7 @@ impl<F: Fs> Log<F> {
         {
             if let Some(segment) = self.segments.get(&base) {
                 cost += segment.bytes.max(RESTORE_BYTES_MAX / 16);
-                self.segments.mended.remove(&base);
+                self.segments.rebuilt.remove(&base);
                 let checked = SealedFiles::open_checked(&self.context.fs, &self.sealed_name(base));
                 if !matches!(checked, Ok(Some(_))) && !self.mend_index(base) {
                     return;
