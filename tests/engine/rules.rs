@@ -379,3 +379,22 @@ fn the_largest_timestamp_is_that_of_a_record_that_readers_see() {
     let largest = world.log.largest_of_all().unwrap().unwrap();
     assert!(world.log.offset_at_time(largest).unwrap().is_some());
 }
+
+#[test]
+fn old_timestamps_in_the_active_segment_make_no_sealed_segment_old() {
+    let config = LogConfig {
+        segment_bytes: 14,
+        retention_ms: 1000,
+        ..small_config()
+    };
+    let fs = FaultFs::new(MemFs::new());
+    let mut world = World::start(&fs, FsyncPolicy::Always, config, 5000).unwrap();
+    world.put(&[Rec::new(5000, b"new")], 5000);
+    world.put(&[Rec::new(10, b"old")], 5000);
+    world.stop().unwrap();
+    // Neither this file nor the segment's own tells the time of the last append.
+    fs.remove_file(&crate::world::file("append-times")).unwrap();
+    let mut world = World::start(&fs, FsyncPolicy::Always, config, 5500).unwrap();
+    assert!(world.log.retire_due(5500).unwrap().done().is_none());
+    assert_eq!(world.log.log_start_offset(), 0);
+}

@@ -133,9 +133,15 @@ fn a_merged_segment_has_the_age_of_its_newest_record_after_a_crash() {
 #[test]
 fn a_time_index_without_its_last_entry_makes_no_record_old() {
     // The larger segments take several slices to check.
-    for (records, is_sealed) in [(300, false), (300, true), (40_000, true)] {
+    let cases = [
+        (300, false, false),
+        (300, true, false),
+        (300, true, true),
+        (40_000, true, false),
+    ];
+    for (records, is_sealed, has_wrong_times) in cases {
         let mut rig = rig(&[("retention.ms", "-1")]);
-        rig.create("a", 1, &[]);
+        rig.create("a", 1, &[("message.timestamp.after.max.ms", "1000")]);
         let (now, fresh) = (rig.now(), records - 200);
         for offset in 0..records {
             let payload = Payload::Record {
@@ -155,6 +161,20 @@ fn a_time_index_without_its_last_entry_makes_no_record_old() {
         let path = Path::new("/data/a-0/00000000000000000000.timeindex");
         let index = rig.mem.open(path, OpenMode::Write).unwrap();
         index.set_len(index.len().unwrap() - 12).unwrap();
+        if has_wrong_times {
+            // As after a restore that kept no times.
+            rig.mem
+                .remove_file(Path::new("/data/a-0/append-times"))
+                .unwrap();
+            rig.mem.set_time(-100_000_000);
+            let log = rig
+                .mem
+                .open(&path.with_extension("log"), OpenMode::Write)
+                .unwrap();
+            let mut first = [0];
+            crate::fs::ReadAt::read_at(&log, &mut first, 0).unwrap();
+            log.write_all_at(&first, 0).unwrap();
+        }
         let mut rig = rig.killed();
         rig.alter("a", &[("retention.ms", "100000")]);
         for _ in 0..20 {

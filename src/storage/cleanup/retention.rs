@@ -133,11 +133,14 @@ impl<F: Fs> Log<F> {
         if self.renames.is_leaving() {
             return self.go_on_retiring();
         }
-        if let Some(facts) = self.oldest_sealed()?
+        if let Some(facts) = self.oldest_sealed_at(now_ms)?
             && let Some(reason) = self.why_due(&facts, now_ms)
         {
+            // A time of the last append that is not the stored one comes from the index too.
+            let stored_ms = self.segments.append_times().get(facts.base);
             let without_index = SegmentFacts {
                 largest_timestamp: None,
+                last_append_ms: stored_ms.filter(|_| stored_ms == facts.last_append_ms),
                 ..facts
             };
             if self.why_due(&without_index, now_ms).is_none()
@@ -190,6 +193,16 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn oldest_sealed(&mut self) -> Result<Option<SegmentFacts>, Error> {
+        self.oldest_sealed_at(self.last_known_ms())
+    }
+
+    /// The latest wall time that the log knows of. After a restart, the active segment's time may come from old timestamps.
+    fn last_known_ms(&self) -> i64 {
+        let wall_ms = self.context.wall_ms().unwrap_or(i64::MIN);
+        self.active.last_append_ms.max(wall_ms)
+    }
+
+    fn oldest_sealed_at(&mut self, now_ms: i64) -> Result<Option<SegmentFacts>, Error> {
         let Some((&base, _)) = self.segments.first_key_value() else {
             return Ok(None);
         };
@@ -197,7 +210,7 @@ impl<F: Fs> Log<F> {
         if next_base > self.last_stable_offset() {
             return Ok(None);
         }
-        self.facts_of(base).map(Some)
+        self.facts_of(base, now_ms).map(Some)
     }
 
     /// When `retention.ms` takes a segment: not before those in front of it. `None` for never.
@@ -205,7 +218,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn retention_at(&mut self, base: i64) -> Result<Option<i64>, Error> {
-        let facts = self.facts_of(base)?;
+        let facts = self.facts_of(base, self.last_known_ms())?;
         Ok(self.expiry(&facts))
     }
 
@@ -214,7 +227,7 @@ impl<F: Fs> Log<F> {
     /// # Errors
     /// `Io`.
     pub fn retention_outlook(&mut self) -> Result<Option<RetentionOutlook>, Error> {
-        let facts = self.facts_of(self.first_base())?;
+        let facts = self.facts_of(self.first_base(), self.last_known_ms())?;
         if facts.bytes == 0 {
             return Ok(None);
         }
@@ -277,7 +290,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// The facts about a segment.
-    fn facts_of(&mut self, base: i64) -> Result<SegmentFacts, Error> {
+    fn facts_of(&mut self, base: i64, now_ms: i64) -> Result<SegmentFacts, Error> {
         let Some(&segment) = self.segments.get(&base) else {
             return Ok(self.active_facts());
         };
@@ -285,9 +298,6 @@ impl<F: Fs> Log<F> {
         let largest_timestamp = self.largest_timestamp(base)?;
         // `append-times` may be wrong: nothing is deleted for a time from before the records were there.
         let stored_ms = self.segments.append_times().get(base);
-        // After a restart, the active segment's time may come from old timestamps.
-        let wall_ms = self.context.wall_ms().unwrap_or(i64::MIN);
-        let now_ms = self.active.last_append_ms.max(wall_ms);
         let last_append_ms =
             last_append_by_file(stored_ms, largest_timestamp, &self.config, now_ms);
         Ok(SegmentFacts {
