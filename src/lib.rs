@@ -113,3 +113,7 @@ pub use auth::fuzz::fuzz_security;
 #[cfg(doctest)]
 #[doc = include_str!("../docs/rust.md")]
 pub struct ClientPage;
+
+#[cfg(test)]
+#[path = "../tests/harness/long.rs"]
+mod long;

@@ -271,11 +271,7 @@ fn harm(bytes: &mut Vec<u8>, random: &mut fastrand::Rng) -> usize {
 
 #[test]
 fn stretches_of_garbage_and_copies_need_no_person() {
-    let seed: u64 = std::env::var("SEED").map_or_else(
-        |_| fastrand::u64(..),
-        |seed| seed.parse().expect("SEED is a number"),
-    );
-    println!("SEED={seed}");
+    let seed = crate::world::seed();
     let mut random = fastrand::Rng::with_seed(seed);
     for layout in [Layout::V1, Layout::V2] {
         let whole = read_file(&build(layout), &log_path(), 1 << 20).unwrap();

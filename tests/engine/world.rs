@@ -26,7 +26,7 @@ use mini_broker::storage::{
     Damage, Error, FsyncPolicy, Log, LogConfig, LogContext, OpenReport, StartFrom, TimestampType,
 };
 
-pub(crate) use long::{places, rounds};
+pub(crate) use long::{places, rounds, seed};
 
 pub type Faulty = FaultFs<MemFs>;
 
@@ -395,14 +395,13 @@ fn check_time_index<F: Fs>(fs: &F, base: i64, entries: &[Entry]) {
 }
 
 /// Runs histories of so many fixed seeds and of so many fresh ones, or a part of them (see [`rounds`]); `SEED=<n>` runs only that one,
-/// `HISTORIES=<n>` so many fresh ones.
+/// `FRESH=1 HISTORIES=<n>` so many fresh ones.
 pub fn histories(fixed: u64, fresh: u64, run: impl Fn(u64)) {
     if let Ok(seed) = std::env::var("SEED") {
         return run(seed.parse().unwrap());
     }
     (0..rounds(fixed)).for_each(&run);
-    let first = fastrand::u64(..1 << 32) << 16;
-    println!("fresh seeds from {first} on");
+    let first = (seed() % (1 << 32)) << 16;
     let count = std::env::var("HISTORIES").map_or(rounds(fresh), |count| count.parse().unwrap());
     (first..first + count).for_each(&run);
 }

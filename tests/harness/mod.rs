@@ -7,6 +7,8 @@
     reason = "each test file uses a part of it"
 )]
 
+mod long;
+
 use std::fs::File;
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -27,6 +29,9 @@ use mini_broker::fs::mem::MemFs;
 use mini_broker::net::{self, EventLoop, Limits};
 use mini_broker::protocol::line;
 use mini_broker::storage::FsyncPolicy;
+
+#[allow(unused_imports, reason = "not every test program has random tests")]
+pub(crate) use long::seed;
 
 /// The binary under test.
 pub const BINARY: &str = env!("CARGO_BIN_EXE_mini-broker");
@@ -436,14 +441,4 @@ pub fn batch(topic: &str, count: usize) -> Vec<u8> {
     bytes.extend_from_slice(&payload);
     bytes.push(b'\n');
     bytes
-}
-
-/// The seed of a random test: from `SEED`, else a fresh one; printed either way, and seen where the test fails.
-pub fn seed() -> u64 {
-    let seed = std::env::var("SEED").map_or_else(
-        |_| fastrand::u64(..),
-        |text| text.parse().expect("SEED is a number"),
-    );
-    println!("SEED={seed}");
-    seed
 }

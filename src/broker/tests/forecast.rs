@@ -8,10 +8,7 @@ const HOUR: Duration = Duration::from_hours(1);
 
 #[test]
 fn a_forecast_says_what_the_next_pass_takes() {
-    let given = std::env::var("SEED").ok();
-    let seed = given.map_or_else(|| fastrand::u64(..), |seed| seed.parse().unwrap());
-    println!("SEED={seed}");
-    let mut random = fastrand::Rng::with_seed(seed);
+    let mut random = fastrand::Rng::with_seed(seed());
     let mut most = 0;
     for _ in 0..10 {
         let mut rig = rig(&[("segment.index.bytes", "24")]);

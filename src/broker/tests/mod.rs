@@ -36,8 +36,6 @@ mod full_disk;
 mod groups;
 mod journal;
 mod leader_epochs;
-#[path = "../../../tests/harness/long.rs"]
-mod long;
 mod making;
 mod markers;
 mod members;
@@ -62,7 +60,7 @@ use crate::api::{CrcMode, OffsetSpec, Payload, Portion, Run, TailFrom, Target, V
 use crate::clock::{Clock, ManualClock};
 use crate::fs::fault::{Fault, FaultFs, FaultKind};
 use crate::fs::mem::MemFs;
-use long::{places, rounds};
+use crate::long::{places, rounds, seed};
 
 type TestFs = FaultFs<MemFs>;
 

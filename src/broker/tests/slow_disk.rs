@@ -96,7 +96,7 @@ fn run(seed: u64, fsync: FsyncPolicy) {
 
 #[test]
 fn clients_go_on_while_the_disk_is_busy_and_everything_comes_to_an_end() {
-    let fresh = fastrand::u64(..);
+    let fresh = fastrand::Rng::with_seed(seed()).u64(..);
     for fsync in [
         FsyncPolicy::Always,
         FsyncPolicy::Never,

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 
 use super::{BatchHead, check};
 use crate::format::{Header, headers};
+use crate::long::seed;
 use crate::record::StoredRecord;
 
 /// More than any fixture holds.
@@ -94,9 +95,4 @@ fn all_batches() -> Vec<Vec<u8>> {
     logs.flat_map(|(_, log)| batches(log))
         .map(|(_, batch)| batch.to_vec())
         .collect()
-}
-
-/// The seed of random cases: `SEED`, or a new one. Each failure names it.
-fn seed() -> u64 {
-    std::env::var("SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap())
 }

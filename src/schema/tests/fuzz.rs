@@ -77,10 +77,7 @@ fn mutate(random: &mut Rng, corpus: &[Vec<u8>]) -> Vec<u8> {
 
 /// `target` returns whether it accepted the input.
 fn fuzz(corpus: &[Vec<u8>], mut target: impl FnMut(&[u8]) -> bool) {
-    // The suite must give the same result each time; a run on request explores new inputs.
-    let is_requested = ["FUZZ_RUNS", "SEED"].map(std::env::var_os) != [None, None];
-    let (seed, runs) = (if is_requested { seed() } else { 1 }, runs());
-    println!("SEED={seed}");
+    let (seed, runs) = (seed(), runs());
     let mut random = Rng::with_seed(seed);
     assert!(corpus.iter().all(|input| target(input)));
     let mut accepted = 0;

@@ -17,6 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::long::seed;
 
 fn data(name: &str) -> String {
     std::fs::read_to_string(format!(
@@ -32,10 +33,6 @@ fn json_data(name: &str) -> Value {
 
 fn bytes(base64: &Value) -> Vec<u8> {
     STANDARD.decode(base64.as_str().unwrap()).unwrap()
-}
-
-fn seed() -> u64 {
-    std::env::var("SEED").map_or_else(|_| fastrand::u64(..), |seed| seed.parse().unwrap())
 }
 
 #[track_caller]

@@ -21,7 +21,7 @@ use mini_broker::storage::{
     CleanupPolicy, Error, FsyncPolicy, Log, LogConfig, LogContext, StartFrom,
 };
 
-use crate::world::places;
+use crate::world::{places, seed};
 
 type Value = Option<Vec<u8>>;
 
@@ -140,15 +140,6 @@ fn fill<F: Fs>(log: &mut Log<F>, random: &mut fastrand::Rng, count: u32, now_ms:
         let value = (random.u8(..5) > 0).then_some(&value[..]);
         put(log, random.u8(..12), value, now_ms).unwrap();
     }
-}
-
-fn seed() -> u64 {
-    let given = std::env::var("SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok());
-    let seed = given.unwrap_or_else(|| fastrand::u64(..));
-    println!("SEED={seed}");
-    seed
 }
 
 #[test]

@@ -8,20 +8,10 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use entries::{ENTRIES, Entry};
 
-use crate::world::rounds;
+use crate::world::{rounds, seed};
 
 /// Runs of each entry point in a long run, where `FUZZ_RUNS` says nothing.
 const RUNS: u64 = 500;
-
-/// The seed that is asked for, or any; it is printed.
-fn seed() -> u64 {
-    let seed = std::env::var("SEED").map_or_else(
-        |_| fastrand::u64(..),
-        |seed| seed.parse().expect("SEED is a number"),
-    );
-    println!("SEED={seed}");
-    seed
-}
 
 /// Calls an entry point with random input; where it panics, says with what.
 fn run(name: &str) {

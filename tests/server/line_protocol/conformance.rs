@@ -82,11 +82,7 @@ fn feed<'a>(chunks: impl IntoIterator<Item = &'a [u8]>) -> (String, Vec<String>,
 
 /// A runner of random cases; prints its seed where a case fails, and takes it back from `SEED`.
 fn runner(cases: u32) -> TestRunner {
-    let seed: u64 = match std::env::var("SEED") {
-        Ok(seed) => seed.parse().unwrap(),
-        Err(_) => fastrand::u64(..),
-    };
-    println!("SEED={seed}");
+    let seed = crate::harness::seed();
     let bytes: Vec<u8> = seed.to_le_bytes().repeat(4);
     let config = Config {
         failure_persistence: None,

@@ -234,10 +234,7 @@ impl Model {
 
 #[test]
 fn random_histories_agree_with_a_model_that_remembers_everything() {
-    let seed = std::env::var("SEED").map_or_else(
-        |_| fastrand::u64(..),
-        |seed| seed.parse().expect("a number"),
-    );
+    let seed = crate::long::seed();
     let mut random = fastrand::Rng::with_seed(seed);
     for history in 0..200 {
         let (mut producers, mut model) = (Producers::default(), BTreeMap::<i64, Model>::new());
