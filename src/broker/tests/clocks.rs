@@ -135,6 +135,7 @@ fn a_time_index_without_its_last_entry_makes_no_record_old() {
     // The larger segments take several slices to check.
     let cases = [
         (300, false, false),
+        (300, false, true),
         (300, true, false),
         (300, true, true),
         (40_000, true, false),
@@ -163,9 +164,8 @@ fn a_time_index_without_its_last_entry_makes_no_record_old() {
         index.set_len(index.len().unwrap() - 12).unwrap();
         if has_wrong_times {
             // As after a restore that kept no times.
-            rig.mem
-                .remove_file(Path::new("/data/a-0/append-times"))
-                .unwrap();
+            let removed = rig.mem.remove_file(Path::new("/data/a-0/append-times"));
+            assert_eq!(removed.is_ok(), is_sealed);
             rig.mem.set_time(-100_000_000);
             let log = rig
                 .mem

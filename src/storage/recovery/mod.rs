@@ -253,8 +253,11 @@ impl<F: Fs> Opening<'_, F> {
     fn activate(&self, base: i64, extent: Extent, layout: Layout) -> io::Result<Active<F>> {
         let files = &self.context.files;
         let log = Active::open_log(files, &self.dir, base, self.log_mode())?;
+        // A roll stores this time, so it must not come from an index that nothing has checked.
+        let written_ms = self.written_ms.get(&base);
         let last_append_ms = self
             .last_append(base, extent.max_timestamp)
+            .filter(|time| written_ms.is_none_or(|written| written == time))
             .unwrap_or(self.now_ms);
         Active::open(
             files,
