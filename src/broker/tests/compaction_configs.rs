@@ -90,6 +90,18 @@ fn a_young_record_is_not_compacted() {
 }
 
 #[test]
+fn a_step_of_the_wall_clock_does_not_end_the_compaction_lag() {
+    let mut rig = rig(&[("cleanup.policy", "compact")]);
+    rig.create("a", 1, &[("min.compaction.lag.ms", "60000")]);
+    fill(&mut rig, "a", 60);
+    rig.set_wall(rig.now().wall_ms + 3_600_000);
+    rig.later(BACKOFF);
+    assert_eq!(count(&mut rig, "a"), 60);
+    rig.later(Duration::from_secs(50));
+    assert!(count(&mut rig, "a") < 30);
+}
+
+#[test]
 fn a_record_that_waited_long_enough_is_compacted_whatever_the_ratio() {
     let mut rig = rig(&[
         ("cleanup.policy", "compact"),

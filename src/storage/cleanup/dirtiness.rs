@@ -28,7 +28,7 @@ impl<F: Fs> Log<F> {
         dirty: i64,
         now_ms: i64,
     ) -> Result<i64, Error> {
-        let youngest = now_ms.saturating_sub(self.config.min_compaction_lag_ms);
+        let lag_ms = self.config.min_compaction_lag_ms;
         let first_lost = self.cleaned.lost().next().unwrap_or(i64::MAX);
         let stable = self.last_stable_offset().min(self.marks.durable().offset);
         for base in self.segments.bases(self.floor_base(dirty)..) {
@@ -36,12 +36,11 @@ impl<F: Fs> Log<F> {
             if end > stable.min(first_lost) {
                 return Ok(base);
             }
-            if self.config.min_compaction_lag_ms > 0 {
-                let largest = self.largest_timestamp(base)?;
-                let times = [largest, self.segments.append_times().get(base)];
-                if times.into_iter().flatten().min() > Some(youngest) {
-                    return Ok(base);
-                }
+            if lag_ms > 0
+                && let Some(time) = self.facts_of(base, now_ms)?.time()
+                && self.context.age_ms(time, now_ms, lag_ms) < lag_ms
+            {
+                return Ok(base);
             }
         }
         Ok(self.active.base)

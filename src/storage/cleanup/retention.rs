@@ -290,7 +290,7 @@ impl<F: Fs> Log<F> {
     }
 
     /// The facts about a segment.
-    fn facts_of(&mut self, base: i64, now_ms: i64) -> Result<SegmentFacts, Error> {
+    pub(super) fn facts_of(&mut self, base: i64, now_ms: i64) -> Result<SegmentFacts, Error> {
         let Some(&segment) = self.segments.get(&base) else {
             return Ok(self.active_facts());
         };
