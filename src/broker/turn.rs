@@ -119,7 +119,7 @@ impl<F: Fs> Broker<F> {
 
     /// One bounded slice of background work: syncs that are due, checkpoints, sealed segments to sync, files to shorten and unlink.
     pub fn tick(&mut self, clock: &dyn Clock) {
-        self.store.context.note_time(clock.now());
+        self.store.note_time(clock.now());
         let started = clock.now().mono;
         if self.store.check_owner(clock.now()).is_err() {
             // Whoever has the directory now sees to it.

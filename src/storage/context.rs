@@ -174,7 +174,12 @@ impl<F: Fs> LogContext<F> {
 
     /// Tells what the clocks show, so that a step of the wall clock makes nothing older ([`Self::age_ms`]).
     pub fn note_time(&self, now: Now) {
-        if let Some(by_ms) = self.ages.borrow_mut().note(now) {
+        self.note_step(now);
+    }
+
+    /// As [`Self::note_time`]. Returns how far the wall clock has stepped ahead since the last call, if it has stepped.
+    pub(crate) fn note_step(&self, now: Now) -> Option<i64> {
+        self.ages.borrow_mut().note(now).inspect(|&by_ms| {
             let (seconds, direction) = (
                 by_ms.unsigned_abs() / 1000,
                 if by_ms < 0 { "back" } else { "ahead" },
@@ -182,7 +187,7 @@ impl<F: Fs> LogContext<F> {
             log::warn!(
                 "the wall clock went {direction} by {seconds} s; the age of stored records is unaffected"
             );
-        }
+        })
     }
 
     /// The age of what the wall clock gave that time, to be compared with `limit_ms`.

@@ -47,6 +47,23 @@ fn rig() -> Rig {
 }
 
 #[test]
+fn a_retry_is_stored_once_whatever_steps_the_wall_clock_makes() {
+    const YEAR_MS: i64 = 365 * 24 * 3_600_000;
+    let mut rig = rig();
+    rig.alter("a", &[("segment.bytes", "200")]);
+    send(&mut rig, 0, 0).unwrap();
+    rig.turn();
+    for by_ms in [YEAR_MS, -YEAR_MS, 2 * YEAR_MS] {
+        rig.set_wall(rig.now().wall_ms + by_ms);
+        // A roll forgets idle producers.
+        rig.put("a", &"x".repeat(100));
+        let retry = send(&mut rig, 0, 0).unwrap();
+        rig.turn();
+        assert_eq!(retry.run.first_offset, 0, "{by_ms}");
+    }
+}
+
+#[test]
 fn a_retry_shares_the_fate_of_the_first_copy() {
     let mut rig = rig();
     let first = send(&mut rig, 0, 0).unwrap();

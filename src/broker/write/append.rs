@@ -22,7 +22,7 @@ impl<F: Fs> Store<F> {
     ) -> Result<Run, RequestError> {
         if self.durability.dirty.is_empty() {
             self.last_heard = now.mono;
-            self.context.note_time(now);
+            self.note_time(now);
         }
         self.check_owner(now)?;
         self.add_to_flush(key)?;
@@ -35,10 +35,19 @@ impl<F: Fs> Store<F> {
     pub(in crate::broker) fn begin_append(&mut self, now: Now) -> Result<(), RequestError> {
         if !self.durability.has_checked_appends || self.ownership.is_refused() {
             self.last_heard = now.mono;
-            self.context.note_time(now);
+            self.note_time(now);
             self.check_appends(now)?;
         }
         Ok(())
+    }
+
+    /// Lets the logs know the time, so that a step of the wall clock ages nothing.
+    pub(in crate::broker) fn note_time(&mut self, now: Now) {
+        if let Some(by_ms) = self.context.note_step(now) {
+            for partition in self.partitions.iter_mut() {
+                partition.log.follow_clock(by_ms);
+            }
+        }
     }
 
     /// The last step before an append is stored. Later appends of the turn skip the checks of [`Self::begin_append`].

@@ -300,6 +300,13 @@ impl Producers {
         self.forget(|_, producer| producer.is_idle(now_ms));
     }
 
+    /// Keeps each producer's idle time across a step of the wall clock.
+    pub(in crate::storage) fn follow_clock(&mut self, by_ms: i64) {
+        for producer in self.by_id.values_mut().chain(self.before.values_mut()) {
+            producer.seen_ms = producer.seen_ms.saturating_add(by_ms);
+        }
+    }
+
     /// Makes room for one more.
     fn make_room(&mut self) {
         if self.by_id.len() < PRODUCERS_MAX {

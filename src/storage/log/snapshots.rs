@@ -175,9 +175,17 @@ impl<F: Fs> Log<F> {
         }
     }
 
+    /// Call this after a step of the wall clock: a producer that seemed idle would have its retries stored twice.
+    pub(crate) fn follow_clock(&mut self, by_ms: i64) {
+        self.producers.follow_clock(by_ms);
+    }
+
     fn take_producers_below(&mut self, end: i64) {
         if self.snapshots.bytes > 0 || !self.producers.is_empty() {
-            self.producers.forget_idle(self.active.last_append_ms);
+            // The clock may have gone back since the last append.
+            let wall_ms = self.context.wall_ms().unwrap_or(i64::MAX);
+            self.producers
+                .forget_idle(self.active.last_append_ms.min(wall_ms));
             self.snapshots.take(end, self.snapshot(end));
         }
     }
