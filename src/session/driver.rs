@@ -85,7 +85,50 @@ impl<P: Protocol> Carried<P> {
     }
 }
 
+/// What the buffers allow the driver to do.
+#[derive(Debug, Default)]
+pub(super) struct Flow {
+    /// Whether the input may have a whole request.
+    has_request: bool,
+    /// Whether the output is above its limit.
+    is_full: bool,
+}
+
 impl<F: Fs> Session<F> {
+    /// Whether bytes from the socket are of use now.
+    pub(crate) fn wants_input(&self) -> bool {
+        !self.flow.has_request && self.decodes()
+    }
+
+    /// Whether [`Self::go_on`] has something to do.
+    pub(crate) fn can_go_on(&self) -> bool {
+        match self.awaits {
+            None => self.flow.has_request && self.may_work(),
+            Some(Event::NextTurn) => self.may_work(),
+            Some(Event::OutputDrained) => !self.is_closing && self.outbox.is_empty(),
+            Some(_) => false,
+        }
+    }
+
+    fn decodes(&self) -> bool {
+        self.awaits.is_none() && self.may_work()
+    }
+
+    fn may_work(&self) -> bool {
+        let is_stopped = self.is_closing || self.flow.is_full;
+        !is_stopped && !self.needs_memory() && self.has_room_for_unflushed()
+    }
+
+    /// After output was sent: decodes again from half the limit on.
+    pub(crate) fn note_sent(&mut self) {
+        self.flow.is_full &= self.outbox.len() > self.backlog_max() / 2;
+    }
+
+    /// Whether it is open, and has nothing to do but to wait for the rest of a request.
+    pub(super) fn lacks_request(&self) -> bool {
+        !self.flow.has_request && !self.awaits_flush() && !self.is_closing
+    }
+
     /// Does what the trigger allows. Returns how many bytes of the input are consumed.
     pub(super) fn drive<P: Protocol>(
         &mut self,
@@ -102,8 +145,9 @@ impl<F: Fs> Session<F> {
             Trigger::PolicyChanged => self.reauthorize(requests, turn),
         };
         let is_idle = self.awaits.is_none() && self.unflushed == 0;
-        self.is_starved |= is_idle && used == input.len() && !matches!(trigger, Trigger::Input);
-        if is_idle && self.is_starved && self.is_ended && !self.is_closing {
+        self.flow.has_request &=
+            !is_idle || used != input.len() || matches!(trigger, Trigger::Input);
+        if is_idle && !self.flow.has_request && self.is_ended && !self.is_closing {
             requests.client.end_of_input(&mut self.outbox);
             if !requests.client.is_streaming() {
                 self.finish();
@@ -119,7 +163,7 @@ impl<F: Fs> Session<F> {
         input: &[u8],
         turn: &mut Turn<'_, F>,
     ) -> usize {
-        self.is_starved = false;
+        self.flow.has_request = true;
         if !self.can_go_on() {
             return 0;
         }
@@ -132,7 +176,7 @@ impl<F: Fs> Session<F> {
         while self.decodes() && !(done > 0 && P::ONE_PER_TURN) {
             let rest = input.get(done..).unwrap_or_default();
             if rest.is_empty() {
-                self.is_starved = true;
+                self.flow.has_request = false;
                 break;
             }
             if done > 0 && turn.work.is_spent() {
@@ -140,7 +184,7 @@ impl<F: Fs> Session<F> {
             }
             let caller = &mut turn.gate.caller(&mut self.identity);
             let Some(decoded) = requests.client.decode(rest, caller, turn.shared) else {
-                self.is_starved = true;
+                self.flow.has_request = false;
                 break;
             };
             done += self.execute(requests, decoded, rest, turn);
@@ -351,7 +395,7 @@ impl<F: Fs> Session<F> {
         step: Step<F, P>,
         carried: Carried<P>,
     ) {
-        self.is_full |= self.outbox.len() > self.backlog_max();
+        self.flow.is_full |= self.outbox.len() > self.backlog_max();
         match step {
             Step::Done => {}
             Step::Merged => self.unflushed += u64::from(carried.responses),

@@ -76,9 +76,7 @@ impl<F: Fs> Session<F> {
     /// counts because memory is reserved for it.
     pub(super) fn limit_before_login(&mut self, gate: &mut Gate<'_, F>) {
         self.note_admission(gate);
-        if self.is_starved
-            && !self.awaits_flush()
-            && !self.is_closing
+        if self.lacks_request()
             && self
                 .declared_request_bytes()
                 .unwrap_or(self.input.pending().len())

@@ -29,7 +29,7 @@ use crate::outbox::Outbox;
 use crate::protocol::line::{LINE_BYTES_MAX, Limits};
 use crate::work::Budget;
 
-use self::driver::Trigger;
+use self::driver::{Flow, Trigger};
 use self::input::{Input, ReadBuffer};
 use self::protocol::Speaks;
 use self::request::Protocol;
@@ -106,7 +106,6 @@ pub(crate) enum Woken {
 }
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Session<F: Fs> {
     identity: Box<Identity>,
     tls: Option<Rc<TlsInfo>>,
@@ -124,10 +123,7 @@ pub(crate) struct Session<F: Fs> {
     unflushed: u64,
     /// The memory of a response that takes several turns to build.
     unfinished_bytes: usize,
-    /// Whether the input has no whole request.
-    is_starved: bool,
-    /// Whether the output is above its limit.
-    is_full: bool,
+    flow: Flow,
     /// Whether the peer must still log in, and so gets small buffers.
     is_unauthenticated: bool,
     /// Whether the peer will send no more.
@@ -155,8 +151,7 @@ impl<F: Fs> Session<F> {
             awaits: None,
             unflushed: 0,
             unfinished_bytes: 0,
-            is_starved: true,
-            is_full: false,
+            flow: Flow::default(),
             is_unauthenticated: false,
             is_ended: false,
             is_closing: false,
@@ -201,30 +196,6 @@ impl<F: Fs> Session<F> {
         self.is_ended
     }
 
-    /// Whether bytes from the socket are of use now.
-    pub(crate) fn wants_input(&self) -> bool {
-        self.is_starved && self.decodes()
-    }
-
-    /// Whether [`Self::go_on`] has something to do.
-    pub(crate) fn can_go_on(&self) -> bool {
-        match self.awaits {
-            None => !self.is_starved && self.may_work(),
-            Some(Event::NextTurn) => self.may_work(),
-            Some(Event::OutputDrained) => !self.is_closing && self.outbox.is_empty(),
-            Some(_) => false,
-        }
-    }
-
-    fn decodes(&self) -> bool {
-        self.awaits.is_none() && self.may_work()
-    }
-
-    fn may_work(&self) -> bool {
-        let is_stopped = self.is_closing || self.is_full;
-        !is_stopped && !self.needs_memory() && self.has_room_for_unflushed()
-    }
-
     fn is_streaming(&self) -> bool {
         self.lines().is_some_and(Protocol::is_streaming)
     }
@@ -247,11 +218,6 @@ impl<F: Fs> Session<F> {
 
     fn is_stream_behind(&self) -> bool {
         self.backlog() > self.backlog_bytes_max.min(STREAM_BACKLOG_BYTES)
-    }
-
-    /// After output was sent: decodes again from half the limit on.
-    pub(crate) fn note_sent(&mut self) {
-        self.is_full &= self.outbox.len() > self.backlog_max() / 2;
     }
 
     pub(crate) fn input(&mut self) -> &mut Input {
