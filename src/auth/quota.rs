@@ -103,6 +103,8 @@ struct Meter {
     idle_at: Duration,
     /// Connections that have a turn.
     waiters: u64,
+    /// The most waiters since the meter was last idle. Dividing by the current number would favor the last of those whose turns coincide.
+    sharers: u64,
 }
 
 /// The recent traffic of the clients that have a quota.
@@ -134,11 +136,11 @@ impl Meters {
         now: Duration,
     ) -> u64 {
         let (rate, waiter) = (quota.1, (connection, quota.0.direction));
-        let (used, waiters) = self
+        let (used, sharers) = self
             .by_quota
             .get(&self.key(quota))
             .map_or((Duration::ZERO, 0), |meter| {
-                (meter.idle_at.saturating_sub(now), meter.waiters)
+                (meter.idle_at.saturating_sub(now), meter.sharers)
             });
         if used > BURST && !self.turns.contains_key(&waiter) {
             return 1;
@@ -146,7 +148,7 @@ impl Meters {
         let burst = BURST.saturating_sub(used).as_nanos() * u128::from(rate) / NANOS_PER_SECOND;
         u64::try_from(burst)
             .unwrap_or(u64::MAX)
-            .saturating_add(rate.div_ceil(waiters.max(1)))
+            .saturating_add(rate.div_ceil(sharers.max(1)))
     }
 
     /// How long the connection must wait before its next request. Asking again does not move its turn.
@@ -167,6 +169,7 @@ impl Meters {
         let debt = meter.idle_at.saturating_sub(now + BURST);
         if !debt.is_zero() {
             meter.waiters += 1;
+            meter.sharers = meter.sharers.max(meter.waiters);
             self.turns.insert(waiter, (now.saturating_add(debt), key));
         }
         debt

@@ -251,6 +251,28 @@ fn the_most_specific_quota_applies_and_throttles_as_kafka_does() {
 }
 
 #[test]
+fn sharers_whose_turns_coincide_read_equal_amounts() {
+    let policy = Policy::from_entries("quota name:u - consumer_byte_rate 6000").unwrap();
+    let quota = || quota::find(policy.quotas(), "u", "", Direction::Consume).unwrap();
+    let sharers = [1, 2, 3, 4, 5, 6].map(crate::api::ConnectionId);
+    let (mut meters, mut now) = (Meters::default(), Duration::ZERO);
+    meters.record(quota(), sharers[0], 66_000, now);
+    // All are served before the first one asks again, as when a round trip lies between.
+    for _ in 0..3 {
+        now += sharers.map(|sharer| meters.wait(quota(), sharer, now))[0];
+        let reads = sharers.map(|sharer| {
+            let bytes = meters.allowance(quota(), sharer, now);
+            meters.record(quota(), sharer, bytes, now);
+            bytes
+        });
+        assert_eq!(reads, [1000; 6]);
+    }
+    now += Duration::from_mins(1);
+    meters.record(quota(), sharers[0], 60_000, now);
+    assert_eq!(meters.allowance(quota(), sharers[0], now), 6000);
+}
+
+#[test]
 fn an_anonymous_allow_admits_only_its_host() {
     let policy =
         Policy::from_entries("admin root acl allow User:ANONYMOUS read topic literal t 192.0.2.1")

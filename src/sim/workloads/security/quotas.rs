@@ -274,8 +274,8 @@ fn a_new_connection_inherits_the_debt_of_its_user() {
 #[test]
 fn consumers_that_share_a_quota_get_equal_parts_of_it() {
     scenario(async |sim, mut root| {
-        root.must("SECURITY acl allow User:ann read topic literal t * quota name:ann - consumer_byte_rate 2000").await;
-        for _ in 0..200 {
+        root.must("SECURITY acl allow User:ann read topic literal t * quota name:ann - consumer_byte_rate 30000").await;
+        for _ in 0..400 {
             let value: String = (0..1000)
                 .map(|_| char::from(sim.random(b'A'..b'[')))
                 .collect();
@@ -303,14 +303,17 @@ fn consumers_that_share_a_quota_get_equal_parts_of_it() {
                             .unwrap();
                         next + i64::try_from(records.len()).unwrap()
                     };
+                    // A client needs time for a response, so it is not in line while the others are served.
+                    sim.sleep(20).await;
                 }
                 counts.borrow_mut().push(next);
             });
         }
         sim.sleep(60_000).await;
         let counts = counts.borrow();
+        let (least, most) = (counts.iter().min().unwrap(), counts.iter().max().unwrap());
         assert!(
-            counts.len() == 6 && counts.iter().all(|count| (6..20).contains(count)),
+            counts.len() == 6 && *least > 100 && most * 4 <= least * 5,
             "{counts:?}"
         );
     });
