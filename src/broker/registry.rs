@@ -73,7 +73,7 @@ pub(super) struct Topics {
     by_name: BTreeMap<Box<[u8]>, TopicId>,
     by_uuid: BTreeMap<TopicUuid, TopicId>,
     slots: slab::Slab<Topic>,
-    /// Rises when a topic is created, deleted or given more partitions.
+    /// Rises when a topic is created, deleted or given more partitions, and when the policy changes.
     version: u64,
     /// The topic last appended to: a producer mostly stays with one.
     last: Option<TopicId>,

@@ -353,13 +353,14 @@ impl<F: Fs> Caller<'_, F> {
         }
         let (groups, topics) = (&broker.groups.heartbeat, &broker.store.topics);
         let mut hidden = BTreeSet::new();
-        if groups.may_match_regex(&request, topics, now.mono) {
+        let viewer = (!self.sees_all(ResourceType::Topic)).then(|| self.client_key());
+        if groups.may_match_regex(&request, topics, viewer) {
             let names = topics.iter().map(|topic| &topic.name);
             hidden.extend(names.filter(|name| !self.sees_topic(name)).cloned());
         }
         self.authorize(Read, group)?
             .coordinator()
-            .consumer_heartbeat(request, &hidden, now)
+            .consumer_heartbeat(request, &hidden, viewer, now)
     }
 
     /// A consumer group or share group with its Kafka members.

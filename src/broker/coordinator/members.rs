@@ -125,6 +125,7 @@ impl<F: Fs> Coordinator<'_, F> {
         &mut self,
         request: Heartbeat<'_>,
         hidden: &BTreeSet<Box<str>>,
+        viewer: Option<u64>,
         now: Now,
     ) -> Result<HeartbeatReply, RequestError> {
         validate(&request)?;
@@ -144,6 +145,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let catalog = Catalog {
             topics: &self.store.topics,
             hidden,
+            viewer,
         };
         let groups = &mut *self.groups;
         let reply = groups

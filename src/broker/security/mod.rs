@@ -101,6 +101,8 @@ impl<F: Fs> Broker<F> {
         }
         self.security.policy = policy;
         self.security.is_changed = true;
+        // Regex subscriptions match only visible topics.
+        self.store.topics.raise_version();
         Ok(())
     }
 

@@ -43,6 +43,7 @@ fn send(rig: &mut Rig, request: Heartbeat<'_>) -> Reply {
     let reply = rig.broker.coordinator().consumer_heartbeat(
         request,
         &BTreeSet::from(["t-secret".into()]),
+        None,
         rig.clock.now(),
     );
     rig.turn();
@@ -197,6 +198,7 @@ fn the_brokers_heartbeat_interval_is_the_default_of_its_groups() {
         let reply = rig.broker.coordinator().consumer_heartbeat(
             first("a"),
             &BTreeSet::new(),
+            None,
             rig.clock.now(),
         );
         assert_eq!(reply.unwrap().interval, Duration::from_millis(millis));

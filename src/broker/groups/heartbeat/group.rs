@@ -24,6 +24,8 @@ pub(super) struct Member {
     pub(super) epoch: i32,
     pub(super) previous_epoch: i32,
     pub(super) profile: MemberProfile,
+    /// The viewer of the catalog that last resolved its subscription.
+    pub(super) viewer: Option<u64>,
     /// Held partitions that the member was asked to give up.
     pub(super) revoking: PartitionSet,
     pub(super) revoke_by: Option<Duration>,
@@ -73,8 +75,8 @@ pub(super) struct Group {
     pub(super) ownership: Ownership<MemberKey, TopicUuid>,
     /// The names of the subscribed topics that exist, and of those that a member has yet to revoke.
     pub(super) topics: BTreeMap<TopicUuid, Rc<str>>,
-    /// The catalog version for which all subscriptions were resolved, and when. `None` until the first heartbeat after startup.
-    pub(super) resolved: Option<(u64, Duration)>,
+    /// The catalog version for which all subscriptions were resolved. `None` until the first heartbeat after startup.
+    pub(super) resolved: Option<u64>,
     pub(super) empty_since: Duration,
     /// Its part of [`Shared::bytes`], without the members.
     pub(super) bytes: usize,

@@ -83,7 +83,7 @@ impl HeartbeatGroups {
             Heartbeat::LEAVE => {
                 // As in Kafka, a topic change that the group has not seen yet shares the epoch of the leave.
                 if has_room && group.resolved.is_some() {
-                    group.resolve_topics(None, catalog, mono);
+                    group.resolve_topics(None, catalog);
                 }
                 group.remove(key, "it sent its last heartbeat", shared, mono);
             }
@@ -91,7 +91,10 @@ impl HeartbeatGroups {
             _ => {
                 let is_resubscribed = group.update(key, request);
                 if is_resubscribed || has_room || group.resolved.is_none() {
-                    group.resolve_topics(is_resubscribed.then_some(key), catalog, mono);
+                    let member = group.members.get(&key);
+                    let is_stale = is_resubscribed
+                        || member.is_some_and(|member| member.has_other_view(catalog.viewer));
+                    group.resolve_topics(is_stale.then_some(key), catalog);
                 }
                 if group.is_share {
                     group.share_partitions(key);

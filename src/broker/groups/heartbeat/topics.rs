@@ -1,16 +1,12 @@
 //! Resolves subscribed names and regexes to the topics that exist.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
 use super::HeartbeatGroups;
-use super::group::{Group, MemberKey};
+use super::group::{Group, Member, MemberKey};
 use super::request::compile;
 use crate::api::Heartbeat;
 use crate::broker::registry::{Topic, Topics};
-
-/// Subscriptions are resolved again after this time even if no topic changed, because access rights may have.
-const RESOLVE_INTERVAL: Duration = Duration::from_mins(10);
 
 /// The work of matching one name, for each byte of the regex.
 const MATCH_COST: usize = 100;
@@ -20,6 +16,8 @@ pub(in crate::broker) struct Catalog<'a> {
     pub(in crate::broker) topics: &'a Topics,
     /// Topics that no regex may match.
     pub(in crate::broker) hidden: &'a BTreeSet<Box<str>>,
+    /// Identifies the sender, unless it sees all topics.
+    pub(in crate::broker) viewer: Option<u64>,
 }
 
 impl<'a> Catalog<'a> {
@@ -42,46 +40,42 @@ impl HeartbeatGroups {
         &self,
         request: &Heartbeat<'_>,
         topics: &Topics,
-        mono: Duration,
+        viewer: Option<u64>,
     ) -> bool {
         request.regex.is_some_and(|regex| !regex.is_empty())
             || self.groups.get(request.group).is_some_and(|group| {
                 let may_resolve = request.topics.is_some()
                     || request.assignor.is_some()
-                    || !group.is_resolved(topics.version(), mono);
+                    || group.resolved != Some(topics.version())
+                    || (group.member(request.member)).is_some_and(|it| it.has_other_view(viewer));
                 may_resolve && group.tally.regexes > 0
             })
     }
 }
 
-impl Group {
-    fn is_resolved(&self, version: u64, mono: Duration) -> bool {
-        self.resolved
-            .is_some_and(|(seen, at)| seen == version && mono < at + RESOLVE_INTERVAL)
+impl Member {
+    /// Whether its regex was matched with the permissions of another client.
+    pub(super) fn has_other_view(&self, viewer: Option<u64>) -> bool {
+        self.viewer != viewer && !self.profile.regex.is_empty()
     }
+}
 
-    /// Resolves the subscription of the `changed` member, or of all members if the topics changed.
-    pub(super) fn resolve_topics(
-        &mut self,
-        changed: Option<MemberKey>,
-        catalog: &Catalog<'_>,
-        mono: Duration,
-    ) {
+impl Group {
+    /// Resolves the subscription of the `changed` member, or of all members if the topics or the policy changed.
+    pub(super) fn resolve_topics(&mut self, changed: Option<MemberKey>, catalog: &Catalog<'_>) {
         let version = catalog.topics.version();
         let is_first = self.resolved.is_none() && !self.is_share;
-        let is_current = self.is_resolved(version, mono);
+        let is_current = self.resolved.replace(version) == Some(version);
         let members = match changed {
-            _ if !is_current => {
-                self.resolved = Some((version, mono));
-                self.members.range(..)
-            }
-            Some(key) => self.members.range(key..=key),
+            _ if !is_current => self.members.range_mut(..),
+            Some(key) => self.members.range_mut(key..=key),
             None => return,
         };
         let mut by_regex = BTreeMap::new();
         let mut is_changed = false;
         let mut by_subscription: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (&key, member) in members {
+            member.viewer = catalog.viewer;
             by_subscription
                 .entry((&member.profile.regex, &member.profile.topics))
                 .or_default()

@@ -2,6 +2,7 @@
 
 use super::{PASSWORD, basic, credential, scenario, waiting_share_fetch};
 use crate::protocol::wire::ErrorCode;
+use crate::protocol::wire::messages::consumer_groups::ConsumerGroupHeartbeatRequest;
 use crate::protocol::wire::messages::groups::{
     JoinGroupProtocol, JoinGroupRequest, SyncGroupRequest,
 };
@@ -10,6 +11,7 @@ use crate::protocol::wire::messages::share_groups::{
     AcknowledgementBatch, ShareFetchRequest, SharePartition, ShareTopic,
 };
 use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
+use crate::sim::connection::{Connection, check};
 
 const TOPIC: &str = "acl allow User:ann read topic literal t *";
 const GROUP: &str = "acl allow User:ann read group literal g *";
@@ -424,4 +426,74 @@ fn a_waiting_worker_of_either_protocol_learns_of_each_revocation() {
             assert!(sim.time() < 20_000);
         });
     }
+}
+
+/// A member of group `g` that subscribes to a regex, and gives up partitions at once.
+struct RegexMember {
+    client: Connection,
+    regex: &'static str,
+    epoch: i32,
+    topics: usize,
+}
+
+impl RegexMember {
+    fn new(client: Connection, regex: &'static str) -> Self {
+        Self {
+            client,
+            regex,
+            epoch: 0,
+            topics: 0,
+        }
+    }
+
+    /// Returns the number of assigned topics.
+    async fn heartbeat(&mut self) -> usize {
+        let is_join = self.epoch == 0;
+        let request = ConsumerGroupHeartbeatRequest {
+            group_id: "g",
+            member_id: self.regex,
+            member_epoch: self.epoch,
+            rebalance_timeout_ms: if is_join { 60_000 } else { -1 },
+            subscribed_topic_regex: is_join.then_some(self.regex),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        let response = self.client.call(1, &request).await.unwrap();
+        check(response.error_code).unwrap();
+        self.epoch = response.member_epoch;
+        if let Some(assignment) = response.assignment {
+            self.topics = assignment.topic_partitions.len();
+        }
+        self.topics
+    }
+}
+
+#[test]
+fn a_regex_follows_a_grant_and_a_revocation_at_the_next_heartbeat() {
+    scenario(async |sim, mut root| {
+        root.must("CREATE t").await;
+        root.must(&format!("SECURITY {GROUP}")).await;
+        let mut ann = RegexMember::new(sim.kafka_user("ann").await, "t.*");
+        assert_eq!(ann.heartbeat().await, 0);
+        root.must(&format!("SECURITY {TOPIC}")).await;
+        assert_eq!(ann.heartbeat().await, 1);
+        root.must(&format!("SECURITY remove-{TOPIC}")).await;
+        assert_eq!(ann.heartbeat().await, 0);
+    });
+}
+
+#[test]
+fn a_regex_follows_the_permissions_of_its_own_member() {
+    scenario(async |sim, mut root| {
+        root.must("CREATE t").await;
+        root.must("CREATE u").await;
+        root.must(&format!("SECURITY {GROUP} {TOPIC}")).await;
+        let mut ann = RegexMember::new(sim.kafka_user("ann").await, "t.*");
+        let mut admin = RegexMember::new(sim.kafka_user("root").await, "u.*");
+        assert_eq!((ann.heartbeat().await, admin.heartbeat().await), (1, 1));
+        root.must(&format!("SECURITY remove-{TOPIC}")).await;
+        assert_eq!((admin.heartbeat().await, ann.heartbeat().await), (1, 0));
+        root.must(&format!("SECURITY {TOPIC}")).await;
+        assert_eq!((ann.heartbeat().await, admin.heartbeat().await), (1, 1));
+    });
 }
