@@ -8,7 +8,7 @@ use crate::api::ResourceType;
 use super::acl::{Acl, Peer, Permission};
 use super::policy::{FIELD_BYTES_MAX, Policy};
 use super::rights::Operation::{self, Create, Describe, IdempotentWrite, Read, Write};
-use super::rights::{HIDDEN_TOPIC, Named, Resource};
+use super::rights::{Named, Resource};
 
 /// So many denies are named for one purpose.
 const DENIES_MAX: usize = 3;
@@ -38,9 +38,6 @@ impl Policy {
         let is_legal = |byte: &u8| byte.is_ascii_alphanumeric() || b"._-".contains(byte);
         // Clients look a resource up before they use it, so a refused `describe` does not show what they need.
         let purposes = match (operation, resource) {
-            (_, Resource::Topic(name)) if name == HIDDEN_TOPIC.as_bytes() => {
-                return ", which it named by id".to_owned();
-            }
             // No topic and no ACL can have such a name.
             (_, Resource::Topic(name)) if !name.iter().all(is_legal) => Vec::new(),
             (Describe, Resource::Topic(_)) => vec![exactly, produce, consume],

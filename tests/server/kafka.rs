@@ -390,3 +390,58 @@ fn a_topic_that_is_created_again_has_another_id() {
     let (code, second) = look_up(&mut client, Some("orders"), [0; 16]);
     assert!(code == 0 && second != first);
 }
+
+#[test]
+fn a_refusal_by_topic_id_logs_the_command_that_ends_it() {
+    const DELETE_TOPICS: i16 = 20;
+    let temp = tempfile::tempdir().unwrap();
+    let server = crate::harness::Server::start(&temp.path().join("data"), &[]);
+    let administer = |line: &str| {
+        let output = std::process::Command::new(crate::harness::BINARY)
+            .args(line.split(' '))
+            .arg("--data-dir")
+            .arg(&server.data_dir)
+            .output();
+        assert!(output.unwrap().status.success(), "{line}");
+    };
+    let call = |api, version, parts: &[&[u8]]| {
+        let mut client = Client(TcpStream::connect(server.address).unwrap());
+        // The zero ends the tagged fields of a flexible header.
+        client.send(api, version, &[&[0], &*parts.concat()].concat());
+        client.receive()
+    };
+    let find_name = |response: &[u8]| response.windows(6).position(|name| name == b"secret");
+    server.client().ask("CREATE secret");
+    let metadata = call(METADATA, 12, &[&[2], &[0; 16], b"\x07secret", &[0; 4]]);
+    let id = &metadata[find_name(&metadata).unwrap() + 6..][..16];
+    administer("users add root --admin");
+    administer("acls allow ANONYMOUS read --group g");
+    let produce = [&[0, 0, 1, 0, 0, 0, 0, 2], id, &[2, 0, 0, 0, 0, 1, 0, 0, 0]];
+    let fetch = [
+        &[0; 17][..],
+        &[255; 4],
+        &[2],
+        id,
+        &[2],
+        &[0; 32],
+        &[0, 0, 1, 1, 0],
+    ];
+    for (api, version, request, operation) in [
+        (METADATA, 12, &[&[2], id, &[0; 5]][..], "describe"),
+        (PRODUCE, 13, &produce, "write"),
+        (FETCH, 16, &fetch, "read"),
+        (DELETE_TOPICS, 6, &[&[2, 0], id, &[0; 6]], "delete"),
+    ] {
+        assert_eq!(find_name(&call(api, version, request)), None, "{operation}");
+        let command = format!("`mini-broker acls allow ANONYMOUS {operation} --topic secret`");
+        let log = server.log();
+        let mut refusals = log
+            .lines()
+            .filter(|line| line.contains(&format!("needs {operation} on")));
+        assert!(
+            refusals.next().is_some_and(|line| line.contains(&command)),
+            "{operation}: {log}"
+        );
+        assert_eq!(refusals.next(), None);
+    }
+}

@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use crate::api::{Code, ErrorCode, RequestError, ResourceType, quoted};
 use crate::auth::sasl::ScramServer;
-use crate::auth::{Mechanism, Named, Operation, Principal, Resource, random_text, secrets_equal};
+use crate::auth::{
+    HIDDEN_TOPIC, Mechanism, Named, Operation, Principal, Resource, random_text, secrets_equal,
+};
 use crate::broker::security::logins::{Login, Stage};
 use crate::broker::security::passwords::Attempt;
 use crate::fs::Fs;
@@ -87,16 +89,16 @@ impl<F: Fs> Caller<'_, F> {
             quoted(peer.user.as_bytes()),
             operation.name()
         );
-        self.log_refusal(|| {
-            let broker = self.general();
-            let exists = broker.store.partition_count(resource.name()).is_some();
-            let advice =
-                broker
-                    .security
-                    .policy
-                    .advice(peer, operation, self.classify(resource), exists);
-            format!("is refused: {message}{advice}")
-        });
+        // `topic_name` has logged the refusal of a hidden topic.
+        if resource != Resource::Topic(HIDDEN_TOPIC.as_bytes()) {
+            self.log_refusal(|| {
+                let broker = self.general();
+                let exists = broker.store.partition_count(resource.name()).is_some();
+                let policy = &broker.security.policy;
+                let advice = policy.advice(peer, operation, self.classify(resource), exists);
+                format!("is refused: {message}{advice}")
+            });
+        }
         match principal {
             Principal::Anonymous => {
                 if let Some(problem) = &self.identity().certificate_problem {

@@ -162,7 +162,7 @@ impl<F: Fs> Caller<'_, F> {
 
     /// The topic to authorize; a refusal must not name a hidden one. The broker itself reports an unknown id.
     fn name_for_check(&self, topic_id: [u8; 16]) -> Option<Box<str>> {
-        self.topic_name(topic_id).map(Box::from)
+        self.topic_name(topic_id, Read).map(Box::from)
     }
 
     /// Acknowledges ascending ranges of one partition, all or none. [`Self::share_flush_error`] follows the flush.

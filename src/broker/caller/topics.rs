@@ -2,9 +2,9 @@
 
 use super::Caller;
 use crate::api::{Now, PartitionFigures, RequestError, Target, Times, TopicSummary};
-use crate::auth::HIDDEN_TOPIC;
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use crate::auth::Resource::{Cluster, Topic};
+use crate::auth::{HIDDEN_TOPIC, Operation};
 use crate::broker::configs::{InForce, Level, Overrides, Setting};
 use crate::broker::store::Store;
 use crate::broker::{Settings, registry};
@@ -162,14 +162,20 @@ impl<F: Fs> Caller<'_, F> {
         if self.may(Delete, Cluster) {
             return Some(&self.general().store.topics.find_uuid(uuid)?.name);
         }
-        self.topic_name(uuid)
+        self.topic_name(uuid, Delete)
     }
 
-    /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it.
-    pub(crate) fn topic_name(&self, uuid: TopicUuid) -> Option<&str> {
+    /// The name of a topic id; [`HIDDEN_TOPIC`] if the caller may not know it. Every check refuses that name, so the refusal of `operation`
+    /// is logged here, with the real one.
+    pub(crate) fn topic_name(&self, uuid: TopicUuid, operation: Operation) -> Option<&str> {
         let name = &*self.general().store.topics.find_uuid(uuid)?.name;
-        let is_visible = self.sees_topic(name);
-        Some(if is_visible { name } else { HIDDEN_TOPIC })
+        if self.sees_topic(name) {
+            return Some(name);
+        }
+        let topic = Topic(name.as_bytes());
+        // The error names the topic, so the client must not get it.
+        let _ = (self.check(operation, topic)).and_then(|()| self.check(Describe, topic));
+        Some(HIDDEN_TOPIC)
     }
 
     pub(crate) fn topic_after(&self, name: Option<&[u8]>) -> Option<TopicSummary> {

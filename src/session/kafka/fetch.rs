@@ -499,7 +499,7 @@ impl TopicCheck {
         }
         let current = match entry.topic_id {
             NO_ID => Some(&**name),
-            id => caller.topic_name(id),
+            id => caller.topic_name(id, Operation::Read),
         };
         let result = match current {
             Some(current) if current == &**name || current == HIDDEN_TOPIC => caller

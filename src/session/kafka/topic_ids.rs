@@ -2,6 +2,7 @@
 
 use std::ops::Range;
 
+use crate::auth::Operation;
 use crate::fs::Fs;
 use crate::protocol::wire::{ErrorCode, Request, Uuid};
 
@@ -37,9 +38,17 @@ pub(super) fn with_names<F: Fs>(
     let mut names = std::mem::take(&mut context.shared.kafka.topic_names);
     names.places.sort_unstable_by_key(|(id, _)| *id);
     names.places.dedup();
+    let operation = match request {
+        Request::Produce(_) => Operation::Write,
+        Request::OffsetFetch(_) => Operation::Describe,
+        _ => Operation::Read,
+    };
     for (id, place) in &mut names.places {
         let start = names.text.len();
-        names.text += context.caller.topic_name(*id).unwrap_or_default();
+        names.text += context
+            .caller
+            .topic_name(*id, operation)
+            .unwrap_or_default();
         *place = start..names.text.len();
     }
     let step = {

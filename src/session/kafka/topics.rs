@@ -302,7 +302,9 @@ fn find_requested<F: Fs>(
     // Java's admin client sends an empty name with an id.
     let mut name = match topic_id {
         NO_ID => name,
-        id => caller.topic_name(id).map(str::to_owned),
+        id => caller
+            .topic_name(id, Operation::Describe)
+            .map(str::to_owned),
     };
     let hidden = name.take_if(|name| topic_id != NO_ID && name == HIDDEN_TOPIC);
     let partitions = match &name {
