@@ -453,7 +453,13 @@ impl FetchSession {
         }
         let mut topics = TopicCheck::default();
         let mut admit = |slot| {
-            let entry = self.entries.get(slot)?;
+            let entry = self.entries.get_mut(slot)?;
+            // A client does not add the partition again when it gets the permission.
+            if &*entry.part.topic == HIDDEN_TOPIC
+                && let Some(name) = caller.topic_name(entry.topic_id, Operation::Read)
+            {
+                entry.part.topic = name.into();
+            }
             let checked = topics
                 .check(entry, caller)
                 // In a Fetch, every negative epoch means none.

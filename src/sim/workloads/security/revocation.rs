@@ -497,3 +497,36 @@ fn a_regex_follows_the_permissions_of_its_own_member() {
         assert_eq!((ann.heartbeat().await, admin.heartbeat().await), (1, 1));
     });
 }
+
+#[test]
+fn a_fetch_session_follows_a_grant_on_a_topic_that_was_hidden() {
+    scenario(async |sim, mut root| {
+        root.must("PUT t x").await;
+        let all = MetadataRequest {
+            topics: None,
+            ..MetadataRequest::default()
+        };
+        let mut admin = sim.kafka_user("root").await;
+        let topic = FetchTopic {
+            topic_id: admin.call(12, &all).await.unwrap().topics[0].topic_id,
+            partitions: vec![FetchPartition::default()].into(),
+            ..FetchTopic::default()
+        };
+        let mut request = FetchRequest {
+            session_epoch: 0,
+            topics: vec![topic].into(),
+            ..FetchRequest::default()
+        };
+        let mut ann = sim.kafka_user("ann").await;
+        for expected in [ErrorCode::TOPIC_AUTHORIZATION_FAILED, ErrorCode::NONE] {
+            let response = ann.call(16, &request).await.unwrap();
+            assert_eq!(response.responses[0].partitions[0].error_code, expected);
+            request = FetchRequest {
+                session_id: response.session_id,
+                session_epoch: 1,
+                ..FetchRequest::default()
+            };
+            root.must(&format!("SECURITY {TOPIC}")).await;
+        }
+    });
+}
