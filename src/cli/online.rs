@@ -80,7 +80,7 @@ pub(super) fn ignore_if(
 
 /// Warns on stderr if the user's permissions may hide any of these kinds (`topics`, `groups`, `transactions`) from the output.
 pub(super) fn warn_if_filtered(admin: &mut Admin, kinds: &[&str]) -> Result<(), Failure> {
-    let mut filtered = admin.filtered_kinds()?;
+    let mut filtered = admin.filtered_kinds()?.unwrap_or_default();
     filtered.retain(|kind| kinds.contains(&kind.as_str()));
     if !filtered.is_empty() {
         log::warn!(

@@ -536,15 +536,17 @@ impl Admin {
         }
     }
 
-    /// Which of `topics`, `groups` and `transactions` the user's permissions may hide; none if the broker is too old to say.
-    pub(crate) fn filtered_kinds(&mut self) -> Result<Vec<String>, Error> {
+    /// Which of `topics`, `groups` and `transactions` the user's permissions may hide; `None` if the broker is too old to say.
+    pub(crate) fn filtered_kinds(&mut self) -> Result<Option<Vec<String>>, Error> {
         let line = match self.ask("WHOAMI") {
-            Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => return Ok(Vec::new()),
+            Err(error) if error.is_refusal(ErrorCode::UnknownVerb) => return Ok(None),
             line => line?,
         };
         let line = String::from_utf8_lossy(&line);
         let kinds = line.rsplit(' ').next().unwrap_or_default().split(',');
-        Ok(kinds.filter(|&kind| kind != "-").map(Into::into).collect())
+        Ok(Some(
+            kinds.filter(|&kind| kind != "-").map(Into::into).collect(),
+        ))
     }
 
     /// The diagnosis of a group, or those of all groups with a problem, as lines of JSON.

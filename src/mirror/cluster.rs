@@ -8,12 +8,17 @@ use super::connection::{Bootstrap, Connection};
 use super::error::{Error, Result};
 use crate::addr::Address;
 
+use crate::client::Admin;
 use crate::client::endpoint::Endpoint;
-use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
+use crate::protocol::wire::messages::security::DescribeAclsRequest;
+use crate::protocol::wire::messages::topics::MetadataRequest;
 use crate::protocol::wire::{ErrorCode, Uuid};
 
 pub(super) const SOURCE: &str = "the source";
 pub(super) const TARGET: &str = "the target";
+
+/// The key of an API that Kafka always advertises and mini-broker does not.
+const CREATE_DELEGATION_TOKEN: i16 = 38;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Partition {
@@ -69,6 +74,8 @@ pub(crate) struct Cluster {
     names: BTreeMap<Uuid, String>,
     /// The server of `any`.
     pub(crate) endpoint: Endpoint,
+    /// False for Kafka, which would log a line of text as an invalid request, and after a failure.
+    may_answer_whoami: bool,
 
     connections: BTreeMap<i32, Connection>,
 }
@@ -81,6 +88,8 @@ impl Cluster {
             controller: -1,
             nodes: BTreeMap::new(),
             topics: BTreeMap::new(),
+            may_answer_whoami: (any.versions.iter())
+                .all(|api| api.api_key != CREATE_DELEGATION_TOKEN),
             any,
             coordinators: BTreeMap::new(),
             request_limits: BTreeMap::new(),
@@ -93,20 +102,27 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether permissions may hide topics with this prefix. Listings do not say so, but a request for an invalid name, which creates nothing, does.
-    pub(super) fn may_hide_topics(&mut self, prefix: &str) -> Result<bool> {
-        let name = format!("{prefix}(any)");
-        let topic = MetadataTopic {
-            name: Some(&name),
+    /// Whether permissions may hide `topics` or `groups` from listings. mini-broker says so; Kafka says only whether it has ACLs at all.
+    pub(super) fn may_hide(&mut self, kind: &str) -> Result<bool> {
+        if self.may_answer_whoami {
+            let admin = Admin::connect_to(self.endpoint.clone());
+            if let Ok(Some(kinds)) = admin.and_then(|mut admin| admin.filtered_kinds()) {
+                return Ok(kinds.iter().any(|filtered| filtered == kind));
+            }
+            self.may_answer_whoami = false;
+        }
+        // The code 1 matches any value.
+        let request = DescribeAclsRequest {
+            resource_type_filter: 1,
+            resource_name_filter: Some(super::STATE_PREFIX),
+            operation: 1,
+            permission_type: 1,
             ..Default::default()
         };
-        let response = self.any.call(&MetadataRequest {
-            topics: Some(vec![topic]),
-            allow_auto_topic_creation: false,
-            ..Default::default()
-        })?;
-        let mut topics = response.topics.into_iter();
-        Ok(topics.any(|topic| topic.error_code == ErrorCode::TOPIC_AUTHORIZATION_FAILED))
+        match self.any.call(&request) {
+            Err(Error::Fatal(_)) => Ok(true),
+            response => Ok(response?.error_code != ErrorCode::SECURITY_DISABLED),
+        }
     }
 
     pub(super) fn refresh(&mut self) -> Result<()> {

@@ -90,7 +90,7 @@ impl Session<'_> {
         let on_target = self.target.groups()?;
         let on_source = self.source.groups()?;
         let message = "--groups covers only the groups on the source that this user may describe";
-        if !self.state.warnings.contains(message) && self.source.may_hide_groups()? {
+        if !self.state.warnings.contains(message) && self.source.may_hide("groups")? {
             self.state.warn_once(message.to_owned());
         }
         for cluster in [&mut self.source, &mut self.target] {
@@ -194,25 +194,16 @@ impl Cluster {
         Ok(groups)
     }
 
-    /// Whether permissions may hide groups from [`Self::groups`].
-    fn may_hide_groups(&mut self) -> Result<bool> {
-        Ok(self.find_coordinator("(any)")?.0 == ErrorCode::GROUP_AUTHORIZATION_FAILED)
-    }
-
-    fn find_coordinator(&mut self, key: &str) -> Result<(ErrorCode, i32)> {
-        let request = FindCoordinatorRequest {
-            key,
-            ..Default::default()
-        };
-        let response = self.any.call_up_to(&request, 3)?;
-        Ok((response.error_code, response.node_id))
-    }
-
     fn coordinator(&mut self, group: &str) -> Result<&mut Connection> {
         if let Some(&node) = self.coordinators.get(group) {
             return self.node(node);
         }
-        let (code, node) = self.find_coordinator(group)?;
+        let request = FindCoordinatorRequest {
+            key: group,
+            ..Default::default()
+        };
+        let response = self.any.call_up_to(&request, 3)?;
+        let (code, node) = (response.error_code, response.node_id);
         let action = format!("find the coordinator of group {group:?} on {}", self.side);
         check(code, None, action)?;
         self.coordinators.insert(group.to_owned(), node);

@@ -126,9 +126,9 @@ impl Session<'_> {
             let message = format!(
                 "{pattern:?} covers only the topics on the source that this user may describe"
             );
-            if let Some(prefix) = pattern.strip_suffix('*')
+            if pattern.ends_with('*')
                 && !self.state.warnings.contains(&message)
-                && self.source.may_hide_topics(prefix)?
+                && self.source.may_hide("topics")?
             {
                 self.state.warn_once(message);
             }

@@ -87,9 +87,13 @@ fn a_source_that_may_hide_topics_or_groups_is_named() {
     };
     allow("read,describe-configs --topic t*");
     assert_eq!(warnings("--groups"), [true, true]);
-    assert_eq!(warnings("--topic t*"), [false, false]);
+    assert_eq!(warnings("--topic t"), [false, false]);
     allow("read,describe-configs --topic *");
     allow("describe --group *");
     assert_eq!(warnings("--groups"), [false, false]);
-    assert!(!run(&pair.source, "topics list").contains("any"));
+    let deny = |acl| administer(&pair.source, &format!("acls deny ANONYMOUS {acl}"));
+    deny("all --group secret");
+    assert_eq!(warnings("--groups"), [false, true]);
+    deny("all --topic top-secret");
+    assert_eq!(warnings("--topic t*"), [true, false]);
 }
