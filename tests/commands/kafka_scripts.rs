@@ -93,6 +93,32 @@ fn kafka_topics_has_kafkas_output_and_exit_codes() {
 }
 
 #[test]
+fn kafka_topics_takes_an_option_only_with_the_actions_that_kafka_allows() {
+    let broker = Broker::start();
+    for (option, allowed) in [
+        ("--if-exists", "alter delete describe"),
+        ("--if-not-exists", "create"),
+        ("--partitions 2", "alter create"),
+        ("--replication-factor 1", "create"),
+        ("--exclude-internal", "describe list"),
+    ] {
+        for action in ["create", "list", "describe", "alter", "delete"] {
+            let needs_count = action == "alter" && !option.starts_with("--partitions");
+            let count = if needs_count { " --partitions 3" } else { "" };
+            let args = format!("--{action} --topic t {option}{count}");
+            let result = topics(&broker, &args);
+            let is_refused = result.code == 1 && result.err.contains("cannot be used with");
+            assert_eq!(is_refused, !allowed.contains(action), "{args}: {result:?}");
+        }
+    }
+    let result = topics(&broker, "--describe --if-exists");
+    assert!(
+        result.code == 1 && result.err.contains("--topic"),
+        "{result:?}"
+    );
+}
+
+#[test]
 fn a_refused_option_names_our_command_and_its_flag() {
     let broker = Broker::start();
     for (args, text) in [

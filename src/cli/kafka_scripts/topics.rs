@@ -66,22 +66,22 @@ pub(super) struct Args {
     #[arg(long)]
     topic: Option<String>,
     /// Number of partitions
-    #[arg(long, value_name = "N", value_parser = online::partitions)]
+    #[arg(long, value_name = "N", value_parser = online::partitions, conflicts_with_all = ["list", "describe", "delete"])]
     partitions: Option<u32>,
     /// There is always one replica
-    #[arg(long, value_name = "N", value_parser = online::replication_factor, allow_negative_numbers = true)]
+    #[arg(long, value_name = "N", value_parser = online::replication_factor, allow_negative_numbers = true, conflicts_with_all = ["list", "describe", "alter", "delete"])]
     replication_factor: Option<u64>,
     /// A setting of the new topic; repeat for more
     #[arg(long, value_name = "NAME=VALUE", value_parser = online::config, conflicts_with_all = ["list", "describe", "alter", "delete"])]
     config: Vec<(String, String)>,
     /// Succeed if no topic matches
-    #[arg(long)]
+    #[arg(long, requires = "topic", conflicts_with_all = ["list", "create"])]
     if_exists: bool,
     /// Succeed if the topic exists
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["list", "describe", "alter", "delete"])]
     if_not_exists: bool,
     /// Leave out the broker's internal topics
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["create", "alter", "delete"])]
     exclude_internal: bool,
 }
 
