@@ -182,6 +182,27 @@ fn the_lag_includes_an_open_transaction_if_the_workers_read_it() {
 }
 
 #[test]
+fn the_defaults_of_the_last_workers_are_shown_after_a_restart() {
+    let isolation = |rig: &mut Rig| {
+        let settings = rig.call(BOB, |caller| caller.configure_queue("q", &[]));
+        let mut settings = settings.unwrap().into_iter();
+        let setting = settings.find(|setting| setting.name == "share.isolation.level");
+        setting.unwrap().values.pop().unwrap().1
+    };
+    let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 2);
+    let held = receipts(&rig.jobs(1));
+    rig.ack_jobs(&held, Ack::Accept).unwrap();
+    let mut rig = rig.crashed();
+    assert_eq!(isolation(&mut rig), "read_committed");
+
+    rig.open_share_session();
+    rig.acquired(1, true);
+    rig.ack_ranges(&[(1..2, Ack::Accept)]).unwrap();
+    rig.turn();
+    assert_eq!(isolation(&mut rig.crashed()), "read_uncommitted");
+}
+
+#[test]
 fn acknowledgements_survive_a_crash_and_locks_do_not() {
     let mut rig = Rig::with_jobs(FsyncPolicy::Always, "3", 4);
     let held = receipts(&rig.jobs(3));

@@ -238,7 +238,10 @@ impl<F: Fs> Coordinator<'_, F> {
             .or(config.offset_reset)
             .unwrap_or(OffsetReset::Earliest);
         self.start_sharing(&take.group, &take.topic, (from, isolation), now)?;
-        self.groups.shares.note_take(&take.group);
+        // Otherwise workers of both kinds would cause a snapshot of every partition in turn.
+        if !self.groups.heartbeat.has_members(&take.group) {
+            self.groups.shares.set_taken(&take.group, true);
+        }
         self.groups.shares.seed_receipts()?;
         let duration = take.lock.unwrap_or(config.lock);
         let mut response = TakeResponse {
@@ -335,6 +338,7 @@ impl<F: Fs> Coordinator<'_, F> {
         let session = self.groups.shares.sessions.get(key)?;
         let holder = Some(session.holder);
         let partitions: Vec<_> = session.partitions.iter().copied().collect();
+        self.groups.shares.set_taken(&key.group, false);
         let config = self.groups.configs.share(&key.group);
         let isolation = config.isolation.unwrap_or(Isolation::Uncommitted);
         let reset = config.offset_reset.unwrap_or(OffsetReset::Latest);

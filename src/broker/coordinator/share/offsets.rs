@@ -175,9 +175,9 @@ impl<F: Fs> Coordinator<'_, F> {
         self.groups
             .shares
             .check_room(new.iter().map(|(_, partition)| partition))?;
-        let mut end = 0;
+        let (mut end, taken) = (0, self.groups.shares.is_taken(&group));
         for (_, partition) in &new {
-            let (key, value) = (partition.record_key(0), partition.record_value([]));
+            let (key, value) = (partition.record_key(0), partition.record_value([], taken));
             end = self.append_value(&key, &value, now)?;
         }
         self.store.sync_state(OFFSETS, end, now)?;

@@ -63,7 +63,7 @@ struct ShareGroup {
     unloaded: Vec<Vec<u8>>,
     /// The connections that wait in TAKE.
     waiting: BTreeSet<ConnectionId>,
-    /// Whether TAKE has read it since startup.
+    /// Whether TAKE has read it since a Kafka client last did. Each snapshot stores it.
     is_taken: bool,
     jobs: JobCounts,
 }
@@ -166,9 +166,15 @@ impl Shares {
         }
     }
 
-    pub(in crate::broker) fn note_take(&mut self, group: &str) {
-        if let Some(group) = self.groups.get_mut(group) {
-            group.is_taken = true;
+    /// A change makes the next record of each partition a snapshot.
+    pub(in crate::broker) fn set_taken(&mut self, group: &str, is_taken: bool) {
+        if let Some(group) = self.groups.get_mut(group)
+            && std::mem::replace(&mut group.is_taken, is_taken) != is_taken
+        {
+            for id in group.topics.values().flat_map(BTreeMap::values) {
+                self.chains.remove(id);
+                self.dirty.insert(*id);
+            }
         }
     }
 

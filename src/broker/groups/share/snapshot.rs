@@ -31,6 +31,8 @@ struct Snapshot {
     topic_id: String,
     next: i64,
     unfinished: Unfinished,
+    #[serde(default)]
+    taken: bool,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -156,11 +158,13 @@ impl SharePartition {
     pub(in crate::broker) fn record_value<'a>(
         &self,
         spans: impl IntoIterator<Item = &'a Span>,
+        taken: bool,
     ) -> String {
         serde_json::to_string(&Snapshot {
             topic_id: BASE64_URL_SAFE_NO_PAD.encode(self.topic_id),
             next: self.next,
             unfinished: encode(spans, &(0..i64::MAX)),
+            taken,
         })
         .unwrap_or_default()
     }
@@ -227,7 +231,7 @@ impl Shares {
         let partition = self.get(id)?;
         Some((
             partition.record_key(0).into(),
-            partition.record_value(self.spans.of(id)),
+            partition.record_value(self.spans.of(id), self.is_taken(&partition.group)),
         ))
     }
 
@@ -249,6 +253,7 @@ impl Shares {
         let next = partition.next;
         let is_rewound = stored.next_in(partition.topic_id) != Some(next);
         partition.delta_keys = stored.delta_keys;
+        self.group_mut(&partition.group).is_taken |= snapshot.taken;
         let id = self.set(key, partition);
         self.load(id, 0..next, &snapshot.unfinished);
         // Should a delta be lost, the records that it added are delivered again.
