@@ -58,7 +58,6 @@ impl<F: Fs> Caller<'_, F> {
             is_kafka: identity.client_id.is_some(),
         };
         self.own_state()
-            .observations
             .note_request(group, client, activity, refused, now);
     }
 

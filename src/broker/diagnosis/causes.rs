@@ -3,7 +3,7 @@
 use std::slice::Iter;
 use std::time::Duration;
 
-use super::evidence::{Evidence, PATIENCE, RECENT, is_within};
+use super::evidence::{Activity, Evidence, PATIENCE, RECENT, is_within};
 use super::facts::{Facts, Partition, distance};
 use crate::api::share::ShareProgress;
 use crate::api::{GroupKind, counted, quoted};
@@ -373,8 +373,8 @@ impl<'a> Case<'a> {
         let mut diagnosis =
             problem(Cause::NoMembers, words, advice).with_command("groups delete", facts.group);
         // A client without membership shows itself only by its commits, and need not read all partitions.
-        let is_unknown = evidence.client.is_none() && facts.kind == GroupKind::Simple;
-        let grace = if evidence.own_commits > 0 || is_unknown {
+        let is_unknown = evidence.last_activity.is_none() && facts.kind == GroupKind::Simple;
+        let grace = if evidence.last_activity == Some(Activity::OwnCommit) || is_unknown {
             evidence.patience(true)
         } else {
             RECENT

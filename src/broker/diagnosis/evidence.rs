@@ -14,7 +14,7 @@ pub(super) const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long records may wait for a consumer that is known to commit often.
 pub(super) const PATIENCE: Duration = Duration::from_secs(40);
 /// The same for any other consumer. It may commit once a minute.
-const FIRST_PATIENCE: Duration = Duration::from_secs(65);
+pub(super) const FIRST_PATIENCE: Duration = Duration::from_secs(65);
 /// A consumer that has fetched within this time is still there.
 pub(super) const RECENT: Duration = Duration::from_secs(30);
 /// A member that ends later than this after its predecessor is not part of a loop.
@@ -44,6 +44,8 @@ pub(crate) enum Activity {
     MemberCommit,
     /// A commit of a client that chooses its partitions itself.
     OwnCommit,
+    /// The preceding `OwnCommit` is known to be an offset reset.
+    Reset,
     /// TAKE or `ShareFetch`. A Fetch names no group.
     Acquire,
 }
@@ -111,13 +113,16 @@ pub(super) struct Trend {
 pub(super) struct Evidence {
     /// Whether a refused request created it.
     pub(super) began_refused: bool,
-    /// The last request, or sample that found a consumer.
+    /// The last request of a consumer, or sample that found one.
     pub(super) last_active: Duration,
+    /// The kind of that request.
+    pub(super) last_activity: Option<Activity>,
     pub(super) last_commit: Option<Duration>,
     pub(super) last_acquire: Option<Duration>,
     /// Commits without membership, since the group last had a member. Those within a second count as one, and so do those of new
     /// connections, which may be resets.
     pub(super) own_commits: u32,
+    last_own_commit: Option<Duration>,
     committers: VecDeque<ConnectionId>,
     /// The sender of the last request that was allowed.
     pub(super) client: Option<Client>,
@@ -160,15 +165,24 @@ pub(super) fn is_within(at: Option<Duration>, span: Duration, now: Duration) -> 
 
 impl Evidence {
     pub(super) fn note_request(&mut self, client: Client, activity: Activity, now: Duration) {
+        let mut is_consumer = activity != Activity::Reset;
         match activity {
-            Activity::Membership | Activity::MemberCommit => self.own_commits = 0,
+            Activity::Membership | Activity::MemberCommit | Activity::Reset => {
+                (self.own_commits, self.last_own_commit) = (0, None);
+            }
             Activity::OwnCommit => {
                 let is_known = self.committers.contains(&client.connection);
                 if !is_known {
                     push_bounded(&mut self.committers, client.connection, CLIENTS_MAX);
                 }
-                let is_new = is_known && !is_within(self.last_commit, Duration::from_secs(1), now);
+                let follows = |span| is_within(self.last_own_commit, span, now);
+                let is_separate = !follows(Duration::from_secs(1));
+                // A script may connect for each commit, and its reads leave no evidence.
+                let is_script = !client.is_kafka && follows(FIRST_PATIENCE);
+                is_consumer = is_separate && (is_known || is_script);
+                let is_new = is_separate && is_known;
                 self.own_commits = self.own_commits.saturating_add(is_new.into()).max(1);
+                self.last_own_commit = is_separate.then_some(now).or(self.last_own_commit);
             }
             Activity::Acquire => self.last_acquire = Some(now),
         }
@@ -178,7 +192,10 @@ impl Evidence {
         if !self.has_client(client.key) {
             self.clients.push(client.key);
         }
-        (self.client, self.last_active) = (Some(client), now);
+        self.client = Some(client);
+        if is_consumer {
+            (self.last_active, self.last_activity) = (now, Some(activity));
+        }
     }
 
     /// In a group with very many clients, any client may be one of them.
@@ -218,10 +235,12 @@ impl Evidence {
 
     /// Whether the group has a consumer: a member, a worker, or a client that only commits.
     pub(super) fn is_reading(&self, facts: &Facts<'_>, now: Duration) -> bool {
-        let is_fetching = is_within(self.last_fetch(facts), RECENT, now);
-
+        let fetch = self.last_fetch(facts);
+        // The fetches before a reset are those of the consumers that were stopped for it.
+        let commits =
+            self.own_commits > 1 || self.own_commits == 1 && fetch >= self.last_own_commit;
         facts.members > 0
-            || is_fetching && (self.own_commits > 0 || facts.kind == GroupKind::Share)
+            || is_within(fetch, RECENT, now) && (commits || facts.kind == GroupKind::Share)
             || facts.has_locked_jobs()
             || self.own_commits > 1 && is_within(self.last_commit, self.patience(true), now)
     }

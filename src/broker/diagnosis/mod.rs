@@ -33,7 +33,7 @@ use crate::work::{self, Budget};
 pub(crate) use causes::Diagnosis;
 pub(crate) use evidence::Activity;
 pub(super) use evidence::Client;
-use evidence::{Evidence, Refusal, SAMPLE_INTERVAL, is_within};
+use evidence::{Evidence, FIRST_PATIENCE, Refusal, SAMPLE_INTERVAL, is_within};
 
 /// Active groups with evidence. Further ones are diagnosed from their facts alone.
 const GROUPS_MAX: usize = 10_000;
@@ -56,6 +56,19 @@ pub(super) struct Observations {
 }
 
 impl Observations {
+    pub(super) fn note_throttle(&mut self, client: u64, until: Duration) {
+        if self.throttled.len() >= THROTTLED_MAX {
+            self.throttled.clear();
+        }
+        self.throttled.insert(client, until);
+    }
+
+    pub(super) fn next_deadline(&self) -> Option<Duration> {
+        (!self.groups.is_empty()).then_some(self.sample_due)
+    }
+}
+
+impl<F: Fs> Broker<F> {
     /// Notes a consumer's request. `refused` is a permission that it lacks, on a topic or else on the group.
     pub(super) fn note_request(
         &mut self,
@@ -66,19 +79,27 @@ impl Observations {
         now: Duration,
     ) {
         let is_outsider = matches!(refused, Some((_, None)));
-        if !self.groups.contains_key(group) {
-            if self.groups.len() >= GROUPS_MAX
-                || is_outsider && self.refused_groups >= REFUSED_GROUPS_MAX
+        if !self.observations.groups.contains_key(group) {
+            // The first commit of a group, or after startup, is more likely a consumer's than a reset.
+            let is_new = self.groups.group_summary(group).state == GroupState::Dead
+                || is_within(Some(self.started().mono), FIRST_PATIENCE, now);
+            let all = &mut self.observations;
+            if all.groups.len() >= GROUPS_MAX
+                || is_outsider && all.refused_groups >= REFUSED_GROUPS_MAX
             {
                 return;
             }
-            if self.groups.is_empty() {
-                self.sample_due = now + SAMPLE_INTERVAL;
+            if all.groups.is_empty() {
+                all.sample_due = now + SAMPLE_INTERVAL;
             }
-            self.refused_groups += usize::from(is_outsider);
-            self.groups.entry(group.into()).or_default().began_refused = is_outsider;
+            all.refused_groups += usize::from(is_outsider);
+            let evidence = all.groups.entry(group.into()).or_default();
+            evidence.began_refused = is_outsider;
+            if is_new && !is_outsider {
+                evidence.last_active = now;
+            }
         }
-        let Some(evidence) = self.groups.get_mut(group) else {
+        let Some(evidence) = self.observations.groups.get_mut(group) else {
             return;
         };
         if let Some((operation, topic)) = refused {
@@ -95,19 +116,6 @@ impl Observations {
         }
     }
 
-    pub(super) fn note_throttle(&mut self, client: u64, until: Duration) {
-        if self.throttled.len() >= THROTTLED_MAX {
-            self.throttled.clear();
-        }
-        self.throttled.insert(client, until);
-    }
-
-    pub(super) fn next_deadline(&self) -> Option<Duration> {
-        (!self.groups.is_empty()).then_some(self.sample_due)
-    }
-}
-
-impl<F: Fs> Broker<F> {
     /// Adds the members that have joined or left to the evidence.
     pub(super) fn note_member_events(&mut self, now: Duration) {
         for event in self.groups.take_events() {
@@ -135,8 +143,8 @@ impl<F: Fs> Broker<F> {
             self.sample(&group, &mut evidence, now);
             let exists = self.groups.group_summary(&group).state != GroupState::Dead;
             let refused_at = evidence.refusal.as_ref().map(|refusal| refusal.at);
-            if exists && is_within(Some(evidence.last_active), RETENTION, now)
-                || is_within(refused_at, RETENTION, now)
+            let used_at = evidence.last_commit.max(Some(evidence.last_active));
+            if exists && is_within(used_at, RETENTION, now) || is_within(refused_at, RETENTION, now)
             {
                 self.observations.groups.insert(group, evidence);
             } else {

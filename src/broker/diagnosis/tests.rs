@@ -485,6 +485,23 @@ fn resets_are_no_consumer() {
 }
 
 #[test]
+fn a_reset_does_not_delay_the_problem_of_a_group_without_members() {
+    for reset_at in [1, 20, 45, 100] {
+        let mut group = Group::classic().warmed_up();
+        (group.facts.members, group.is_fetching) = (0, false);
+        let reset_at = group.second + reset_at;
+        let all = group.run(120, |group| {
+            group.produce(1);
+            if group.second == reset_at {
+                group.commit(0, 1);
+            }
+        });
+        let is_named = |found: &Diagnosis| found.cause == Cause::NoMembers && found.is_problem;
+        assert!(all[30..].iter().all(is_named), "reset at {reset_at}");
+    }
+}
+
+#[test]
 fn a_rebalance_that_does_not_end_is_named() {
     let mut group = Group::classic();
     (group.facts.is_rebalancing, group.is_fetching) = (true, false);

@@ -122,7 +122,7 @@ impl Reset {
                 self.unflushed = Some(ticket?);
             }
             // Otherwise two resets would look like a consumer that commits without membership.
-            caller.observe(&self.group, Activity::Membership, []);
+            caller.observe(&self.group, Activity::Reset, []);
             self.done += 1;
             work::charge(work::CALL);
             if self.unflushed.is_some() && context.work.is_spent() {

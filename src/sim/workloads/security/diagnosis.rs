@@ -149,3 +149,21 @@ fn the_jobs_of_a_worker_that_hangs_fail_by_their_locks() {
         );
     });
 }
+
+#[test]
+fn a_single_commit_hides_no_problem_and_a_script_that_commits_is_none() {
+    scenario(async |sim, mut root| {
+        root.must("PUT t 1").await;
+        sim.sleep(100_000).await;
+        let mut is_problem_after_commit = async |pause| {
+            sim.text_user("root").await.must("COMMIT g t 0").await;
+            sim.sleep(pause).await;
+            diagnose(&mut root, "g").await["problem"] == true
+        };
+        for _ in 0..3 {
+            assert!(!is_problem_after_commit(55_000).await);
+        }
+        assert!(is_problem_after_commit(70_000).await);
+        assert!(is_problem_after_commit(0).await);
+    });
+}
