@@ -11,7 +11,10 @@ import installs
 from programs import Program
 
 # The first word of a group is its behaviour in clients/python/troubled.py.
-HEALTHY = ["idle", "steady-bursts", "minutely", "assigned", "rolling", "rolling-848", "markers", "worker"]
+HEALTHY = ["idle", "steady-bursts", "minutely", "assigned", "rolling", "rolling-848", "markers", "worker", "curious", "curious-assigned"]
+HIDDEN = ["hidden", "hidden-partly", "hidden-848", "hidden-share"]
+# The groups of the broker with ACLs.
+PROTECTED = ["refused-group", "refused-topic", "curious", "curious-assigned", *HIDDEN]
 EXPECTED = {
     **dict.fromkeys(HEALTHY, "up_to_date"),
     "slow-backlog": "catching_up",
@@ -25,12 +28,13 @@ EXPECTED = {
     "blocked": "open_transaction",
     "refused-group": "not_authorized",
     "refused-topic": "not_authorized",
+    **dict.fromkeys(HIDDEN, "not_authorized"),
     "throttled": "throttled",
     "steady-offline": "partition_offline",
     "gone-trimmed": "records_deleted",
     "failing": "jobs_failing",
 }
-QUIET = ["idle", "steady-bursts", "markers", "slow-backlog", "steady-offline", "refused-group", "refused-topic"]
+QUIET = ["idle", "steady-bursts", "markers", "slow-backlog", "steady-offline", *PROTECTED]
 SPLIT = ["rolling", "rolling-848", "steady-offline"]
 # Longer than the broker waits for a commit.
 SECONDS = 80
@@ -55,17 +59,20 @@ def prepare(server, protected):
     os.mkdir(segment)
     server.restart()
 
-    for topic in ("refused-group", "refused-topic"):
+    for topic in PROTECTED:
         protected.ask(f"PUT {topic} x")
     local = ["--data-dir", os.path.join(protected.directory, "data")]
     protected.run("users", "add", "root", "--admin", "--password-stdin", *local, text="open sesame\n")
     protected.run("users", "add", "ann", "--read", "refused-group", "--group", "refused-topic", "--password-stdin", *local, text="open sesame\n")
     protected.run("acls", "allow", "ann", "describe", "--topic", "refused-topic", *local)
+    protected.run("acls", "allow", "ann", "read", "--topic", "curious", *local)
+    for group in ["curious", "curious-assigned", *HIDDEN]:
+        protected.run("acls", "allow", "ann", "read", "--group", group, *local)
 
 
 def diagnose(server, group):
     """`None` until the group exists."""
-    login = "AUTH root open sesame" if group.startswith("refused") else None
+    login = "AUTH root open sesame" if group in PROTECTED else None
     try:
         return json.loads(server.ask(f"DIAGNOSE {group}", login)[0])
     except AssertionError as error:
@@ -83,7 +90,7 @@ def watch(server, protected, clients):
         if turn % 20 == 10:
             send(server, "steady-bursts", 2000)
         for group, cause in EXPECTED.items():
-            diagnosis = diagnose(protected if group.startswith("refused") else server, group) or {"cause": None, "problem": False}
+            diagnosis = diagnose(protected if group in PROTECTED else server, group) or {"cause": None, "problem": False}
             harmless = [None, "up_to_date", "catching_up", *["not_committing"] * (group == "minutely")]
             if group in [*HEALTHY, "slow-backlog"] and (diagnosis["problem"] or diagnosis["cause"] not in harmless):
                 raise AssertionError(f"a healthy group is called stuck: {diagnosis}")
@@ -98,7 +105,7 @@ def watch(server, protected, clients):
         if clients.process.poll() is not None or time.monotonic() - begin > SECONDS_MAX:
             break
         time.sleep(1)
-    missing = {group: diagnose(protected if group.startswith("refused") else server, group) for group in EXPECTED if group not in found}
+    missing = {group: diagnose(protected if group in PROTECTED else server, group) for group in EXPECTED if group not in found}
     raise AssertionError(f"not named: {missing}; see {clients.log}")
 
 
@@ -115,6 +122,7 @@ def run():
                 'Transaction "export-7" of 127.0.0.1': server.run("groups", "explain", "blocked"),
                 "acls allow ann read --group refused-group": [found["refused-group"]["advice"]],
                 "acls allow ann read --topic refused-topic": [found["refused-topic"]["advice"]],
+                **{f"acls allow ann read --topic {group}": [found[group]["advice"]] for group in HIDDEN},
                 "--count 1 hung/0": server.run("groups", "explain", "hung"),
             }
             if wrong := {words: lines for words, lines in shown.items() if not any(words in line for line in lines)}:

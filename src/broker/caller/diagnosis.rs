@@ -3,15 +3,14 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::Caller;
-use crate::api::{ErrorCode, RequestError};
+use crate::api::{Join, RequestError};
 use crate::auth::Operation::{Read, Write};
 use crate::auth::Resource::{Group, Topic};
-use crate::broker::diagnosis::Client;
+use crate::broker::diagnosis::{Client, Refusal};
 use crate::broker::groups::NAME_BYTES_MAX;
+use crate::broker::groups::classic::consumer_protocol::{CONSUMER, subscribed};
 use crate::broker::{Activity, Diagnosis, TopicLags};
 use crate::fs::Fs;
-
-const HIDDEN_TOPIC_HINT: &str = "; if its consumers are running, the broker's log may name a permission that they lack on their topic";
 
 impl<F: Fs> Caller<'_, F> {
     /// See [`Client::key`].
@@ -49,16 +48,75 @@ impl<F: Fs> Caller<'_, F> {
             .then_some((Read, None))
             .or_else(|| topics.into_iter().find_map(|topic| denied(Read, topic)))
             .or_else(|| denied(Write, dead_letters?.as_bytes()));
-        let (identity, now) = (self.identity(), self.now().mono);
-        let client = Client {
+        let (client, now) = (self.client(), self.now().mono);
+        self.own_state()
+            .note_request(group, client, activity, refused, now);
+    }
+
+    fn client(&self) -> Client {
+        let identity = self.identity();
+        Client {
             key: self.client_key(),
             connection: self.connection(),
             principal: identity.principal.clone(),
             address: identity.address,
             is_kafka: identity.client_id.is_some(),
-        };
+        }
+    }
+
+    /// Notes the subscription of a classic member. Java's includes the topics that Metadata refused, and librdkafka's omits them.
+    pub(super) fn observe_join(&mut self, join: &Join<'_>) {
+        let (group, client, now) = (join.group.as_bytes(), self.client_key(), self.now().mono);
+        let protocol = join.protocols.first().filter(|_| join.kind == CONSUMER);
+        let topics = protocol
+            .and_then(|(_, metadata)| subscribed(metadata))
+            .unwrap_or_default();
+        self.observe(
+            group,
+            Activity::Membership,
+            topics.iter().map(|topic| topic.as_bytes()),
+        );
+        if self.may(Read, Group(group)) {
+            self.own_state()
+                .observations
+                .note_join(join, client, &topics, now);
+        }
+    }
+
+    /// Notes a `FindCoordinator` that was allowed.
+    pub(crate) fn observe_coordinator(&mut self, group: &[u8]) {
+        let (client, now) = (self.client_key(), self.now().mono);
+        if self.general().security.policy.is_protected() && self.may(Read, Group(group)) {
+            self.own_state()
+                .observations
+                .lookups
+                .note_coordinator(group, client, now);
+        }
+    }
+
+    /// Notes an `OffsetFetch`, which a consumer sends only once it has partitions.
+    pub(crate) fn observe_offset_fetch(&mut self, group: &[u8]) {
+        let client = self.client_key();
         self.own_state()
-            .note_request(group, client, activity, refused, now);
+            .observations
+            .lookups
+            .note_use(group, client);
+    }
+
+    /// Notes a topic that Metadata refused, and one of the same request that it allowed.
+    pub(crate) fn observe_hidden_topic(&mut self, topic: &str, allowed: Option<&str>) {
+        let refusal = Refusal {
+            at: self.now().mono,
+            client: self.client(),
+            operation: Read,
+            topic: Some(topic.as_bytes().into()),
+        };
+        if topic.len() <= NAME_BYTES_MAX {
+            self.own_state()
+                .observations
+                .lookups
+                .note_refusal(refusal, allowed.map(Into::into));
+        }
     }
 
     /// It also explains a group that does not exist because its consumers are refused.
@@ -70,13 +128,7 @@ impl<F: Fs> Caller<'_, F> {
         let broker = self.view_listed(group)?;
         let diagnosis = broker.diagnose(group, &|resource| self.sees(resource), lags, self.now());
         if !diagnosis.is_problem {
-            broker.check_known(group).map_err(|mut error| {
-                // A client that is refused its topic never joins, and that request names no group.
-                if error.code == ErrorCode::UnknownGroup && broker.security.policy.is_protected() {
-                    error.message += HIDDEN_TOPIC_HINT;
-                }
-                error
-            })?;
+            broker.check_known(group)?;
         }
         Ok(diagnosis)
     }

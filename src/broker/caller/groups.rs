@@ -43,6 +43,7 @@ impl<F: Fs> Caller<'_, F> {
     ) -> Result<Option<MemberAnswer>, RequestError> {
         let now = self.now();
         let connection = self.connection();
+        self.observe_join(join);
         let joined = self
             .coordinator(join.group)?
             .join_group(connection, join, now);

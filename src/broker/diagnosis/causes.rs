@@ -10,7 +10,7 @@ use crate::api::{GroupKind, counted, quoted};
 use crate::auth::shell_word;
 
 /// Records that have waited this long are late for a reason. Healthy transactions and rebalances are shorter.
-const LATE: Duration = Duration::from_secs(15);
+pub(super) const LATE: Duration = Duration::from_secs(15);
 /// How long a rebalance loop or a loss is reported after its last sign.
 const AFTERMATH: Duration = Duration::from_mins(1);
 /// Generations of members that make a loop.

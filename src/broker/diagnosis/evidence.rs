@@ -61,13 +61,13 @@ pub(in crate::broker) struct Client {
     pub(in crate::broker) is_kafka: bool,
 }
 
-#[derive(Debug)]
-pub(super) struct Refusal {
-    pub(super) at: Duration,
-    pub(super) client: Client,
-    pub(super) operation: Operation,
+#[derive(Debug, Clone)]
+pub(in crate::broker) struct Refusal {
+    pub(in crate::broker) at: Duration,
+    pub(in crate::broker) client: Client,
+    pub(in crate::broker) operation: Operation,
     /// `None` for the group itself.
-    pub(super) topic: Option<Box<[u8]>>,
+    pub(in crate::broker) topic: Option<Box<[u8]>>,
 }
 
 /// A member joined or left.
@@ -128,6 +128,8 @@ pub(super) struct Evidence {
     pub(super) client: Option<Client>,
     pub(super) clients: Vec<u64>,
     pub(super) refusal: Option<Refusal>,
+    /// The refusal for which a member left a topic out of its subscription.
+    pub(super) omission: Option<Refusal>,
     /// When a sample last found deleted records that were not consumed, and how many.
     pub(super) deleted: Option<(Duration, u64)>,
     pub(super) changes: VecDeque<Change>,

@@ -8,6 +8,7 @@
 mod causes;
 mod evidence;
 mod facts;
+mod lookups;
 mod observe;
 
 #[cfg(test)]
@@ -23,7 +24,7 @@ use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{CrcMode, GroupState, PartitionKey};
+use crate::api::{CrcMode, GroupState, Join, PartitionKey};
 use crate::auth::Operation;
 use crate::broker::Broker;
 use crate::fs::Fs;
@@ -32,14 +33,15 @@ use crate::work::{self, Budget};
 
 pub(crate) use causes::Diagnosis;
 pub(crate) use evidence::Activity;
-pub(super) use evidence::Client;
-use evidence::{Evidence, FIRST_PATIENCE, Refusal, SAMPLE_INTERVAL, is_within};
+pub(super) use evidence::{Client, Refusal};
+use evidence::{Evidence, FIRST_PATIENCE, SAMPLE_INTERVAL, is_within};
 
 /// Active groups with evidence. Further ones are diagnosed from their facts alone.
 const GROUPS_MAX: usize = 10_000;
 /// The part of them that refused clients may add.
 const REFUSED_GROUPS_MAX: usize = 1000;
-const THROTTLED_MAX: usize = 4096;
+/// Entries in each map of clients.
+const CLIENT_ENTRIES_MAX: usize = 4096;
 /// How long evidence outlives the last consumer or refusal.
 const RETENTION: Duration = Duration::from_mins(30);
 
@@ -49,18 +51,38 @@ pub(super) struct Observations {
     groups: BTreeMap<Rc<[u8]>, Box<Evidence>>,
     /// When the quota of a client next allows a read, by [`Client::key`].
     throttled: BTreeMap<u64, Duration>,
+    pub(super) lookups: lookups::Lookups,
     refused_groups: usize,
     sample_due: Duration,
     /// The last group of a pass that is in progress.
     sampled: Option<Rc<[u8]>>,
 }
 
+/// A full map starts over. Clients repeat their requests, so current entries return.
+fn insert_bounded<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V) {
+    if map.len() >= CLIENT_ENTRIES_MAX {
+        map.clear();
+    }
+    map.insert(key, value);
+}
+
 impl Observations {
     pub(super) fn note_throttle(&mut self, client: u64, until: Duration) {
-        if self.throttled.len() >= THROTTLED_MAX {
-            self.throttled.clear();
+        insert_bounded(&mut self.throttled, client, until);
+    }
+
+    /// Notes the subscription in a `JoinGroup`. A member that rejoins uses cached metadata, so only a new one ends an omission.
+    pub(super) fn note_join(
+        &mut self,
+        join: &Join<'_>,
+        client: u64,
+        topics: &[&str],
+        now: Duration,
+    ) {
+        if let Some(evidence) = self.groups.get_mut(join.group.as_bytes()) {
+            let kept = evidence.omission.take().filter(|_| !join.member.is_empty());
+            evidence.omission = self.lookups.before_join(client, topics, now).or(kept);
         }
-        self.throttled.insert(client, until);
     }
 
     pub(super) fn next_deadline(&self) -> Option<Duration> {
@@ -79,6 +101,7 @@ impl<F: Fs> Broker<F> {
         now: Duration,
     ) {
         let is_outsider = matches!(refused, Some((_, None)));
+        self.observations.lookups.note_use(group, client.key);
         if !self.observations.groups.contains_key(group) {
             // The first commit of a group, or after startup, is more likely a consumer's than a reset.
             let is_new = self.groups.group_summary(group).state == GroupState::Dead

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::causes::{Diagnosis, diagnose};
-use super::evidence::{Client, Evidence, RECENT, is_within};
+use super::evidence::{Client, Evidence, RECENT, Refusal, is_within};
 use super::facts::{Facts, Fetch, Partition, Transaction, distance};
 use crate::api::share::REPLAY_GROUP_SUFFIX;
 use crate::api::{GroupKind, GroupState, Now, quoted};
@@ -14,6 +14,8 @@ use crate::broker::{Broker, TopicLags};
 use crate::fs::Fs;
 use crate::record::Isolation;
 use crate::work;
+
+const METADATA_REFUSED: &str = " Metadata refused that topic to a client with the user, address and client id of the group's consumer.";
 
 /// Whether the caller may know of a resource.
 type Sees<'a> = &'a dyn Fn(Resource<'_>) -> bool;
@@ -198,6 +200,43 @@ impl<F: Fs> Broker<F> {
         })
     }
 
+    /// A consumer that uses `assign` may fetch for long without a request of its group.
+    fn is_fetched_by(&self, facts: &Facts<'_>, client: &Client) -> bool {
+        let (all, partitions) = (&self.store.waiters.fetches, facts.partitions.iter());
+        let mut fetches = partitions.flat_map(|partition| all.of_partition(partition.key));
+        fetches.any(|fetch| fetch.client == client.key)
+    }
+
+    /// The refusals that concern the group, each with a sentence on how the broker knows.
+    fn refusals<'a>(
+        &'a self,
+        facts: &'a Facts<'_>,
+        evidence: &'a Evidence,
+        now: Duration,
+    ) -> impl Iterator<Item = (&'a Refusal, &'static str)> {
+        let is_reading = evidence.is_reading(facts, now);
+        // An outsider's attempt says nothing about a group that works.
+        let refusal = evidence.refusal.as_ref().filter(|refusal| {
+            !is_reading
+                || evidence.has_client(refusal.client.key)
+                    && is_within(Some(refusal.at), 2 * RECENT, now)
+        });
+        let (lookups, omission) = (&self.observations.lookups, evidence.omission.iter());
+        let omission = omission.filter(move |found| {
+            facts.members > 0 && lookups.is_still_refused(found.client.key, now)
+        });
+        let unjoined = lookups.instead_of_join(facts.group, now);
+        let unjoined =
+            unjoined.filter(move |found| !is_reading && !self.is_fetched_by(facts, &found.client));
+        let inferred = omission
+            .chain(unjoined)
+            .map(|refusal| (refusal, METADATA_REFUSED));
+        refusal
+            .map(|refusal| (refusal, ""))
+            .into_iter()
+            .chain(inferred)
+    }
+
     /// A permission that the group's consumers lack now, so the cause ends as soon as it is granted.
     fn missing_permission(
         &self,
@@ -207,19 +246,13 @@ impl<F: Fs> Broker<F> {
         now: Duration,
     ) -> Option<(String, String)> {
         let policy = Some(&self.security.policy).filter(|policy| policy.is_protected())?;
-        let is_reading = evidence.is_reading(facts, now);
-        // An outsider's attempt says nothing about a group that works.
-        let refusal = evidence.refusal.as_ref().filter(|refusal| {
-            !is_reading
-                || evidence.has_client(refusal.client.key)
-                    && is_within(Some(refusal.at), 2 * RECENT, now)
-        });
-        let refused = refusal.map(|refusal| {
+        let refusals = self.refusals(facts, evidence, now);
+        let refused = refusals.map(|(refusal, source)| {
             let resource = refusal
                 .topic
                 .as_deref()
                 .map_or(Resource::Group(facts.group), Resource::Topic);
-            (&refusal.client, refusal.operation, resource)
+            (&refusal.client, refusal.operation, resource, source)
         });
         // A refused Fetch names no group, so the topics that are not being fetched are checked instead.
         let mut topics = self.subscriptions(facts.group).unwrap_or_default();
@@ -230,12 +263,18 @@ impl<F: Fs> Broker<F> {
         }
         let client = evidence.client.as_ref().filter(|client| client.is_kafka);
         let unfetched = topics.into_iter().filter_map(|topic| {
-            Some((client?, Operation::Read, Resource::Topic(topic.as_bytes())))
+            Some((
+                client?,
+                Operation::Read,
+                Resource::Topic(topic.as_bytes()),
+                "",
+            ))
         });
-        let is_denied = |(client, operation, resource): &(&Client, Operation, Resource<'_>)| {
-            !policy.allows(&client.principal, client.address, *operation, *resource)
-        };
-        let (client, operation, resource) = refused.into_iter().chain(unfetched).find(is_denied)?;
+        let is_denied =
+            |(client, operation, resource, _): &(&Client, Operation, Resource<'_>, _)| {
+                !policy.allows(&client.principal, client.address, *operation, *resource)
+            };
+        let (client, operation, resource, source) = refused.chain(unfetched).find(is_denied)?;
         let (peer, operation_name) = (client.principal.peer(client.address), operation.name());
         let host = client
             .address
@@ -254,7 +293,7 @@ impl<F: Fs> Broker<F> {
         } else {
             "a topic that you may not describe".to_owned()
         };
-        let lack = format!("{who} at {host} needs {operation_name} on {what}.");
+        let lack = format!("{who} at {host} needs {operation_name} on {what}.{source}");
         Some((lack, advice))
     }
 }

@@ -82,8 +82,10 @@ pub(super) fn find_coordinator<F: Fs>(
             TRANSACTION => check(Resource::TransactionalId(key.as_bytes())),
             _ => ErrorCode::INVALID_REQUEST,
         };
-        if request.key_type == 0 && error_code != ErrorCode::NONE {
-            caller.observe(key.as_bytes(), Activity::Membership, []);
+        match (request.key_type, error_code) {
+            (0, ErrorCode::NONE) => caller.observe_coordinator(key.as_bytes()),
+            (0, _) => caller.observe(key.as_bytes(), Activity::Membership, []),
+            _ => {}
         }
         let (node_id, host, port) = match error_code {
             ErrorCode::NONE => (NODE_ID, host, port),

@@ -21,7 +21,7 @@ pub(super) fn for_each_assigned<'a>(
 }
 
 /// The topics of a subscription; `None` if it is malformed.
-pub(super) fn subscribed(metadata: &[u8]) -> Option<Vec<&str>> {
+pub(in crate::broker) fn subscribed(metadata: &[u8]) -> Option<Vec<&str>> {
     let mut rest = metadata.get(2..)?;
     (0..take_number(&mut rest)?)
         .map(|_| take_topic(&mut rest))

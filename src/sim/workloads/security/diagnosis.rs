@@ -1,9 +1,13 @@
-//! Diagnoses of text clients in simulated time, and what they show to whom.
+//! Diagnoses in simulated time, and what they show to whom.
 
 use serde_json::Value;
 
 use super::scenario;
+use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
+use crate::protocol::wire::messages::groups::{JoinGroupProtocol, JoinGroupRequest};
+use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 use crate::sim::connection::Connection;
+use crate::sim::world::Sim;
 
 async fn diagnose(client: &mut Connection, group: &str) -> Value {
     let lines = client.listing(&format!("DIAGNOSE {group}")).await.unwrap();
@@ -29,8 +33,6 @@ fn a_diagnosis_names_only_what_the_user_may_describe() {
             diagnose(&mut ann, "g").await["summary"],
             "g is up to date in the topics that you may describe, and it has others."
         );
-        let unknown = root.listing("DIAGNOSE refused").await.unwrap_err();
-        assert!(format!("{unknown:?}").contains("permission"), "{unknown:?}");
 
         root.must("TXN BEGIN id=secret timeout=600000").await;
         root.must("PUT t 2").await;
@@ -165,5 +167,80 @@ fn a_single_commit_hides_no_problem_and_a_script_that_commits_is_none() {
         }
         assert!(is_problem_after_commit(70_000).await);
         assert!(is_problem_after_commit(0).await);
+    });
+}
+
+/// As `ann`, who may read only `t`: finds the coordinator of `g`, sends a Metadata request for each of `asked`, and joins with one topic.
+async fn start_consumer(sim: &Sim, root: &mut Connection, asked: &[&str], joined: Option<&str>) {
+    root.must("SECURITY acl allow User:ann read group literal g * acl allow User:ann read topic literal t *").await;
+    root.must("PUT t 1").await;
+    let mut ann = sim.kafka_user("ann").await;
+    let find = FindCoordinatorRequest {
+        coordinator_keys: vec!["g"],
+        ..Default::default()
+    };
+    ann.call(4, &find).await.unwrap();
+    for names in asked {
+        let topics = names.split(' ').map(|name| MetadataTopic {
+            name: Some(name),
+            ..Default::default()
+        });
+        let metadata = MetadataRequest {
+            topics: Some(topics.collect()),
+            ..Default::default()
+        };
+        ann.call(12, &metadata).await.unwrap();
+    }
+    if let Some(topic) = joined {
+        let length = u8::try_from(topic.len()).unwrap();
+        let metadata = &[&[0, 0, 0, 0, 0, 1, 0, length], topic.as_bytes()].concat();
+        let join = JoinGroupRequest {
+            group_id: "g",
+            session_timeout_ms: 60_000,
+            protocol_type: "consumer",
+            protocols: vec![JoinGroupProtocol {
+                name: "range",
+                metadata,
+            }],
+            ..Default::default()
+        };
+        ann.call(0, &join).await.unwrap();
+    }
+}
+
+#[test]
+fn a_topic_that_metadata_refuses_to_a_subscriber_is_named_to_those_who_may_describe_it() {
+    for (asked, joined) in [
+        (&["secret"][..], None),
+        (&["secret t"], Some("t")),
+        (&["secret"], Some("secret")),
+    ] {
+        scenario(async move |sim, mut root| {
+            start_consumer(&sim, &mut root, asked, joined).await;
+            sim.sleep(20_000).await;
+            let all = diagnose(&mut root, "g").await;
+            let advice = all["advice"].as_str().unwrap_or_default();
+            assert!(advice.contains("allow ann read --topic secret"), "{all}");
+            let part = diagnose(&mut sim.text_user("ann").await, "g").await;
+            assert_eq!(part["cause"], "not_authorized");
+            assert!(!part.to_string().contains("secret"), "{part}");
+            root.must("SECURITY acl allow User:ann read topic literal secret *")
+                .await;
+            let after = format!("{:?}", root.listing("DIAGNOSE g").await);
+            assert!(!after.contains("not_authorized"), "{after}");
+        });
+    }
+}
+
+#[test]
+fn a_member_that_asked_about_an_unrelated_topic_lacks_no_permission() {
+    scenario(async |sim, mut root| {
+        start_consumer(&sim, &mut root, &["secret", "secret t"], Some("t")).await;
+        // It also holds after the member has timed out.
+        for _ in 0..10 {
+            sim.sleep(10_000).await;
+            let found = format!("{:?}", root.listing("DIAGNOSE g").await);
+            assert!(!found.contains("not_authorized"), "{found}");
+        }
     });
 }

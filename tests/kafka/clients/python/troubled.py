@@ -119,9 +119,41 @@ def blocked(group):
     steady(group)
 
 
-def refused(group):
+def as_ann(group):
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "ann", "sasl.password": "open sesame"}
-    work(member(group, {"bootstrap.servers": protected, **login})).close()
+    return {"bootstrap.servers": protected, "client.id": group, **login}
+
+
+def refused(group):
+    work(member(group, as_ann(group))).close()
+
+
+def hidden(group):
+    """It may not describe its topic. With the suffix `-partly`, it also subscribes to one that it may read."""
+    if group.endswith("-share"):
+        consumer = ShareConsumer({"group.id": group, **as_ann(group)})
+        consumer.subscribe([group])
+    elif group.endswith("-partly"):
+        consumer = Consumer({**settings(group), **as_ann(group)})
+        consumer.subscribe([group, "curious"])
+    else:
+        consumer = member(group, as_ann(group))
+    while not stopping.is_set():
+        with contextlib.suppress(KafkaException):
+            work(consumer)
+    consumer.close()
+
+
+def curious(group):
+    """It asks about a topic that it may not describe, before and while it reads its own."""
+    consumer = Consumer({**settings(group), **as_ann(group)})
+    consumer.list_topics("hidden")
+    if group.endswith("-assigned"):
+        consumer.assign([TopicPartition("curious", 0)])
+    else:
+        consumer.subscribe(["curious"])
+    work(consumer, 20).list_topics("hidden")
+    work(consumer).close()
 
 
 def throttled(group):
