@@ -346,11 +346,16 @@ impl Rows {
         self.table.push(fields);
     }
 
-    /// Adds the row of a setting: name, value and source.
-    pub(super) fn config_row(&mut self, config: [&str; 3]) {
-        let [name, value, source] = config.map(Cell::from);
-        let cells = [("config", name), ("value", value), ("source", source)];
-        self.kinds_row("config", &cells);
+    /// Adds a row for each setting: name, value and source. The broker lists the defaults too, unless the user may see none.
+    pub(super) fn config_rows<'c>(&mut self, configs: impl ExactSizeIterator<Item = [&'c str; 3]>) {
+        if configs.len() == 0 {
+            log::warn!("the result omits the settings, which need describe-configs");
+        }
+        for config in configs {
+            let [name, value, source] = config.map(Cell::from);
+            let cells = [("config", name), ("value", value), ("source", source)];
+            self.kinds_row("config", &cells);
+        }
     }
 
     /// Adds a line of one kind among others: a program sees the kind in its first field.

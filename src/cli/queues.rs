@@ -122,9 +122,11 @@ fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
     if info.partitions.is_empty() && info.configs.iter().all(|[.., source]| source != "queue") {
         return Err(no_queue(queue));
     }
-    for [name, value, source] in &info.configs {
-        rows.config_row([name, value, source]);
-    }
+    rows.config_rows(
+        info.configs
+            .iter()
+            .map(|row| row.each_ref().map(String::as_str)),
+    );
     for row in &info.partitions {
         let own = [
             ("topic", row.topic.as_str().into()),

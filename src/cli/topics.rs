@@ -187,9 +187,8 @@ fn list(listing: &Listing) -> Result<(), Failure> {
 fn describe(topic: &str, listing: &Listing) -> Result<(), Failure> {
     let (mut admin, mut rows) = listing.open()?;
     let description = admin.describe(topic)?;
-    for config in &description.configs {
-        rows.config_row([&config.name, &config.value, config.source.word()]);
-    }
+    let configs = description.configs.iter();
+    rows.config_rows(configs.map(|config| [&*config.name, &*config.value, config.source.word()]));
     for partition in &description.partitions {
         let cells = [
             ("partition", partition.partition.into()),

@@ -144,6 +144,45 @@ fn listings_say_on_stderr_when_permissions_may_filter_them() {
 }
 
 #[test]
+fn omitted_settings_are_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let root = run(dir, "users add root --admin", 0);
+    run(dir, "acls allow ANONYMOUS describe --topic *", 0);
+    run(dir, "acls allow ANONYMOUS describe --group *", 0);
+    let server = Server::start(dir, &[]);
+    let mut client = log_in(&server, "root", root.lines().next().unwrap());
+    for line in ["PUT jobs x", "TAKE q jobs"] {
+        assert!(client.ask(line).starts_with("OK"));
+    }
+    for is_omitted in [true, false] {
+        for line in ["topics describe jobs", "queues describe q"] {
+            let output = Command::new(BINARY)
+                .args(line.split(' '))
+                .args(["--connect", &server.address.to_string()])
+                .output()
+                .unwrap();
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success(), "{line}: {stderr}");
+            assert_eq!(stderr.contains("omits the settings"), is_omitted, "{line}");
+        }
+        for path in ["topics/jobs", "groups/q/configs"] {
+            let mut socket = std::net::TcpStream::connect(server.address).unwrap();
+            let request = format!("GET /api/{path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
+            std::io::Write::write_all(&mut socket, request.as_bytes()).unwrap();
+            let response = std::io::read_to_string(socket).unwrap();
+            assert_eq!(
+                response.contains("\"filtered\":true"),
+                is_omitted,
+                "{response}"
+            );
+        }
+        run(dir, "acls allow ANONYMOUS describe-configs --topic *", 0);
+        run(dir, "acls allow ANONYMOUS describe-configs --group *", 0);
+    }
+}
+
+#[test]
 fn describe_on_the_cluster_lists_a_queue_without_its_counts() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

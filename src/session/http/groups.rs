@@ -160,5 +160,8 @@ pub(super) fn queue_configs<F: Fs>(
             row.text("name", name).text("value", value);
             row.text("source", if is_own { "queue" } else { "default" });
         });
+        if settings.is_empty() {
+            queue.flag("filtered", true);
+        }
     }))
 }

@@ -85,9 +85,11 @@ pub(super) fn describe<F: Fs>(
     let [] = parameters::named(query, [])?;
     let described = context.caller.execute(&Request::Describe(topic))?;
     let name = String::from_utf8_lossy(topic).into_owned();
+    let mut hides_configs = false;
     let start = begin_list("partitions", |object| {
         object.text("name", &name);
         if let Response::Described { configs, .. } = &described {
+            hides_configs = configs.is_empty();
             object.objects("configs", configs, write_config);
         }
         write_offline(context.caller.offline_partitions(topic), object);
@@ -131,7 +133,9 @@ pub(super) fn describe<F: Fs>(
         }
         piece.end(|object| {
             write_retention(soonest, object);
-            mark_filtered(&[ResourceType::Group], caller, object);
+            if hides_configs || !caller.sees_all(ResourceType::Group) {
+                object.flag("filtered", true);
+            }
         });
         Ok(())
     }))
