@@ -26,5 +26,5 @@ pub(crate) fn rounds(count: u64) -> u64 {
 pub(crate) fn places() -> impl Iterator<Item = u64> {
     // Odd, since some sweeps treat even and odd places differently.
     let step = if is_long() { 1 } else { 17 };
-    (seed() % step..).step_by(usize::try_from(step).unwrap())
+    (seed() % step..).step_by(usize::try_from(step).expect("it is small"))
 }
