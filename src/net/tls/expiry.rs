@@ -40,7 +40,7 @@ impl Expiry {
         }
     }
 
-    /// Returns the validity that ends first if a check was due; zeros without a certificate.
+    /// Returns the most urgent validity if a check was due; zeros without a certificate.
     pub(super) fn check(&mut self, files: &mut IdentityFiles, now: Now) -> Option<Validity> {
         if self.next_deadline(files).is_none_or(|at| now.mono < at) {
             return None;
@@ -61,12 +61,20 @@ impl Expiry {
         if self.expirations.as_ref() != files.expirations() {
             (self.expirations, self.warn_at) = (files.expirations().cloned(), now.mono);
         }
-        let Some(Expirations { first, issuer, .. }) = &self.expirations else {
+        let Some(Expirations { own, issuers }) = &self.expirations else {
             return Some(Validity::default());
         };
-        if days_left(*first) < Some(WARNING_DAYS) && self.warn_at <= now.mono {
+        let issuers = issuers
+            .iter()
+            .map(|(name, validity)| (Some(name), *validity));
+        let all = issuers.chain([(None, *own)]);
+        let is_due = self.warn_at <= now.mono;
+        for (issuer, validity) in all.clone() {
+            if !is_due || days_left(validity) >= Some(WARNING_DAYS) {
+                continue;
+            }
             self.warn_at = now.mono + WARNING_INTERVAL;
-            let when = days_left(*first).map_or_else(
+            let when = days_left(validity).map_or_else(
                 || "has expired".to_owned(),
                 |days| format!("expires in {}", counted(days, "day")),
             );
@@ -79,6 +87,11 @@ impl Expiry {
                 ),
             }
         }
-        Some(*first)
+        // `status` fails for an expired one and warns of a near one. Among those, the shipped alert fires first for this one.
+        all.map(|(_, validity)| validity).min_by_key(|validity| {
+            let lead_ms = (validity.lifetime_ms / 4).min(WARNING_DAYS * DAY_MS);
+            let is_far = days_left(*validity).map(|days| days >= WARNING_DAYS);
+            (is_far, validity.expiry_ms.saturating_sub(lead_ms))
+        })
     }
 }

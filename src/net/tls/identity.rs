@@ -60,10 +60,8 @@ impl Validity {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Expirations {
     pub(super) own: Validity,
-    /// Of the certificate that expires first: the broker's own, an issuer in its chain, or a client CA.
-    pub(super) first: Validity,
-    /// Names that certificate and its file, unless it is the broker's own.
-    pub(super) issuer: Option<String>,
+    /// The issuers in its chain and a client CA, each named with its file.
+    pub(super) issuers: Vec<(String, Validity)>,
 }
 
 impl Expirations {
@@ -77,14 +75,12 @@ impl Expirations {
             .flat_map(|pem| Certificate::all_of(pem).map(move |ca| (ca, pem)));
         let client_ca =
             client_ca.min_by_key(|(ca, _)| (ca.not_after < ASN1Time::now(), ca.not_after));
-        let earlier = issuers
+        let issuers = issuers
             .chain(client_ca)
-            .filter(|(issuer, _)| issuer.not_after < own.not_after)
-            .min_by_key(|(issuer, _)| issuer.not_after);
+            .map(|(issuer, pem)| (format!("{issuer} in {}", pem.origin), Validity::of(&issuer)));
         Self {
             own: Validity::of(own),
-            first: Validity::of(earlier.as_ref().map_or(own, |(issuer, _)| issuer)),
-            issuer: earlier.map(|(issuer, pem)| format!("{issuer} in {}", pem.origin)),
+            issuers: issuers.collect(),
         }
     }
 }

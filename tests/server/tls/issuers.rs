@@ -322,6 +322,32 @@ fn a_certificate_that_is_not_ours_stays_and_its_expiry_is_announced() {
 }
 
 #[test]
+fn a_short_lived_certificate_does_not_hide_the_expiry_of_a_client_ca() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    without_users(dir);
+    for (name, days, age) in [("own", 6, 1), ("clients", 20, 3000)] {
+        let mut params = params(&[(DnType::CommonName, name)], days);
+        params.not_before = params.not_after - time::Duration::days(days + age);
+        issue(dir, name, &params);
+    }
+    install(dir, "own");
+    succeeds(dir, "mb users add root --admin --data-dir data");
+    succeeds(
+        dir,
+        "mb acls allow ANONYMOUS describe --cluster --data-dir data",
+    );
+    let clients = dir.join("clients.pem");
+    let flags = ["--tls-client-ca", clients.to_str().unwrap()];
+    let server = Server::start(&dir.join("data"), &flags);
+    assert_eq!(stat(&server, "certificate_lifetime_ms"), 3020 * 86_400_000);
+    let log = final_log(server);
+    for warning in ["expires in 6 days", "clients.pem expires in 20 days"] {
+        assert!(log.contains(warning), "{log}");
+    }
+}
+
+#[test]
 fn the_expiry_of_an_intermediate_or_client_ca_is_announced() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
