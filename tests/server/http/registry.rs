@@ -273,6 +273,23 @@ fn a_version_is_deleted_in_two_steps_and_not_while_it_is_referenced() {
 }
 
 #[test]
+fn a_copied_topic_keeps_its_schemas_when_a_producer_registers_its_plain_subject() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/other/versions $A => {"id":1}
+        PUT /config {"compatibility":"NONE"} => {"compatibility":"NONE"}
+        POST /subjects/:.old:s/versions $B => {"id":1}
+        POST /subjects/:.old:s/versions $INT => {"id":2}
+        POST /subjects/s/versions $A => {"id":3}
+        GET /schemas/ids/1?subject=s => {"schema":$B}
+        GET /schemas/ids/2?subject=s => {"schema":$INT}
+        GET /schemas/ids/3?subject=s => {"schema":$A}
+        GET /schemas/ids/1?subject=other => {"schema":$A}"#,
+    );
+}
+
+#[test]
 fn contexts_count_their_own_ids_and_an_import_keeps_ids() {
     let (_dir, server) = start(WRITES);
     script(

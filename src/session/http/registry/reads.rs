@@ -120,9 +120,7 @@ impl<'a, F: Fs> Call<'a, F> {
         let is_visible = |version: &&Version| self.sees(&version.subject);
         // The consumer of a copied topic knows only the plain name of its subject.
         let copy = || {
-            let may_be_copy = context == DEFAULT_CONTEXT
-                && !name.is_empty()
-                && state.versions(&subject, true).next().is_none();
+            let may_be_copy = context == DEFAULT_CONTEXT && !name.is_empty();
             let copies = may_be_copy.then(|| state.with_id(id))?;
             copies
                 .filter(|copy| split(&copy.subject).1 == name)

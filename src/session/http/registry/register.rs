@@ -16,7 +16,7 @@ use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
 };
 use super::state::{Content, Document, Setting, Version};
-use super::subject::{context_of, qualify, resource};
+use super::subject::{context_of, qualify, resource, split};
 use super::tasks::{Printed, Work};
 use super::topic::record_of;
 
@@ -333,17 +333,27 @@ impl<'a, F: Fs> Call<'a, F> {
                 "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
             ));
         }
+        // Records of a copied topic carry the ids of its subject in another context.
+        let is_free = |id| {
+            !(state.with_id(id))
+                .any(|copy| split(&copy.subject).1 == subject && *copy.content != *schema)
+        };
         let same = state.with_guid(schema.guid()).find(|other| {
             other.context() == context
+                && is_free(other.id)
                 && *other.content == *schema
                 && !state
                     .conflicts
                     .contains_key(&(context.to_owned(), other.id))
         });
-        same.map_or_else(
+        let mut id = same.map_or_else(
             || successor(state.highest_ids.get(context).copied(), "id"),
             |same| Ok(same.id),
-        )
+        )?;
+        while !is_free(id) {
+            id = successor(Some(id), "id")?;
+        }
+        Ok(id)
     }
 
     /// The id and version of an imported schema. It replaces no other, not even a deleted one.
