@@ -83,12 +83,20 @@ pub(super) fn warn_if_filtered(admin: &mut Admin, kinds: &[&str]) -> Result<(), 
     let mut filtered = admin.filtered_kinds()?.unwrap_or_default();
     filtered.retain(|kind| kinds.contains(&kind.as_str()));
     if !filtered.is_empty() {
-        log::warn!(
-            "the result covers only the {} that this user may describe",
-            filtered.join(" and ")
-        );
+        warn_of_hidden(&filtered.join(" and "));
     }
     Ok(())
+}
+
+pub(super) fn warn_of_hidden(kinds: &str) {
+    log::warn!("the result covers only the {kinds} that this user may describe");
+}
+
+/// The broker lists the defaults too, so a list of settings is empty only if the user may see none.
+pub(super) fn warn_if_omitted<T>(configs: &[T]) {
+    if configs.is_empty() {
+        log::warn!("the result omits the settings, which need describe-configs");
+    }
 }
 
 /// An address whose port may be left out, or Kafka's `bootstrap.servers`, for clap.
@@ -346,16 +354,11 @@ impl Rows {
         self.table.push(fields);
     }
 
-    /// Adds a row for each setting: name, value and source. The broker lists the defaults too, unless the user may see none.
-    pub(super) fn config_rows<'c>(&mut self, configs: impl ExactSizeIterator<Item = [&'c str; 3]>) {
-        if configs.len() == 0 {
-            log::warn!("the result omits the settings, which need describe-configs");
-        }
-        for config in configs {
-            let [name, value, source] = config.map(Cell::from);
-            let cells = [("config", name), ("value", value), ("source", source)];
-            self.kinds_row("config", &cells);
-        }
+    /// Adds the row of a setting: name, value and source.
+    pub(super) fn config_row(&mut self, config: [&str; 3]) {
+        let [name, value, source] = config.map(Cell::from);
+        let cells = [("config", name), ("value", value), ("source", source)];
+        self.kinds_row("config", &cells);
     }
 
     /// Adds a line of one kind among others: a program sees the kind in its first field.

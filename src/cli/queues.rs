@@ -119,14 +119,14 @@ fn list(listing: &Listing) -> Result<(), Failure> {
 fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
     let (mut admin, mut rows) = listing.open()?;
     let info = admin.queue(queue, "")?;
+    online::warn_if_omitted(&info.configs);
+    online::warn_if_filtered(&mut admin, &["topics"])?;
     if info.partitions.is_empty() && info.configs.iter().all(|[.., source]| source != "queue") {
         return Err(no_queue(queue));
     }
-    rows.config_rows(
-        info.configs
-            .iter()
-            .map(|row| row.each_ref().map(String::as_str)),
-    );
+    for [name, value, source] in &info.configs {
+        rows.config_row([name, value, source]);
+    }
     for row in &info.partitions {
         let own = [
             ("topic", row.topic.as_str().into()),
@@ -134,8 +134,7 @@ fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
         ];
         rows.kinds_row("partition", &[&own[..], &counts([row])].concat());
     }
-    rows.print()?;
-    online::warn_if_filtered(&mut admin, &["topics"])
+    rows.print()
 }
 
 /// The unfinished records of these partitions together.

@@ -187,8 +187,10 @@ fn list(listing: &Listing) -> Result<(), Failure> {
 fn describe(topic: &str, listing: &Listing) -> Result<(), Failure> {
     let (mut admin, mut rows) = listing.open()?;
     let description = admin.describe(topic)?;
-    let configs = description.configs.iter();
-    rows.config_rows(configs.map(|config| [&*config.name, &*config.value, config.source.word()]));
+    online::warn_if_omitted(&description.configs);
+    for config in &description.configs {
+        rows.config_row([&config.name, &config.value, config.source.word()]);
+    }
     for partition in &description.partitions {
         let cells = [
             ("partition", partition.partition.into()),

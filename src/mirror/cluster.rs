@@ -103,7 +103,7 @@ impl Cluster {
     }
 
     /// Whether permissions may hide `topics` or `groups` from listings. mini-broker says so; Kafka says only whether it has ACLs at all.
-    pub(super) fn may_hide(&mut self, kind: &str) -> Result<bool> {
+    pub(crate) fn may_hide(&mut self, kind: &str) -> Result<bool> {
         if self.may_answer_whoami {
             let admin = Admin::connect_to(self.endpoint.clone());
             if let Ok(Some(kinds)) = admin.and_then(|mut admin| admin.filtered_kinds()) {

@@ -191,6 +191,7 @@ fn a_broker_that_is_still_starting_is_awaited() {
         let child = start(&format!("{line} {}", listener.local_addr().unwrap()));
         listener.incoming().take(2).for_each(drop);
         let (client, _) = listener.accept().unwrap();
+        drop(listener);
         let server = std::net::TcpStream::connect(broker.addr()).unwrap();
         std::thread::scope(|scope| {
             scope.spawn(|| std::io::copy(&mut &server, &mut &client));

@@ -143,6 +143,30 @@ fn listings_say_on_stderr_when_permissions_may_filter_them() {
     }
 }
 
+/// The line begins with the program's name, and ends with the flag for the address.
+fn stderr_of(server: &Server, line: &str) -> String {
+    let (name, args) = line.split_once(' ').unwrap();
+    let mut command = Command::new(BINARY);
+    std::os::unix::process::CommandExt::arg0(&mut command, name);
+    command
+        .args(args.split(' '))
+        .arg(server.address.to_string());
+    String::from_utf8(command.output().unwrap().stderr).unwrap()
+}
+
+#[test]
+fn kafka_topics_warns_of_hidden_topics() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    run(dir, "users add root --admin", 0);
+    run(dir, "acls allow ANONYMOUS describe --topic *", 0);
+    let server = Server::start(dir, &[]);
+    let list = "kafka-topics --list --bootstrap-server";
+    assert_eq!(stderr_of(&server, list), "");
+    run(dir, "acls deny ANONYMOUS describe --topic secret", 0);
+    assert!(stderr_of(&server, list).contains("covers only the topics"));
+}
+
 #[test]
 fn omitted_settings_are_reported() {
     let dir = tempfile::tempdir().unwrap();
@@ -151,19 +175,22 @@ fn omitted_settings_are_reported() {
     run(dir, "acls allow ANONYMOUS describe --topic *", 0);
     run(dir, "acls allow ANONYMOUS describe --group *", 0);
     let server = Server::start(dir, &[]);
-    let mut client = log_in(&server, "root", root.lines().next().unwrap());
-    for line in ["PUT jobs x", "TAKE q jobs"] {
+    for line in [
+        "PUT jobs x",
+        "TAKE q jobs",
+        "QUEUE unused share.delivery.count.limit=3",
+    ] {
+        let mut client = log_in(&server, "root", root.lines().next().unwrap());
         assert!(client.ask(line).starts_with("OK"));
     }
     for is_omitted in [true, false] {
-        for line in ["topics describe jobs", "queues describe q"] {
-            let output = Command::new(BINARY)
-                .args(line.split(' '))
-                .args(["--connect", &server.address.to_string()])
-                .output()
-                .unwrap();
-            let stderr = String::from_utf8_lossy(&output.stderr);
-            assert!(output.status.success(), "{line}: {stderr}");
+        for line in [
+            "mini-broker topics describe jobs --connect",
+            "mini-broker queues describe q --connect",
+            "mini-broker queues describe unused --connect",
+            "kafka-topics --describe --topic jobs --bootstrap-server",
+        ] {
+            let stderr = stderr_of(&server, line);
             assert_eq!(stderr.contains("omits the settings"), is_omitted, "{line}");
         }
         for path in ["topics/jobs", "groups/q/configs"] {

@@ -107,13 +107,17 @@ impl Args {
         } else {
             alternatives(pattern)?
         };
-        let cluster = self.target.wait(BROKER_WAIT)?;
-        let mut topics = cluster.topics;
+        let mut cluster = self.target.wait(BROKER_WAIT)?;
+        let mut topics = std::mem::take(&mut cluster.topics);
         let is_change = self.alter || self.delete;
         topics.retain(|name, topic| {
             !(topic.is_internal && (self.exclude_internal || is_change && name != pattern))
                 && names.iter().any(|pattern| is_match(pattern, name))
         });
+        let may_lack_topics = !self.create && (topics.is_empty() || pattern.contains('*'));
+        if may_lack_topics && cluster.may_hide("topics").unwrap_or(true) {
+            online::warn_of_hidden("topics");
+        }
         if self.list {
             out.extend(topics.keys().flat_map(|name| [name, "\n"]));
             return Ok(());
@@ -195,8 +199,10 @@ fn is_match(pattern: &str, name: &str) -> bool {
 fn describe(admin: &mut Admin, name: &str, topic: &Topic, out: &mut String) -> Result<(), Failure> {
     let count = topic.leaders.len();
     let id = BASE64_URL_SAFE_NO_PAD.encode(topic.id);
-    let configs = admin.describe(name)?.configs.into_iter();
+    let configs = admin.describe(name)?.configs;
+    online::warn_if_omitted(&configs);
     let configs: Vec<_> = configs
+        .into_iter()
         .filter(|config| config.source != ConfigSource::Default && config.name != "record.version")
         .map(|config| format!("{}={}", config.name, config.value))
         .collect();

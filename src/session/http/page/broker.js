@@ -16,7 +16,7 @@ export function brokerView({ main, broker, signal }) {
     if (!info) return;
     identity.show([['Version', info.version], ['Uptime', span(info.uptime_ms)], ['Advertised address', info.advertised], ['Cluster id', info.cluster_id],
       ['Data directory', info.data_dir], ['fsync', info.fsync]]);
-    renew(configs, info.configs ?? null, () => (info.configs ? settings(info.configs) : h('p.quiet', {}, 'You need describe-configs on the cluster to see them.')));
+    renew(configs, info.configs ?? [], settings);
   }
   broker.addEventListener('news', update, { signal });
   update();

@@ -12,6 +12,7 @@ function readable(/** @type {string} */ name, /** @type {string} */ value) {
 }
 
 export function settings(/** @type {{name: string, value: string, source: string}[]} */ all) {
+  if (!all.length) return h('p.quiet', {}, 'You need describe-configs to see them.');
   const body = all.map(({ name, value, source }) => h(/^(topic|queue)$/.test(source) ? 'tr.own' : 'tr', {}, h('th', { scope: 'row' }, name),
     h('td', {}, shown(value), readable(name, value)), h('td', {}, source)));
   return h('table', {}, h('thead', {}, h('tr', {}, ...['Setting', 'Value', 'Set by'].map((name) => h('th', { scope: 'col' }, name)))), h('tbody', {}, ...body));
