@@ -11,10 +11,10 @@ import installs
 from programs import Program
 
 # The first word of a group is its behaviour in clients/python/troubled.py.
-HEALTHY = ["idle", "steady-bursts", "minutely", "assigned", "rolling", "rolling-848", "markers", "worker", "curious", "curious-assigned"]
-HIDDEN = ["hidden", "hidden-partly", "hidden-848", "hidden-share"]
+HEALTHY = ["idle", "steady-bursts", "minutely", "assigned", "rolling", "rolling-848", "markers", "worker", "curious", "curious-assigned", "hidden-partly"]
+HIDDEN = ["hidden", "hidden-848", "hidden-share"]
 # The groups of the broker with ACLs.
-PROTECTED = ["refused-group", "refused-topic", "curious", "curious-assigned", *HIDDEN]
+PROTECTED = ["refused-group", "refused-topic", "curious", "curious-assigned", "hidden-partly", *HIDDEN]
 EXPECTED = {
     **dict.fromkeys(HEALTHY, "up_to_date"),
     "slow-backlog": "catching_up",
@@ -66,7 +66,7 @@ def prepare(server, protected):
     protected.run("users", "add", "ann", "--read", "refused-group", "--group", "refused-topic", "--password-stdin", *local, text="open sesame\n")
     protected.run("acls", "allow", "ann", "describe", "--topic", "refused-topic", *local)
     protected.run("acls", "allow", "ann", "read", "--topic", "curious", *local)
-    for group in ["curious", "curious-assigned", *HIDDEN]:
+    for group in ["curious", "curious-assigned", "hidden-partly", *HIDDEN]:
         protected.run("acls", "allow", "ann", "read", "--group", group, *local)
 
 
@@ -123,6 +123,7 @@ def run():
                 "acls allow ann read --group refused-group": [found["refused-group"]["advice"]],
                 "acls allow ann read --topic refused-topic": [found["refused-topic"]["advice"]],
                 **{f"acls allow ann read --topic {group}": [found[group]["advice"]] for group in HIDDEN},
+                "needs read on topic hidden-partly": diagnose(protected, "hidden-partly")["evidence"],
                 "--count 1 hung/0": server.run("groups", "explain", "hung"),
             }
             if wrong := {words: lines for words, lines in shown.items() if not any(words in line for line in lines)}:

@@ -6,7 +6,7 @@ use super::Caller;
 use crate::api::{Join, RequestError};
 use crate::auth::Operation::{Read, Write};
 use crate::auth::Resource::{Group, Topic};
-use crate::broker::diagnosis::{Client, Refusal};
+use crate::broker::diagnosis::{Client, REFUSED_TOPICS_MAX, Refusal};
 use crate::broker::groups::NAME_BYTES_MAX;
 use crate::broker::groups::classic::consumer_protocol::{CONSUMER, subscribed};
 use crate::broker::{Activity, Diagnosis, TopicLags};
@@ -66,21 +66,10 @@ impl<F: Fs> Caller<'_, F> {
 
     /// Notes the subscription of a classic member. Java's includes the topics that Metadata refused, and librdkafka's omits them.
     pub(super) fn observe_join(&mut self, join: &Join<'_>) {
-        let (group, client, now) = (join.group.as_bytes(), self.client_key(), self.now().mono);
         let protocol = join.protocols.first().filter(|_| join.kind == CONSUMER);
-        let topics = protocol
-            .and_then(|(_, metadata)| subscribed(metadata))
-            .unwrap_or_default();
-        self.observe(
-            group,
-            Activity::Membership,
-            topics.iter().map(|topic| topic.as_bytes()),
-        );
-        if self.may(Read, Group(group)) {
-            self.own_state()
-                .observations
-                .note_join(join, client, &topics, now);
-        }
+        let topics = protocol.and_then(|(_, metadata)| subscribed(metadata));
+        let topics = topics.into_iter().flatten().map(str::as_bytes);
+        self.observe(join.group.as_bytes(), Activity::Membership, topics);
     }
 
     /// Notes a `FindCoordinator` that was allowed.
@@ -94,28 +83,26 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    /// Notes an `OffsetFetch`, which a consumer sends only once it has partitions.
-    pub(crate) fn observe_offset_fetch(&mut self, group: &[u8]) {
+    /// Notes a request of an admin client, or of a consumer that has partitions: neither waits to join the group.
+    pub(crate) fn observe_use(&mut self, groups: &[&str]) {
         let client = self.client_key();
-        self.own_state()
-            .observations
-            .lookups
-            .note_use(group, client);
+        let lookups = &mut self.own_state().observations.lookups;
+        for group in groups {
+            lookups.note_use(group.as_bytes(), client);
+        }
     }
 
-    /// Notes a topic that Metadata refused, and one of the same request that it allowed.
-    pub(crate) fn observe_hidden_topic(&mut self, topic: &str, allowed: Option<&str>) {
-        let refusal = Refusal {
-            at: self.now().mono,
-            client: self.client(),
-            operation: Read,
-            topic: Some(topic.as_bytes().into()),
-        };
-        if topic.len() <= NAME_BYTES_MAX {
-            self.own_state()
-                .observations
-                .lookups
-                .note_refusal(refusal, allowed.map(Into::into));
+    /// Notes the topics that a Metadata request was refused.
+    pub(crate) fn observe_hidden<'t>(&mut self, topics: impl Iterator<Item = &'t str>) {
+        let topics = topics.filter(|topic| topic.len() <= NAME_BYTES_MAX);
+        for topic in topics.take(REFUSED_TOPICS_MAX) {
+            let refusal = Refusal {
+                at: self.now().mono,
+                client: self.client(),
+                operation: Read,
+                topic: Some(topic.as_bytes().into()),
+            };
+            self.own_state().observations.lookups.note_refusal(refusal);
         }
     }
 

@@ -115,7 +115,7 @@ pub(super) fn diagnose(facts: &Facts<'_>, evidence: &Evidence, now: Duration) ->
     ];
     let found = causes.iter().find_map(|cause| cause(&case));
     let mut diagnosis = found.unwrap_or_else(|| case.trend());
-    diagnosis.is_partial = facts.is_filtered;
+    diagnosis.is_partial = facts.is_filtered && diagnosis.cause != Cause::NotAuthorized;
     diagnosis.held = partitions.map(|partition| partition.held).sum();
     if diagnosis.held > 0 && diagnosis.cause != Cause::OpenTransaction {
         let held = counted(diagnosis.held, "more record");

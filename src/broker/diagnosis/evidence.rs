@@ -61,7 +61,7 @@ pub(in crate::broker) struct Client {
     pub(in crate::broker) is_kafka: bool,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(in crate::broker) struct Refusal {
     pub(in crate::broker) at: Duration,
     pub(in crate::broker) client: Client,
@@ -128,8 +128,6 @@ pub(super) struct Evidence {
     pub(super) client: Option<Client>,
     pub(super) clients: Vec<u64>,
     pub(super) refusal: Option<Refusal>,
-    /// The refusal for which a member left a topic out of its subscription.
-    pub(super) omission: Option<Refusal>,
     /// When a sample last found deleted records that were not consumed, and how many.
     pub(super) deleted: Option<(Duration, u64)>,
     pub(super) changes: VecDeque<Change>,
@@ -301,7 +299,10 @@ impl Evidence {
         let is_reading = self.is_reading(facts, now);
         if is_reading != self.reading_since.is_some() {
             self.reading_since = is_reading.then_some(now);
-            self.samples.clear();
+            // A consumer that exceeds max.poll.interval.ms leaves and returns, and its trend continues.
+            if !is_within(self.last_progress, LOOP_PERIOD_MAX, now) {
+                self.samples.clear();
+            }
         }
         if is_reading {
             self.last_active = now;

@@ -24,7 +24,7 @@ use std::ops::Bound;
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::api::{CrcMode, GroupState, Join, PartitionKey};
+use crate::api::{CrcMode, GroupState, PartitionKey};
 use crate::auth::Operation;
 use crate::broker::Broker;
 use crate::fs::Fs;
@@ -35,6 +35,7 @@ pub(crate) use causes::Diagnosis;
 pub(crate) use evidence::Activity;
 pub(super) use evidence::{Client, Refusal};
 use evidence::{Evidence, FIRST_PATIENCE, SAMPLE_INTERVAL, is_within};
+pub(super) use lookups::REFUSED_TOPICS_MAX;
 
 /// Active groups with evidence. Further ones are diagnosed from their facts alone.
 const GROUPS_MAX: usize = 10_000;
@@ -69,20 +70,6 @@ fn insert_bounded<K: Ord, V>(map: &mut BTreeMap<K, V>, key: K, value: V) {
 impl Observations {
     pub(super) fn note_throttle(&mut self, client: u64, until: Duration) {
         insert_bounded(&mut self.throttled, client, until);
-    }
-
-    /// Notes the subscription in a `JoinGroup`. A member that rejoins uses cached metadata, so only a new one ends an omission.
-    pub(super) fn note_join(
-        &mut self,
-        join: &Join<'_>,
-        client: u64,
-        topics: &[&str],
-        now: Duration,
-    ) {
-        if let Some(evidence) = self.groups.get_mut(join.group.as_bytes()) {
-            let kept = evidence.omission.take().filter(|_| !join.member.is_empty());
-            evidence.omission = self.lookups.before_join(client, topics, now).or(kept);
-        }
     }
 
     pub(super) fn next_deadline(&self) -> Option<Duration> {

@@ -20,6 +20,15 @@ const METADATA_REFUSED: &str = " Metadata refused that topic to a client with th
 /// Whether the caller may know of a resource.
 type Sees<'a> = &'a dyn Fn(Resource<'_>) -> bool;
 
+/// A permission that a client needs, with a sentence on how the broker knows.
+type Need<'a> = (&'a Client, Operation, Resource<'a>, &'static str);
+
+fn need<'a>(refusal: &'a Refusal, group: &'a [u8], source: &'static str) -> Need<'a> {
+    let topic = refusal.topic.as_deref();
+    let resource = topic.map_or(Resource::Group(group), Resource::Topic);
+    (&refusal.client, refusal.operation, resource, source)
+}
+
 impl<F: Fs> Broker<F> {
     pub(in crate::broker) fn diagnose(
         &self,
@@ -40,7 +49,16 @@ impl<F: Fs> Broker<F> {
         facts.is_throttled = is_within(throttled.max().copied(), RECENT / 2, now.mono);
         facts.refusal = self.missing_permission(&facts, evidence, sees, now.mono);
         facts.transaction = self.blocking_transaction(&facts, sees, now);
-        diagnose(&facts, evidence, now.mono)
+        let mut diagnosis = diagnose(&facts, evidence, now.mono);
+        let clients = evidence.clients.iter().copied();
+        let clients = clients.chain(observations.lookups.unjoined(group, now.mono));
+        if facts.refusal.is_none()
+            && let Some((lack, _)) = self.explain_lack(self.hidden_topics(clients, now.mono), sees)
+        {
+            let words = format!("{lack} That matters only if the group subscribes to it.");
+            diagnosis.evidence.push(words);
+        }
+        diagnosis
     }
 
     /// The facts that a sample needs.
@@ -200,41 +218,15 @@ impl<F: Fs> Broker<F> {
         })
     }
 
-    /// A consumer that uses `assign` may fetch for long without a request of its group.
-    fn is_fetched_by(&self, facts: &Facts<'_>, client: &Client) -> bool {
-        let (all, partitions) = (&self.store.waiters.fetches, facts.partitions.iter());
-        let mut fetches = partitions.flat_map(|partition| all.of_partition(partition.key));
-        fetches.any(|fetch| fetch.client == client.key)
-    }
-
-    /// The refusals that concern the group, each with a sentence on how the broker knows.
-    fn refusals<'a>(
-        &'a self,
-        facts: &'a Facts<'_>,
-        evidence: &'a Evidence,
+    /// The topics that Metadata has refused to these clients.
+    fn hidden_topics(
+        &self,
+        clients: impl Iterator<Item = u64>,
         now: Duration,
-    ) -> impl Iterator<Item = (&'a Refusal, &'static str)> {
-        let is_reading = evidence.is_reading(facts, now);
-        // An outsider's attempt says nothing about a group that works.
-        let refusal = evidence.refusal.as_ref().filter(|refusal| {
-            !is_reading
-                || evidence.has_client(refusal.client.key)
-                    && is_within(Some(refusal.at), 2 * RECENT, now)
-        });
-        let (lookups, omission) = (&self.observations.lookups, evidence.omission.iter());
-        let omission = omission.filter(move |found| {
-            facts.members > 0 && lookups.is_still_refused(found.client.key, now)
-        });
-        let unjoined = lookups.instead_of_join(facts.group, now);
-        let unjoined =
-            unjoined.filter(move |found| !is_reading && !self.is_fetched_by(facts, &found.client));
-        let inferred = omission
-            .chain(unjoined)
-            .map(|refusal| (refusal, METADATA_REFUSED));
-        refusal
-            .map(|refusal| (refusal, ""))
-            .into_iter()
-            .chain(inferred)
+    ) -> impl Iterator<Item = Need<'_>> {
+        let lookups = &self.observations.lookups;
+        let refusals = clients.flat_map(move |client| lookups.of_client(client, now));
+        refusals.map(|refusal| need(refusal, b"", METADATA_REFUSED))
     }
 
     /// A permission that the group's consumers lack now, so the cause ends as soon as it is granted.
@@ -245,14 +237,20 @@ impl<F: Fs> Broker<F> {
         sees: Sees<'_>,
         now: Duration,
     ) -> Option<(String, String)> {
-        let policy = Some(&self.security.policy).filter(|policy| policy.is_protected())?;
-        let refusals = self.refusals(facts, evidence, now);
-        let refused = refusals.map(|(refusal, source)| {
-            let resource = refusal
-                .topic
-                .as_deref()
-                .map_or(Resource::Group(facts.group), Resource::Topic);
-            (&refusal.client, refusal.operation, resource, source)
+        let is_reading = evidence.is_reading(facts, now);
+        // An outsider's attempt says nothing about a group that works.
+        let refusal = evidence.refusal.as_ref().filter(|refusal| {
+            !is_reading
+                || evidence.has_client(refusal.client.key)
+                    && is_within(Some(refusal.at), 2 * RECENT, now)
+        });
+        let refused = refusal.map(|refusal| need(refusal, facts.group, ""));
+        // A consumer that uses `assign` may fetch without any request of its group.
+        let lookups = &self.observations.lookups;
+        let unjoined = lookups.unjoined(facts.group, now).filter(|&client| {
+            !is_reading
+                && lookups.of_client(client, now).next().is_some()
+                && !self.store.waiters.fetches.has_client(client)
         });
         // A refused Fetch names no group, so the topics that are not being fetched are checked instead.
         let mut topics = self.subscriptions(facts.group).unwrap_or_default();
@@ -263,18 +261,24 @@ impl<F: Fs> Broker<F> {
         }
         let client = evidence.client.as_ref().filter(|client| client.is_kafka);
         let unfetched = topics.into_iter().filter_map(|topic| {
-            Some((
-                client?,
-                Operation::Read,
-                Resource::Topic(topic.as_bytes()),
-                "",
-            ))
+            let topic = Resource::Topic(topic.as_bytes());
+            Some((client?, Operation::Read, topic, ""))
         });
-        let is_denied =
-            |(client, operation, resource, _): &(&Client, Operation, Resource<'_>, _)| {
+        let needs = refused.into_iter().chain(unfetched);
+        self.explain_lack(needs.chain(self.hidden_topics(unjoined, now)), sees)
+    }
+
+    /// The first of these permissions that is missing: who lacks it, and how to grant it.
+    fn explain_lack<'n>(
+        &self,
+        mut needs: impl Iterator<Item = Need<'n>>,
+        sees: Sees<'_>,
+    ) -> Option<(String, String)> {
+        let policy = Some(&self.security.policy).filter(|policy| policy.is_protected())?;
+        let (client, operation, resource, source) =
+            needs.find(|(client, operation, resource, _)| {
                 !policy.allows(&client.principal, client.address, *operation, *resource)
-            };
-        let (client, operation, resource, source) = refused.chain(unfetched).find(is_denied)?;
+            })?;
         let (peer, operation_name) = (client.principal.peer(client.address), operation.name());
         let host = client
             .address

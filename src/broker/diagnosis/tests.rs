@@ -452,6 +452,25 @@ fn a_periodic_consumer_is_a_loop_only_if_a_partition_does_not_move() {
 }
 
 #[test]
+fn a_consumer_that_leaves_after_each_slow_record_is_falling_behind() {
+    let all = Group::classic().run(180, |group| {
+        group.produce(1);
+        let (member, second) = (group.second / 9, group.second % 9);
+        group.facts.members = usize::from((1..7).contains(&second));
+        if second == 1 {
+            group.change(member, None);
+        } else if second == 7 {
+            group.commit(0, 1);
+            group.change(member, Some("it sent LeaveGroup"));
+        }
+    });
+    let named = all[60..]
+        .iter()
+        .filter(|found| found.cause == Cause::FallingBehind);
+    assert!(named.count() >= 80, "{:?}", &all[170..]);
+}
+
+#[test]
 fn a_loop_without_any_commit_is_also_named_between_its_members() {
     let mut group = Group::classic();
     group.first().committed = None;

@@ -217,6 +217,11 @@ impl Fetches {
         }
     }
 
+    pub(in crate::broker) fn has_client(&self, client: u64) -> bool {
+        crate::work::charge(self.by_connection.len() * crate::work::ITEM);
+        (self.by_connection.values()).any(|fetch| fetch.options.client == client)
+    }
+
     /// The fetches that include a partition.
     pub(in crate::broker) fn of_partition(
         &self,

@@ -115,6 +115,7 @@ pub(super) fn describe_groups<F: Fs, R: Response + Default + 'static>(
     context: &mut Context<'_, F>,
     write: fn(ConsumerGroup<'_>, Element<'_, R>),
 ) -> Step<F> {
+    context.caller.observe_use(ids);
     context.list_each(owned_ids(ids), move |id, context, row| {
         let found = context.caller.group_details(&id, kind);
         let members = found.iter().flat_map(|group| &group.members);

@@ -136,6 +136,7 @@ pub(super) fn describe_groups<F: Fs>(
 ) -> Step<F> {
     let (version, with_operations) = (context.call.version, request.include_authorized_operations);
     let ids = owned_ids(&request.groups);
+    context.caller.observe_use(&request.groups);
     context.list_each::<DescribeGroupsResponse<'_>, _>(ids, move |id, context, row| {
         let found = context.caller.describe_group(&id);
         let members = found.iter().flat_map(|group| &group.members);

@@ -129,9 +129,7 @@ pub(super) fn offset_fetch<F: Fs>(
 ) -> Step<F> {
     let (version, stable) = (context.call.version, request.require_stable);
     if let [group] = request.groups.as_slice() {
-        context
-            .caller
-            .observe_offset_fetch(group.group_id.as_bytes());
+        context.caller.observe_use(&[group.group_id]);
         let found = Query::new(group).look_up(stable, &context.caller);
         let result = match found {
             Ok(_) => group_result(group.group_id, &found),

@@ -4,7 +4,9 @@ use serde_json::Value;
 
 use super::scenario;
 use crate::protocol::wire::messages::cluster::FindCoordinatorRequest;
-use crate::protocol::wire::messages::groups::{JoinGroupProtocol, JoinGroupRequest};
+use crate::protocol::wire::messages::groups::{
+    DescribeGroupsRequest, JoinGroupProtocol, JoinGroupRequest,
+};
 use crate::protocol::wire::messages::topics::{MetadataRequest, MetadataTopic};
 use crate::sim::connection::Connection;
 use crate::sim::world::Sim;
@@ -171,7 +173,12 @@ fn a_single_commit_hides_no_problem_and_a_script_that_commits_is_none() {
 }
 
 /// As `ann`, who may read only `t`: finds the coordinator of `g`, sends a Metadata request for each of `asked`, and joins with one topic.
-async fn start_consumer(sim: &Sim, root: &mut Connection, asked: &[&str], joined: Option<&str>) {
+async fn start_consumer(
+    sim: &Sim,
+    root: &mut Connection,
+    asked: &[&str],
+    joined: Option<&str>,
+) -> Connection {
     root.must("SECURITY acl allow User:ann read group literal g * acl allow User:ann read topic literal t *").await;
     root.must("PUT t 1").await;
     let mut ann = sim.kafka_user("ann").await;
@@ -206,15 +213,12 @@ async fn start_consumer(sim: &Sim, root: &mut Connection, asked: &[&str], joined
         };
         ann.call(0, &join).await.unwrap();
     }
+    ann
 }
 
 #[test]
 fn a_topic_that_metadata_refuses_to_a_subscriber_is_named_to_those_who_may_describe_it() {
-    for (asked, joined) in [
-        (&["secret"][..], None),
-        (&["secret t"], Some("t")),
-        (&["secret"], Some("secret")),
-    ] {
+    for (asked, joined) in [(&["secret"][..], None), (&["secret"], Some("secret"))] {
         scenario(async move |sim, mut root| {
             start_consumer(&sim, &mut root, asked, joined).await;
             sim.sleep(20_000).await;
@@ -233,9 +237,48 @@ fn a_topic_that_metadata_refuses_to_a_subscriber_is_named_to_those_who_may_descr
 }
 
 #[test]
+fn a_topic_that_metadata_refuses_to_a_member_is_only_mentioned() {
+    scenario(async |sim, mut root| {
+        start_consumer(&sim, &mut root, &["secret other t"], Some("t")).await;
+        for topic in ["secret", "other"] {
+            let evidence = diagnose(&mut root, "g").await["evidence"].to_string();
+            assert!(
+                evidence.contains("only if the group subscribes"),
+                "{evidence}"
+            );
+            root.must(&format!(
+                "SECURITY acl allow User:ann read topic literal {topic} *"
+            ))
+            .await;
+        }
+        assert!(
+            !diagnose(&mut root, "g")
+                .await
+                .to_string()
+                .contains("Metadata")
+        );
+    });
+}
+
+#[test]
+fn an_admin_client_that_was_refused_a_topic_is_no_consumer() {
+    scenario(async |sim, mut root| {
+        let mut ann = start_consumer(&sim, &mut root, &["secret"], None).await;
+        root.must("COMMIT g t 1").await;
+        let describe = DescribeGroupsRequest {
+            groups: vec!["g"],
+            ..Default::default()
+        };
+        ann.call(5, &describe).await.unwrap();
+        sim.sleep(20_000).await;
+        assert_eq!(diagnose(&mut root, "g").await["cause"], "up_to_date");
+    });
+}
+
+#[test]
 fn a_member_that_asked_about_an_unrelated_topic_lacks_no_permission() {
     scenario(async |sim, mut root| {
-        start_consumer(&sim, &mut root, &["secret", "secret t"], Some("t")).await;
+        start_consumer(&sim, &mut root, &["secret t"], Some("t")).await;
         // It also holds after the member has timed out.
         for _ in 0..10 {
             sim.sleep(10_000).await;
