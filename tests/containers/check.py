@@ -41,6 +41,10 @@ def compose():
         for count in (1, 2):
             subprocess.run([*command, "up", "--detach", "--pull", "never"], check=True, timeout=300)
             assert read("127.0.0.1:19092", "orders", 2, count) == [b"from the app"] * count, file
+            if file.stem == "bitnami":
+                secure = [*command, "exec", "-T", "broker", "mini-broker", "secure", "--data-dir", "/data", "--out", "/tmp/admin"]
+                ended = subprocess.run(secure, capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL, timeout=300)
+                assert ended.returncode == 1 and "give --data-dir /bitnami/kafka/data" in ended.stderr, ended
             subprocess.run([*command, "down"], check=True, timeout=300)
         print(f"{file.name}: ok", flush=True)
 

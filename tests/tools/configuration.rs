@@ -308,6 +308,16 @@ fn only_the_image_starts_without_a_protocol_map() {
 }
 
 #[test]
+fn an_advertised_port_is_not_taken_for_a_variable_of_kubernetes() {
+    let variables = "DATA_DIR=d KAFKA_ADVERTISED_PORT=19092";
+    check(
+        (b"", variables, "--container"),
+        0,
+        &["KAFKA_ADVERTISED_PORT"],
+    );
+}
+
+#[test]
 fn a_directory_of_kafka_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("meta.properties"), "version=1\n").unwrap();

@@ -58,7 +58,16 @@ impl Target {
             _ => receiver.recv_timeout(patience + 2 * RETRY_INTERVAL).ok(),
         };
         let late = || failed(format!("the broker did not respond within {patience:?}"));
-        result.ok_or_else(late)?.map_err(failed)
+        result.ok_or_else(late)?.map_err(|error| match error {
+            Error::Retriable(cause)
+                if self.command_config.is_none() && cause.contains("closed") =>
+            {
+                failed(format!(
+                    "{cause}; a broker with users or TLS needs --command-config"
+                ))
+            }
+            error => failed(error),
+        })
     }
 }
 

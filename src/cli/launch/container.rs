@@ -61,6 +61,33 @@ pub(super) fn is_kafkas(directory: &Path) -> bool {
     directory.join("meta.properties").exists() && !has_data(directory)
 }
 
+/// Refuses to start a data directory at the image's default while the container's broker uses another. Users in it would protect nothing,
+/// and after a restart it would hide the topics.
+pub(in crate::cli) fn check_new_data_dir(directory: &Path) -> Result<(), String> {
+    if directory != Path::new(VOLUME) || has_data(directory) {
+        return Ok(());
+    }
+    let named = [
+        "MINI_BROKER_DATA_DIR",
+        "DATA_DIR",
+        "KAFKA_LOG_DIRS",
+        "KAFKA_CFG_LOG_DIRS",
+        "KAFKA_LOG_DIR",
+    ];
+    let mut others = named
+        .into_iter()
+        .filter_map(variable)
+        .chain(KAFKA_DIRECTORIES.map(Into::into));
+    others
+        .find(|other| has_data(Path::new(other)))
+        .map_or(Ok(()), |other| {
+            Err(format!(
+                "the broker's data is in {0}, not in {VOLUME}; give --data-dir {0}",
+                other.display()
+            ))
+        })
+}
+
 /// Without a configured directory, uses a volume that was mounted for one of Kafka's images.
 pub(super) fn use_mounted_volume(plan: &mut Plan) {
     if plan.rank("data-dir") != Some(Rank::Image) {

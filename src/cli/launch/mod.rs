@@ -2,7 +2,7 @@
 //!
 //! Every source is translated into the flags of `serve`, which clap then parses, so a new flag needs no code here.
 
-mod container;
+pub(super) mod container;
 mod kafka;
 mod listeners;
 mod placeholders;

@@ -104,7 +104,8 @@ pub(super) fn from_environment(prefix: &str, rank: Rank) -> Result<Properties, S
         let is_secure_port = matches(&name, &["*ssl.port", "*tls.port", "*sasl.port"])
             && !name.contains("service.")
             && !value.as_encoded_bytes().starts_with(b"tcp://");
-        if !value.is_empty() && (is_secure_port || !matches(&name, OTHER_VARIABLES)) {
+        let is_setting = is_secure_port || name == "advertised.port";
+        if !value.is_empty() && (is_setting || !matches(&name, OTHER_VARIABLES)) {
             let value = value
                 .to_str()
                 .ok_or_else(|| format!("{variable} is not UTF-8"))?;
