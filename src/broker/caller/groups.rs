@@ -10,9 +10,9 @@ use crate::api::{
     GroupMember, GroupOverview, GroupProgress, GroupState, GroupSummary, Heartbeat, HeartbeatFault,
     HeartbeatReply, Join, MemberAnswer, Membership, RequestError, ResourceType, Target, quoted,
 };
-use crate::auth::Operation::{AlterConfigs, Delete, Describe, DescribeConfigs, Read};
-use crate::auth::Principal;
+use crate::auth::Operation::{AlterConfigs, Delete, Describe, Read};
 use crate::auth::Resource::{Cluster, Group, Topic};
+use crate::auth::{Operation, Principal};
 use crate::broker::configs::Setting;
 use crate::broker::coordinator::Coordinator;
 use crate::broker::groups::check_name;
@@ -426,8 +426,12 @@ impl<F: Fs> Caller<'_, F> {
         }
     }
 
-    pub(crate) fn group_settings(&self, group: &str) -> Result<Vec<Setting>, RequestError> {
-        let broker = self.view(DescribeConfigs, Group(group.as_bytes()))?;
+    pub(crate) fn group_settings(
+        &self,
+        operation: Operation,
+        group: &str,
+    ) -> Result<Vec<Setting>, RequestError> {
+        let broker = self.view(operation, Group(group.as_bytes()))?;
         broker.store.check_commits()?;
         check_name(group.as_bytes())?;
         Ok(broker.groups.configs.settings(group))

@@ -4,7 +4,7 @@ use super::Caller;
 use crate::api::{Now, PartitionFigures, RequestError, Target, Times, TopicSummary};
 use crate::auth::Operation::{Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs};
 use crate::auth::Resource::{Cluster, Topic};
-use crate::auth::{HIDDEN_TOPIC, Operation};
+use crate::auth::{HIDDEN_TOPIC, Operation, Resource};
 use crate::broker::configs::{InForce, Level, Overrides, Setting};
 use crate::broker::store::Store;
 use crate::broker::{Settings, registry};
@@ -50,6 +50,19 @@ impl<F: Fs> Caller<'_, F> {
 
     pub(crate) fn partition_count(&self, topic: &[u8]) -> Option<u32> {
         self.if_visible(Topic(topic))?.store.partition_count(topic)
+    }
+
+    /// The same for a request that needs another permission, which a deny of `describe` does not affect.
+    pub(crate) fn partition_count_for(
+        &self,
+        operation: Operation,
+        resource: Resource<'_>,
+        topic: &[u8],
+    ) -> Option<u32> {
+        let store = &self.general().store;
+        store
+            .partition_count(topic)
+            .filter(|_| self.may(operation, resource))
     }
 
     /// Whether the topic exists, but could not be opened.
@@ -195,8 +208,12 @@ impl<F: Fs> Caller<'_, F> {
         )
     }
 
-    pub(crate) fn topic_settings(&self, topic: &[u8]) -> Result<Vec<Setting>, RequestError> {
-        let store = &self.view(DescribeConfigs, Topic(topic))?.store;
+    pub(crate) fn topic_settings(
+        &self,
+        operation: Operation,
+        topic: &[u8],
+    ) -> Result<Vec<Setting>, RequestError> {
+        let store = &self.view(operation, Topic(topic))?.store;
         let (_, topic) = store.find_topic(topic)?;
         Ok(store.defaults_by_source.describe_topic(&topic.overrides))
     }
@@ -212,8 +229,11 @@ impl<F: Fs> Caller<'_, F> {
         Ok(broker.store.defaults_by_source.describe_topic(&own))
     }
 
-    pub(crate) fn broker_settings(&self) -> Result<Vec<Setting>, RequestError> {
-        let store = &self.view(DescribeConfigs, Cluster)?.store;
+    pub(crate) fn broker_settings(
+        &self,
+        operation: Operation,
+    ) -> Result<Vec<Setting>, RequestError> {
+        let store = &self.view(operation, Cluster)?.store;
         Ok(store.defaults_by_source.describe_broker())
     }
 

@@ -237,7 +237,8 @@ pub(super) fn elect_leaders<F: Fs>(
     });
     let mut results: Vec<_> = named.collect();
     for topic in request.topic_partitions.iter().flatten() {
-        let count = context.caller.partition_count(topic.topic.as_bytes());
+        let name = topic.topic.as_bytes();
+        let count = (context.caller).partition_count_for(Operation::Alter, Resource::Cluster, name);
         let partitions = topic.partitions.iter().map(|&partition_id| {
             let exists = (0..count.unwrap_or(0).cast_signed()).contains(&partition_id);
             let outcome = if exists {

@@ -77,11 +77,15 @@ impl<'a> Entity<'a> {
         }
     }
 
-    fn settings<F: Fs>(self, caller: &Caller<'_, F>) -> Result<Vec<Setting>, RequestError> {
+    fn settings<F: Fs>(
+        self,
+        operation: Operation,
+        caller: &Caller<'_, F>,
+    ) -> Result<Vec<Setting>, RequestError> {
         match self {
-            Self::Topic(name) => caller.topic_settings(name),
-            Self::Group(id) => caller.group_settings(id),
-            Self::Node(level) => broker_settings(level, caller),
+            Self::Topic(name) => caller.topic_settings(operation, name),
+            Self::Group(id) => caller.group_settings(operation, id),
+            Self::Node(level) => broker_settings(level, operation, caller),
         }
     }
 
@@ -108,9 +112,10 @@ impl<'a> Entity<'a> {
 
 fn broker_settings<F: Fs>(
     level: Level,
+    operation: Operation,
     caller: &Caller<'_, F>,
 ) -> Result<Vec<Setting>, RequestError> {
-    let mut settings = caller.broker_settings()?;
+    let mut settings = caller.broker_settings(operation)?;
     if level == Level::Cluster {
         for setting in &mut settings {
             setting.values.retain(|value| value.2 != Source::Node);
@@ -214,7 +219,7 @@ fn requested_settings<F: Fs>(
     keys: &HashSet<String>,
     caller: &Caller<'_, F>,
 ) -> Result<Vec<Setting>, RequestError> {
-    let mut settings = entity.settings(caller)?;
+    let mut settings = entity.settings(Operation::DescribeConfigs, caller)?;
     settings.retain(|setting| keys.is_empty() || keys.contains(setting.name));
     if matches!(entity, Entity::Node(Level::Cluster)) {
         // The default entity has only what is set on it.
@@ -377,7 +382,8 @@ fn alter<F: Fs>(
         let entity = Entity::new(kind, name)?;
         let (resource, own) = entity.scope();
         caller.check(Operation::AlterConfigs, resource)?;
-        let changes = derive(given, &entity.settings(caller)?, own)?;
+        let settings = entity.settings(Operation::AlterConfigs, caller)?;
+        let changes = derive(given, &settings, own)?;
         if changes.is_empty() {
             return Ok(());
         }

@@ -330,7 +330,9 @@ fn check_growth<F: Fs>(
 ) -> Result<u32, RequestError> {
     caller.check(Operation::Alter, Resource::Topic(topic))?;
     let missing = || RequestError::new(Word::UnknownTopic, "there is no such topic");
-    let before = caller.partition_count(topic).ok_or_else(missing)?;
+    let before = caller
+        .partition_count_for(Operation::Alter, Resource::Topic(topic), topic)
+        .ok_or_else(missing)?;
     let wanted = u32::try_from(count).unwrap_or(0);
     if wanted > before {
         check_assignments(assignments, wanted - before)?;

@@ -88,7 +88,7 @@ pub(super) fn commit_refusal<F: Fs>(
         _ if !caller.may(Operation::Read, Resource::Topic(topic.as_bytes())) => {
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
         }
-        _ if Some(index.cast_unsigned()) < caller.partition_count(topic.as_bytes()) => code,
+        _ if Some(index.cast_unsigned()) < readable_partitions(topic, caller) => code,
         _ if caller.is_offline(topic.as_bytes()) => code,
         _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     }
@@ -225,6 +225,11 @@ fn group_result<'a>(group_id: &'a str, found: &'a Found) -> OffsetFetchGroupResu
     }
 }
 
+fn readable_partitions<F: Fs>(topic: &str, caller: &Caller<'_, F>) -> Option<u32> {
+    let name = topic.as_bytes();
+    caller.partition_count_for(Operation::Read, Resource::Topic(name), name)
+}
+
 pub(super) fn offset_delete<F: Fs>(
     request: &OffsetDeleteRequest<'_>,
     context: &mut Context<'_, F>,
@@ -235,9 +240,8 @@ pub(super) fn offset_delete<F: Fs>(
     for topic in request.topics.iter().filter(|_| subscribed.is_ok()) {
         let name = topic.name;
         // As in Kafka, a missing permission is reported first.
-        let is_read = subscribed.as_ref().is_ok_and(|all| all.contains(name))
-            && caller.may(Operation::Read, Resource::Topic(name.as_bytes()));
-        let count = caller.partition_count(name.as_bytes());
+        let is_read = subscribed.as_ref().is_ok_and(|all| all.contains(name));
+        let count = readable_partitions(name, caller);
         let partitions = topic.partitions.iter().map(|partition| {
             let index = partition.partition_index;
             let is_there = u32::try_from(index).is_ok_and(|index| Some(index) < count);

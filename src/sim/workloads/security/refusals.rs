@@ -648,3 +648,40 @@ fn a_deny_hides_a_group_from_a_monitor_except_in_kafkas_list() {
         assert!(groups.contains("secret"), "{groups}");
     });
 }
+
+#[test]
+fn a_deny_of_describe_changes_only_the_apis_that_need_it() {
+    const NEED_IT: &str = "Metadata ListOffsets OffsetForLeaderEpoch DescribeTopicPartitions DescribeConfigs FindCoordinator DescribeGroups \
+        OffsetFetch ConsumerGroupDescribe ShareGroupDescribe DescribeShareGroupOffsets ConsumerGroupHeartbeat ShareGroupHeartbeat DescribeLogDirs";
+    let responses = |api: &'static Api, denied: &'static str| {
+        let result = std::rc::Rc::new(std::cell::RefCell::new(String::new()));
+        let shared = std::rc::Rc::clone(&result);
+        scenario(async move |sim, mut root| {
+            for line in ["PUT named x", "COMMIT named named 1"] {
+                root.must(line).await;
+            }
+            for resource in ["topic", "group"].map(|kind| format!("{kind} literal named *")) {
+                let deny = format!("acl deny User:{denied}");
+                root.must(&format!("SECURITY acl allow User:ann all {resource} {deny} describe {resource} {deny} describe-configs {resource}")).await;
+            }
+            root.must("SECURITY acl allow User:ann all cluster literal kafka-cluster *")
+                .await;
+            let ann = sim.kafka_user("ann").await;
+            shared.replace(call_variants(ann, api, api.served_from, "named").await);
+        });
+        // An election in all topics lists those that the user may describe.
+        let listed = r#"[TopicElection { topic: "named", partition_result: [] }]"#;
+        result.take().replace(listed, "[]")
+    };
+    let mut wrong = Vec::new();
+    for api in APIS {
+        // The responses of the ACL requests list the denies.
+        if !NEED_IT.split_whitespace().any(|name| name == api.name) && !api.name.ends_with("Acls") {
+            let (plain, denied) = (responses(api, "bob"), responses(api, "ann"));
+            if plain != denied {
+                wrong.push(format!("{}: {plain}\nagainst {denied}", api.name));
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
