@@ -388,6 +388,10 @@ impl<'a> Case<'a> {
                     > grace
             }
         };
+        // A short absence of its consumer does not interrupt a trend.
+        if !diagnosis.is_problem && self.trend().is_problem {
+            return None;
+        }
         if self.is_reading {
             (diagnosis.advice, diagnosis.command) =
                 (Some("Start a consumer of that topic.".to_owned()), None);

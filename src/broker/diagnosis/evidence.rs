@@ -189,6 +189,10 @@ impl Evidence {
         if matches!(activity, Activity::MemberCommit | Activity::OwnCommit) {
             self.last_commit = Some(now);
         }
+        // A reset consumes nothing.
+        if activity == Activity::OwnCommit && self.reading_since.is_none() {
+            self.samples.clear();
+        }
         if !self.has_client(client.key) {
             self.clients.push(client.key);
         }
@@ -431,7 +435,8 @@ impl Evidence {
         let consumed = last.consumed - from.consumed;
         let produced = consumed + last.lag - from.lag;
         let usual = produced.min(if is_growing { produced } else { consumed });
-        let delay = self.longest_wait.0.max(2 * SAMPLE_INTERVAL) + now.saturating_sub(last.at);
+        let uncommitted = now.saturating_sub(last.at).min(self.reading_for(now));
+        let delay = self.longest_wait.0.max(2 * SAMPLE_INTERVAL) + uncommitted;
         Some(Trend {
             produced: over(Duration::from_mins(1), produced),
             consumed: over(Duration::from_mins(1), consumed),

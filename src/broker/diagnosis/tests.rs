@@ -467,7 +467,17 @@ fn a_consumer_that_leaves_after_each_slow_record_is_falling_behind() {
     let named = all[60..]
         .iter()
         .filter(|found| found.cause == Cause::FallingBehind);
-    assert!(named.count() >= 80, "{:?}", &all[170..]);
+    assert!(named.count() == 120, "{:?}", &all[170..]);
+}
+
+#[test]
+fn the_backlog_of_a_downtime_is_not_usual() {
+    let mut group = Group::classic().warmed_up();
+    group.facts.members = 0;
+    group.run(80, |group| group.produce(10));
+    group.facts.members = 1;
+    let found = group.stays_healthy(20, |group| group.produce(10));
+    assert_eq!(found.cause, Cause::CatchingUp);
 }
 
 #[test]
