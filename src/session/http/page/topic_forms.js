@@ -89,4 +89,4 @@ const deleteForm = (/** @type {string} */ name) => change('Delete the topic', []
 });
 
 export const topicForms = (/** @type {string} */ name, /** @type {string[]} */ settings, /** @type {number} */ partitions) => [
-  settingForm(name, settings), partitionsForm(name, partitions), deleteForm(name)];
+  ...(settings.length ? [settingForm(name, settings)] : []), partitionsForm(name, partitions), deleteForm(name)];
