@@ -99,6 +99,16 @@ fn schemas_are_registered_checked_listed_and_shown() {
 }
 
 #[test]
+fn a_protobuf_double_keeps_its_last_digit() {
+    let (_dir, server) = start(&["--http-writes"]);
+    transcript(
+        &server,
+        r#"echo 'syntax = "proto3"; message M { double d = 1; }' >m.proto; mb schemas register t-value m.proto => 1
+        echo '{"d":0.12088995980580641}' | mb produce t --schema t-value; mb consume t --decode => {"d":0.12088995980580641}"#,
+    );
+}
+
+#[test]
 fn json_lines_are_encoded_and_decoded_in_each_language() {
     let (_dir, server) = start(&["--http-writes"]);
     transcript(
