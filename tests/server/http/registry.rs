@@ -290,6 +290,45 @@ fn a_copied_topic_keeps_its_schemas_when_a_producer_registers_its_plain_subject(
 }
 
 #[test]
+fn a_context_changes_no_lookup_of_a_plain_subject_and_keeps_its_references() {
+    let (_dir, server) = start(WRITES);
+    script(
+        &server,
+        r#"POST /subjects/shared/versions $A => {"id":1}
+        POST /subjects/s/versions $INT => {"id":2}
+        POST /subjects/:.staging:s/versions $B => {"id":3}
+        GET /schemas/ids/1?subject=s => {"schema":$A}
+        POST /subjects/:.old:shared/versions $A => {"id":1}
+        POST /subjects/:.old:t/versions {"schema":$USER,"references":[{"name":"R","subject":"shared","version":1}]} => {"id":2}
+        GET /schemas/ids/2?subject=t => {"references":[{"subject":":.old:shared"}]}
+        GET /contexts/.old/schemas/ids/2 => {"references":[{"subject":"shared"}]}"#,
+    );
+}
+
+#[test]
+fn a_registered_descriptor_is_returned_as_one() {
+    let (_dir, server) = start(WRITES);
+    let schema = json!({"schemaType": "PROTOBUF", "schema": "CgdhLnByb3RvIgMKAU1iBnByb3RvMw=="});
+    for _ in 0..2 {
+        let (_, body) = call(
+            &server,
+            "",
+            "POST /subjects/s/versions",
+            &schema.to_string(),
+        );
+        assert_eq!(
+            (&body["id"], &body["schema"]),
+            (&json!(1), &schema["schema"])
+        );
+    }
+    let (_, body) = call(&server, "", "GET /schemas/ids/1", "");
+    assert!(
+        body["schema"].as_str().unwrap().contains("message M {"),
+        "{body}"
+    );
+}
+
+#[test]
 fn contexts_count_their_own_ids_and_an_import_keeps_ids() {
     let (_dir, server) = start(WRITES);
     script(

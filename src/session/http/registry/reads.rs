@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::auth::Operation::Describe;
 use crate::fs::Fs;
@@ -137,7 +137,21 @@ impl<'a, F: Fs> Call<'a, F> {
             })
             .ok_or_else(|| self.not_found(text, state.holders(context, id).next()))?;
         if !matches!(rest, ["subjects" | "versions"]) {
-            return self.show(version, rest);
+            let mut reply = self.show(version, rest)?;
+            // The client would look for the references of a copy in its own context.
+            if let (Reply::Body(body), []) = (&mut reply, rest)
+                && version.context() != context
+                && let Ok(mut shown) = serde_json::from_slice::<Value>(body)
+                && let Some(Value::Array(references)) = shown.get_mut("references")
+            {
+                let subjects = references.iter_mut().filter_map(|to| to.get_mut("subject"));
+                for subject in subjects {
+                    *subject =
+                        qualify(version.context(), subject.as_str().unwrap_or_default()).into();
+                }
+                *body = shown.to_string().into_bytes();
+            }
+            return Ok(reply);
         }
         let with_deleted = self.flag("deleted");
         let users = state

@@ -10,13 +10,13 @@ use crate::auth::Operation::{Alter, Describe, Write};
 use crate::auth::Resource;
 use crate::fs::Fs;
 use crate::schema::Direction::{self, Backward, Forward};
-use crate::schema::IMPORTS_MAX;
+use crate::schema::{IMPORTS_MAX, Language};
 
 use super::call::{
     Call, Change, Code, Handled, Reply, Stop, encode, missing_reference, named, refusal,
 };
 use super::state::{Content, Document, Setting, Version};
-use super::subject::{context_of, qualify, resource, split};
+use super::subject::{DEFAULT_CONTEXT, context_of, qualify, resource, split};
 use super::tasks::{Printed, Work};
 use super::topic::record_of;
 
@@ -239,6 +239,11 @@ impl<'a, F: Fs> Call<'a, F> {
 
     pub(super) fn register(&mut self, name: &str) -> Handled {
         let mut candidate = self.candidate(self.subject(name, Write)?)?;
+        // Clients cache the response, and those that send a descriptor cannot parse .proto text.
+        let content = &candidate.content;
+        let descriptor = (content.schema_type == Language::Protobuf.name()
+            && !content.text.contains([';', '{']))
+        .then(|| Arc::clone(&content.text));
         // This changes nothing, so it works in a read-only registry too.
         if let Some(version) = self.find(&candidate, false, candidate.is_normalized)?
             && candidate.id.is_none_or(|id| id == version.id)
@@ -246,13 +251,14 @@ impl<'a, F: Fs> Call<'a, F> {
                 .number
                 .is_none_or(|number| number == version.number)
         {
-            return self.show_to_producer(version);
+            let reply = self.show_to_producer(version)?;
+            return Ok(descriptor.map_or(reply, |text| Reply::Body(version.to_json(&text))));
         }
         self.check_writable(&candidate.subject)?;
         let printed = self.print_candidate(&candidate)?;
         let (id, number) = if self.state.mode(&candidate.subject) == "IMPORT" {
             // The text stays as it is, because the guid depends on it. A descriptor is the exception.
-            if printed.serialized.is_some() && !candidate.content.text.contains([';', '{']) {
+            if descriptor.is_some() {
                 candidate.content.text = printed.stored;
             }
             self.place_import(&candidate)?
@@ -263,7 +269,7 @@ impl<'a, F: Fs> Call<'a, F> {
         };
         let (subject, content) = (candidate.subject, candidate.content);
         let version = Version::new(&subject, number, id, content.guid(), content);
-        let body = version.to_json(&version.content.text);
+        let body = version.to_json(descriptor.as_ref().unwrap_or(&version.content.text));
         self.check_room(body.len())?;
         let mut records = self.replica.reserve(version.context(), id);
         records.push(record_of(&version));
@@ -333,10 +339,15 @@ impl<'a, F: Fs> Call<'a, F> {
                 "the records of _schemas were deleted, so an id could be given twice; restore a backup, or register a schema with an id above all earlier ones in the mode IMPORT"
             ));
         }
-        // Records of a copied topic carry the ids of its subject in another context.
+        // A lookup by topic and id also finds that topic's subject in other contexts, so those must not share an id with another schema.
+        let name = split(subject).1;
+        let has_plain = context != DEFAULT_CONTEXT && state.latest(name, true).is_some();
         let is_free = |id| {
-            !(state.with_id(id))
-                .any(|copy| split(&copy.subject).1 == subject && *copy.content != *schema)
+            !state.with_id(id).any(|other| {
+                let is_near = split(&other.subject).1 == subject
+                    || has_plain && other.context() == DEFAULT_CONTEXT;
+                is_near && *other.content != *schema
+            })
         };
         let same = state.with_guid(schema.guid()).find(|other| {
             other.context() == context
