@@ -74,8 +74,8 @@ pub(crate) struct Cluster {
     names: BTreeMap<Uuid, String>,
     /// The server of `any`.
     pub(crate) endpoint: Endpoint,
-    /// False for Kafka, which would log a line of text as an invalid request, and after a failure.
-    may_answer_whoami: bool,
+    /// The result of [`Self::filtered_kinds`], which takes a login.
+    filtered: Option<Vec<String>>,
 
     connections: BTreeMap<i32, Connection>,
 }
@@ -88,8 +88,7 @@ impl Cluster {
             controller: -1,
             nodes: BTreeMap::new(),
             topics: BTreeMap::new(),
-            may_answer_whoami: (any.versions.iter())
-                .all(|api| api.api_key != CREATE_DELEGATION_TOKEN),
+            filtered: None,
             any,
             coordinators: BTreeMap::new(),
             request_limits: BTreeMap::new(),
@@ -102,14 +101,22 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Whether permissions may hide `topics` or `groups` from listings. mini-broker says so; Kafka says only whether it has ACLs at all.
+    /// Whether permissions may hide `topics` or `groups` from listings.
     pub(crate) fn may_hide(&mut self, kind: &str) -> Result<bool> {
-        if self.may_answer_whoami {
-            let admin = Admin::connect_to(self.endpoint.clone());
-            if let Ok(Some(kinds)) = admin.and_then(|mut admin| admin.filtered_kinds()) {
-                return Ok(kinds.iter().any(|filtered| filtered == kind));
-            }
-            self.may_answer_whoami = false;
+        if self.filtered.is_none() {
+            self.filtered = Some(self.filtered_kinds()?);
+        }
+        Ok(self.filtered.iter().flatten().any(|other| other == kind))
+    }
+
+    /// mini-broker names them; Kafka says only whether it has ACLs at all.
+    fn filtered_kinds(&mut self) -> Result<Vec<String>> {
+        // Kafka would log a line of text as an invalid request.
+        if (self.any.versions.iter()).all(|api| api.api_key != CREATE_DELEGATION_TOKEN)
+            && let Ok(mut admin) = Admin::connect_to(self.endpoint.clone())
+            && let Ok(Some(kinds)) = admin.filtered_kinds()
+        {
+            return Ok(kinds);
         }
         // The code 1 matches any value.
         let request = DescribeAclsRequest {
@@ -120,8 +127,9 @@ impl Cluster {
             ..Default::default()
         };
         match self.any.call(&request) {
-            Err(Error::Fatal(_)) => Ok(true),
-            response => Ok(response?.error_code != ErrorCode::SECURITY_DISABLED),
+            Ok(response) if response.error_code == ErrorCode::SECURITY_DISABLED => Ok(Vec::new()),
+            Ok(_) | Err(Error::Fatal(_)) => Ok(vec!["topics".into(), "groups".into()]),
+            Err(error) => Err(error),
         }
     }
 

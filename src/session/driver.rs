@@ -124,7 +124,7 @@ impl<F: Fs> Session<F> {
         self.flow.is_full &= self.outbox.len() > self.backlog_max() / 2;
     }
 
-    /// Whether it is open, and has nothing to do but to wait for the rest of a request.
+    /// Whether it is open, and has nothing to do but wait for the rest of a request.
     pub(super) fn lacks_request(&self) -> bool {
         !self.flow.has_request && !self.awaits_flush() && !self.is_closing
     }

@@ -394,8 +394,8 @@ fn check_time_index<F: Fs>(fs: &F, base: i64, entries: &[Entry]) {
     );
 }
 
-/// Runs histories of so many fixed seeds and of so many fresh ones, or a part of them (see [`rounds`]); `SEED=<n>` runs only that one,
-/// `FRESH=1 HISTORIES=<n>` so many fresh ones.
+/// Runs histories of so many fixed seeds and of so many further ones, or a part of them (see [`rounds`]); `SEED=<n>` runs only that one,
+/// `FRESH=1 HISTORIES=<n>` n new ones.
 pub fn histories(fixed: u64, fresh: u64, run: impl Fn(u64)) {
     if let Ok(seed) = std::env::var("SEED") {
         return run(seed.parse().unwrap());

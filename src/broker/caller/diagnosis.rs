@@ -15,14 +15,14 @@ use crate::fs::Fs;
 impl<F: Fs> Caller<'_, F> {
     /// See [`Client::key`].
     pub(crate) fn client_key(&self) -> u64 {
-        let (identity, mut hasher) = (self.identity(), DefaultHasher::new());
-        (
-            identity.address,
-            identity.client_id,
-            identity.principal.name(),
-        )
-            .hash(&mut hasher);
+        let mut hasher = DefaultHasher::new();
+        (self.permission_key(), self.identity().client_id).hash(&mut hasher);
         hasher.finish()
+    }
+
+    /// Equal for clients with the same permissions.
+    pub(super) fn permission_key(&self) -> impl Hash {
+        (self.identity().address, self.identity().principal.name())
     }
 
     /// Notes a request of a group's consumer for these topics, whether or not it will be allowed.

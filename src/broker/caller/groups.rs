@@ -1,6 +1,7 @@
 //! Consumer groups, their offsets and their configs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 
 use super::Caller;
@@ -354,7 +355,8 @@ impl<F: Fs> Caller<'_, F> {
         }
         let (groups, topics) = (&broker.groups.heartbeat, &broker.store.topics);
         let mut hidden = BTreeSet::new();
-        let viewer = (!self.sees_all(ResourceType::Topic)).then(|| self.client_key());
+        let viewer = (!self.sees_all(ResourceType::Topic))
+            .then(|| BuildHasherDefault::<DefaultHasher>::new().hash_one(self.permission_key()));
         if groups.may_match_regex(&request, topics, viewer) {
             let names = topics.iter().map(|topic| &topic.name);
             hidden.extend(names.filter(|name| !self.sees_topic(name)).cloned());

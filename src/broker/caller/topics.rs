@@ -66,9 +66,8 @@ impl<F: Fs> Caller<'_, F> {
     }
 
     /// Whether the topic exists, but could not be opened.
-    pub(crate) fn is_offline(&self, topic: &[u8]) -> bool {
-        self.if_visible(Topic(topic))
-            .is_some_and(|broker| broker.store.check_served(topic).is_err())
+    pub(crate) fn is_offline(&self, operation: Operation, topic: &[u8]) -> bool {
+        self.may(operation, Topic(topic)) && self.general().store.check_served(topic).is_err()
     }
 
     pub(crate) fn offline_partitions(&self, topic: &[u8]) -> Vec<u32> {

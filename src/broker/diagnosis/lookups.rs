@@ -13,7 +13,7 @@ use super::{RETENTION, insert_bounded};
 
 /// librdkafka requests the metadata of its subscription again every 5 minutes.
 const REFRESH_INTERVAL_MAX: Duration = Duration::from_mins(6);
-/// So many refused topics of a request are noted, and so many of a client are considered.
+/// The most refused topics that are noted per request, and considered per client.
 pub(in crate::broker) const REFUSED_TOPICS_MAX: usize = 8;
 
 #[derive(Debug, Default)]

@@ -64,7 +64,8 @@ pub(super) fn is_kafkas(directory: &Path) -> bool {
 /// Refuses to start a data directory at the image's default while the container's broker uses another. Users in it would protect nothing,
 /// and after a restart it would hide the topics.
 pub(in crate::cli) fn check_new_data_dir(directory: &Path) -> Result<(), String> {
-    if directory != Path::new(VOLUME) || has_data(directory) {
+    let is_image = Path::new("/etc/kafka/docker/run").exists();
+    if !is_image || directory != Path::new(VOLUME) || has_data(directory) {
         return Ok(());
     }
     let named = [

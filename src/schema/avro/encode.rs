@@ -77,7 +77,7 @@ impl Encoder<'_> {
     fn mismatch(&self, id: TypeId, value: &Json) -> Result<(), Error> {
         let expected = match self.types.get(id).decimal {
             Some(Decimal { precision, scale }) => format!(
-                "a decimal with scale {scale} and precision {precision}, as a number without quotes and in at most 16 bytes"
+                "a decimal with scale {scale} and precision {precision}, as an unquoted number whose unscaled value fits in 16 bytes"
             ),
             None => self.types.describe(id),
         };

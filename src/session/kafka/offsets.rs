@@ -89,7 +89,7 @@ pub(super) fn commit_refusal<F: Fs>(
             ErrorCode::TOPIC_AUTHORIZATION_FAILED
         }
         _ if Some(index.cast_unsigned()) < readable_partitions(topic, caller) => code,
-        _ if caller.is_offline(topic.as_bytes()) => code,
+        _ if caller.is_offline(Operation::Read, topic.as_bytes()) => code,
         _ => ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
     }
 }

@@ -336,7 +336,7 @@ fn find_or_create<F: Fs>(
     if let Some(count) = caller.partition_count(topic) {
         return Ok(count);
     }
-    if caller.is_offline(topic) {
+    if caller.is_offline(Operation::Describe, topic) {
         return Err(ErrorCode::LEADER_NOT_AVAILABLE);
     }
     if !caller.is_being_made(topic) {

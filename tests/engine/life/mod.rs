@@ -2,7 +2,7 @@
 //! round, faults, kills, power cuts and repairs at any point of it, against a model of every record that was acknowledged.
 //!
 //! Each history has a seed of its own, which a failure prints with the last steps; `SEED=<n> cargo test --test engine life::` runs only that one.
-//! `FRESH=1 HISTORIES=<n>` runs so many fresh ones for each policy of syncing.
+//! `FRESH=1 HISTORIES=<n>` runs n new ones for each policy of syncing.
 
 mod model;
 

@@ -2,7 +2,7 @@
 //! cuts, clock jumps, damaged indexes, files that are closed between two uses.
 //!
 //! Each history has a seed of its own, which a failure prints with the last steps; `SEED=<n> cargo test --test engine sim::` runs only that one.
-//! `FRESH=1 HISTORIES=<n>` runs so many fresh ones for each policy.
+//! `FRESH=1 HISTORIES=<n>` runs n new ones for each policy.
 
 mod checks;
 mod ends;

@@ -16,7 +16,7 @@ pub(in crate::broker) struct Catalog<'a> {
     pub(in crate::broker) topics: &'a Topics,
     /// Topics that no regex may match.
     pub(in crate::broker) hidden: &'a BTreeSet<Box<str>>,
-    /// Identifies the sender, unless it sees all topics.
+    /// Identifies the sender's permissions, unless it sees all topics.
     pub(in crate::broker) viewer: Option<u64>,
 }
 

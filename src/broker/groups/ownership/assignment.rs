@@ -118,11 +118,7 @@ mod tests {
 
     #[test]
     fn every_assignment_is_whole_balanced_and_moves_the_fewest() {
-        let seed = std::env::var("SEED")
-            .ok()
-            .and_then(|seed| seed.parse().ok());
-        let seed = seed.unwrap_or(20_260_117);
-        println!("SEED={seed}");
+        let seed = crate::long::seed();
         let mut random = Random(seed);
         for _ in 0..20_000 {
             let members = 1 + random.below(7);

@@ -63,7 +63,7 @@ pub(super) const STATS: &[Metric<&str>] = &[
     gauge(
         "certificate_expiry_ms",
         "mini_broker_certificate_expiry_timestamp_seconds",
-        "When the first certificate of the TLS chain or client CA expires; 0 without one.",
+        "When the most urgent certificate of the TLS chain or client CA expires; 0 without one.",
     ),
     gauge(
         "certificate_lifetime_ms",

@@ -270,7 +270,7 @@ impl<'a, F: Fs> Call<'a, F> {
         let (subject, content) = (candidate.subject, candidate.content);
         let version = Version::new(&subject, number, id, content.guid(), content);
         let body = version.to_json(descriptor.as_ref().unwrap_or(&version.content.text));
-        self.check_room(body.len())?;
+        self.check_room(version.to_json(&version.content.text).len())?;
         let mut records = self.replica.reserve(version.context(), id);
         records.push(record_of(&version));
         Ok(Reply::Change(Change {
