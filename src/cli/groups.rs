@@ -216,7 +216,7 @@ fn used_topics(admin: &mut Admin, group: &str) -> Result<Vec<(String, Vec<Commit
     online::warn_if_filtered(admin, &["topics"])?;
     if used.is_empty() {
         say(&format!(
-            "group {} has no committed offsets and no consumers",
+            "group {} has no visible committed offsets or consumers",
             quoted(group.as_bytes())
         ));
     }

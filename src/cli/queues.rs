@@ -121,7 +121,13 @@ fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
     let info = admin.queue(queue, "")?;
     online::warn_if_omitted(&info.configs);
     online::warn_if_filtered(&mut admin, &["topics"])?;
-    if info.partitions.is_empty() && info.configs.iter().all(|[.., source]| source != "queue") {
+    if info.partitions.is_empty()
+        && info.configs.iter().all(|[.., source]| source != "queue")
+        && !admin
+            .group_rows(true)?
+            .iter()
+            .any(|group| group.name == queue.as_bytes() && group.kind == "share")
+    {
         return Err(no_queue(queue));
     }
     for [name, value, source] in &info.configs {

@@ -168,6 +168,30 @@ fn kafka_topics_warns_of_hidden_topics() {
 }
 
 #[test]
+fn a_queue_with_hidden_topics_exists_and_a_refusal_precedes_the_lookup_of_a_group() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let root = run(dir, "users add root --admin", 0);
+    run(dir, "acls allow ANONYMOUS describe --group q", 0);
+    run(dir, "acls allow ANONYMOUS describe --cluster", 0);
+    let server = Server::start(dir, &[]);
+    let mut client = log_in(&server, "root", root.lines().next().unwrap());
+    for line in ["PUT jobs x", "COMMIT g jobs 0", "TAKE q jobs"] {
+        assert!(client.ask(line).starts_with("OK"));
+    }
+    let stderr = stderr_of(&server, "mini-broker queues describe q --connect");
+    assert!(
+        stderr.contains("covers only") && !stderr.contains("no queue"),
+        "{stderr}"
+    );
+    for group in ["g", "missing"] {
+        let request = format!("GET /api/groups/{group} HTTP/1.0\r\nHost: localhost\r\n\r");
+        let status = server.client().ask(&request);
+        assert!(status.contains(" 401 "), "{group}: {status}");
+    }
+}
+
+#[test]
 fn omitted_settings_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
