@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, btree_map};
 use std::fmt;
 use std::rc::Rc;
+use std::time::{Duration, Instant};
 
 use super::connection::{Bootstrap, Connection};
 use super::error::{Error, Result};
@@ -114,9 +115,12 @@ impl Cluster {
         // Kafka would log a line of text as an invalid request.
         if (self.any.versions.iter()).all(|api| api.api_key != CREATE_DELEGATION_TOKEN)
             && let Ok(mut admin) = Admin::connect_to(self.endpoint.clone())
-            && let Ok(Some(kinds)) = admin.filtered_kinds()
         {
-            return Ok(kinds);
+            // A proxy that knows only Kafka's protocol may never respond.
+            admin.set_limit(Some(Instant::now() + Duration::from_secs(5)));
+            if let Ok(Some(kinds)) = admin.filtered_kinds() {
+                return Ok(kinds);
+            }
         }
         // The code 1 matches any value.
         let request = DescribeAclsRequest {

@@ -87,7 +87,8 @@ impl Link {
             let mut size = [0; 4];
             client.read_exact(&mut size)?;
             let max = *self.request_bytes_max.lock().unwrap();
-            if max.is_some_and(|max| u32::from_be_bytes(size) > max) {
+            // The default is Kafka's, which also ends a line of text.
+            if u32::from_be_bytes(size) > max.unwrap_or(100 << 20) {
                 return Ok(());
             }
             let frame = read_frame(&mut size.as_slice().chain(client))?;
