@@ -128,7 +128,10 @@ fn describe(queue: &str, listing: &Listing) -> Result<(), Failure> {
             .iter()
             .any(|group| group.name == queue.as_bytes() && group.kind == "share")
     {
-        return Err(no_queue(queue));
+        let name = quoted(queue.as_bytes());
+        return Err(failed(format!(
+            "there is no queue '{name}'; `mini-broker queues list` shows all"
+        )));
     }
     for [name, value, source] in &info.configs {
         rows.config_row([name, value, source]);
@@ -154,13 +157,6 @@ pub(super) fn counts<'a>(
         ("delayed", sum(|row| row.delayed)),
         ("failed", sum(|row| row.failed)),
     ]
-}
-
-fn no_queue(queue: &str) -> Failure {
-    let name = quoted(queue.as_bytes());
-    Failure::Failed(format!(
-        "there is no queue '{name}'; `mini-broker queues list` shows all"
-    ))
 }
 
 fn replay(args: &ReplayArgs) -> Result<(), Failure> {
@@ -212,7 +208,14 @@ impl Replay {
         let info = admin.queue(queue, "")?;
         let name = quoted(queue.as_bytes());
         if info.partitions.is_empty() {
-            return Err(no_queue(queue));
+            return Err(failed(format!(
+                "there is no queue '{name}' in the topics that this user may describe"
+            )));
+        }
+        if info.configs.is_empty() && args.dead_letter.is_none() {
+            return Err(failed(format!(
+                "this user needs read on group '{name}' to find its dead-letter topic"
+            )));
         }
         let dead_letters = args.dead_letter.clone().or(info.config(DEAD_LETTER_TOPIC));
         let Some(dead_letters) = dead_letters.filter(|topic| !topic.is_empty()) else {

@@ -74,7 +74,9 @@ fn text_of(value: &serde_json::Value) -> String {
 
 fn abort<F: Fs>(id: &str, context: &mut Context<'_, F>) -> Started<F> {
     let caller = &mut context.caller;
-    caller.check(Operation::Write, Resource::TransactionalId(id.as_bytes()))?;
+    for operation in [Operation::Write, Operation::Describe] {
+        caller.check(operation, Resource::TransactionalId(id.as_bytes()))?;
+    }
     if !caller.open_transactions().any(|open| *open.id == *id) {
         let id = quoted(id.as_bytes());
         return Err(Fault::no_path(&format!(

@@ -68,7 +68,9 @@ pub(super) fn start<F: Fs>(queue: &[u8], body: &Body, context: &mut Context<'_, 
     let letters = DeadLetters::new(&name, sources.map(|row| (row.0.to_owned(), row.1)));
     let Some(topic) = topic.filter(|topic| !topic.is_empty() && !letters.counts.is_empty()) else {
         let name = quoted(queue);
-        let message = format!("there is no queue {name} with a dead-letter topic");
+        let message = format!(
+            "there is no queue {name} with a dead-letter topic in the topics that you may describe"
+        );
         return Err(Fault::no_path(&message));
     };
     let offline = caller.offline_partitions(topic.as_bytes());
