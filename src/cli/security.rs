@@ -19,7 +19,7 @@ use crate::tls::is_absent;
 use crate::{storage, sys};
 
 use super::failure::{Failure, failed};
-use super::launch::container::check_new_data_dir;
+use super::launch::container::check_is_used;
 use super::online::Connect;
 
 /// How long a locked directory is retried: its holder may be another command, or a broker that is starting.
@@ -60,7 +60,7 @@ pub(super) enum Store {
 
 impl Store {
     pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
-        check_new_data_dir(dir).map_err(failed)?;
+        check_is_used(dir).map_err(failed)?;
         if [PROPERTIES, "LOCK"]
             .iter()
             .all(|name| is_absent(&dir.join(name)))
@@ -96,7 +96,7 @@ impl Store {
 
     /// As [`Store::open`], but creates a missing directory at once.
     pub(super) fn create(dir: &Path) -> Result<Self, Failure> {
-        check_new_data_dir(dir).map_err(failed)?;
+        check_is_used(dir).map_err(failed)?;
         // Creates it durably. If another process was faster, opening waits for the lock.
         if !dir.exists()
             && let Err(error) = DataDir::lock(DiskFs, dir)

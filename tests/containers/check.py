@@ -42,7 +42,7 @@ def compose():
             subprocess.run([*command, "up", "--detach", "--pull", "never"], check=True, timeout=300)
             assert read("127.0.0.1:19092", "orders", 2, count) == [b"from the app"] * count, file
             if file.stem == "bitnami":
-                secure = [*command, "exec", "-T", "broker", "mini-broker", "secure", "--data-dir", "/data", "--out", "/tmp/admin"]
+                secure = [*command, "exec", "-T", "broker", "mini-broker", "secure", "--data-dir", "/data" if count == 1 else "data", "--out", "/tmp/admin"]
                 ended = subprocess.run(secure, capture_output=True, text=True, check=False, stdin=subprocess.DEVNULL, timeout=300)
                 assert ended.returncode == 1 and "give --data-dir /bitnami/kafka/data" in ended.stderr, ended
             subprocess.run([*command, "down"], check=True, timeout=300)

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::api::quoted;
 use crate::broker::configs::{InForce, Overrides};
@@ -61,32 +61,32 @@ pub(super) fn is_kafkas(directory: &Path) -> bool {
     directory.join("meta.properties").exists() && !has_data(directory)
 }
 
-/// Refuses to start a data directory at the image's default while the container's broker uses another. Users in it would protect nothing,
-/// and after a restart it would hide the topics.
-pub(in crate::cli) fn check_new_data_dir(directory: &Path) -> Result<(), String> {
-    let is_image = Path::new("/etc/kafka/docker/run").exists();
-    if !is_image || directory != Path::new(VOLUME) || has_data(directory) {
+fn is_image() -> bool {
+    Path::new("/etc/kafka/docker/run").exists()
+}
+
+fn mountinfo() -> String {
+    String::from_utf8_lossy(&fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned()
+}
+
+/// Refuses the image's default directory if the container's broker uses another, or would. Users in it would protect nothing, and after a
+/// restart it would hide the topics.
+pub(in crate::cli) fn check_is_used(directory: &Path) -> Result<(), String> {
+    if !is_image() || !fs::canonicalize(directory).is_ok_and(|path| path == Path::new(VOLUME)) {
         return Ok(());
     }
-    let named = [
-        "MINI_BROKER_DATA_DIR",
-        "DATA_DIR",
-        "KAFKA_LOG_DIRS",
-        "KAFKA_CFG_LOG_DIRS",
-        "KAFKA_LOG_DIR",
-    ];
-    let mut others = named
-        .into_iter()
-        .filter_map(variable)
-        .chain(KAFKA_DIRECTORIES.map(Into::into));
-    others
-        .find(|other| has_data(Path::new(other)))
-        .map_or(Ok(()), |other| {
-            Err(format!(
-                "the broker's data is in {0}, not in {VOLUME}; give --data-dir {0}",
-                other.display()
-            ))
-        })
+    let list = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten();
+    let descriptors = list("/proc".into()).flat_map(|process| list(process.path().join("fd")));
+    let mut files = descriptors.filter_map(|descriptor| fs::read_link(descriptor.path()).ok());
+    let running = files.find_map(|mut file| (file.ends_with("LOCK") && file.pop()).then_some(file));
+    let mut mounted = on_volumes(&mountinfo()).into_iter().map(PathBuf::from);
+    match running.or_else(|| mounted.find(|other| !has_data(directory) && !is_kafkas(other))) {
+        Some(other) if other != Path::new(VOLUME) => Err(format!(
+            "the broker's data is in {0}, not in {VOLUME}; give --data-dir {0}",
+            other.display()
+        )),
+        _ => Ok(()),
+    }
 }
 
 /// Without a configured directory, uses a volume that was mounted for one of Kafka's images.
@@ -94,8 +94,7 @@ pub(super) fn use_mounted_volume(plan: &mut Plan) {
     if plan.rank("data-dir") != Some(Rank::Image) {
         return;
     }
-    let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
-    let mut mounted = on_volumes(&String::from_utf8_lossy(&mounts));
+    let mut mounted = on_volumes(&mountinfo());
     mounted.sort_by_key(|directory| !has_data(Path::new(directory)));
     for directory in mounted {
         let problem = if has_data(Path::new(VOLUME)) {
@@ -114,15 +113,16 @@ pub(super) fn use_mounted_volume(plan: &mut Plan) {
     }
 }
 
-/// Those of Kafka's directories that are in a mount of their own, by the lines of `/proc/self/mountinfo`.
+/// Whether a directory is in a mount of its own, by the lines of `/proc/self/mountinfo`.
+fn is_on_volume(directory: &Path, mountinfo: &str) -> bool {
+    let mut points = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
+    points.any(|point| {
+        !["/", "/tmp", "/var", "/var/lib"].contains(&point) && directory.starts_with(point)
+    })
+}
+
 fn on_volumes(mountinfo: &str) -> Vec<&'static str> {
-    let points = mountinfo.lines().filter_map(|line| line.split(' ').nth(4));
-    let volumes = points.filter(|point| !["/", "/tmp", "/var", "/var/lib"].contains(point));
-    let is_mounted = |directory: &&str| {
-        volumes
-            .clone()
-            .any(|point| Path::new(directory).starts_with(point))
-    };
+    let is_mounted = |directory: &&str| is_on_volume(Path::new(directory), mountinfo);
     KAFKA_DIRECTORIES.into_iter().filter(is_mounted).collect()
 }
 
@@ -137,6 +137,16 @@ pub(super) fn protect_existing_data(plan: &mut Plan) {
         plan.warnings.push(format!("{origin} is ignored because {VOLUME} holds data; to apply it, move the files and set DATA_DIR"));
     }
     let directory = plan.data_dir();
+    if is_image()
+        && directory.is_absolute()
+        && !is_on_volume(&directory, &mountinfo())
+        && !directory.starts_with(VOLUME)
+    {
+        plan.warnings.push(format!(
+            "{} is on no volume, so its records end with the container",
+            directory.display()
+        ));
+    }
     if !may_have_records(&directory) || directory.join(KAFKA_VARIABLES).exists() {
         return;
     }
