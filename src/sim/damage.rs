@@ -56,9 +56,12 @@ fn corrupt_checkpoint(sim: &Sim) {
     let Some(topic) = random_topic(sim) else {
         return;
     };
-    // Without a segment, no number is impossible.
+    // Without a segment, no number is impossible. So a later power cut must not remove it either.
     if segments(&files, &topic).is_empty() {
         return;
+    }
+    for dir in [format!("/data/{topic}-0"), "/data".to_owned()] {
+        files.sync_dir(Path::new(&dir)).unwrap();
     }
     let offset = sim.pick(&[1 << 40, i64::MAX]);
     let (name, text) = match sim.random(0..3) {
@@ -357,4 +360,19 @@ fn an_index_that_can_be_neither_synced_nor_removed_is_rebuilt_at_its_first_use()
         }
         sim.crash(Crash::PowerCut(0));
     });
+}
+
+#[test]
+fn the_segment_that_refutes_a_corrupt_checkpoint_survives_a_power_cut() {
+    let sim = Sim::new(0);
+    let files = sim.disk.borrow().files.clone();
+    for dir in ["/data", "/data/topics", "/data/a-0"] {
+        files.create_dir(Path::new(dir)).unwrap();
+    }
+    files.sync_dir(Path::new("/")).unwrap();
+    for file in ["/data/topics/a", "/data/a-0/00000000000000000000.log"] {
+        files.open(Path::new(file), OpenMode::CreateOrKeep).unwrap();
+    }
+    corrupt_checkpoint(&sim);
+    assert_eq!(segments(&files.crash(&mut |_| 0), "a").len(), 1);
 }
