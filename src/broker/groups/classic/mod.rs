@@ -151,7 +151,7 @@ impl Classic {
             Ok(())
         });
         let results = results.collect();
-        self.go_on(group, has_left, mono);
+        self.go_on(group, has_left, false, mono);
         results
     }
 
@@ -164,16 +164,17 @@ impl Classic {
             return;
         };
         let has_left = group.unpark(&id, connection, mono);
-        self.go_on(&name, has_left, mono);
+        self.go_on(&name, has_left, false, mono);
     }
 
-    /// Members left, or a time is over: those who are there go on.
-    fn go_on(&mut self, name: &str, has_left: bool, mono: Duration) {
+    /// Members left, or a time is over: those who are there go on. Only [`Self::expire`] applies the rebalance timeout, because it runs after
+    /// the turn's input: after a pause of the broker, that input may have joins that came in time.
+    fn go_on(&mut self, name: &str, has_left: bool, may_time_out: bool, mono: Duration) {
         if let Some(group) = self.groups.get_mut(name) {
             if has_left && matches!(group.state, GroupState::Assigning | GroupState::Stable) {
                 group.begin_joining("a member left", mono);
             }
-            let is_over = group.joining_until.is_some_and(|until| until <= mono);
+            let is_over = may_time_out && group.joining_until.is_some_and(|until| until <= mono);
             group.complete_joining(is_over, mono);
         }
         self.schedule(name);
@@ -191,7 +192,7 @@ impl Classic {
             && let Some(group) = self.groups.get_mut(&name)
         {
             let has_left = group.expire(mono);
-            self.go_on(&name, has_left, mono);
+            self.go_on(&name, has_left, true, mono);
         }
         self.deadlines.first_due(mono).is_some()
     }

@@ -165,7 +165,7 @@ impl Classic {
             for id in group.members.ids(|_| true) {
                 group.remove(&id, reason);
             }
-            self.go_on(name, true, mono);
+            self.go_on(name, true, false, mono);
         }
     }
 }

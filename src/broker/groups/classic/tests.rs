@@ -164,6 +164,21 @@ fn who_does_not_join_again_in_time_is_left_out() {
 }
 
 #[test]
+fn a_join_that_waited_during_a_pause_of_the_broker_is_not_late() {
+    let mut rig = Rig::new();
+    let first = rig.first();
+    rig.join(2, &join("", RANGE));
+    rig.join(1, &join(&first.member, RANGE));
+    let second = rig.joined().remove(&2).unwrap();
+    rig.join(3, &join("", RANGE));
+    // Both requests are read in the first turn after the pause.
+    rig.now += REBALANCE * 2;
+    rig.classic.leave("g", &[(&second.member, None)], rig.now);
+    assert_eq!(rig.join(1, &join(&first.member, RANGE)), None);
+    assert_eq!(rig.joined()[&1].members.len(), 2);
+}
+
+#[test]
 fn a_silent_member_is_taken_out_and_the_others_share_anew() {
     let mut rig = Rig::new();
     let first = rig.first();
