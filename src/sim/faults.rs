@@ -12,8 +12,8 @@ use crate::fs::mem::MemFs;
 use crate::fs::read_file;
 use crate::storage::FsyncPolicy;
 
-/// The default `retention.ms` of a run: longer than any run, shorter than a step of the wall clock.
-const RETENTION_MS: i64 = 6 * 3_600_000;
+/// The default `retention.ms` of a run: longer than any run, and a third of a step of the wall clock. A step thus exceeds the day after which producers expire.
+const RETENTION_MS: i64 = 9 * 3_600_000;
 
 /// The mean number of steps between two faults of a kind, and how to inject one.
 type Injector = (u32, fn(&mut Machine));
@@ -67,7 +67,7 @@ impl Faults {
         use FsyncPolicy::{Always, EveryMs, Never};
         sim.settings.borrow_mut().fsync = sim.pick(&[Always, Always, Always, EveryMs(50), Never]);
         sim.configure("retention.ms", &RETENTION_MS.to_string());
-        sim.configure("message.timestamp.after.max.ms", "86400000");
+        sim.configure("message.timestamp.after.max.ms", "172800000");
         sim.configure("auto.create.topics.enable", "false");
         sim.configure("index.interval.bytes", sim.pick(&["100", "4096"]));
         sim.configure("file.delete.delay.ms", "500");

@@ -28,18 +28,22 @@ struct Step {
 /// The steps that the wall clock made since the start.
 #[derive(Debug, Default)]
 pub(super) struct Ages {
+    /// The monotonic clock at the first reading.
+    first: Option<Duration>,
     last: Option<Now>,
     steps: VecDeque<Step>,
 }
 
 impl Ages {
-    /// What the wall clock showed last.
-    pub(super) fn wall_ms(&self) -> Option<i64> {
-        self.last.map(|last| last.wall_ms)
+    /// What the wall clock showed last, if that was at least `uptime_ms` after the first reading.
+    pub(super) fn wall_ms_after(&self, uptime_ms: i64) -> Option<i64> {
+        let (first, last) = self.first.zip(self.last)?;
+        (millis(last.mono.saturating_sub(first)) >= uptime_ms).then_some(last.wall_ms)
     }
 
     /// Tells what the clocks show. Returns how far the wall clock stepped ahead since the last call, if it did.
     pub(super) fn note(&mut self, now: Now) -> Option<i64> {
+        self.first.get_or_insert(now.mono);
         let last = self.last.replace(now)?;
         let passed_ms = millis(now.mono.saturating_sub(last.mono));
         let shown_ms = now.wall_ms.saturating_sub(last.wall_ms);

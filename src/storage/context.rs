@@ -196,9 +196,9 @@ impl<F: Fs> LogContext<F> {
         self.ages.borrow().age_ms(time_ms, now_ms, limit_ms)
     }
 
-    /// The wall clock, once the broker has reported it.
-    pub(super) fn wall_ms(&self) -> Option<i64> {
-        self.ages.borrow().wall_ms()
+    /// The wall clock, once the broker has run for so long.
+    pub(super) fn wall_ms_after(&self, uptime_ms: i64) -> Option<i64> {
+        self.ages.borrow().wall_ms_after(uptime_ms)
     }
 
     /// Closes files of segments that nobody uses now: those of sealed segments, and some of active ones. Returns whether there were any.

@@ -64,6 +64,28 @@ fn a_retry_is_stored_once_whatever_steps_the_wall_clock_makes() {
 }
 
 #[test]
+fn a_retry_is_stored_once_if_the_wall_clock_steps_during_a_restart() {
+    const DAY_MS: i64 = 24 * 3_600_000;
+    let mut rig = rig();
+    rig.alter("a", &[("segment.bytes", "200")]);
+    send(&mut rig, 0, 0).unwrap();
+    rig.turn();
+    rig.broker.close(&rig.clock).unwrap();
+    let wall_ms = rig.now().wall_ms + 2 * DAY_MS;
+    let mut rig = Rig::start_at(rig.mem.kill(), rig.settings.clone(), wall_ms).unwrap();
+    let retry_after_a_roll = |rig: &mut Rig| {
+        rig.put("a", &"x".repeat(100));
+        rig.put("a", &"x".repeat(100));
+        let retry = send(rig, 0, 0).unwrap();
+        rig.turn();
+        retry.run.first_offset
+    };
+    assert_eq!(retry_after_a_roll(&mut rig), 0);
+    rig.pass(Duration::from_hours(24));
+    assert_ne!(retry_after_a_roll(&mut rig), 0, "it expires after a day");
+}
+
+#[test]
 fn a_retry_shares_the_fate_of_the_first_copy() {
     let mut rig = rig();
     let first = send(&mut rig, 0, 0).unwrap();

@@ -101,7 +101,7 @@ impl<F: Fs> Log<F> {
         let create_time = self.context.check_batch(&self.config, batch, now_ms)?;
         let sequence = Sequence::of(head).filter(|_| head.base_sequence >= 0);
         if let Some(sequence) = &sequence
-            && let Some(before) = self.find_duplicate(sequence, head, now_ms)?
+            && let Some(before) = self.find_duplicate(sequence, head)?
         {
             return Ok(before);
         }
@@ -213,9 +213,8 @@ impl<F: Fs> Log<F> {
         &self,
         sequence: &Sequence,
         head: &BatchHead,
-        now_ms: i64,
     ) -> Result<Option<Placed>, Error> {
-        match self.producers.admit(sequence, now_ms) {
+        match self.producers.admit(sequence) {
             Admission::New => Ok(None),
             Admission::Duplicate {
                 first_offset,

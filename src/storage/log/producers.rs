@@ -23,7 +23,7 @@ use transactions::Transactions;
 /// Batches of a producer that are remembered: so many may be on their way at once, by the rules of Kafka's clients.
 const WINDOW: usize = 5;
 
-/// A producer without a batch for so long is forgotten, milliseconds: a day.
+/// A snapshot forgets the producers without a batch for so long, milliseconds: a day.
 pub(in crate::storage) const IDLE_MS: i64 = 24 * 60 * 60 * 1000;
 
 /// Producers that a partition remembers. One more, and the eighth that has been idle for the longest is forgotten.
@@ -127,10 +127,6 @@ impl Producer {
         }
     }
 
-    fn is_idle(&self, now_ms: i64) -> bool {
-        now_ms.saturating_sub(self.seen_ms) >= IDLE_MS
-    }
-
     fn admit(&self, sequence: &Sequence) -> Admission {
         let is_same =
             |batch: &&Stored| (batch.first, batch.last) == (sequence.first, sequence.last);
@@ -167,9 +163,8 @@ pub(in crate::storage) struct Producers {
 
 impl Producers {
     /// Decides about a batch that a producer sent.
-    pub(in crate::storage) fn admit(&self, sequence: &Sequence, now_ms: i64) -> Admission {
-        let known = self.by_id.get(&sequence.producer);
-        match known.filter(|producer| !producer.is_idle(now_ms)) {
+    pub(in crate::storage) fn admit(&self, sequence: &Sequence) -> Admission {
+        match self.by_id.get(&sequence.producer) {
             Some(producer) => producer.admit(sequence),
             // It was idle for long, or the log was restored without it: it goes on where it was.
             None => Admission::New,
@@ -189,12 +184,8 @@ impl Producers {
         if known.is_none() {
             self.make_room();
         }
-        let known = known.filter(|known| !known.is_idle(seen_ms));
         let before = known.unwrap_or(Producer::awaited(sequence, seen_ms));
-        let noted = self.before.entry(id).or_insert(before);
-        if known.is_none() && noted.is_idle(seen_ms) {
-            *noted = before;
-        }
+        self.before.entry(id).or_insert(before);
         let mut producer = known
             .filter(|known| known.epoch == sequence.epoch)
             .unwrap_or(Producer::new(sequence.epoch));
@@ -212,8 +203,7 @@ impl Producers {
 
     /// A batch should have been stored and was not, for a reason that passes. Where its producer is not known, no later batch of it is taken before this one.
     pub(in crate::storage) fn await_again(&mut self, sequence: &Sequence, now_ms: i64) {
-        let known = self.by_id.get(&sequence.producer);
-        if known.is_none_or(|producer| producer.is_idle(now_ms)) {
+        if !self.by_id.contains_key(&sequence.producer) {
             self.make_room();
             let awaited = Producer::awaited(sequence, now_ms);
             self.by_id.insert(sequence.producer, awaited);
@@ -297,7 +287,7 @@ impl Producers {
 
     /// Forgets producers that have been idle for a day.
     pub(in crate::storage) fn forget_idle(&mut self, now_ms: i64) {
-        self.forget(|_, producer| producer.is_idle(now_ms));
+        self.forget(|_, producer| now_ms.saturating_sub(producer.seen_ms) >= IDLE_MS);
     }
 
     /// Keeps each producer's idle time across a step of the wall clock.

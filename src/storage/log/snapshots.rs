@@ -16,7 +16,7 @@ use crate::fs::{File, Fs, OpenMode, read_file};
 
 use super::Log;
 use super::producers::transactions::IndexFiles;
-use super::producers::{Producers, SNAPSHOT_BYTES_MAX};
+use super::producers::{IDLE_MS, Producers, SNAPSHOT_BYTES_MAX};
 use crate::storage::Error;
 use crate::storage::data_dir::{remove_if_there, replace_whole};
 use crate::storage::names::{PRODUCERS, TXN_INDEX, segment_file, txn_index_base};
@@ -182,10 +182,11 @@ impl<F: Fs> Log<F> {
 
     fn take_producers_below(&mut self, end: i64) {
         if self.snapshots.bytes > 0 || !self.producers.is_empty() {
-            // The clock may have gone back since the last append.
-            let wall_ms = self.context.wall_ms().unwrap_or(i64::MAX);
-            self.producers
-                .forget_idle(self.active.last_append_ms.min(wall_ms));
+            // The clock may have stepped ahead during the restart, or gone back since the last append.
+            if let Some(wall_ms) = self.context.wall_ms_after(IDLE_MS) {
+                let now_ms = self.active.last_append_ms.min(wall_ms);
+                self.producers.forget_idle(now_ms);
+            }
             self.snapshots.take(end, self.snapshot(end));
         }
     }

@@ -50,11 +50,11 @@ fn the_last_five_batches_are_known_again_and_older_ones_are_out_of_order() {
             7 => Admission::New,
             _ => duplicate(i64::from(first)),
         };
-        let found = producers.admit(&sequence(7, 0, first, 1), 0);
+        let found = producers.admit(&sequence(7, 0, first, 1));
         assert_eq!(found, expected, "{first}");
     }
     let overlapping = sequence(7, 0, 5, 3);
-    assert_eq!(producers.admit(&overlapping, 0), Admission::OutOfOrder);
+    assert_eq!(producers.admit(&overlapping), Admission::OutOfOrder);
 }
 
 #[test]
@@ -68,7 +68,7 @@ fn an_unknown_producer_may_begin_anywhere_and_a_new_epoch_at_0() {
         (7, 1, 42, Admission::OutOfOrder),
         (7, -1, 42, Admission::Fenced),
     ] {
-        let found = producers.admit(&sequence(id, epoch, first, 1), 0);
+        let found = producers.admit(&sequence(id, epoch, first, 1));
         assert_eq!(found, expected, "{id} {epoch} {first}");
     }
 }
@@ -77,17 +77,17 @@ fn an_unknown_producer_may_begin_anywhere_and_a_new_epoch_at_0() {
 fn sequences_go_on_at_0_behind_the_largest() {
     let mut producers = noted([i32::MAX - 1]);
     assert_eq!(
-        producers.admit(&sequence(7, 0, 0, 1), 0),
+        producers.admit(&sequence(7, 0, 0, 1)),
         Admission::OutOfOrder
     );
     let across = sequence(7, 0, i32::MAX, 3);
     assert_eq!(across.last, 1);
-    assert_eq!(producers.admit(&across, 0), Admission::New);
+    assert_eq!(producers.admit(&across), Admission::New);
     producers.note(&across, 50, 100, 0);
-    assert_eq!(producers.admit(&across, 0), duplicate(50));
-    assert_eq!(producers.admit(&sequence(7, 0, 2, 1), 0), Admission::New);
+    assert_eq!(producers.admit(&across), duplicate(50));
+    assert_eq!(producers.admit(&sequence(7, 0, 2, 1)), Admission::New);
     let producers = noted([i32::MAX]);
-    assert_eq!(producers.admit(&sequence(7, 0, 0, 1), 0), Admission::New);
+    assert_eq!(producers.admit(&sequence(7, 0, 0, 1)), Admission::New);
 }
 
 #[test]
@@ -99,23 +99,21 @@ fn the_end_of_a_transaction_takes_no_sequence_and_may_raise_the_epoch() {
         ..sequence(7, epoch, 0, 1)
     };
     producers.note(&marker(0), 2, 100, 0);
-    assert_eq!(producers.admit(&sequence(7, 0, 1, 1), 0), duplicate(1));
-    assert_eq!(producers.admit(&sequence(7, 0, 2, 1), 0), Admission::New);
+    assert_eq!(producers.admit(&sequence(7, 0, 1, 1)), duplicate(1));
+    assert_eq!(producers.admit(&sequence(7, 0, 2, 1)), Admission::New);
     producers.note(&marker(1), 3, 100, 0);
-    assert_eq!(producers.admit(&sequence(7, 0, 2, 1), 0), Admission::Fenced);
-    assert_eq!(producers.admit(&sequence(7, 1, 0, 1), 0), Admission::New);
+    assert_eq!(producers.admit(&sequence(7, 0, 2, 1)), Admission::Fenced);
+    assert_eq!(producers.admit(&sequence(7, 1, 0, 1)), Admission::New);
 }
 
 #[test]
 fn a_producer_is_forgotten_after_an_idle_day() {
     let mut producers = noted([5]);
     let late = sequence(7, 0, 90, 1);
-    assert_eq!(producers.admit(&late, IDLE_MS - 1), Admission::OutOfOrder);
-    assert_eq!(producers.admit(&late, IDLE_MS), Admission::New);
     producers.forget_idle(IDLE_MS - 1);
-    assert_eq!(producers.by_id.len(), 1);
+    assert_eq!(producers.admit(&late), Admission::OutOfOrder);
     producers.forget_idle(IDLE_MS);
-    assert_eq!(producers.by_id.len(), 0);
+    assert_eq!(producers.admit(&late), Admission::New);
 }
 
 #[test]
@@ -179,6 +177,8 @@ fn a_lost_first_batch_comes_before_any_later_one() {
         let (lost, later) = (sequence(7, 0, first, 5), sequence(7, 0, first + 5, 1));
         let now = IDLE_MS + 3;
         let mut cases = [Producers::default(), noted([5]), Producers::default()];
+        cases[1].forget_idle(now);
+        cases[1].confirm();
         for producers in cases.iter_mut().take(2) {
             producers.note(&lost, 50, 100, now);
             producers.note(&later, 55, 100, now);
@@ -187,14 +187,13 @@ fn a_lost_first_batch_comes_before_any_later_one() {
         // It did not even come to the write buffer.
         cases[2].await_again(&lost, now);
         for mut producers in cases {
-            assert_eq!(producers.admit(&later, now), Admission::OutOfOrder);
+            assert_eq!(producers.admit(&later), Admission::OutOfOrder);
             producers.await_again(&later, now);
-            assert_eq!(producers.admit(&lost, now), Admission::New);
-            assert_eq!(producers.admit(&later, now + IDLE_MS), Admission::New);
+            assert_eq!(producers.admit(&lost), Admission::New);
             producers.note(&lost, 50, 100, now);
             producers.confirm();
-            assert_eq!(producers.admit(&lost, now), duplicate(50));
-            assert_eq!(producers.admit(&later, now), Admission::New);
+            assert_eq!(producers.admit(&lost), duplicate(50));
+            assert_eq!(producers.admit(&later), Admission::New);
         }
     }
 }
@@ -262,16 +261,18 @@ fn random_histories_agree_with_a_model_that_remembers_everything() {
                     written = model.clone();
                 }
                 3 => now_ms += random.i64(0..IDLE_MS / 2),
-                4 => producers.forget_idle(now_ms),
+                4 => {
+                    producers.forget_idle(now_ms);
+                    model.retain(|_, known| now_ms - known.seen_ms < IDLE_MS);
+                }
                 _ => {
                     let id = random.i64(0..4);
                     let known = model.get(&id).cloned();
-                    let known = known.filter(|known| now_ms - known.seen_ms < IDLE_MS);
                     let sequence = choose(&mut random, id, known.as_ref());
                     let expected = known
                         .as_ref()
                         .map_or(Admission::New, |known| known.admit(&sequence));
-                    let found = producers.admit(&sequence, now_ms);
+                    let found = producers.admit(&sequence);
                     assert_eq!(found, expected, "{place}: {sequence:?} after {known:?}");
                     if found == Admission::New {
                         if known.is_none() {
@@ -301,10 +302,7 @@ fn await_first(written: &mut BTreeMap<i64, Model>, sequence: &Sequence, now_ms: 
         batches: Vec::new(),
         seen_ms: now_ms,
     };
-    let before = written.entry(sequence.producer).or_insert(awaited.clone());
-    if now_ms - before.seen_ms >= IDLE_MS {
-        *before = awaited;
-    }
+    written.entry(sequence.producer).or_insert(awaited);
 }
 
 /// The next batch of a producer, one that it sent before, or one that makes no sense.
