@@ -124,6 +124,15 @@ async fn persist<T>(
     .await
 }
 
+/// After a loss two producers can have the same epoch. Under protocol 1, the broker takes the `EndTxn` on the older connection for a delayed
+/// request, and closes that connection.
+async fn end(producer: &mut Producer, client: &mut Connection, outcome: TxnOutcome) -> Result {
+    match producer.end(client, outcome).await {
+        Err(Error::Closed) if !producer.is_v2 && may_be_torn(&client.sim) => Err(Error::Reset),
+        result => result,
+    }
+}
+
 impl History {
     fn new(sim: &Sim) -> Self {
         let history = Self {
@@ -195,7 +204,7 @@ impl History {
                 .command(if commits { "TXN COMMIT" } else { "TXN ABORT" })
                 .await
                 .map(drop),
-            None => persist(sim, async |client| producer.end(client, outcome).await).await,
+            None => persist(sim, async |client| end(producer, client, outcome).await).await,
         };
         match &result {
             Ok(()) => attempt().has_committed |= commits,
@@ -320,6 +329,33 @@ fn transactions_are_atomic_under_random_faults() {
         .filter(|seed| std::panic::catch_unwind(|| run_seed(*seed, start_clients)).is_err())
         .collect();
     assert!(failed.is_empty(), "replay these with SEED=<n>: {failed:?}");
+}
+
+#[test]
+fn only_a_loss_explains_that_a_live_producer_ends_on_a_stale_connection() {
+    for (is_lost, expected) in [(false, Error::Closed), (true, Error::Reset)] {
+        let sim = Sim::new(0);
+        sim.settings.borrow_mut().fsync = FsyncPolicy::Never;
+        sim.spawn("txn producer", async move |sim| {
+            sim.retry("txn", create_topics).await;
+            let mut older = sim.connect("older").await;
+            let mut producer = Producer::new(IDS[0], false, TIMEOUT_MAX_MS);
+            producer.init(&mut older).await.unwrap();
+            if is_lost {
+                sim.allow_loss();
+            }
+            let (mut twin, mut newer) = (producer.clone(), sim.connect("newer").await);
+            twin.send(&mut newer, FIRST, "0").await.unwrap();
+            let ended = end(&mut producer, &mut older, TxnOutcome::Abort).await;
+            assert_eq!(ended, Err(expected));
+            let mut newest = sim.connect("newest").await;
+            let ended = end(&mut producer, &mut newest, TxnOutcome::Abort).await;
+            assert_eq!(ended, Ok(()));
+        });
+        let mut machine = crate::sim::machine::Machine::new(&sim);
+        machine.run_clients();
+        machine.finish();
+    }
 }
 
 #[test]
