@@ -162,6 +162,7 @@ impl<F: Fs, T: Transport> Connection<F, T> {
     }
 
     /// Whether [`Connection::input`] has something to do.
+    #[inline]
     pub(super) fn wants_input(&self) -> bool {
         match self.stage {
             Stage::Serving => self.session.can_go_on() || self.is_readable && self.awaits_bytes(),
@@ -172,6 +173,12 @@ impl<F: Fs, T: Transport> Connection<F, T> {
 
     fn awaits_bytes(&self) -> bool {
         self.session.wants_input() && !self.account.is_reserving
+    }
+
+    /// Counts its buffers in the memory budget.
+    #[inline]
+    pub(super) fn update_memory(&mut self, memory: &mut Memory) {
+        memory.update(&mut self.account, &mut self.session, self.stream.buffers());
     }
 
     /// Limits its responses to the memory that it may use now.
@@ -232,11 +239,15 @@ impl<F: Fs, T: Transport> Connection<F, T> {
             Stage::Lingering => return self.drop_input(buffer),
             Stage::Serving => {}
         }
-        if self.session.can_go_on() {
+        let mut has_changed = self.session.can_go_on();
+        if has_changed {
             self.session.go_on(turn);
         }
         let mut budget = buffer.budget;
         while budget > 0 && self.is_readable && self.awaits_bytes() && !turn.work.is_spent() {
+            if std::mem::replace(&mut has_changed, true) {
+                self.update_memory(memory);
+            }
             let limit =
                 memory.read_limit(&mut self.account, &mut self.session, self.stream.buffers());
             if limit == 0 {

@@ -126,6 +126,7 @@ impl Memory {
     }
 
     /// Brings an account up to date with its session's buffers.
+    #[inline]
     pub(super) fn update(
         &mut self,
         account: &mut Account,
@@ -174,14 +175,13 @@ impl Memory {
         self.reserved = self.reserved - std::mem::replace(&mut account.reserved, bytes) + bytes;
     }
 
-    /// How many bytes the connection may read now. With 0 it is queued for a reservation.
+    /// How many bytes a connection with an up-to-date account may read now. With 0 it is queued for a reservation.
     pub(super) fn read_limit(
         &mut self,
         account: &mut Account,
         session: &mut Session<impl Fs>,
         tls: TlsBuffers,
     ) -> usize {
-        self.update(account, session, tls);
         let limit = self.input_room(account, session, tls);
         if session.is_unauthenticated() {
             limit.min(UNAUTHENTICATED_READ_BYTES)

@@ -153,6 +153,18 @@ impl<F: Fs, T: Transport> Table<F, T> {
 
     /// Puts a connection that something happened to where its state belongs.
     pub(super) fn attend(&mut self, slot: usize) {
+        if let Some(connection) = self.slots.get_mut(slot)
+            && connection.stage != Stage::Dead
+        {
+            connection.update_memory(&mut self.memory);
+            self.has_partial_requests |= connection.session.has_partial_request();
+        }
+        self.schedule(slot);
+    }
+
+    /// [`Self::attend`] for a connection whose buffers have not changed.
+    #[inline]
+    pub(super) fn schedule(&mut self, slot: usize) {
         let Some(connection) = self.slots.get_mut(slot) else {
             return;
         };
@@ -172,12 +184,6 @@ impl<F: Fs, T: Transport> Table<F, T> {
             self.dead.push_back(slot);
             return;
         }
-        self.memory.update(
-            &mut connection.account,
-            &mut connection.session,
-            connection.stream.buffers(),
-        );
-        self.has_partial_requests |= connection.session.has_partial_request();
         if !connection.is_queued && connection.wants_input() {
             connection.is_queued = true;
             self.ready.push_back(slot);
@@ -208,7 +214,10 @@ impl<F: Fs, T: Transport> Table<F, T> {
 
     /// Removes the connection at that place from the input queue, and returns its slot.
     pub(super) fn take_ready(&mut self, place: usize) -> Option<usize> {
-        let slot = self.ready.remove(place)?;
+        let slot = match place {
+            0 => self.ready.pop_front(),
+            _ => self.ready.remove(place),
+        }?;
         self.slots.get_mut(slot)?.is_queued = false;
         Some(slot)
     }
@@ -254,7 +263,9 @@ impl<F: Fs, T: Transport> Table<F, T> {
                 connection.is_listed = true;
             }
         }
-        list.append(&mut self.owing);
+        if !self.owing.is_empty() {
+            list.append(&mut self.owing);
+        }
         self.owing = list;
     }
 

@@ -80,6 +80,8 @@ pub(crate) struct Server<F: Fs, T> {
     now: Now,
     /// The monotonic clock at the end of the turn before.
     turn_end: Duration,
+    /// The broker's next deadline at that time. Background work that a turn makes due runs in the next one.
+    broker_deadline: Option<Duration>,
     pub(crate) broker: Broker<F>,
     limits: Limits,
     pub(crate) tls: Acceptor,
@@ -115,6 +117,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             clock,
             now,
             turn_end: now.mono,
+            broker_deadline: broker.next_deadline(),
             broker,
             limits,
             tls: Acceptor::default(),
@@ -197,6 +200,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
         self.check_stalls();
         self.close();
         self.grant_memory();
+        self.broker_deadline = self.broker.next_deadline();
         self.turn_end = self.clock.mono();
         let took = self.turn_end.saturating_sub(self.now.mono);
         self.broker.note_turn(took);
@@ -208,7 +212,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
             return Some(Duration::ZERO);
         }
         let deadlines = [
-            self.broker.next_deadline(),
+            self.broker_deadline,
             (!self.cold.is_empty()).then_some(self.cold_retry),
             self.underway.next_deadline(),
             self.refused.next_deadline(),
@@ -226,7 +230,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     pub(crate) fn notify(&mut self, slot: usize, readiness: Readiness) {
         if let Some(connection) = self.table.get_mut(slot) {
             connection.note(readiness);
-            self.table.attend(slot);
+            self.table.schedule(slot);
         }
     }
 
@@ -281,7 +285,8 @@ impl<F: Fs, T: Transport> Server<F, T> {
         let budget = Budget::new(self.phase_work);
         for is_heavy in [Some(false), None] {
             let mut end = waiting;
-            while !budget.is_spent()
+            while end > 0
+                && !budget.is_spent()
                 && let Some(place) = self.table.last_ready(end, is_heavy)
             {
                 self.serve(place);
@@ -354,11 +359,7 @@ impl<F: Fs, T: Transport> Server<F, T> {
     fn complete(&mut self) {
         self.broker.wake_members();
         self.wake_sessions();
-        if self
-            .broker
-            .next_deadline()
-            .is_some_and(|at| at <= self.now.mono)
-        {
+        if self.broker_deadline.is_some_and(|at| at <= self.now.mono) {
             self.broker.tick(&*self.clock);
         }
         self.broker.end_turn();
