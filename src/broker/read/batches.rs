@@ -274,8 +274,10 @@ impl<F: Fs> Store<F> {
         isolation: Isolation,
         room: &mut Room,
     ) -> Result<PartitionData, RequestError> {
-        self.check_range(key, offset)?;
         let log = &mut self.written(key)?.log;
+        if let Err(error) = log.check_range(offset) {
+            return Err(self.explain_error(key, &error));
+        }
         let mut data = PartitionData {
             has_more: offset < log.read_end(isolation),
             high_watermark: log.high_watermark(),

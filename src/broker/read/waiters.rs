@@ -13,6 +13,7 @@ use super::tail::{Position, Tail};
 use crate::api::{
     ConnectionId, CrcMode, ErrorCode, MemberAnswer, PartitionKey, Portion, RequestError,
 };
+use crate::clock::earliest;
 use crate::storage::ReadLimits;
 
 /// What a connection waits for.
@@ -404,7 +405,7 @@ impl Waiters {
 
     /// A connection that can go on or whose time is over.
     pub(in crate::broker) fn next_ready(&mut self, mono: Duration) -> Option<ConnectionId> {
-        if self.retry_at <= mono {
+        if !self.retrying.is_empty() && self.retry_at <= mono {
             for connection in std::mem::take(&mut self.retrying) {
                 self.wake_one(connection);
             }
@@ -449,7 +450,7 @@ impl Waiters {
         if self.ready.is_empty() && self.woken.is_empty() && self.begun.is_none() {
             let retry = (!self.retrying.is_empty()).then_some(self.retry_at);
             let deadline = self.deadlines.first().map(|&(deadline, _)| deadline);
-            deadline.into_iter().chain(retry).min()
+            earliest(&[deadline, retry])
         } else {
             Some(Duration::ZERO)
         }

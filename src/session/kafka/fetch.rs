@@ -60,7 +60,7 @@ pub(super) fn fetch<F: Fs>(request: &FetchRequest<'_>, context: &mut Context<'_,
         isolation: session.isolation,
         is_session: session.is_kept,
         first_slot: (session.id == 0).then_some(session.first_slot),
-        client: context.caller.client_key(),
+        client: session.client,
     };
     let client_id = &context.client.quota_id;
     let results = context.caller.start_fetch(changes, options, client_id);
@@ -99,6 +99,7 @@ fn take_session<F: Fs>(
     if matches!(request.session_epoch, -1 | 0) {
         let mut session = Box::new(FetchSession::new(uses_topic_ids, partitions));
         session.is_kept = partitions > 0 && fits(0);
+        session.client = context.caller.client_key();
         if request.session_epoch == 0 && session.is_kept {
             session.id = successor(context.shared.kafka.last_fetch_session);
             context.shared.kafka.last_fetch_session = session.id;
@@ -338,6 +339,8 @@ pub(super) struct FetchSession {
     /// The epoch of the last request.
     epoch: i32,
     uses_topic_ids: bool,
+    /// The client that opened it, for the diagnosis of groups.
+    client: u64,
     /// That of the last request.
     isolation: Isolation,
     entries: Slab<Entry>,
