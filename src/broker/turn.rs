@@ -35,7 +35,9 @@ impl<F: Fs> Broker<F> {
         if !commits.is_empty() {
             self.coordinator().decide_commits(commits);
         }
-        self.coordinator().settle_transactions(transactions, clock);
+        if !transactions.is_empty() {
+            self.coordinator().settle_transactions(transactions, clock);
+        }
         if has_shares {
             self.coordinator().decide_shares(clock);
         }

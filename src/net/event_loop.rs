@@ -9,7 +9,7 @@ use mio::{Events, Interest, Poll, Token};
 
 use crate::api::Now;
 use crate::broker::Broker;
-use crate::clock::Clock;
+use crate::clock::{Clock, earliest};
 use crate::fs::Fs;
 use crate::session::http::HttpSettings;
 
@@ -159,7 +159,7 @@ impl<F: Fs> EventLoop<F> {
     fn turn(&mut self) -> io::Result<()> {
         let accept_at = self.listener.as_ref().and_then(Listener::next_deadline);
         let accept_in = accept_at.map(|at| at.saturating_sub(self.server.now().mono));
-        let timeout = self.server.timeout().into_iter().chain(accept_in).min();
+        let timeout = earliest(&[self.server.timeout(), accept_in]);
         match self.poll.poll(&mut self.events, timeout) {
             Ok(()) => {}
             Err(e) if e.kind() == io::ErrorKind::Interrupted => self.events.clear(),

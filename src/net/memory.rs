@@ -126,7 +126,6 @@ impl Memory {
     }
 
     /// Brings an account up to date with its session's buffers.
-    #[inline]
     pub(super) fn update(
         &mut self,
         account: &mut Account,

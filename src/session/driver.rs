@@ -96,6 +96,7 @@ pub(super) struct Flow {
 
 impl<F: Fs> Session<F> {
     /// Whether bytes from the socket are of use now.
+    #[inline]
     pub(crate) fn wants_input(&self) -> bool {
         !self.flow.has_request && self.decodes()
     }
@@ -246,7 +247,9 @@ impl<F: Fs> Session<F> {
                 used += self.poll(requests, request, input, turn);
             }
         }
-        requests.pending.shrink_to(IDLE_PENDING_MAX);
+        if requests.pending.capacity() > IDLE_PENDING_MAX {
+            requests.pending.shrink_to(IDLE_PENDING_MAX);
+        }
         used
     }
 

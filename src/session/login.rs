@@ -38,6 +38,7 @@ impl<F: Fs> Session<F> {
         self.tls = Some(info.into());
     }
 
+    #[inline]
     pub(crate) fn needs_login(&mut self, gate: &mut Gate<'_, F>) -> bool {
         !gate.caller(&mut self.identity).is_admitted()
     }
@@ -76,7 +77,8 @@ impl<F: Fs> Session<F> {
     /// counts because memory is reserved for it.
     pub(super) fn limit_before_login(&mut self, gate: &mut Gate<'_, F>) {
         self.note_admission(gate);
-        if self.lacks_request()
+        if self.is_unauthenticated
+            && self.lacks_request()
             && self
                 .declared_request_bytes()
                 .unwrap_or(self.input.pending().len())

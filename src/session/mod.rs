@@ -238,15 +238,15 @@ impl<F: Fs> Session<F> {
     }
 
     /// Whether it waits for the rest of a Kafka or HTTP request. Lines have no deadline, because people type them.
+    #[inline]
     pub(crate) fn has_partial_request(&self) -> bool {
-        let pending = self.input.pending();
-        let is_partial = match self.speaks {
-            Speaks::Kafka(_) | Speaks::Http(_) => !pending.is_empty(),
+        let is_partial = || match self.speaks {
+            Speaks::Kafka(_) | Speaks::Http(_) => true,
             // A line of the text protocol is recognized at its second field.
-            Speaks::Unknown(_) => pending.trim_ascii_end().contains(&b' '),
+            Speaks::Unknown(_) => self.input.pending().trim_ascii_end().contains(&b' '),
             Speaks::Lines(_) => false,
         };
-        is_partial && self.wants_input()
+        !self.input.is_empty() && is_partial() && self.wants_input()
     }
 
     /// Limits the output that it may queue; `None` lifts the limit.

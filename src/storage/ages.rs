@@ -87,7 +87,8 @@ impl Ages {
 }
 
 fn millis(time: Duration) -> i64 {
-    i64::try_from(time.as_millis()).unwrap_or(i64::MAX)
+    let ms = (time.as_secs().saturating_mul(1000)).saturating_add(time.subsec_millis().into());
+    i64::try_from(ms).unwrap_or(i64::MAX)
 }
 
 #[cfg(test)]

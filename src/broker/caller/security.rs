@@ -107,15 +107,11 @@ impl<F: Fs> Caller<'_, F> {
     fn quota(&self, direction: Direction, client_id: &str) -> Option<(QuotaKey, u64)> {
         let quotas = self.general().security.policy.quotas();
         // Peers without a login must not run up the debt of a client id.
-        if quotas.is_empty() || !self.is_admitted() {
-            return None;
-        }
-        quota::find(
-            quotas,
-            self.identity().principal.name(),
-            client_id,
-            direction,
-        )
+        let find = || {
+            let user = self.is_admitted().then(|| self.identity().principal.name());
+            quota::find(quotas, user?, client_id, direction)
+        };
+        if quotas.is_empty() { None } else { find() }
     }
 
     /// The most that one response should hold under the caller's quota.

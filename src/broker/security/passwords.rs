@@ -108,6 +108,9 @@ impl Passwords {
 
     /// Advances the work. Returns a finished attempt, which has no credentials left if its password was wrong.
     pub(super) fn poll(&mut self, fs: &impl Fs, now: Duration) -> Option<Attempt> {
+        if self.running.is_none() && self.queues.is_empty() {
+            return None;
+        }
         self.poll_at = now + POLL_INTERVAL;
         if let Some(task) = self.running.take_if(Task::is_over) {
             let attempt = task.wait();

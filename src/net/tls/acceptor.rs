@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::api::{ConnectionId, Now};
 use crate::broker::{Broker, NeedsTls};
-use crate::clock::Warnings;
+use crate::clock::{Warnings, earliest};
 use crate::fs::Fs;
 use crate::net::connection::{Connection, Stage};
 use crate::net::memory::Memory;
@@ -102,7 +102,7 @@ impl Acceptor {
             .files
             .as_ref()
             .and_then(|files| self.expiry.next_deadline(&files.borrow()));
-        handshake.into_iter().chain(expiry).min()
+        earliest(&[handshake, expiry])
     }
 
     /// Resets the turn's budget, and closes connections whose handshake has timed out.

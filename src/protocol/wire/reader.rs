@@ -97,6 +97,14 @@ impl<'a> Reader<'a> {
     /// Seven bits a byte, the lowest first.
     #[inline]
     fn varint(&mut self) -> Result<u32, Fault> {
+        if let [byte @ ..0x80, rest @ ..] = self.rest {
+            self.rest = rest;
+            return Ok(u32::from(*byte));
+        }
+        self.long_varint()
+    }
+
+    fn long_varint(&mut self) -> Result<u32, Fault> {
         let mut value = 0;
         for shift in (0..35).step_by(7) {
             let [byte] = self.array()?;

@@ -273,7 +273,7 @@ impl<F: Fs> Coordinator<'_, F> {
         mut all: Vec<Settling>,
         clock: &dyn Clock,
     ) {
-        if all.is_empty() || self.settle_offsets(&all, clock.now()).is_err() {
+        if self.settle_offsets(&all, clock.now()).is_err() {
             return;
         }
         for settling in &mut all {

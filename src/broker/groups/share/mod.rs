@@ -24,6 +24,7 @@ use crate::api::{
     ConnectionId, ErrorCode, GroupKind, GroupMember, GroupState, GroupSummary, PartitionKey,
     RequestError, quoted,
 };
+use crate::clock::earliest;
 use crate::storage::data_dir::TopicUuid;
 use spans::{ShareId, Spans};
 
@@ -406,12 +407,13 @@ impl Shares {
     }
 
     /// When a flush has work to do for share groups.
+    #[inline]
     pub(in crate::broker) fn next_deadline(&self) -> Option<Duration> {
         if !self.woken.is_empty() || !self.dirty.is_empty() {
             return Some(Duration::ZERO);
         }
         let timers = [self.spans.next_timer(), self.spans.next_failed()];
-        timers.into_iter().flatten().map(|(due, _)| due).min()
+        earliest(&timers.map(|timer| timer.map(|(due, _)| due)))
     }
 }
 
